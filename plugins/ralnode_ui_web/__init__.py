@@ -1,4 +1,8 @@
-"""The page of a node: http://127.0.0.1:9080/, live, readable without JavaScript; /healthz, /readyz, /metrics, /api/v1/status."""
+"""The plugin that serves a node's web page, by default at http://127.0.0.1:9080/.
+
+The page updates itself live and also works without JavaScript. The same listener serves /healthz, /readyz, /metrics and
+the JSON API under /api/v1. Start reading at `server.py` for the lifecycle and at `app.py` for the routes.
+"""
 
 from __future__ import annotations
 

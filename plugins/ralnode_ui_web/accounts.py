@@ -1,9 +1,10 @@
-"""Who may sign in: passwords of the two roles, tokens of programs, one-time links. Keeps only hashes, in a file for its owner alone.
+"""The page's credentials: the passwords of its two roles, API tokens and one-time sign-in links.
 
-Passwords belong to the pool, and the file has a copy. A password that only the file has, as earlier releases wrote
-it, counts on this machine until that role's password is set or removed in the pool. Tokens and links stay per machine.
+Only hashes are stored, in `page.json` in the data folder, which only its owner can read. Passwords are settings of the
+pool, and the file keeps a copy. A password that is only in the file, as earlier releases wrote it, is valid on this
+machine until that role's password is set or removed in the pool. Tokens and links belong to one machine.
 
-Sessions, which come of it, are sessions.py's; what a role may do is visitors.py's.
+`sessions.py` tracks the browsers that have signed in, and `visitors.py` maps roles to rights.
 """
 
 from __future__ import annotations
@@ -35,7 +36,9 @@ TOKEN_PREFIX: Final = "ral_"  # noqa: S105  not a secret: it tells scanners of l
 _DAY_MS: Final = 86_400_000
 _FILE: Final = "page.json"
 _OWNER: Final = "web"
-"""Of the pool's settings: a role's hash as JSON, or `null` once its password was removed."""
+"""The owner name under which the pool's settings hold each role's password hash as JSON, or `null` after its
+removal.
+"""
 _FILE_BYTES_MAX: Final = 256 * 1024
 
 
@@ -45,7 +48,7 @@ def wall_ms() -> int:
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """`digest` is the hash of the secret; the secret itself is not stored."""
+    """An API token, which users call a key. `digest` is the hash of the secret; the secret itself is not stored."""
 
     id: str
     name: str
@@ -54,22 +57,28 @@ class Token:
     expires_unix_ms: int
     digest: str
     is_restricted: bool = False
-    """Whether the scope `add` only adds. With keys made before 0.3.0 it also replaces files and sets their copies."""
+    """Whether the scope `add` allows only new files. For tokens made before 0.3.0 it also allows replacing files and
+    setting their copies.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class Link:
+    """An unused one-time sign-in link. `digest` is the hash of its code."""
+
     digest: str
     expires_unix_ms: int
 
 
 class Accounts:
-    """Changes are durable on return. One per page. Without a `pool`, passwords stay on this machine."""
+    """The credential store of one page. A change is durable when its method returns. Without a `pool`, passwords are
+    valid on this machine only.
+    """
 
     def __init__(self, folder: Path, now_ms: Callable[[], int] = wall_ms, pool: NodeApi | None = None) -> None:
         self._pool = pool
         self._adopted: frozenset[str] = frozenset()
-        """Roles that have a password here only because another machine set one."""
+        """The roles that have a password here only because another machine set it."""
         self._path = folder / _FILE
         self._now_ms = now_ms
         self._passwords: dict[str, dict[str, Any]] = {}
@@ -79,7 +88,7 @@ class Accounts:
         self._hashing = asyncio.Lock()
 
     def load(self) -> None:
-        """Raises ConfigError, LocalError."""
+        """Read the credentials file. Raises ConfigError if it is damaged, and LocalError if it cannot be read."""
         data = read_private(self._path, _FILE_BYTES_MAX)
         try:
             table = json.loads(data or b"{}")
@@ -99,16 +108,18 @@ class Accounts:
 
     @property
     def roles(self) -> tuple[str, ...]:
-        """Those that have a password."""
+        """The roles that have a password."""
         return tuple(role for role in ROLES if role in self._passwords)
 
     @property
     def has_own_password(self) -> bool:
-        """Whether somebody gave this very machine a password, even if another machine has changed it since."""
+        """Whether a password was set on this machine itself, even if another machine has changed it since."""
         return any(role not in self._adopted for role in self.roles)
 
     async def set_password(self, role: str, password: str) -> None:
-        """Raises UsageError for a password or role that cannot be."""
+        """Set a role's password for the whole pool. Raises UsageError for an unknown role, or a password that is too
+        short or too long.
+        """
         _check_role(role)
         if len(password) < PASSWORD_CHARS_MIN or len(password.encode("utf-8", "replace")) > PASSWORD_BYTES_MAX:
             raise UsageError(
@@ -118,7 +129,7 @@ class Accounts:
         await self._change_password(role, await self._in_turn(hashing.password_hash, password))
 
     async def remove_password(self, role: str) -> None:
-        """The last admin can go too: then one-time links are the only way in."""
+        """Remove a role's password. Without an admin password, an admin can sign in only with a one-time link."""
         _check_role(role)
         await self._change_password(role, None)
 
@@ -130,9 +141,11 @@ class Accounts:
             await self._save(passwords=_with_password(self._passwords, role, made))
 
     async def adopt(self, role: str, changed: Callable[[str], None]) -> None:
-        """Take over the pool's password of a role, and call `changed(role)` if it is another. Raises RalnodeError.
+        """Copy a role's password from the pool's settings, and call `changed(role)` if it differs from the local one.
 
-        It is in force even if the file cannot be written: a failing disk must not keep an old password alive."""
+        The new password takes effect even if the file cannot be written, because a failing disk must not keep an old
+        password valid. Raises RalnodeError if the setting cannot be read or the file cannot be written.
+        """
         if self._pool is None:
             return
         async with self._changing:
@@ -146,7 +159,7 @@ class Accounts:
             await self._save()
 
     async def is_password(self, role: str, password: str) -> bool:
-        """As slow when there is no such role."""
+        """Tell whether `password` is the role's password. The check takes just as long if the role has none."""
         known = self._passwords.get(role, hashing.NOBODY)
         right = await self._in_turn(hashing.is_password, password[:PASSWORD_BYTES_MAX], known)
         return bool(right) and role in self._passwords
@@ -156,7 +169,9 @@ class Accounts:
         return tuple(self._tokens)
 
     async def add_token(self, name: str, scopes: Sequence[str], days: int) -> str:
-        """The secret, which is shown once. Raises UsageError, RefusedError."""
+        """Create a token that is valid for `days`, and return its secret, which cannot be shown again. Raises
+        UsageError for a bad name, scope or duration, and RefusedError if there are too many tokens.
+        """
         unknown = [scope for scope in scopes if scope not in SCOPES]
         if unknown or not scopes:
             raise UsageError(f"a key needs one or more of the scopes {', '.join(SCOPES)}. Nothing was changed")
@@ -176,7 +191,7 @@ class Accounts:
         return secret
 
     async def remove_token(self, word: str) -> Token:
-        """By its id or name. Raises NotFoundError."""
+        """Remove and return the token whose id or name is `word`. Raises NotFoundError if there is none."""
         found = next((token for token in self._tokens if word in (token.id, token.name)), None)
         if found is None:
             raise NotFoundError(f"there is no key {word[:80]!r}; see: ralnode key list")
@@ -185,7 +200,7 @@ class Accounts:
         return found
 
     def token(self, secret: str) -> Token | None:
-        """The one that this is the secret of, if it has not expired."""
+        """Return the token with this secret, or None if it is unknown or has expired."""
         wanted = hashing.digest(secret)
         for token in self._tokens:
             if hashing.same(token.digest, wanted):
@@ -193,7 +208,7 @@ class Accounts:
         return None
 
     async def new_link(self) -> str:
-        """The code of a one-time link."""
+        """Create a one-time sign-in link and return its code."""
         code = hashing.new_secret()
         made = Link(hashing.digest(code), self._now_ms() + LINK_SECONDS * 1000)
         async with self._changing:
@@ -201,7 +216,7 @@ class Accounts:
         return code
 
     async def use_link(self, code: str) -> bool:
-        """Whether it was fresh; it is used up afterwards."""
+        """Use up a one-time link, and tell whether it was still valid."""
         wanted = hashing.digest(code)
         async with self._changing:
             fresh = self._fresh_links()
@@ -215,7 +230,9 @@ class Accounts:
         return [link for link in self._links if link.expires_unix_ms > self._now_ms()]
 
     async def _in_turn(self, work: Callable[..., Any], *arguments: Any) -> Any:
-        """One at a time, or many sign-ins at once would take a gigabyte."""
+        """Run a password hash in a thread, one at a time, because many concurrent sign-ins would take a gigabyte of
+        memory.
+        """
         async with self._hashing:
             return await asyncio.to_thread(work, *arguments)
 
@@ -225,7 +242,7 @@ class Accounts:
         tokens: list[Token] | None = None,
         links: list[Link] | None = None,
     ) -> None:
-        """First the file, then what is in force."""
+        """Write the file with the given parts replaced, and only then update the state in memory."""
         passwords = self._passwords if passwords is None else passwords
         tokens = self._tokens if tokens is None else tokens
         links = self._links if links is None else links

@@ -1,6 +1,8 @@
-"""All changes that the page offers, for forms and for JSON: parse, preview, perform.
+"""The changes that an admin can make through the page or the JSON API, such as deleting a file or draining a machine.
 
-Files are changed through the tree, machines through commands to the node that is named.
+`Actions` handles each change in three steps: parse the form, preview the effect, and perform it. Files are changed
+through the node's tree, and machines through commands to the node that the form names. `Changing` holds the HTTP
+routes. The docstrings of the methods in `ACTIONS` are published in the API reference.
 """
 
 from __future__ import annotations
@@ -32,49 +34,56 @@ _SCRUB: Final = {
     "resume": ("Resume", "The check continues where it was paused."),
     "stop": ("Stop", "Damage that was found so far is still repaired."),
 }
+"""For each scrub action, the label of its button and the explanation on the confirmation page."""
 
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """`fields` repeat the request in the confirmation form. `preview` has the parameters of the node's command `preview`, or is None if nothing can be lost."""
+    """A parsed action that is ready to be previewed or performed. `fields` repeat the request in the confirmation form.
+    `preview` holds the parameters of the node's `preview` command, or is None if that command is not needed.
+    """
 
     action: str
     title: str
     verb: str
     command: str | Callable[[PoolTree], Awaitable[Any]]
-    """The name of a command of the node, or a call of the tree."""
+    """The name of a node command, which gets `params`, or a function that changes the tree."""
     params: Mapping[str, Any]
     fields: tuple[tuple[str, str], ...]
     node: str | None = None
-    """Peer id; None for this node."""
+    """The peer id of the node that runs the command, or None for this node."""
     preview: Mapping[str, Any] | None = None
     lines: tuple[str, ...] = ()
     typed_name: str = ""
-    """The name to type as confirmation, if any."""
+    """The name that the user must type to confirm, if any."""
     settings: tuple[str, PolicyChange] | None = None
-    """The path and its new settings, to preview the trash that they destroy."""
+    """The path and its new settings, used to preview how much trash the change would destroy."""
 
 
 @dataclass(frozen=True, slots=True)
 class Preview:
-    """What the change would do; see the node's command `preview`."""
+    """The expected effect of a change, mostly as the node's `preview` command reports it."""
 
     lines: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
     refusal: str = ""
     typed_name: str = ""
     one_copy_helps: bool = False
-    """It is refused unless some files may be on one machine only."""
+    """Whether the refusal would be lifted if the user accepted that some files stay on one machine only."""
 
 
 class Actions:
-    """`parse`, `preview`, `perform`. Raises RalnodeError."""
+    """The parser and executor of all actions. Call `parse`, then `preview`, then `perform`; each may raise
+    RalnodeError.
+    """
 
     def __init__(self, node: NodeApi) -> None:
         self._node = node
 
     def parse(self, action: str, form: Form) -> Change:
-        """Raises NotFoundError for an unknown action or node, UsageError for a field that cannot be."""
+        """Turn a form into a change. Raises NotFoundError for an unknown action or node, and UsageError for an invalid
+        field.
+        """
         make = ACTIONS.get(action)
         if make is None:
             raise NotFoundError(f"there is no action {action[:40]!r}; there are: {', '.join(ACTIONS)}")
@@ -88,7 +97,7 @@ class Actions:
         )  # fmt: skip
 
     async def preview(self, change: Change) -> Preview:
-        """Changes nothing."""
+        """Return the expected effect of a change, without making it."""
         if change.settings and (loss := await self._node.tree.preview_policy(*change.settings)).version_count:
             warning = f"This deletes {format_loss(loss)} from all machines. It cannot be undone."
             return Preview(change.lines, (warning,), typed_name=change.settings[0].rpartition("/")[2])
@@ -99,7 +108,9 @@ class Actions:
         return Preview(lines, warnings, str(found["refusal"]), change.typed_name, bool(found["one_copy_helps"]))
 
     async def perform(self, change: Change, by: str) -> tuple[Mapping[str, Any], str]:
-        """(the command's answer, a sentence about it). `by` is for the event log."""
+        """Make a change, and return the command's answer and a sentence that reports it. `by` names the user in the
+        event log.
+        """
         if isinstance(change.command, str):
             answer = await self._node.command(change.command, change.params, change.node)
         else:
@@ -109,7 +120,7 @@ class Actions:
         return answer, text
 
     def _found(self, form: Form) -> NodeStatus:
-        """The node named in the form, by peer id or by unique name."""
+        """Return the node that the form names by peer id or by a unique name."""
         word = form.text("node")
         nodes = self._node.status().nodes
         fitting = [n for n in nodes if n.id == word] or [n for n in nodes if n.name == word]
@@ -123,7 +134,7 @@ class Actions:
 
     def remove(self, form: Form) -> Change:
         """Move `path` to the trash; with `now`, delete it and its versions for good, confirmed by its last part."""
-        # It runs as a command, since that JSON has the first release's keys too.
+        # This uses the command instead of the tree, because the command's JSON also has the first release's keys.
         path, now = _path(form), form.text("now") == "yes"
         if not now:
             return Change(
@@ -278,7 +289,7 @@ def _path(form: Form) -> str:
 
 
 _MAKE_ROOM: Final = ("capacity", "drain")
-"""Some files may be on one machine only afterwards, if whoever asks accepts that."""
+"""The actions that take `one_copy`, with which the user accepts that some files may end up on one machine only."""
 ACTIONS: Final[Mapping[str, Callable[[Actions, Form], Change]]] = {
     "remove": Actions.remove,
     "undelete": Actions.undelete,
@@ -321,10 +332,11 @@ _DONE: Final[Mapping[str, Callable[[Mapping[str, Any]], str]]] = {
     "share": lambda answer: f"{READERS_SHORT[answer['readers']]} {answer['unheard']}".strip(),
     "scrub": lambda answer: f"the check of {answer['node']} is {answer['state']}",
 }
+"""For each action, the function that turns its answer into a sentence for the user and the event log."""
 
 
 class Changing:
-    """Routes under /actions and /api/v1/actions."""
+    """The routes under /actions and /api/v1/actions, which ask for confirmation and then perform an action."""
 
     def __init__(self, node: NodeApi, replies: Replies) -> None:
         self._node = node
@@ -339,10 +351,12 @@ class Changing:
         ]
 
     async def ask(self, request: Request) -> Response:
+        """Show the confirmation page for the action in the query string."""
         query = {name: tuple(request.query_params.getlist(name)) for name in request.query_params}
         return await self._confirm(request, Form(query))
 
     async def change(self, request: Request) -> Response:
+        """Perform a posted action if it is confirmed, and otherwise show the confirmation page."""
         form: Form = request.state.form
         if form.text("confirmed") != "yes":
             return await self._confirm(request, form)
@@ -375,7 +389,9 @@ class Changing:
         return as_json({**dataclasses.asdict(preview), **figures})
 
     async def _look(self, request: Request, form: Form) -> tuple[Change, Preview, str]:
-        """(the change, its preview, why it cannot be made yet or at all)."""
+        """Parse and preview a request. Return the change, its preview, and the reason why it cannot be made, which is
+        empty if it can.
+        """
         form, typed_name = await compat.translate_form(self._node, request.path_params["action"], form)
         change = self._actions.parse(request.path_params["action"], form)
         change = replace(change, typed_name=change.typed_name or typed_name)

@@ -1,4 +1,8 @@
-"""The page put together: routes, templates, the guard in front of all of it, and what becomes of errors."""
+"""The page's ASGI application, which `server.py` serves.
+
+`Site` collects the routes of all view classes, puts the `Guard` in front of them, and turns exceptions into error
+responses. It also answers the health checks and /metrics itself.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +43,7 @@ from ralnode_ui_web.watched import WatchedFolders
 
 
 class Site:
-    """`app` is the whole ASGI application, and `routes` are the routes behind its guard."""
+    """The assembled site. `app` is the whole ASGI application, and `routes` lists the routes behind its guard."""
 
     def __init__(
         self,

@@ -1,4 +1,7 @@
-"""Signing in and out, and the page about passwords and tokens."""
+"""The routes for signing in and out, and the account page on which an admin sets passwords and manages API tokens.
+
+Sign-in attempts are rate-limited here. `accounts.py` stores the credentials, and `visitors.py` issues the cookies.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +31,9 @@ from ralnode_ui_web.words import sentence
 
 
 class AuthViews:
-    """`password_changed` is called when the page may have to move (see server.py)."""
+    """The routes under /sign-in, /sign-out and /account. `password_changed` is called after a password is set, because
+    the page may then have to listen on another address (see `server.py`).
+    """
 
     def __init__(
         self, node: NodeApi, auth: Authenticator, replies: Replies, password_changed: Callable[[], None]
@@ -40,7 +45,9 @@ class AuthViews:
         self._tries = Buckets(SIGN_INS_PER_MINUTE / 60, SIGN_INS_PER_MINUTE)
         self._all_tries = Buckets(SIGN_INS_PER_MINUTE_ALL / 60, SIGN_INS_PER_MINUTE_ALL)
         self._known: set[str] = set()
-        """Where somebody has signed in from: strangers' guesses do not lock them out."""
+        """The address groups from which somebody has signed in. They are exempt from the overall rate limit, so that
+        strangers' guesses cannot lock them out.
+        """
         self._warned_at = float("-inf")
 
     def routes(self) -> list[Route]:
@@ -72,7 +79,9 @@ class AuthViews:
         return self._signed_in(request, role, where)
 
     async def link_form(self, request: Request) -> Response:
-        """Only shows a button, so that a mail program or a browser's preview does not use up the link."""
+        """Show a button that uses a one-time link. A plain GET must not use it up, because mail programs and browsers
+        preview links.
+        """
         return self._replies.page(request, "link.html", code=request.query_params.get("code", "")[:200], problem="")
 
     async def use_link(self, request: Request) -> Response:
@@ -126,7 +135,7 @@ class AuthViews:
         return go_to("/account")
 
     def _warn_once(self, text: str) -> None:
-        """At most every few seconds, so that failed sign-ins cannot fill the event log."""
+        """Log a warning at most once every few seconds, so that failed sign-ins cannot fill the event log."""
         now = time.monotonic()
         if now - self._warned_at >= WARN_SECONDS:
             self._warned_at = now

@@ -1,4 +1,9 @@
-"""Which parts of one file each machine has, as areas of an SVG: the higher, the more of that part. Pure."""
+"""The block map on a file's page, which shows the parts of the file that each machine holds.
+
+The node describes each holder with strings of digits, one digit for each part of the file, from 0 (none of it) to 9
+(all of it). `rows` turns these into SVG areas for `files.py`: the higher the area, the more of that part the machine
+has.
+"""
 
 from __future__ import annotations
 
@@ -10,17 +15,19 @@ from ralnode.api.tree_answers import HolderLine
 from ralnode_ui_web.words import percent
 
 _FULL: Final = 9
-"""The digit of a part that is there in full; a box of the map is as high."""
+"""The digit of a complete part, which is also the height of a row in SVG units."""
 
 
 @dataclass(frozen=True, slots=True)
 class MapRow:
+    """One machine's row of the map. `cells` is the number of parts, and `text` describes the row in words."""
+
     node: str
     cells: int
     copies: str
-    """A path: copies, …"""
+    """The SVG path of the parts that the machine holds as replicas."""
     there: str
-    """… and all that this machine can send."""
+    """The SVG path of all parts that the machine can send, whether they are replicas or not."""
     text: str
 
 

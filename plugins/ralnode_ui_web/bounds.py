@@ -1,26 +1,30 @@
-"""All limits of the page, with their units and reasons."""
+"""The limits of the web page on sign-ins, requests, listings and thumbnails, each with its reason where that is not
+obvious.
+"""
 
 from __future__ import annotations
 
 from typing import Final
 
 SIGN_INS_PER_MINUTE: Final = 5
-"""Per address (an IPv6 network of 64 bits counts as one)."""
+"""The sign-in attempts allowed from one address. An IPv6 /64 network counts as one address."""
 
 SIGN_INS_PER_MINUTE_ALL: Final = 30
-"""From all addresses together: each takes a third of a second of scrypt."""
+"""The sign-in attempts allowed from all addresses together. Each costs a third of a second of scrypt."""
 
 WARN_SECONDS: Final = 5.0
-"""Between two lines of the event log about failed sign-ins."""
+"""The shortest time between two lines about failed sign-ins in the event log."""
 
 SESSIONS_MAX: Final = 16
-"""The one used longest ago ends when another begins."""
+"""The most sessions at a time. A further sign-in ends the least recently used session."""
 
 FLASHES_MAX: Final = 8
+"""The most messages that a session queues for its next page."""
 
 LINK_SECONDS: Final = 15 * 60
+"""How long a one-time sign-in link is valid."""
 LINKS_MAX: Final = 8
-"""Unused one-time links; a new one replaces the oldest."""
+"""The most unused one-time links. A further link replaces the oldest."""
 
 TOKENS_MAX: Final = 64
 TOKEN_DAYS: Final = 90
@@ -30,16 +34,16 @@ PASSWORD_CHARS_MIN: Final = 8
 PASSWORD_BYTES_MAX: Final = 1024
 
 BODY_BYTES_MAX: Final = 256 * 1024
-"""For forms and JSON, not for uploads: the names of all that can be ticked on a page."""
+"""The largest form or JSON body; uploads are exempt. It fits the names of all files that can be ticked on one page."""
 
 BODY_SECONDS_MAX: Final = 15.0
 FIELDS_MAX: Final = 256
 
 UPLOAD_STALL_SECONDS: Final = 60.0
-"""An upload without data for this long is ended; it can be resumed."""
+"""An upload that sends no data for this long is ended. It can be resumed."""
 
 UPLOADS_MAX: Final = 4
-"""At once; each holds about 40 MiB."""
+"""The most concurrent uploads. Each holds about 40 MiB of memory."""
 
 DRAIN_BYTES_MAX: Final = 16 * 1024 * 1024
 DRAIN_SECONDS_MAX: Final = 5.0
@@ -51,49 +55,58 @@ SEND_SECONDS_MAX: Final = 60.0
 CONNECTIONS_MAX: Final = 160
 
 CLOSE_SECONDS: Final = 0.5
-"""For running responses when the page stops."""
+"""How long running responses may continue when the page stops."""
 
 STREAMS_PER_VISITOR_MAX: Final = 8
-"""Of [ui.web] viewers_max: a browser opens 6 connections, however many tabs it has."""
+"""One visitor's share of the `[ui.web] viewers_max` live streams. A browser opens at most 6 connections, however many
+tabs it has.
+"""
 
 STATUS_ENTRIES: Final = 1000
 STATUS_ENTRIES_MAX: Final = 10_000
-"""Files and folders in one answer of /api/v1/status."""
+"""The most files and folders in one answer of /api/v1/status or /api/v1/files."""
 
 QUERY_CHARS_MAX: Final = 200
 FOLDER_PAGE: Final = 200
-"""Files and folders on one page of a folder."""
+"""The default number of entries in one answer of /api/v1/files."""
 
 FOLDER_SORTED_MAX: Final = 2000
-"""Of a larger folder one part after the other is sorted: so many names hold up the event loop for less than 50 ms."""
+"""The most entries that are sorted together; a larger folder is shown in parts of this size. Sorting them blocks the
+event loop for less than 50 ms.
+"""
 
 FOUND_MAX: Final = 1000
+"""The most search results that are shown."""
 
 TEXT_BYTES_MAX: Final = 64 * 1024
-"""Shown of a text on the page of its file."""
+"""How much of a text file is shown on its page."""
 
 SMALL_PICTURE_BYTES_MAX: Final = 300 * 1024
-"""Up to this size an SVG or AVIF picture stands for itself in a list."""
+"""An SVG or AVIF picture up to this size serves as its own thumbnail."""
 
 PICTURE_BYTES_MAX: Final = 64 * 1024 * 1024
 PICTURE_PIXELS_MAX: Final = 64_000_000
-"""As decoded: phones take 50 million, and a large JPEG is decoded at an eighth of its width."""
+"""The most pixels that are decoded. Phones take photos of 50 million, and a large JPEG is decoded at an eighth of its
+width.
+"""
 
 PICTURE_READ_SECONDS_MAX: Final = 60.0
 DECODE_SECONDS_MAX: Final = 30
-"""A small ARM board needs many seconds for a large HEIC photo."""
+"""The time limit for one thumbnail. A small ARM board needs many seconds for a large HEIC photo."""
 
 DECODERS_MAX: Final = 2
 DECODER_MEMORY_BYTES_MAX: Final = 768 * 1024 * 1024
-"""Address space of each: a HEIC photo of 50 million pixels fits."""
+"""The address space of each decoder process. A HEIC photo of 50 million pixels fits."""
 
 DECODER_IDLE_SECONDS: Final = 15.0
 THUMBNAIL_BYTES_MAX: Final = 512 * 1024
 
 PICTURES_WAITING_MAX: Final = 32
-"""For a decoder; further ones get the icon for now. A browser asks for 6 at once."""
+"""The most pictures that wait for or use a decoder; further requests get an icon instead. A browser asks for 6
+at once.
+"""
 
 FAILED_PICTURES_MAX: Final = 10_000
-"""Remembered, so that they are not decoded again: about 1 MB."""
+"""How many undecodable pictures are remembered, so that they are not tried again. The list takes about 1 MB."""
 
 INDEX_DIGITS_MAX: Final = 12

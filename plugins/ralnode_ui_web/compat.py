@@ -1,4 +1,8 @@
-"""The routes, fields and JSON keys of the page in release 5bd0c8b. The guard treats them like all others."""
+"""The routes, form fields and JSON keys that the page had in release 5bd0c8b, kept for old scripts and bookmarks.
+
+That release, the first, called a top-level file or folder a *source*. The guard checks these routes like all others.
+`json_api.py` adds the old status keys, and `actions.py` translates old forms with the functions here.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +30,7 @@ _FIGURES: Final = ("moved_bytes", "copies_min", "unreachable_count")
 
 
 class OldRoutes:
-    """Routes under /dashboard and /api/v1/sources."""
+    """The first release's routes under /dashboard and /api/v1/sources. Its pages redirect to their successors."""
 
     def __init__(self, node: NodeApi) -> None:
         self._node = node
@@ -83,7 +87,7 @@ class OldRoutes:
 
 
 class OldStatus:
-    """The old keys of /api/v1/status, cached for as long as the status itself."""
+    """The source of the first release's keys in /api/v1/status. They are cached for as long as the status itself."""
 
     def __init__(self, node: NodeApi) -> None:
         self._node = node
@@ -107,7 +111,9 @@ class OldStatus:
 
 
 async def translate_form(node: NodeApi, action: str, form: Form) -> tuple[Form, str]:
-    """Turn the `source` of a removal into its `path`. Returns the form, and the name that 5bd0c8b wanted typed."""
+    """Translate the old `source` field of a removal into `path`. Return the form, and the name that release 5bd0c8b
+    required as confirmation.
+    """
     if action != "remove" or not form.text("source") or form.text("path"):
         return form, ""
     name = await _name_of(node, form.text("source"))

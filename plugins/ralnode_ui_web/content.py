@@ -1,7 +1,8 @@
-"""What is in files: downloads with ranges, a folder as a tar, pictures and films to look at. Never served as something a browser runs.
+"""The routes that serve file content: downloads with byte ranges, folders as tar archives, inline media and thumbnails.
 
-It lies on the page's own origin, and a stored page must not act with the rights of the user who opens it. So it comes in a sandbox, as
-an attachment of no known type; to be shown only with a type from media.py, none of which has scripts that reach this page.
+Content comes from the page's own origin, so a stored HTML file must never run with the rights of the user who opens it.
+It is therefore sent as a sandboxed attachment without a specific type. Only the types in `media.py` are shown inline,
+and none of them can run scripts that reach the page. `link_views.py` uses `send_file` and `send_tar` for shared links.
 """
 
 from __future__ import annotations
@@ -35,14 +36,16 @@ _ALWAYS: Final = {
     "Cross-Origin-Resource-Policy": "same-origin",
 }
 _FOR_PDF: Final = "default-src 'none'; object-src 'self'; style-src 'unsafe-inline'; frame-ancestors 'none'"
-"""Browsers show no PDF in a sandbox. Scripts in it run in the viewer, which has a sandbox of its own."""
+"""The content security policy for PDFs, which browsers refuse to show in a sandbox. Their scripts run in the PDF
+viewer's own sandbox.
+"""
 _NAME_CHARS_MAX: Final = 200
 _NOT_IN_NAMES: Final = re.compile(r'[\x00-\x1f\x7f/\\:*?"<>|\u200e\u200f\u202a-\u202e\u2066-\u2069]')
-"""What no file system takes, and marks that turn text round (`gpj.exe`)."""
+"""Characters that file systems reject, and bidirectional marks that could disguise a name such as `gpj.exe`."""
 
 
 class Contents:
-    """Routes under /content, /api/v1/content and /small."""
+    """The routes under /content and /api/v1/content, and the thumbnails under /small."""
 
     def __init__(self, node: NodeApi) -> None:
         self._node = node
@@ -72,11 +75,13 @@ class Contents:
         raise UsageError(f"{found.name[:80]!r} is a link to another file; only files and folders can be downloaded")
 
     async def small(self, request: Request) -> Response:
-        """Return the thumbnail of a picture, or lead to an icon."""
+        """Return the thumbnail of a picture, or redirect to an icon."""
         return await self.thumbnail(request, await self._node.open(request.path_params["path"]))
 
     async def thumbnail(self, request: Request, found: Reading) -> Response:
-        """SVG and AVIF are not decoded here: small ones stand for themselves."""
+        """Return the thumbnail of an open file, or redirect to an icon. SVG and AVIF are not decoded; a small file is
+        sent as it is.
+        """
         kind = type_of(found.name) if found.kind == "file" else ""
         data = b""
         with suppress(UnavailableError):
@@ -91,7 +96,9 @@ class Contents:
 
 
 async def send_file(request: Request, found: Reading, tag: str = "") -> Response:
-    """With `show` in the address to be looked at, where browsers can. `tag` is its ETag in place of the CID."""
+    """Send a file or one byte range of it. With `show` in the query, a type that browsers can display is sent inline.
+    `tag` replaces the CID as the ETag.
+    """
     etag = f'"{tag or cid.to_text(found.cid)}"'
     shown = type_of(found.name) if "show" in request.query_params else ""
     how = disposition(found.name, "inline" if shown else "attachment")
@@ -104,7 +111,7 @@ async def send_file(request: Request, found: Reading, tag: str = "") -> Response
         spans = wanted_spans(request.headers, found.size_bytes, etag)
     except UnsatisfiableError:
         return Response(None, 416, {**headers, "Content-Range": f"bytes */{found.size_bytes}"})
-    is_part = len(spans) == 1  # of several at once the RFC allows to send all
+    is_part = len(spans) == 1  # the RFC allows answering several ranges with the whole file
     start, stop = spans[0] if is_part else (0, found.size_bytes)
     headers["Content-Length"] = str(stop - start)
     if is_part:
@@ -116,7 +123,9 @@ async def send_file(request: Request, found: Reading, tag: str = "") -> Response
 
 
 async def send_tar(found: Reading, remark: str = "") -> Response:
-    """What is wrong with the folder itself is said; what shows deeper down can only cut the answer off."""
+    """Stream a folder as a tar archive, with `remark` added to its name. An error in the first piece becomes an error
+    response; a later one can only cut the download off.
+    """
     headers = {**_ALWAYS, "Content-Disposition": disposition(f"{found.name}{remark}.tar")}
     pieces = _in_words(write_tar(found, safe_name(found.name)))
     return StreamingResponse(await _begun(pieces), 200, headers, "application/x-tar")
@@ -135,7 +144,7 @@ async def _begun(pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
 
 
 async def _in_words(pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-    """Raises RefusedError."""
+    """Pass on the pieces of a tar archive, and turn a DagError into a RefusedError that tells the user what to do."""
     try:
         async for piece in pieces:
             yield piece
@@ -146,13 +155,15 @@ async def _in_words(pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
 
 
 def disposition(name: str, how: str = "attachment") -> str:
-    """RFC 6266: for every client a plain name, for new ones the whole of it."""
+    """Return a Content-Disposition header (RFC 6266) with an ASCII name for old clients and the UTF-8 name for all
+    others.
+    """
     whole = safe_name(name)
     plain = re.sub(r"[^A-Za-z0-9 ._()+,=@~-]", "_", whole)
     return f"{how}; filename=\"{plain}\"; filename*=UTF-8''{quote(whole.encode('utf-8', 'replace'), safe='')}"
 
 
 def safe_name(name: str) -> str:
-    """A name that leads nowhere and hides nothing."""
+    """Return a name that is safe to save under: without path separators, control characters or bidirectional marks."""
     found = _NOT_IN_NAMES.sub("_", name.encode("utf-8", "replace").decode())[-_NAME_CHARS_MAX:].strip(" .")
     return found or "download"

@@ -1,4 +1,8 @@
-"""What is still to be copied, by machine, and how long it takes; one sentence when there is nothing. Pure."""
+"""The view model of the "copies" panel on the details tab: how much each machine still has to copy, and how long that
+will take.
+
+`pages.py` builds it from the cluster status. The module does no IO.
+"""
 
 from __future__ import annotations
 
@@ -13,18 +17,22 @@ from ralnode_ui_web.words import listed, percent
 
 @dataclass(frozen=True, slots=True)
 class Queue:
+    """One machine's backlog. `left` is the missing amount as text."""
+
     node: str
     left: str
     percent: int
-    """How much of what it should store is there."""
+    """The percentage of its planned blocks that the machine already holds."""
 
 
 @dataclass(frozen=True, slots=True)
 class Copies:
+    """The content of the panel: a summary sentence, the backlogs, and two sparklines of the last hour."""
+
     sentence: str
     is_well: bool
     queues: tuple[Queue, ...]
-    """Of machines that lack something, the longest first."""
+    """The backlogs of the online machines that lack blocks, largest first."""
     deficit_spark: Spark | None
     traffic_spark: Spark | None
 
@@ -47,7 +55,7 @@ def copies(status: ClusterStatus, history: History) -> Copies:
 
 
 def left_bytes(status: ClusterStatus) -> int:
-    """Still to be copied to machines that have room for it; the rest of `deficit_bytes` has no place."""
+    """Return the bytes still to be copied to machines that have room. The rest of `deficit_bytes` has nowhere to go."""
     return sum(node.missing_bytes for node in status.nodes if node.activity not in FULL)
 
 

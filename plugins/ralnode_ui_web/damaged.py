@@ -1,4 +1,7 @@
-"""The list of files that cannot be read, and the download of a folder without them."""
+"""The list of files that cannot be read, as a page and as JSON, and a view of a folder that leaves those files out.
+
+`content.py` uses that view, `readable_part`, to offer the rest of a damaged folder as a tar archive.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ _FILES_SHOWN: Final = 200
 
 
 class DamagedList:
-    """Routes /damaged and /api/v1/damaged."""
+    """The routes under /damaged and /api/v1/damaged."""
 
     def __init__(self, node: NodeApi, replies: Replies) -> None:
         self._node = node
@@ -49,7 +52,9 @@ class DamagedList:
 
 
 async def readable_part(node: NodeApi, path: str, folder: Reading) -> Reading:
-    """Return a folder without its damaged files, with a text file that lists them. Raises RefusedError."""
+    """Return a folder without its damaged files, plus a text file that lists them. An undamaged folder is returned as
+    it is. Raises RefusedError for a damaged folder that was added as a whole by its CID.
+    """
     page = await node.tree.damaged(path)
     files = list(page.files)
     while page.next:
@@ -67,7 +72,7 @@ def _line(file: DamagedFile) -> str:
 
 
 class _Note:
-    """A `Reading` of the list of what is left out."""
+    """An in-memory text file, in the form of a `Reading`, that lists the files left out of a download."""
 
     kind, cid, target, mtime_ms, is_executable = "file", b"", "", 0, False
 
@@ -87,7 +92,7 @@ class _Note:
 
 
 class _Part:
-    """A `Reading` of a folder without some paths."""
+    """A `Reading` of a folder that hides the paths in `left_out` and adds `note` as its last entry."""
 
     kind, cid, size_bytes, target, mtime_ms, is_executable = "directory", b"", 0, "", 0, False
 

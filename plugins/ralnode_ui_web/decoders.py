@@ -1,4 +1,8 @@
-"""The processes that run thumbnail_worker.py: started on demand, ended when idle, too slow or at stop."""
+"""The pool of subprocesses that run `thumbnail_worker.py` for `thumbnails.py`.
+
+A process is started on demand and reused. It is killed after an error or a timeout, when it has been idle for a while,
+and when the page stops.
+"""
 
 from __future__ import annotations
 
@@ -14,20 +18,22 @@ from ralnode.api import Reading, UnavailableError
 from ralnode_ui_web import bounds
 
 _INHERITED: Final = ("LD_LIBRARY_PATH", "PYTHONHOME", "_PYI_")
-"""What Python and the executable need to find their own files. Other variables may hold secrets."""
+"""Prefixes of the environment variables that Python and the frozen executable need to find their files. Other variables
+are withheld, because they may hold secrets.
+"""
 
 
 class PictureError(Exception):
-    """This content has no thumbnail."""
+    """No thumbnail can be made from this content."""
 
 
 class Decoder:
-    """One process. After any error it is not used again."""
+    """One worker process and the socket to it. It must not be used again after any error."""
 
     def __init__(self) -> None:
         self._socket, theirs = socket.socketpair()
         try:
-            # Not asyncio's subprocesses: uvloop forks the whole node for them.
+            # asyncio's subprocesses are avoided, because uvloop forks the whole node for them.
             self._process = subprocess.Popen(
                 _command(),
                 stdin=theirs.fileno(),
@@ -48,7 +54,9 @@ class Decoder:
         return self._process.poll() is None
 
     async def thumbnail(self, file: Reading) -> bytes:
-        """Return a WebP. Raises PictureError, or UnavailableError if the file cannot be read now."""
+        """Return the file's thumbnail as WebP. Raises PictureError if decoding fails, and UnavailableError if the file
+        cannot be read now.
+        """
         try:
             await self._send(file)
             async with asyncio.timeout(bounds.DECODE_SECONDS_MAX):
@@ -93,7 +101,7 @@ class Decoder:
 
 
 class Decoders:
-    """Keeps decoders for reuse, between `start` and `stop`."""
+    """A pool that keeps idle decoders for reuse. It works between `start` and `stop`."""
 
     def __init__(self) -> None:
         self._busy: set[Decoder] = set()
@@ -113,7 +121,9 @@ class Decoders:
         await asyncio.gather(*self._closing)
 
     async def thumbnail(self, file: Reading) -> bytes:
-        """See `Decoder.thumbnail`. Each concurrent call takes a process."""
+        """Run `Decoder.thumbnail` in an idle or new process. Each concurrent call takes its own process, so the caller
+        must limit them.
+        """
         decoder = self._take()
         self._busy.add(decoder)
         try:

@@ -1,4 +1,7 @@
-"""What is in a folder, or was found, as rows in the order and pages that people ask for; and how safe each top-level name is. Pure."""
+"""The view model of a folder listing or search result: its rows, their order, and the split into pages.
+
+It also labels top-level files and folders with their health. `files.py` and `pages.py` call it, and it does no IO.
+"""
 
 from __future__ import annotations
 
@@ -28,11 +31,12 @@ _WORDS: Final[Mapping[Health, str]] = {
     Health.AT_RISK: "at risk",
     Health.UNAVAILABLE: "cannot be opened",
 }
+"""The label for each health. `{}` stands for the number of copies, such as "2 copies"."""
 
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """How safe a file or folder at the top is."""
+    """The health label of a file or folder, with the CSS class that colours it."""
 
     name: str
     text: str
@@ -41,17 +45,19 @@ class State:
 
 @dataclass(frozen=True, slots=True)
 class Row:
+    """One file or folder in a listing."""
+
     path: str
-    """Whole, from the top."""
+    """The full path in the pool."""
     name: str
-    """As it is shown: of what was found, with its folder."""
+    """The name that is shown. For a search result it is the path below the searched folder."""
     is_folder: bool
     size_bytes: int
     changed_unix_ms: int
     file_count: int = 0
-    """Of a folder."""
+    """The number of files in a folder."""
     state: State | None = None
-    """Where something is wrong."""
+    """The health label, or None if nothing needs attention."""
 
     @property
     def icon(self) -> str:
@@ -60,7 +66,7 @@ class Row:
 
     @property
     def picture(self) -> str:
-        """Where its small picture is, under an address that changes with the file; empty if it has none."""
+        """The URL of the thumbnail, which changes whenever the file does. It is empty unless the file is a picture."""
         if self.is_folder or self.icon != "image":
             return ""
         return f"{address('small', self.path)}?{urlencode({'v': f'{self.changed_unix_ms}-{self.size_bytes}'})}"
@@ -76,16 +82,16 @@ ORDER_NAMES: Final = {"name": "By name", "new": "Latest first", "size": "Largest
 
 @dataclass(frozen=True, slots=True)
 class Query:
-    """What the address of a folder asks for; it can say anything."""
+    """The parameters in a folder's URL. They are untrusted input, which `of` limits or replaces with defaults."""
 
     path: str = ""
     text: str = ""
     order: str = "name"
     page: int = 1
     start: str = ""
-    """Of folders that are too large to be sorted: what the part before gave as next."""
+    """The cursor into a folder that is too large to sort as a whole: the `next` of the previous part."""
     at: str = ""
-    """The time at which the folder is shown, as after `@`; empty for now."""
+    """The time at which the folder is shown, in the syntax that follows `@` in a path. Empty means now."""
 
     @staticmethod
     def of(path: str, params: Mapping[str, str]) -> Query:
@@ -105,6 +111,7 @@ class Query:
         return Query(path, order=self.order, at=self.at).href()
 
     def href(self, **changes: Any) -> str:
+        """Return the URL of this query with some fields changed. Default values are left out."""
         query, usual = replace(self, **changes), Query()
         given = {"q": query.text, "order": query.order, "page": query.page, "start": query.start, "at": query.at}
         plain = {"q": usual.text, "order": usual.order, "page": usual.page, "start": usual.start, "at": usual.at}
@@ -114,21 +121,26 @@ class Query:
 
 @dataclass(frozen=True, slots=True)
 class Page:
+    """One page of a sorted listing. `first` is the number of its first row, counted from 1."""
+
     query: Query
     rows: Sequence[Row]
     first: int
     count: int
-    """Of all pages."""
+    """The number of rows on all pages together."""
     is_last: bool
 
     @property
     def is_gallery(self) -> bool:
-        """Mostly photos and videos: shown as pictures. Videos alone have no pictures to show."""
+        """Whether to show tiles: most rows are photos or videos, and at least one is a photo, since videos have no
+        thumbnails.
+        """
         icons = [row.icon for row in self.rows]
         return "image" in icons and icons.count("image") + icons.count("video") > len(icons) // 2
 
 
 def page_of(rows: Iterable[Row], query: Query, page_size: int) -> Page:
+    """Sort the rows and return the page that the query asks for, or the nearest page that exists."""
     found = sorted(rows, key=_ORDERS[query.order])
     page = min(max(1, query.page), max(1, -(-len(found) // page_size)))
     start = (page - 1) * page_size
@@ -137,14 +149,14 @@ def page_of(rows: Iterable[Row], query: Query, page_size: int) -> Page:
 
 
 def is_listed(line: ListingLine | DeletedLine) -> bool:
-    """False for the files in which macOS keeps its own notes."""
+    """Tell whether an entry is shown. The metadata files of macOS (`._*` and `.DS_Store`) are hidden."""
     name = line.path.rpartition("/")[2]
     is_folder = line.is_folder if isinstance(line, DeletedLine) else line.kind == "directory"
     return is_folder or not (name.startswith("._") or name == ".DS_Store")
 
 
 def row_of(folder: str, line: ListingLine, top: EntryStatus | None) -> Row:
-    """Make the row for an entry of a folder. `top` is what the status says of it, if it is at the top."""
+    """Make the row for an entry of a folder. `top` is the entry's status if it is at the top level of the pool."""
     return Row(
         path=f"{folder}/{line.path}".lstrip("/"),
         name=line.path,
@@ -162,7 +174,7 @@ def _damage(line: ListingLine) -> State | None:
 
 
 def short(status: ClusterStatus) -> tuple[State, ...]:
-    """Files and folders that need attention, the least safe first."""
+    """Return the labels of the top-level files and folders that need attention, the least safe first."""
     found = sorted(
         (entry for entry in status.entries if entry.needs_attention),
         key=lambda entry: (_RANK[entry.health], natural(entry.name)),
@@ -171,6 +183,7 @@ def short(status: ClusterStatus) -> tuple[State, ...]:
 
 
 def state(entry: EntryStatus) -> State:
+    """Return the health label of a top-level file or folder."""
     fewest, *more = sorted({entry.copies, *entry.other_copies})
     text = _WORDS[entry.health].format(f"{fewest} to {more[-1]} copies" if more else counted(fewest, "copy", "copies"))
     if entry.is_folder and entry.health is Health.UNAVAILABLE:

@@ -1,4 +1,8 @@
-"""The tab of files: folders, one file with its preview and versions, the trash, and why a block is where it is."""
+"""The routes of the files tab: folders now and in the past, a file with its preview and versions, the trash, a path's
+settings, and the planner's reasons for a block's placement.
+
+The handlers read the node's tree, build rows with `filelist.py`, and render templates.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +31,7 @@ from ralnode_ui_web.words import address, clock, listed, natural, sentence, vers
 
 
 class Files:
-    """Routes /files, /trash, /settings, /why and /damaged."""
+    """The routes under /files, /trash, /settings, /why and /damaged."""
 
     def __init__(self, node: NodeApi, status_views: StatusViews, replies: Replies, files_shown: int) -> None:
         self._files_shown = files_shown
@@ -49,7 +53,7 @@ class Files:
         ]
 
     async def show(self, request: Request) -> Response:
-        """A folder, or what in it and below has the words that were searched for; or a file."""
+        """Show a folder, the results of a search in and below it, or a file."""
         path = await self._node.tree.resolve(request.path_params.get("path", "").strip("/"))
         query = Query.of(path, request.query_params)
         if query.at:
@@ -73,7 +77,9 @@ class Files:
         )  # fmt: skip
 
     async def _past(self, request: Request, query: Query) -> Response:
-        """Show a folder as it was. If nothing is kept from then, another day can be chosen."""
+        """Show a folder as it was at `query.at`. If nothing is kept from that time, the page offers to choose another
+        day.
+        """
         path, parts = query.path, query.path.split("/")
         show = partial(
             self._status_views.tab, request, "past.html", View("files", parts[0]), path=path, query=query, orders=ORDER_NAMES,
@@ -98,7 +104,9 @@ class Files:
         )  # fmt: skip
 
     async def change(self, request: Request) -> Response:
-        """In a folder: makes one, or deletes or moves what was ticked. Nothing is asked first, so nothing is deleted that has no trash."""
+        """Create a subfolder, or delete or move the ticked entries of a folder. There is no confirmation step, so a
+        deletion that could not be undone is refused.
+        """
         path, form, who = request.path_params.get("path", "").strip("/"), request.state.form, request.state.who
         name, picked, tree = form.text("name").strip().strip("/"), form.texts("item"), self._node.tree
         match form.text("do"):
@@ -132,10 +140,10 @@ class Files:
             )
 
     async def _file(self, request: Request, path: str) -> Response:
-        """Which parts of it each machine has is asked now, since nobody keeps a list."""
+        """Show a file's page. The machines are asked now which parts they hold, because no node keeps such a list."""
         try:
             found = await self._node.tree.describe(path)
-        except NotFoundError:  # it is in a folder that came by its CID, or an earlier version
+        except NotFoundError:  # the file is inside a folder that was added by CID, or is an earlier version
             return go_to(address("content", path))
         versions = (await self._node.tree.history(path)).versions
         before, mtime_ms, after = await self._beside(path)
@@ -150,10 +158,12 @@ class Files:
         )  # fmt: skip
 
     async def _beside(self, path: str) -> tuple[str, int, str]:
-        """The files before and after it in its folder, to look through photos; between them when it was changed."""
+        """Return the previous file in the folder, this file's modification time in milliseconds, and the next file. The
+        neighbours let users page through photos.
+        """
         folder, _, name = path.rpartition("/")
         found = await self._node.tree.browse(folder, limit=FOLDER_SORTED_MAX)
-        if found.next and name not in {line.path for line in found.entries}:  # then only the next
+        if found.next and name not in {line.path for line in found.entries}:  # a large folder: find only the next file
             found = await self._node.tree.browse(folder, name, 2)
         rows = [row_of(folder, line, None) for line in found.entries if line.kind == "file" and is_listed(line)]
         rows.sort(key=lambda row: natural(row.name))
@@ -164,7 +174,7 @@ class Files:
         return "".join(row.path for row in before), rows[at].changed_unix_ms, "".join(row.path for row in after)
 
     async def _text(self, path: str) -> str:
-        """The beginning of a text; of others nothing."""
+        """Return the beginning of a text file, or "" for a file that is of another type, binary or unavailable."""
         if type_of(path) != TEXT:
             return ""
         try:
@@ -208,7 +218,9 @@ class Files:
 async def with_sizes(
     node: NodeApi, folder: str, lines: Sequence[ListingLine], time_ms: int | None = None, known: Container[str] = ()
 ) -> Sequence[ListingLine]:
-    """Count the files in the subfolders, but for the `known` ones and those that came by a CID."""
+    """Return the lines with file counts and total sizes filled in for subfolders, except those in `known` and those
+    added by CID.
+    """
     names = (line.path for line in lines if line.kind == "directory" and not line.cid and line.path not in known)
     if not (paths := [joined(folder, name) for name in names]):
         return lines
@@ -224,6 +236,6 @@ def joined(folder: str, name: str) -> str:
 
 
 def above(path: str) -> tuple[tuple[str, str], ...]:
-    """(address, name) of the folders that lead to it."""
+    """Return the breadcrumbs of a path: the URL and name of each folder above it."""
     parts = path.split("/")
     return tuple((address("files", "/".join(parts[:count])), parts[count - 1]) for count in range(1, len(parts)))

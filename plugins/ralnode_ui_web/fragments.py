@@ -1,4 +1,8 @@
-"""Renders the parts of the page that are updated live. Each is what stands in the element with its name as id."""
+"""The rendering of the HTML fragments that are updated live, and the tracking of which fragments a browser already has.
+
+A fragment is the content of the element whose id is the fragment's name. `status_views.py` puts the fragments into a
+page, and then streams those that change.
+"""
 
 from __future__ import annotations
 
@@ -17,26 +21,27 @@ _PARTS: Final = {
     "machines": ("repairs", "nodes", "sharing"),
     "details": ("copies", "short", "room", "events", "plan"),
 }
+"""The fragments of each tab, besides those that all tabs have. Each has a template in `templates/parts/`."""
 
 
 class View(NamedTuple):
-    """What a browser looks at."""
+    """The part of the page that a browser has open. Equal views share their rendered fragments."""
 
     tab: str
-    """files, machines or details."""
+    """The open tab: "files", "machines" or "details"."""
     entry: str = ""
-    """The name at the top that the open folder is in."""
+    """The top-level name that contains the open folder, or "" at the top."""
     may_change: bool = False
 
 
 class Seen:
-    """What one browser shows, as a hash per fragment, so that only changes are sent."""
+    """A hash of each fragment that one browser shows, so that only changes are sent to it."""
 
     def __init__(self) -> None:
         self._hashes: dict[str, int] = {}
 
     def news(self, fragments: Fragments) -> Iterator[tuple[str, Markup]]:
-        """(name, HTML) of each fragment that changed, and remembers it as shown."""
+        """Yield the name and HTML of each fragment that has changed, and record it as shown."""
         for name, html in fragments.items():
             if self._hashes.get(name) != hash(html):
                 self._hashes[name] = hash(html)
@@ -44,10 +49,12 @@ class Seen:
 
 
 def fragments_of(templates: Environment, page: Page, view: View) -> Fragments:
-    """Of a folder only a mark that changes with it: the page then fetches its list."""
+    """Render the fragments of a view. For a folder, only a hash named `mark` is included; the browser fetches the
+    listing again when that hash changes.
+    """
 
     def part(name: str) -> Markup:
-        # From a template with autoescape on, so what stands in it has been escaped.
+        # The template has autoescape on, so its output is safe to mark as HTML.
         return Markup(templates.get_template(f"parts/{name}.html").render(page=page, may_change=view.may_change))  # noqa: S704
 
     found = {"truth": part("truth"), "spoken": escape(page.truth.spoken)}

@@ -1,5 +1,8 @@
-"""What every request passes first: a host name of ours, a role that may, a page of ours as its origin, a bounded body; and
-headers that keep the page shut. Everything that is not named here as public asks for the right to look, every change for admin.
+"""The middleware that checks every request to the page before it reaches a route.
+
+`Guard` checks the Host header, identifies the visitor, checks the origin of changes and the visitor's rights, and reads
+forms with limits on size and time. It adds security headers to every response. Unless `needed_scope` says otherwise,
+reading needs the scope `view` and every change needs `admin`.
 """
 
 from __future__ import annotations
@@ -27,7 +30,7 @@ HEADERS: Final = {
     "connect-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'",
     "X-Content-Type-Options": "nosniff",
     "X-Frame-Options": "DENY",
-    # Not no-referrer: browsers would then send `Origin: null` with our own forms.
+    # With no-referrer, browsers would send `Origin: null` for the page's own forms.
     "Referrer-Policy": "same-origin",
     "Cross-Origin-Opener-Policy": "same-origin",
     "Cross-Origin-Resource-Policy": "same-origin",
@@ -35,17 +38,19 @@ HEADERS: Final = {
 }
 _PUBLIC: Final = frozenset({"/healthz", "/readyz", "/safez", "/sign-in", "/sign-in/link", "/sign-out", "/favicon.ico"})
 SHARED: Final = "/s/"
-"""Anybody may read below this: link_views.py checks the secret that follows, which must reach no log and no other site."""
+"""The prefix of shared links, which need no sign-in. `link_views.py` checks the secret that follows it. That secret
+must not reach a log or another site.
+"""
 _FOR_SHARED: Final = HEADERS | {"Referrer-Policy": "no-referrer", "X-Robots-Tag": "noindex"}
 _UPLOADS: Final = frozenset({"/actions/upload", "/api/v1/upload"})
 _STREAMS: Final = frozenset({"/live"})
-"""What must end when its session does."""
+"""The paths of long-lived responses, which must end when the visitor's session ends."""
 _SAFE: Final = ("GET", "HEAD")
 _LOG: Final = logging.getLogger("ralnode.ui web")
 
 
 class BodyError(Exception):
-    """The body is refused. Nothing was changed."""
+    """A request body is refused, with this HTTP status. Nothing was changed."""
 
     def __init__(self, status: int, text: str) -> None:
         super().__init__(text)
@@ -54,7 +59,7 @@ class BodyError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Form:
-    """Fields by name. `text` returns the first of that name."""
+    """The fields of a form or JSON body. A name may have several values: `text` returns the first, and `texts` all."""
 
     fields: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
@@ -66,7 +71,9 @@ class Form:
 
 
 async def read_body(receive: Receive, announced: str | None) -> bytes:
-    """Raises BodyError."""
+    """Read a whole request body. `announced` is the Content-Length header. Raises BodyError if the body is too large,
+    too slow or cut off.
+    """
     if announced is not None and (not announced.isdigit() or int(announced) > BODY_BYTES_MAX):
         raise BodyError(413, f"A form can have at most {BODY_BYTES_MAX:,} bytes.")
     body = bytearray()
@@ -86,7 +93,7 @@ async def read_body(receive: Receive, announced: str | None) -> bytes:
 
 
 def parse_form(body: bytes) -> Form:
-    """Raises BodyError."""
+    """Parse a URL-encoded form. Raises BodyError if it is malformed or has too many fields."""
     try:
         pairs = parse_qsl(body.decode("ascii"), keep_blank_values=True, max_num_fields=FIELDS_MAX, errors="strict")
     except ValueError as error:
@@ -95,7 +102,9 @@ def parse_form(body: bytes) -> Form:
 
 
 def parse_json(body: bytes) -> Form:
-    """An object with the same fields as a form has: texts, numbers, truth, lists of these. Raises BodyError, UsageError."""
+    """Parse a JSON object into a form. Strings, numbers, booleans and lists of these become text values. Raises
+    BodyError if the body is not a JSON object, and UsageError for any other value.
+    """
     try:
         table = json.loads(body or b"{}")
     except (ValueError, RecursionError) as error:
@@ -116,14 +125,14 @@ def _text(value: Any) -> str:
 
 
 def parse_number(text: str, name: str, least: int, most: int) -> int:
-    """Read a whole number from a query. Raises UsageError."""
+    """Parse the query parameter `name` as a whole number. Raises UsageError unless it is from `least` to `most`."""
     if not text.isascii() or not text.isdigit() or len(text) > 12 or not least <= int(text) <= most:
         raise UsageError(f"{name} = {text[:40]!r}: must be a number from {least:,} to {most:,}")
     return int(text)
 
 
 def needed_scope(method: str, path: str) -> str:
-    """The right that a request needs; "" for none."""
+    """Return the scope that a request needs, or "" if it is public."""
     if path in _PUBLIC or path.startswith("/static/") or (method in _SAFE and path.startswith(SHARED)):
         return ""
     if path == "/metrics":
@@ -136,8 +145,10 @@ def needed_scope(method: str, path: str) -> str:
 
 
 def log_failure(request: Request, error: Exception) -> None:
-    """Log what no route has handled. An answer that fails half-way is cut off, so that the client notices; that is no bug."""
-    reason = error.__cause__ if isinstance(error, RuntimeError) else error  # Starlette wraps what comes too late
+    """Log an exception that no route has handled. An expected error in the middle of a response is only a warning: the
+    response is cut off so that the client notices.
+    """
+    reason = error.__cause__ if isinstance(error, RuntimeError) else error  # Starlette wraps errors after the headers
     if request.state.has_answer_begun and isinstance(reason, (RalnodeError, OSError)):
         asked = "a shared link" if request.url.path.startswith(SHARED) else request.url.path[:200]
         _LOG.warning("the answer to %s was cut off: %s", asked, reason)
@@ -146,10 +157,11 @@ def log_failure(request: Request, error: Exception) -> None:
 
 
 class Guard:
-    """ASGI middleware. Behind it `request.state.who` is the visitor, and `request.state.form` the fields of a change.
+    """The ASGI middleware in front of all routes. It sets `request.state.who` to the visitor, and `request.state.form`
+    to the fields of a change.
 
-    A change must come from a page of ours by its `Origin`, which browsers send with it and no page can choose. So no token has
-    to be woven into every form.
+    Against cross-site request forgery, a change without an API token must have this site as its `Origin`. Browsers set
+    that header and no page can forge it, so forms need no CSRF token.
     """
 
     def __init__(self, app: ASGIApp, auth: Authenticator, hosts: Hosts, replies: Replies) -> None:
@@ -178,7 +190,7 @@ class Guard:
             await answer(scope, receive, passage.send)
 
     async def _check(self, request: Request, passage: _Passage) -> Any:
-        """None, or the answer to give instead."""
+        """Return None if the request may pass, or else the `Trouble` or response to send instead."""
         method = request.method
         if not self._hosts.is_ours(request.headers.get("host", "")):
             text = "ralnode does not accept this host name. Use the IP address, or add the name to [ui.web] hosts."
@@ -202,7 +214,7 @@ class Guard:
         return await _take_body(request, passage.receive)
 
     def _foreign(self, request: Request) -> str:
-        """Why this is no request of a page of ours; empty when it is one."""
+        """Return the reason why a request does not come from this site's own pages, or "" if it does."""
         headers = request.headers
         origin = headers.get("origin") or headers.get("referer", "")
         if not origin or not self._hosts.is_from_us(origin, headers.get("host", ""), request.url.scheme):
@@ -212,7 +224,9 @@ class Guard:
 
 
 async def _take_body(request: Request, receive: Receive) -> Trouble | None:
-    """Forms and JSON. Raises BodyError."""
+    """Parse a form or JSON body into `request.state.form`. Return a `Trouble` for any other content type. Raises
+    BodyError for a bad body.
+    """
     kind = request.headers.get("content-type", "").partition(";")[0].strip().lower()
     body = await read_body(receive, request.headers.get("content-length"))
     if body and kind not in _PARSERS:
@@ -225,7 +239,9 @@ _PARSERS: Final = {"application/x-www-form-urlencoded": parse_form, "application
 
 
 class _Passage:
-    """One request's way in and out: headers added, a client that takes nothing cut off, streams ended with their session."""
+    """The wrapper around one request's ASGI `receive` and `send`. It adds the security headers, disconnects a client
+    that stops reading, and ends a live stream when its session ends.
+    """
 
     def __init__(self, auth: Authenticator, scope: Scope, receive: Receive, send: Send) -> None:
         self.who: Visitor | None = None

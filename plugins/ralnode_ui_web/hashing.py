@@ -1,4 +1,6 @@
-"""Passwords and secrets as hashes: scrypt for passwords, SHA-256 for random secrets. No IO."""
+"""The hashing of the page's credentials: scrypt for passwords, and SHA-256 for random secrets such as tokens and
+session ids. `accounts.py` and `sessions.py` store only these hashes.
+"""
 
 from __future__ import annotations
 
@@ -20,19 +22,25 @@ _SECRET_BYTES: Final = 32
 
 
 def password_hash(password: str) -> dict[str, Any]:
-    """Takes a third of a second; call it in a thread."""
+    """Return the record to store for a password: scrypt's parameters, a new salt and the hash. This takes a third of a
+    second, so call it in a thread.
+    """
     salt = secrets.token_bytes(16)
     return {"n": _N, "r": _R, "p": _P, "salt": salt.hex(), "hash": _scrypt(password, salt, _N, _R, _P).hex()}
 
 
 def is_password(password: str, known: Mapping[str, Any]) -> bool:
-    """Takes a third of a second; call it in a thread. Raises ValueError for an invalid record."""
+    """Tell whether a password matches a stored record. This takes a third of a second, so call it in a thread. Raises
+    ValueError for an invalid record.
+    """
     n, r, p, salt, wanted = parse_record(known)
     return hmac.compare_digest(_scrypt(password, salt, n, r, p), wanted)
 
 
 def parse_record(known: Mapping[str, Any]) -> tuple[int, int, int, bytes, bytes]:
-    """Return scrypt's n, r and p, the salt and the hash. Raises ValueError."""
+    """Return scrypt's n, r and p, the salt and the hash. Raises ValueError if the record is malformed or its parameters
+    are out of range.
+    """
     try:
         n, r, p = (int(known[key]) for key in "nrp")
         salt, wanted = bytes.fromhex(known["salt"]), bytes.fromhex(known["hash"])
@@ -44,21 +52,21 @@ def parse_record(known: Mapping[str, Any]) -> tuple[int, int, int, bytes, bytes]
 
 
 NOBODY: Final = {"n": _N, "r": _R, "p": _P, "salt": "00" * 16, "hash": "00" * 32}
-"""Checked if no password is set, so that the response time does not reveal it."""
+"""A dummy record that is checked when a role has no password, so that the response time does not reveal this."""
 
 
 def new_secret(prefix: str = "") -> str:
-    """256 random bits, for use in a URL or a header."""
+    """Return 256 random bits as text that is safe in a URL or a header."""
     return prefix + secrets.token_urlsafe(_SECRET_BYTES)
 
 
 def digest(secret: str) -> str:
-    """How a random secret is stored."""
+    """Return the hash under which a random secret is stored."""
     return hashlib.sha256(secret.encode("utf-8", "surrogatepass")).hexdigest()
 
 
 def same(one: str, other: str) -> bool:
-    """Compares in constant time; any text."""
+    """Tell in constant time whether two strings are equal. They need not be ASCII."""
     return hmac.compare_digest(one.encode("utf-8", "surrogatepass"), other.encode("utf-8", "surrogatepass"))
 
 

@@ -1,4 +1,8 @@
-"""The last hour of samples in a ring buffer, and the sparkline drawn from it. Does not query the node."""
+"""The last hour of the pool's copy backlog and this node's traffic, and the SVG sparklines that show them.
+
+`live.py` passes each status to `History.note`, and `copies.py` asks for the sparklines. The samples are kept in memory
+only.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +16,7 @@ from ralnode.api.quantities import format_duration, format_size
 
 SPAN_MS: Final = 3_600_000
 SAMPLES_MAX: Final = 720
-"""An hour at one in 5 s; of a quiet cluster one in 60 s is kept."""
+"""Enough samples for an hour at one every 5 s. While the values do not change, only one every 60 s is kept."""
 _GAP_MS_MIN: Final = 5_000
 _GAP_MS_QUIET: Final = 60_000
 WIDTH: Final = 300
@@ -24,12 +28,14 @@ class Sample:
     unix_ms: int
     deficit_bytes: int
     rate: float
-    """Bytes per second that this node receives and sends."""
+    """The bytes per second that this node receives and sends, added together."""
 
 
 @dataclass(frozen=True, slots=True)
 class Spark:
-    """Paths in a box of WIDTH by HEIGHT."""
+    """A sparkline. `area` and `line` are SVG paths in a box of WIDTH by HEIGHT, `label` describes it in words, and
+    `highest` is its peak as text.
+    """
 
     area: str
     line: str
@@ -38,17 +44,18 @@ class Spark:
 
 
 class History:
-    """`note` as often as you like; it keeps what is worth a point."""
+    """A ring buffer of the samples of the last hour."""
 
     def __init__(self) -> None:
         self._samples: deque[Sample] = deque(maxlen=SAMPLES_MAX)
 
     def note(self, status: ClusterStatus) -> None:
+        """Record a sample from the status, unless the previous sample is too recent. It may be called at any rate."""
         mine = [node for node in status.nodes if node.is_me]
         rate = sum(node.receive_bytes_per_second + node.send_bytes_per_second for node in mine)
         sample = Sample(status.unix_ms, status.deficit_bytes, rate)
         last = self._samples[-1] if self._samples else None
-        if last is not None and sample.unix_ms < last.unix_ms:  # the clock was set back: what was kept has no place
+        if last is not None and sample.unix_ms < last.unix_ms:  # the clock was set back, so old samples are misplaced
             self._samples.clear()
             last = None
         changed = last is None or (last.deficit_bytes, last.rate) != (sample.deficit_bytes, sample.rate)
@@ -62,9 +69,11 @@ class History:
         return tuple(self._samples)
 
     def deficit(self, now_ms: int) -> Spark | None:
+        """Return the sparkline of the bytes left to copy, or None without samples."""
         return self._spark([(s.unix_ms, float(s.deficit_bytes)) for s in self._samples], "left to copy", "", now_ms)
 
     def traffic(self, now_ms: int) -> Spark | None:
+        """Return the sparkline of this node's transfer rate, or None without samples."""
         return self._spark([(s.unix_ms, s.rate) for s in self._samples], "sent and received", "/s", now_ms)
 
     def _spark(self, points: list[tuple[int, float]], what: str, per: str, now_ms: int) -> Spark | None:
@@ -88,7 +97,7 @@ class History:
 
 
 def _steps(places: list[tuple[int, int]]) -> str:
-    """Straight lines; points on one pixel column are one."""
+    """Return an SVG path of straight lines through the points, leaving out repeated points."""
     parts = [f"M{places[0][0]} {places[0][1]}"]
     parts += [f"L{b[0]} {b[1]}" for a, b in pairwise(places) if a != b]
     return "".join(parts)

@@ -1,7 +1,8 @@
-"""Which host names the page accepts, and whether a request comes from one of its own pages. Pure.
+"""The checks of a request's Host and Origin headers, which `guard.py` applies.
 
-The list of names is the defence against DNS rebinding: a hostile site whose name is made to point here is not in it. An
-address written as numbers needs no list, since rebinding needs a name; but as an *origin* it must be the very one asked.
+The list of accepted host names defends against DNS rebinding: a hostile site's name may resolve to this machine, but it
+is not on the list. Any IP address is accepted as a host, because rebinding needs a name. As an origin, an IP address
+must be the one that the request was sent to, or a configured host.
 """
 
 from __future__ import annotations
@@ -15,10 +16,14 @@ _PORTS: Final = {"http": 80, "https": 443}
 
 
 class Hosts:
-    def __init__(self, configured: Iterable[str], machine: str, certified: Callable[[], Sequence[str]] = tuple) -> None:
-        """`configured`: names, with a port where browsers show one. `machine`: this machine's name, with or without its domain.
+    """The host names under which the page may be reached."""
 
-        `certified` gives the names in the page's certificate. They are accepted too; a wildcard admits nothing.
+    def __init__(self, configured: Iterable[str], machine: str, certified: Callable[[], Sequence[str]] = tuple) -> None:
+        """Collect the accepted names.
+
+        `configured` holds names from the options, with a port where browsers show one. `machine` is this machine's
+        name, with or without its domain. `certified` returns the names in the page's certificate; these are accepted
+        too, except wildcards.
         """
         self._configured = [split_host(host) for host in configured if host]
         self._certified = certified
@@ -27,13 +32,16 @@ class Hosts:
         self._names = {"localhost", *self._own, *(name for name, _port in self._configured if name)}
 
     def is_ours(self, host_header: str) -> bool:
+        """Tell whether a Host header holds an accepted name or an IP address."""
         name, _port = split_host(host_header)
         return name in self._names or is_ip(name) or name in self._exact()
 
     def for_links(self, address: str, port: int) -> str:
-        """Return a name of this machine that the certificate covers; the address if that is covered, or no name is.
+        """Return the host to put in links: a name of this machine that the certificate covers. Return `address` if the
+        certificate covers it, or covers no such name.
 
-        Of several names that nothing ties to this machine none is taken: a link's secret must not go to another.
+        If the certificate has several names and nothing ties any of them to this machine, none is used, because a
+        link's secret must not go to another machine.
         """
         certified, exact = self._certified(), self._exact()
         candidates = (
@@ -49,7 +57,7 @@ class Hosts:
         return [name for name in self._certified() if not (name == "localhost" or "*" in name or is_ip(name))]
 
     def is_from_us(self, origin: str, host_header: str, scheme: str) -> bool:
-        """`origin` is an Origin header, or a whole Referer."""
+        """Tell whether `origin`, an Origin header or a whole Referer, belongs to this site."""
         try:
             parts = urlsplit(origin)
             port = parts.port or _PORTS.get(parts.scheme, 0)
@@ -62,13 +70,16 @@ class Hosts:
             return True
         asked, asked_port = split_host(host_header)
         if name == asked and self.is_ours(host_header):
-            # A proxy that ends TLS leaves the port of a Host header out as the browser did, whatever its own scheme.
+            # A proxy that terminates TLS passes on a Host header without a port, whichever scheme it uses towards this
+            # page.
             return port == (asked_port or _PORTS.get(scheme, 0)) or (asked_port == 0 and port == _PORTS[parts.scheme])
         return port == _PORTS[parts.scheme] and (name, 0) in self._configured
 
 
 def split_host(header: str) -> tuple[str, int]:
-    """(name without brackets and final dot, port or 0). The name is empty if the header is invalid."""
+    """Split a Host header into its name, without brackets or final dot, and its port or 0. The name is empty if the
+    header is invalid.
+    """
     if any(char in header for char in "@/\\?# \t"):
         return "", 0
     try:

@@ -1,4 +1,9 @@
-"""The JSON API for reading: status in pages, folders, files and their versions, the trash, why a block is where it is, the plan, the events."""
+"""The read-only routes of the JSON API under /api/v1: status, folders, files, versions, trash, block placement, plan
+and events.
+
+Each route returns what the node's API reports. The docstrings of the handlers are published in the API reference.
+Changes go through `actions.py` and `uploading.py`.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +28,9 @@ _CACHE_SECONDS_MAX = 1.0
 
 
 class JsonApi:
-    """Caches the status for ten times as long as it took to compute, so that frequent requests stay cheap."""
+    """The read-only JSON routes. The status is cached for ten times as long as it took to compute, at most one second,
+    so that frequent requests stay cheap.
+    """
 
     def __init__(self, node: NodeApi) -> None:
         self._node = node
@@ -117,6 +124,7 @@ class JsonApi:
         return as_json({"events": [dataclasses.asdict(line) for line in lines]})
 
     def _fresh(self) -> ClusterStatus:
+        """Return the cached status, after computing it again if it has expired."""
         began = time.monotonic()
         if self._status is None or began >= self._good_until:
             self._status = self._node.status()
@@ -126,7 +134,7 @@ class JsonApi:
 
 
 def _fits(entry: EntryStatus, words: str, health: str) -> bool:
-    """Whether the name contains the words, and the health matches. Both are optional."""
+    """Tell whether an entry's name contains `words` and its health is `health`. An empty filter matches everything."""
     if len(words) > QUERY_CHARS_MAX:
         raise UsageError(f"q has more than {QUERY_CHARS_MAX} characters")
     if health and entry.health.value != health:

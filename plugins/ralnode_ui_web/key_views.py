@@ -1,4 +1,7 @@
-"""Keys with which devices and programs use WebDAV and S3. The node keeps them; the page shows a secret once and stores none."""
+"""The page on which an admin creates, lists and removes the keys that devices and programs use for WebDAV and S3.
+
+The node stores the keys, through its `token` command. The page shows a new secret once and does not store it.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ _SCOPES: Final = {"write": "read and write", "read": "only read"}
 
 
 class KeyViews:
-    """Routes under /account/keys; the guard admits only admins there."""
+    """The routes under /account/keys. The guard admits only admins there."""
 
     def __init__(self, node: NodeApi, replies: Replies) -> None:
         self._node = node

@@ -1,6 +1,7 @@
-"""What the visitor of a shared link gets: a plain page, and the bytes of content.py. No session, and no word of the pool.
+"""The pages that a visitor of a shared link sees: a plain listing or preview, and downloads through `content.py`.
 
-The node decides what a link opens. Its errors name paths and machines, so none of their text is passed on.
+Visitors have no session and learn nothing about the pool. The node decides what a link opens. Its errors name paths and
+machines, so their text is never passed on. Admins create links in `linking.py`.
 """
 
 from __future__ import annotations
@@ -66,7 +67,7 @@ class LinkViews:
         asked, is_folder = request.query_params, found.kind == "directory"
         if "download" in asked and is_folder:
             return await send_tar(found)
-        if "download" in asked:  # with its CID, an IPFS gateway would serve the file after the link has ended
+        if "download" in asked:  # hide the CID: an IPFS gateway would serve it after the link has ended
             return await send_file(request, found, hashing.digest(secret + found.cid.hex()))
         number = parse_number(asked.get("page", "1"), "page", 1, _PAGES_MAX)
         entries = await self._page_of(found, number) if is_folder else []
@@ -78,7 +79,7 @@ class LinkViews:
         )  # fmt: skip
 
     async def _page_of(self, folder: Reading, number: int) -> list[Listed]:
-        """Return the entries of one page, and the first of the next."""
+        """Return the entries of page `number`, plus the first entry of the next page if there is one."""
         entries: list[Listed] = []
         skipped_count = 0
         async for listed in folder.entries():

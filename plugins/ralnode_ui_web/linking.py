@@ -1,4 +1,8 @@
-"""Where admins make, list and revoke shared links. The node keeps them; the page shows a link once and stores none."""
+"""The page on which an admin creates, lists and revokes shared links.
+
+The node stores the links, through its `link_*` commands. The page shows a new link once and does not store it.
+`link_views.py` serves the people who open a link.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,7 @@ _USUAL: Final = "7d"
 
 
 class Linking:
-    """Routes under /account/links; the guard admits only admins there."""
+    """The routes under /account/links. The guard admits only admins there."""
 
     def __init__(self, node: NodeApi, replies: Replies) -> None:
         self._node = node
@@ -67,9 +71,11 @@ class Linking:
 
 
 def _as_reached(request: Request, who: Visitor, made: Mapping[str, Any]) -> dict[str, str]:
-    """Prefer the address by which a browser on another device came, which may be that of a proxy. The guard has checked it.
+    """Return the fields that rewrite a new link to the origin that the admin's browser used, or nothing to keep the
+    node's own URL.
 
-    An IP address does not replace the certificate's name.
+    For a browser on another device, that origin is known to work and may belong to a proxy. The guard has checked it.
+    An IP address never replaces the name in the certificate.
     """
     origin, own = request.headers.get("origin", ""), urlsplit(made["url"])
     if who.is_local or who.by_token or not origin:

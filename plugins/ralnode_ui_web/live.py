@@ -1,7 +1,8 @@
-"""One look at the node for all browsers that follow it, and the history that grows from these looks.
+"""The task that samples the node's status once for all browsers, and feeds the history of the last hour.
 
-While no browser has the page open it samples every 15 s; else when the node says that something has changed, and every 2 s for what
-only time changes. After each look it rests at least 20 times as long as the look took.
+While no browser has the page open, it takes a sample every 15 s. Otherwise it samples when the node reports a change,
+and every 2 s for values that change with time alone. After each such sample it rests at least 20 times as long as the
+sample took. `status_views.py` streams the results.
 """
 
 from __future__ import annotations
@@ -27,15 +28,15 @@ _AGAIN_SECONDS: Final = 1.0
 
 
 class Live:
-    """`run` looks; viewers wait for the next look with `after`."""
+    """The latest status sample. `run` takes the samples, and each stream waits for the next with `after`."""
 
     def __init__(self, node: NodeApi, log: logging.Logger) -> None:
         self.history = History()
         self.status: ClusterStatus | None = None
         self.version = 0
-        """Counts looks."""
+        """The number of samples taken so far."""
         self.viewers: Counter[str] = Counter()
-        """How many streams each visitor has."""
+        """The number of open streams of each visitor."""
         self._node = node
         self._log = log
         self._looked = asyncio.Event()
@@ -43,27 +44,27 @@ class Live:
 
     @contextlib.contextmanager
     def viewer(self, name: str) -> Iterator[None]:
-        """While a browser follows."""
+        """Count an open stream of the visitor `name` for the duration of the context."""
         self.viewers[name] += 1
         self._arrived.set()
         try:
             yield
         finally:
             self.viewers[name] -= 1
-            self.viewers += Counter()  # forgets those that have none
+            self.viewers += Counter()  # drops the visitors whose count is zero
 
     async def after(self, version: int) -> int:
-        """Waits for a look later than `version`; returns its number."""
+        """Wait for a sample later than `version`, and return its number."""
         while self.version <= version:
             await self._looked.wait()
         return self.version
 
     async def run(self) -> None:
-        """Never returns."""
+        """Take samples until the task is cancelled. Errors lead to a pause and another attempt."""
         while True:
             try:
                 await (self._follow() if self.viewers else self._idle())
-            except RalnodeError:  # it starts, or stops
+            except RalnodeError:  # the node is starting or stopping
                 await asyncio.sleep(_AGAIN_SECONDS)
             except Exception:
                 self._log.exception("the status page could not look at its node; it tries again")

@@ -1,11 +1,14 @@
-"""What browsers can show of a file by themselves, and which files get a thumbnail. Pure."""
+"""The media types that the page shows inline, chosen by file extension, and the types that get a thumbnail.
+
+This is an allow list: `content.py` sends every other file as a download.
+"""
 
 from __future__ import annotations
 
 from typing import Final
 
 HEIC: Final = "image/heic"
-"""Of the browsers only Safari shows it."""
+"""The type of HEIC photos, which only Safari can show."""
 PDF: Final = "application/pdf"
 TEXT: Final = "text/plain; charset=utf-8"
 _TYPES: Final = {
@@ -29,9 +32,11 @@ _TYPES: Final = {
 _BY_ENDING: Final = {ending: kind for kind, endings in _TYPES.items() for ending in endings.split()}
 
 DECODED: Final = frozenset({"image/jpeg", "image/png", "image/gif", "image/webp", HEIC})
-"""The types that thumbnails are made of."""
+"""The types that `thumbnail_worker.py` decodes into thumbnails."""
 
 
 def type_of(name: str) -> str:
-    """By the name alone, since the content may lie. Empty for all that a browser would not show, or might run."""
+    """Return the media type for a file name, without trusting the content. Return "" for a type that a browser cannot
+    show or might run.
+    """
     return _BY_ENDING.get(name.rpartition(".")[2].casefold(), "") if "." in name else ""

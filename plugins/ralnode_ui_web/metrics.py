@@ -1,4 +1,7 @@
-"""The Prometheus text format, version 0.0.4 (https://prometheus.io/docs/instrumenting/exposition_formats/)."""
+"""The formatting of the node's metrics for the /metrics route in `app.py`.
+
+The format is Prometheus's text format, version 0.0.4 (https://prometheus.io/docs/instrumenting/exposition_formats/).
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,9 @@ _HISTOGRAM: Final = ("_bucket", "_sum", "_count")
 
 
 def exposition(metrics: Iterable[Metric]) -> str:
-    """HELP and TYPE once per family, its samples together, in the order of first appearance."""
+    """Format metrics, grouped by family in the order of first appearance. Each family gets one HELP and one TYPE
+    line.
+    """
     families: dict[str, list[Metric]] = {}
     for metric in metrics:
         families.setdefault(_family(metric), []).append(metric)
@@ -24,7 +29,7 @@ def exposition(metrics: Iterable[Metric]) -> str:
 
 
 def _family(metric: Metric) -> str:
-    """A histogram's samples have names of their own."""
+    """Return the family name of a sample. A histogram's samples add a suffix to that name."""
     if metric.kind != "histogram":
         return metric.name
     return next(metric.name.removesuffix(end) for end in _HISTOGRAM if metric.name.endswith(end))

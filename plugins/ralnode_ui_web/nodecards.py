@@ -1,4 +1,7 @@
-"""A machine as the page shows it: what it stores, its state, when it was last seen, what flows. Pure."""
+"""The view model of the cards on the machines tab. Each card shows one node's state, space, backlog and details.
+
+`pages.py` builds the cards from the cluster status. The module does no IO.
+"""
 
 from __future__ import annotations
 
@@ -11,18 +14,22 @@ from ralnode.api.quantities import format_duration, format_size
 from ralnode_ui_web.words import counted, percent
 
 UP: Final = (Liveness.ALIVE, Liveness.SUSPECT)
+"""The liveness states in which a node counts as online."""
 WELL: Final = (Health.HEALTHY, Health.FULL, Health.MOVING)
+"""The health states in which every file has all its copies."""
 FULL: Final = ("full", "disk full")
-"""What a machine says that has no room for what it should store."""
+"""The activities that a node reports when it has no room for its share."""
 DRAINED: Final = "drained"
 _GOOD: Final = ("online", DRAINED)
 SCALE: Final = 1000
-"""Width of a bar, in its own units."""
+"""The full width of a bar, in SVG units."""
 
 
 @dataclass(frozen=True, slots=True)
 class Bar:
-    """Copies and free space from the left, in thousandths of the largest share of all machines. Cache counts as free: it goes when room is needed."""
+    """The widths of a node's replicas and free space, in thousandths of the largest capacity of any node. The cache
+    counts as free, because it is evicted when room is needed.
+    """
 
     copies: int
     free: int
@@ -30,34 +37,36 @@ class Bar:
 
 @dataclass(frozen=True, slots=True)
 class NodeCard:
-    """`status`, with computed values and texts."""
+    """A node's status, together with the texts and figures that its card shows."""
 
     status: NodeStatus
     is_up: bool
     state: str
     tone: str
-    """good, busy, warn or down: a colour."""
+    """The colour of the card: "good", "busy", "warn" or "down"."""
     bar: Bar
     missing: str
     absence: str
     countdown_percent: int | None
-    """How much of the time until other machines replace its copies has passed, if it is offline."""
+    """For an offline node, the percentage of the wait that has passed before other nodes replace its replicas."""
     facts: tuple[tuple[str, str], ...]
-    """Zone, version, address, uptime …: (label, value)."""
+    """Pairs of label and value, such as the zone, version, address and uptime."""
     page_url: str
     machine: Machine | None = None
-    """The machine that it shares with other nodes; their cards follow each other."""
+    """The host, if the node shares it with other nodes. Their cards are adjacent."""
 
 
 def cards(status: ClusterStatus) -> tuple[NodeCard, ...]:
-    """This machine first, then those online, then the others; each by name."""
+    """Return the cards of all nodes, grouped by host. This node comes first, then those online, then the rest, each by
+    name.
+    """
     ordered = sorted(status.nodes, key=lambda node: (not node.is_me, node.liveness not in UP, node.name, node.id))
     largest_bytes = max((node.capacity_bytes for node in ordered), default=0) or 1
     return tuple(_card(node, each, status, largest_bytes) for each in listed(ordered) for node in each.nodes)
 
 
 def online_summary(status: ClusterStatus) -> str:
-    """Say how many machines are online, and how many of their disks where one is not."""
+    """Return a phrase that says how many machines are online, and how many disks of those machines are offline."""
     unit, up = unit_of_copies(status.nodes), sum(node.liveness is Liveness.ALIVE for node in status.nodes)
     if unit != "machine":
         return f"{up} of {len(status.nodes)} {unit}s online, on one machine"
@@ -86,7 +95,7 @@ def _card(node: NodeStatus, machine: Machine, status: ClusterStatus, largest_byt
 
 
 def _page_url(node: NodeStatus, status: ClusterStatus) -> str:
-    """Empty if it is not a web address, or is the loopback address of another machine."""
+    """Return the URL of a node's page, or "" if it is not HTTP or is a loopback address on another machine."""
     if not node.page_url.startswith(("http://", "https://")):
         return ""
     is_loopback = node.page_url.partition("//")[2].startswith(("127.", "localhost", "[::1]"))
@@ -96,12 +105,12 @@ def _page_url(node: NodeStatus, status: ClusterStatus) -> str:
 
 
 def _bar(node: NodeStatus, largest_bytes: int) -> Bar:
-    """Never nothing of something: four thousandths can be seen."""
+    """Return a node's bar. A part that is not zero gets at least four thousandths, so that it is visible."""
     return Bar(*(max(4, SCALE * part // largest_bytes) if part else 0 for part in (node.copy_bytes, node.free_bytes)))
 
 
 def missing(node: NodeStatus) -> str:
-    """What it has yet to copy."""
+    """Return a phrase for the amount that a node has yet to copy, or "" if it lacks nothing."""
     if not node.missing_bytes:
         return ""
     size = format_size(node.missing_bytes)
@@ -148,7 +157,7 @@ def _countdown(node: NodeStatus) -> int | None:
 
 
 def _facts(node: NodeStatus, status: ClusterStatus) -> tuple[tuple[str, str], ...]:
-    """Includes the planner only if it differs from this machine's."""
+    """Return the details that have a value. The planner is included only if it differs from this node's."""
     up_seconds = (status.unix_ms - node.started_unix_ms) / 1000 if node.started_unix_ms else 0
     is_up = node.liveness in UP
     other_bytes = node.disk_total_bytes - node.disk_free_bytes - node.used_bytes
@@ -168,7 +177,7 @@ def _facts(node: NodeStatus, status: ClusterStatus) -> tuple[tuple[str, str], ..
 
 
 def _checked(status: ClusterStatus) -> str:
-    """The progress of the check of all blocks, or when the last one ended."""
+    """Describe the progress of the running scrub, or how long ago the last scrub ended."""
     check = status.check
     if check.state in ("running", "paused"):
         pause = " (paused)" if check.state == "paused" else ""

@@ -1,4 +1,6 @@
-"""`[ui.web]` in the configuration."""
+"""The options of the web page, from the table `[ui.web]` of the configuration file. The docstrings of the fields are
+published in the settings reference.
+"""
 
 from __future__ import annotations
 

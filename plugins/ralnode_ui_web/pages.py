@@ -1,4 +1,7 @@
-"""Turns a ClusterStatus into what the templates show, and loads the templates."""
+"""The view model that the templates render for a `ClusterStatus`, and the Jinja environment that loads the templates.
+
+`make_page` combines the panels from `nodecards.py`, `copies.py`, `room.py` and `repairs.py` with the headline.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +33,7 @@ _ICONS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Truth:
-    """The first line of the page."""
+    """The headline at the top of each tab: the pool's health in one sentence."""
 
     sentence: str
     spoken: str
@@ -44,13 +47,15 @@ class Truth:
 
 @dataclass(frozen=True, slots=True)
 class Page:
+    """Everything that the templates show about the pool's status."""
+
     status: ClusterStatus
     me: NodeStatus | None
     truth: Truth
     nodes: tuple[NodeCard, ...]
     copies: Copies
     short: tuple[State, ...]
-    """Files and folders that need attention."""
+    """The top-level files and folders that need attention."""
     room: Room
     repairs: tuple[Repair, ...]
     readers: str
@@ -72,7 +77,7 @@ def make_page(status: ClusterStatus, history: History) -> Page:
 
 
 def make_templates() -> Environment:
-    """The templates, with filters for numbers and times."""
+    """Return the Jinja environment, with autoescaping and the filters for numbers, times and URLs."""
     made = Environment(
         loader=FileSystemLoader(Path(__file__).parent / "templates"), autoescape=True, undefined=StrictUndefined,
         trim_blocks=True,
@@ -86,13 +91,14 @@ def make_templates() -> Environment:
 
 
 def moved(change: PlanChange) -> str:
-    """What a plan makes this node copy."""
+    """Return a phrase for the amount that a change of plan makes this node copy."""
     if not change.missing_bytes:
         return "nothing to copy to this machine"
     return f"{format_size(change.missing_bytes)} to copy to this machine"
 
 
 def truth(status: ClusterStatus) -> Truth:
+    """Build the headline from the status."""
     files = sum(entry.file_count for entry in status.entries)
     css = status.health.value.replace(" ", "-")
     nodes = online_summary(status)

@@ -1,4 +1,6 @@
-"""A folder as it was at a time: what its page shows. Changes nothing."""
+"""The listing of a folder as it was at an earlier time, which `files.py` shows, and the name of the time zone that goes
+with it.
+"""
 
 from __future__ import annotations
 
@@ -13,20 +15,26 @@ from ralnode_ui_web.bounds import FOLDER_SORTED_MAX
 from ralnode_ui_web.filelist import Query
 
 _CALENDAR_MS: Final = range(-62_135_510_400_000, 253_402_214_400_000)
-"""The years 1 to 9999, less a day at each end for time zones."""
+"""The Unix times that can be shown as dates: the years 1 to 9999, less a day at each end for time zones."""
 
 
 @dataclass(frozen=True, slots=True)
 class PastFolder:
+    """One part of a folder's listing at a past time. `next` is the cursor of the following part, or "" after the
+    last.
+    """
+
     path: str
     time_unix_ms: int
     lines: tuple[ListingLine, ...]
-    """With paths from the folder on."""
+    """The entries, with paths relative to the folder."""
     next: str
 
 
 async def read_past(node: NodeApi, query: Query) -> PastFolder:
-    """List or search the folder at the time of the query. Raises NotFoundError and UsageError."""
+    """List or search the folder at the time of the query. Raises NotFoundError if nothing is kept from then, and
+    UsageError for an invalid time.
+    """
     search, start, lines = Search(query.text, depth=None if query.text else 1), query.start, list[ListingLine]()
     while True:
         page = await node.tree.find(f"{query.path}@{query.at}", search, start, FOLDER_SORTED_MAX - len(lines))
@@ -40,7 +48,7 @@ async def read_past(node: NodeApi, query: Query) -> PastFolder:
 
 
 def zone_name(unix_ms: int | None = None) -> str:
-    """Name the time zone in which this machine reads times: now, or at a time."""
+    """Return the name of this machine's time zone at `unix_ms`, or now."""
     try:
         return time.strftime("%Z", time.localtime(None if unix_ms is None else unix_ms // 1000))
     except (OverflowError, OSError, ValueError):

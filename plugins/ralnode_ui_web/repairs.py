@@ -1,4 +1,8 @@
-"""What needs attention, each with what to do about it. Pure; healing that goes on by itself is told, but asks for nothing."""
+"""The list of problems on the machines tab, each with advice on what to do.
+
+Each function in `_FINDERS` looks for one kind of problem in the cluster status. Healing that proceeds by itself is
+reported, but asks nothing of the user. `pages.py` calls `repairs`, and the module does no IO.
+"""
 
 from __future__ import annotations
 
@@ -16,27 +20,29 @@ from ralnode_ui_web.words import counted, listed, sentence
 
 _SHOWN_MAX: Final = 20
 _ROOM_PART: Final = 0.1
-"""With room for less than this part of what is stored, a person should know."""
+"""A warning appears when the remaining space is less than this fraction of the stored data."""
 _RECENT_MS: Final = 3_600_000
 
 
 @dataclass(frozen=True, slots=True)
 class Repair:
+    """One problem with its advice, and optionally a link or command that helps."""
+
     level: str
-    """error, warning or info."""
+    """The severity: "error", "warning" or "info"."""
     title: str
     text: str
     link: str = ""
-    """An address here."""
+    """A path on this site."""
     link_text: str = ""
     needs_admin: bool = False
-    """The link is a change."""
+    """Whether the link leads to something that only an admin can do."""
     command: str = ""
-    """Where only the command line helps."""
+    """A command to run, for problems that the page cannot solve."""
 
 
 def repairs(status: ClusterStatus) -> tuple[Repair, ...]:
-    """The gravest first."""
+    """Return the problems that the status shows, the most severe first."""
     found = [each for finder in _FINDERS for each in finder(status)]
     found.sort(key=lambda repair: ("error", "warning", "info").index(repair.level))
     return tuple(found[:_SHOWN_MAX])
@@ -98,7 +104,7 @@ def _drained(status: ClusterStatus) -> Iterator[Repair]:
 
 
 def _room(status: ClusterStatus) -> Iterator[Repair]:
-    """Copies that have no place, or soon will have none."""
+    """Yield a warning if some replicas have no room, or if the pool is almost full."""
     kept_bytes = sum(entry.size_bytes for entry in status.entries)
     if not any(entry.health is Health.NO_ROOM for entry in status.entries):
         is_enough = len([*_up(status)]) >= status.default_copies
@@ -108,7 +114,8 @@ def _room(status: ClusterStatus) -> Iterator[Repair]:
         return
     lacking = status.deficit_bytes - left_bytes(status)
     title = f"No room for {format_size(lacking)} of copies"
-    # Room helps only on a machine that does not have everything yet: two copies on one machine are one.
+    # More capacity helps only on a node that does not hold everything yet, because two replicas on one node count as
+    # one.
     fit = [node for node in _up(status) if node.copy_bytes + lacking <= kept_bytes and _spare_bytes(node) >= lacking]
     if fit:
         node = max(fit, key=_spare_bytes)
@@ -120,7 +127,7 @@ def _room(status: ClusterStatus) -> Iterator[Repair]:
 
 
 def _spare_bytes(node: NodeStatus) -> int:
-    """What its disk has free beyond its capacity."""
+    """Return the free space on a node's disk beyond what its capacity already claims."""
     return node.disk_free_bytes - max(0, node.capacity_bytes - node.used_bytes)
 
 

@@ -1,4 +1,6 @@
-"""Responses as a page for people or as JSON for programs, and the HTTP status of each error."""
+"""The helpers with which all routes build responses: HTML for people, JSON for programs, redirects, and the HTTP status
+of each error.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +28,7 @@ NO_STORE: Final = {"Cache-Control": "no-store"}
 
 
 class ForbiddenError(RefusedError):
-    """The key lacks the scope for a part of what the request asks."""
+    """The visitor's token lacks the scope for a part of the request. This becomes status 403."""
 
 
 _STATUS: Final[tuple[tuple[type[RalnodeError], int], ...]] = (
@@ -57,7 +59,9 @@ _TITLES: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Trouble:
-    """Why a request is not answered as asked. `links` are (address here, text)."""
+    """An error response that is not rendered yet. `kind` and `exit_code` go into the JSON form. `links` are pairs of
+    path and label for the HTML form.
+    """
 
     status: int
     text: str
@@ -81,7 +85,7 @@ def trouble_of(error: RalnodeError) -> Trouble:
 
 
 def wants_json(request: Request) -> bool:
-    """A program, or a script of our page."""
+    """Tell whether a request comes from a program or from the page's own script, and so expects JSON."""
     return request.url.path.startswith("/api/") or "application/json" in request.headers.get("accept", "")
 
 
@@ -91,18 +95,18 @@ def as_json(value: Any, status: int = 200, headers: Mapping[str, str] | None = N
 
 
 def safe_path(path: str) -> str:
-    """The path if it is on this site, otherwise the status page: never redirects to another site."""
+    """Return `path` if it is on this site, and otherwise /files. This prevents redirects to other sites."""
     is_here = path.startswith("/") and not path.startswith(("//", "/\\")) and path.isprintable()
     return path if is_here and len(path) <= 2048 else "/files"
 
 
 def go_to(path: str) -> Response:
-    """Redirects after a change, so that a reload does not repeat it."""
+    """Redirect after a change, so that reloading the page does not repeat it."""
     return RedirectResponse(safe_path(path), 303, NO_STORE)
 
 
 class Replies:
-    """Renders; every template gets `who`."""
+    """The renderer of pages and error responses. Every template gets the visitor as `who`."""
 
     def __init__(self, templates: Environment) -> None:
         self._templates = templates
@@ -124,7 +128,7 @@ class Replies:
         return answer
 
     def sign_in_first(self, request: Request) -> Response:
-        """For a page: the way to sign in. For a program: 401."""
+        """Redirect a browser to the sign-in form. Programs and attempted changes get status 401 instead."""
         if wants_json(request) or request.method not in ("GET", "HEAD") or request.url.path == "/metrics":
             text = "Sign in, or send a key (ralnode key add): Authorization: Bearer ral_…"
             return self.trouble(

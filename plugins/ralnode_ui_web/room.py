@@ -1,4 +1,8 @@
-"""How much more can be stored, and what limits it. Pure."""
+"""The view model of the free-space panel on the details tab: how much more the pool can store, and what limits that
+amount.
+
+`pages.py` builds it from the cluster status. The module does no IO.
+"""
 
 from __future__ import annotations
 
@@ -13,18 +17,22 @@ from ralnode_ui_web.words import counted
 
 @dataclass(frozen=True, slots=True)
 class Share:
+    """One machine's segment of the bar of free space. `shade` selects one of four colours."""
+
     node: str
     free: str
     start: int
     width: int
-    """In thousandths of all free space."""
+    """The segment's width in thousandths of all free space. `start` has the same unit."""
     shade: int
 
 
 @dataclass(frozen=True, slots=True)
 class Room:
+    """The content of the panel. `reasons` are sentences that explain how the free space leads to `storable`."""
+
     storable: str
-    """Empty if there is no room."""
+    """The amount that can still be stored, as text. It is empty if there is no room."""
     copies: str
     reasons: tuple[str, ...]
     shares: tuple[Share, ...]

@@ -1,4 +1,9 @@
-"""The page as the node knows it: where it listens and when that changes, and what its owner may say of who signs in."""
+"""The lifecycle of the web page: `WebUi` is the object that the node starts, stops and administers.
+
+By default the page listens on the loopback address until a password exists, and then moves to the node's address.
+`WebUi` also follows the pool's passwords and the TLS certificate, and carries out the commands that manage credentials.
+The routes are in `app.py`.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +30,7 @@ _FOLLOW_SECONDS = 1.0
 
 
 class Listener:
-    """`open`, `move` any number of times, `close`."""
+    """The page's HTTP server and its socket. Call `open`, then `move` any number of times, then `close`."""
 
     def __init__(self, app: Any) -> None:
         self.host = ""
@@ -34,7 +39,7 @@ class Listener:
         self._server = AsgiServer(app, Limits(CONNECTIONS_MAX, CLOSE_SECONDS), BoundedBodyProtocol)
 
     async def open(self, host: str, port: int, tls: ssl.SSLContext | None = None) -> None:
-        """Raises LocalError when the port cannot be used."""
+        """Start listening. Raises LocalError if the port cannot be used."""
         listener = bind_port(
             host, port, "the status page",
             "Nothing was changed. Stop what uses that port, or set [node] page_port (0 picks a free one) or [ui.web] listen_host.",
@@ -44,8 +49,9 @@ class Listener:
         self.host, self.port = host, listener.getsockname()[1]
 
     async def move(self, host: str) -> None:
-        """Listens there instead, on the same port; connections that are open stay. Raises LocalError: then it listens where
-        it did before."""
+        """Listen on another address with the same port, keeping open connections. If that fails, return to the old
+        address and raise LocalError.
+        """
         if host == self.host or not self.host:
             return
         before = self.host
@@ -57,13 +63,13 @@ class Listener:
             raise
 
     async def close(self) -> None:
-        """May be called twice."""
+        """Stop the server. Calling this again is harmless."""
         self.host = ""
         await self._server.close()
 
 
 class WebUi:
-    """`Ui` and `ManagedUi` of ralnode.api."""
+    """The web page as a plugin. It implements `Ui` and `ManagedUi` of `ralnode.api`."""
 
     def __init__(self, context: Context, options: WebOptions) -> None:
         self._context = context
@@ -85,18 +91,20 @@ class WebUi:
         self._following: asyncio.Task[None] | None = None
         self._move_lock = asyncio.Lock()
         self._complaints: dict[str, str] = {}
-        """By role: why the pool's password was not taken over, so that the event log says it once."""
+        """For each role, the last error in adopting the pool's password, so that each error is logged only once."""
 
     @property
     def url(self) -> str:
         scheme = "https" if self._options.tls_certificate else "http"
         host = self._shown_host()
-        if not _is_loopback(self._listener.host or self._wanted_host()):  # no name of this machine need lead there
+        if not _is_loopback(self._listener.host or self._wanted_host()):  # a host name may not resolve to loopback
             host = self._hosts.for_links(host, self._port)
         return f"{scheme}://{f'[{host}]' if ':' in host else host}:{self._port}/"
 
     async def start(self) -> None:
-        """Raises LocalError when the port is taken, ConfigError when the accounts cannot be read."""
+        """Load the credentials and start listening. Raises LocalError if the port is taken, and ConfigError if the
+        credentials or the certificate cannot be used.
+        """
         self._accounts.load()
         await self._adopt_passwords()
         self._ended.clear()
@@ -122,7 +130,9 @@ class WebUi:
         await self._listener.close()
 
     async def administer(self, action: str, params: Mapping[str, Any]) -> Mapping[str, Any]:
-        """See `ManagedUi`."""
+        """Carry out an action on passwords, tokens or sign-in links, as `ManagedUi` defines. Every answer also lists
+        the roles with passwords and the tokens.
+        """
         found: dict[str, Any] = {}
         if action == "link":
             base = self.url.removesuffix("/")
@@ -156,16 +166,21 @@ class WebUi:
         return self._listener.port or self._context.settings.page_port
 
     def _wanted_host(self) -> str:
-        """This machine alone until there is a password, unless the configuration says where."""
+        """Return the address to listen on: the configured one, or else loopback until a password exists and the node's
+        address after that.
+        """
         if self._options.listen_host:
             return self._options.listen_host
-        # A page that asks nobody to sign in would be open to the whole network: only this machine may decide that.
+        # A page without sign-in would be open to the whole network, so only a password set on this machine may expose
+        # it.
         is_unguarded = self._options.view_without_sign_in == "always"
         may_leave = self._accounts.has_own_password if is_unguarded else bool(self._accounts.roles)
         return self._context.settings.listen_host if may_leave else _LOOPBACK
 
     def _shown_host(self) -> str:
-        """An address that others can use, when it listens on all of them."""
+        """Return the host for the page's URL. If the page listens on all addresses, choose one that other machines can
+        reach.
+        """
         host = self._listener.host or self._wanted_host()
         if not _is_any(host):
             return host
@@ -204,7 +219,7 @@ class WebUi:
         self._context.node.note("info", f"the {role} password of the status page was {what} for all machines")
 
     def _password_changed(self) -> None:
-        """Called from a page that is being answered: the page moves after that."""
+        """Move the listener in a separate task, because the caller is still answering a request."""
         self._moving = asyncio.get_running_loop().create_task(self._move(), name="the page moves")
 
     async def _move(self) -> None:

@@ -1,4 +1,8 @@
-"""The browsers that are signed in. In memory only: a restart signs all of them out. Bounded; time is an argument."""
+"""The sessions of the browsers that are signed in, which `visitors.py` looks up by cookie.
+
+Sessions are kept in memory only, so a restart signs everybody out. Their number is limited, and callers pass the time
+in seconds.
+"""
 
 from __future__ import annotations
 
@@ -14,12 +18,14 @@ class Session:
     began_at: float
     used_at: float
     flashes: list[str] = field(default_factory=list)
-    """For the next page."""
+    """Messages to show once, on the next page."""
     is_ended: bool = False
 
 
 class Sessions:
-    """Stored by the hash of their id, so that a memory dump cannot be used to sign in."""
+    """The open sessions, indexed by the hash of their id so that a memory dump cannot be used to sign in. A session
+    expires after `idle_seconds` without use, and after `seconds` in any case.
+    """
 
     def __init__(self, idle_seconds: float, seconds: float) -> None:
         self._idle_seconds = idle_seconds
@@ -30,7 +36,7 @@ class Sessions:
         return len(self._open)
 
     def begin(self, role: str, now: float) -> str:
-        """The new session's id. When there are too many, the one used longest ago ends."""
+        """Start a session and return its id. At the limit, the least recently used session ends."""
         self._expire(now)
         while len(self._open) >= SESSIONS_MAX:
             self._end(min(self._open, key=lambda key: self._open[key].used_at))
@@ -39,7 +45,7 @@ class Sessions:
         return made
 
     def find(self, session_id: str, now: float) -> Session | None:
-        """Counts as use."""
+        """Return the open session with this id, if any, and mark it as used."""
         self._expire(now)
         found = self._open.get(hashing.digest(session_id))
         if found is not None:
@@ -47,7 +53,9 @@ class Sessions:
         return found
 
     def is_live(self, session: Session, now: float) -> bool:
-        """Does not count as use: for what goes on by itself."""
+        """Tell whether a session is still open. This does not count as use, so a live stream cannot keep its session
+        from expiring.
+        """
         return not session.is_ended and not self._is_over(session, now)
 
     def end(self, session_id: str) -> None:
@@ -56,7 +64,7 @@ class Sessions:
             self._end(key)
 
     def end_role(self, role: str, but: Session | None = None) -> None:
-        """When its password has changed."""
+        """End all sessions of a role except `but`, after the role's password has changed."""
         for key in [key for key, each in self._open.items() if each.role == role and each is not but]:
             self._end(key)
 

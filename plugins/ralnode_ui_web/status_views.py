@@ -1,6 +1,8 @@
-"""The three tabs of the page as far as they come from the status, and the stream that keeps them up to date.
+"""The machines and details tabs, the live frame that the files tab shares with them, and the event stream that updates
+all three.
 
-Everything shown comes from `NodeApi.status()`, the model that `ralnode status` and /api/v1/status show too.
+The status comes from `NodeApi.status()`, the same model that `ralnode status` and /api/v1/status show. `live.py`
+samples it, and `fragments.py` renders the parts that change.
 """
 
 from __future__ import annotations
@@ -30,10 +32,14 @@ from ralnode_ui_web.replies import NO_STORE, Replies
 _LOG: Final = logging.getLogger("ralnode.ui web")
 _REMEMBERED_PAGES_MAX: Final = 128
 _BEAT_SECONDS: Final = 2.0
-"""Between signs of life in a stream: a page that misses two of them says that its node does not answer (page.js)."""
+"""The time between heartbeats in a stream. After two missed beats, page.js reports that the node does not answer."""
 
 
 class StatusViews:
+    """The routes under /machines, /details and /live. It owns the sampling task, which runs between `start` and
+    `stop`.
+    """
+
     def __init__(self, node: NodeApi, options: WebOptions, templates: Environment, replies: Replies) -> None:
         self.live = Live(node, _LOG)
         self._node = node
@@ -66,12 +72,14 @@ class StatusViews:
         return self.tab(request, "machines.html", View("machines"))
 
     async def invite(self, request: Request) -> Response:
-        """How another machine joins: only for admins, since who has the code is one."""
+        """Show the command with which another machine joins. Only admins may see it, because the join code gives full
+        control of the pool.
+        """
         line = f"ralnode join {(await self._node.command('invite', {}))['code']}"
         return self._replies.page(request, "invite.html", line=line, qr=qr.path(line), tab="machines")
 
     async def machine(self, request: Request) -> Response:
-        """One of them, with what can be done with it."""
+        """Show one machine and the actions that apply to it."""
         wanted = request.path_params["node"]
         card = next((card for card in cards(self._node.status()) if card.status.id == wanted), None)
         if card is None:
@@ -82,7 +90,7 @@ class StatusViews:
         return self.tab(request, "details.html", View("details"))
 
     def tab(self, request: Request, template: str, view: View, **values: Any) -> Response:
-        """A page that the stream keeps up to date, with `values` for its template."""
+        """Render a page that the stream keeps up to date, passing `values` to its template."""
         view = view._replace(may_change=request.state.who.may_change)
         page = make_page(self._node.status(), self.live.history)
         part = fragments_of(self._templates, page, view)
@@ -91,7 +99,9 @@ class StatusViews:
         )
 
     def _live_url(self, view: View, part: Fragments) -> str:
-        """The stream begins where this page ends: it is told what the page shows."""
+        """Return the URL of a page's stream. Its ticket identifies the fragments that the page already shows, so the
+        stream sends only later changes.
+        """
         seen, ticket = Seen(), secrets.token_urlsafe(9)
         list(seen.news(part))
         self._shown[ticket] = seen
@@ -101,11 +111,13 @@ class StatusViews:
         return f"/live?{urlencode(given, errors='replace')}"
 
     async def stream(self, request: Request) -> Response:
-        """Server-sent events: each a part that has changed. Bounded in viewers; at most two looks a second."""
+        """Stream each changed fragment as a server-sent event, at most twice a second. Answer 503 if too many streams
+        are open.
+        """
         viewers, who, query = self.live.viewers, request.state.who, request.query_params
         if viewers.total() >= self._options.viewers_max or viewers[who.name] >= STREAMS_PER_VISITOR_MAX:
             return PlainTextResponse("Too many browsers have this page open.\n", 503, {"Retry-After": "30"})
-        # A ticket counts once: who comes again with it has missed something and is sent everything.
+        # A ticket is valid once. A browser that reconnects with it may have missed events, so it gets every fragment.
         seen = self._shown.pop(query.get("since", ""), None) or Seen()
         view = View(query.get("tab", ""), query.get("entry", ""), may_change=who.may_change)
         headers = {**NO_STORE, "X-Accel-Buffering": "no"}
@@ -126,7 +138,9 @@ class StatusViews:
                 yield _event("beat", "")
 
     def _fragments(self, view: View) -> Fragments:
-        """Of the last look; rendered once for all who look at the same."""
+        """Return a view's fragments for the latest sample. They are rendered once for all browsers with the same
+        view.
+        """
         if self._rendered[0] != self.live.version:
             self._rendered = (self.live.version, {})
         cache = self._rendered[1]
@@ -137,6 +151,6 @@ class StatusViews:
 
 
 def _event(name: str, html: str) -> str:
-    """One event: a line with the id of the element, then what is in it."""
+    """Format a server-sent event whose first line is the element's id, followed by the element's HTML."""
     lines = [name, *html.encode("utf-8", "backslashreplace").decode().splitlines()]
     return "".join(f"data: {line}\n" for line in lines) + "\n"

@@ -1,7 +1,9 @@
-"""The program that makes thumbnails. It runs as a process of its own, since decoders are C code that reads untrusted bytes.
+"""The program that makes thumbnails. `decoders.py` runs it as a separate process, because image decoders are C code
+that reads untrusted bytes.
 
-The node never imports this file, and this file imports nothing of ralnode. Standard input is a socket. A request is a length
-of 4 bytes and a picture. Its answer is a length and a WebP, or a reason in words. The program ends when the socket does.
+The node never imports this file, and this file imports nothing from ralnode. Standard input is a socket. A request is a
+4-byte length followed by a picture. The answer is a length followed by a WebP or an error message. The program exits
+when the socket closes.
 """
 
 from __future__ import annotations
@@ -34,6 +36,7 @@ _SRGB: Final = ImageCms.createProfile("sRGB")
 
 
 def main(pixels_max: int, memory_bytes_max: int, seconds_max: int) -> None:
+    """Confine this process, then answer requests until the socket closes."""
     Image.preinit()
     Image.MAX_IMAGE_PIXELS = None  # `thumbnail` has its own limit, which allows for JPEG's scaled decoding
     PngImagePlugin.MAX_TEXT_CHUNK = PngImagePlugin.MAX_TEXT_MEMORY  # editors write megabytes of XMP into one chunk
@@ -54,7 +57,9 @@ def main(pixels_max: int, memory_bytes_max: int, seconds_max: int) -> None:
 
 
 def _confine(memory_bytes_max: int) -> None:
-    """Give up new files and sockets, core dumps and more memory for good, and be the first to go when memory is short."""
+    """Irrevocably forbid new file descriptors and core dumps, limit the memory, and make this process the OOM killer's
+    first choice.
+    """
     with suppress(OSError):
         Path("/proc/self/oom_score_adj").write_text("1000")
     limits = {resource.RLIMIT_AS: memory_bytes_max, resource.RLIMIT_CORE: 0, resource.RLIMIT_NOFILE: 0}

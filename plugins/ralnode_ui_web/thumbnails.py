@@ -1,4 +1,8 @@
-"""Thumbnails by content: from the node's cache, or made once, a few at a time. The caller has opened the file, so it may read it."""
+"""The thumbnail service behind `content.py`. It returns a thumbnail from the node's cache, or has `decoders.py` make
+and then caches it.
+
+Thumbnails are keyed by CID. There is no access check here, because the caller has already opened the file.
+"""
 
 from __future__ import annotations
 
@@ -13,11 +17,17 @@ from ralnode_ui_web import bounds
 from ralnode_ui_web.decoders import Decoders, PictureError
 
 _OWNER: Final = "thumbnails 1"
-"""A new number leaves the cached ones behind, for when their size or format changes."""
+"""The name under which thumbnails are cached. Raise its number when their size or format changes, so that old ones are
+ignored.
+"""
 _LOG: Final = logging.getLogger("ralnode.ui web")
 
 
 class Thumbnails:
+    """The maker of thumbnails. It decodes only a few pictures at a time, and concurrent requests for the same content
+    wait for one result.
+    """
+
     def __init__(self, node: NodeApi) -> None:
         self._node = node
         self._decoders = Decoders()
@@ -25,7 +35,9 @@ class Thumbnails:
         self._locks: WeakValueDictionary[bytes, asyncio.Lock] = WeakValueDictionary()
         self._waiting_count = 0
         self._failed: dict[bytes, None] = {}
-        """Oldest first. Not saved: the cause may have been a busy machine."""
+        """The CIDs that could not be decoded, oldest first. They are not saved, because the cause may have been a busy
+        machine.
+        """
 
     def start(self) -> None:
         self._decoders.start()
@@ -34,7 +46,9 @@ class Thumbnails:
         await self._decoders.stop()
 
     async def get(self, file: Reading, is_abandoned: Callable[[], Awaitable[bool]]) -> bytes:
-        """Return a WebP, or nothing if this content has none. Raises UnavailableError if it may have one later."""
+        """Return a file's thumbnail as WebP, or empty bytes if none can be made. `is_abandoned` tells whether the
+        client has gone. Raises UnavailableError if a later attempt may succeed.
+        """
         if not 0 < file.size_bytes <= bounds.PICTURE_BYTES_MAX:
             return b""
         async with self._locks.setdefault(file.cid, asyncio.Lock()):

@@ -1,4 +1,8 @@
-"""Uploads, streamed into the node with bounded memory: by a form of one file, or raw with a resumable offset."""
+"""The upload routes, which stream a request's body into the node with bounded memory.
+
+The page's script and other programs send a raw PUT, which can resume at an offset. Browsers without JavaScript send a
+multipart form with one file, which `multipart.py` parses.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +43,7 @@ _BOTH: Final = "Another file is called {}, so this one is kept as {}."
 
 
 class Uploading:
-    """Routes of /actions/upload and /api/v1/upload."""
+    """The routes /actions/upload and /api/v1/upload."""
 
     def __init__(self, node: NodeApi, replies: Replies) -> None:
         self._node = node
@@ -92,7 +96,7 @@ class Uploading:
         return as_json(answer, 201)
 
     async def form(self, request: Request) -> Response:
-        """One file, for browsers without JavaScript."""
+        """Store the one file of a multipart form, for browsers without JavaScript."""
         pieces = _pieces(request)
         try:
             return await self._form(request, pieces)
@@ -129,9 +133,11 @@ class Uploading:
         raise UsageError("no file was chosen. Nothing was stored")
 
     async def _refusal(self, who: Visitor, content: Content, offset: int) -> str:
-        """Return why the node would refuse the rest of an upload: begin it, and break off before its first byte.
+        """Return the reason why the node would refuse the rest of an upload, or "". To find out, begin the write and
+        abort it before its first byte.
 
-        A lack of room shows only while content arrives. If the last attempt failed that way, return its reason, once.
+        A lack of room may show only while content arrives. If the last attempt failed in that way, return its reason,
+        once.
         """
         until, reason = self._refusals.pop(_attempt(content), (0.0, ""))
         if time.monotonic() < until:
@@ -147,7 +153,9 @@ class Uploading:
         return ""
 
     async def _is_there(self, content: Content) -> bool:
-        """By size and date; also under the number that an earlier upload gave it."""
+        """Tell whether a file with this size and modification time is already stored, under its own name or a numbered
+        name from an earlier upload.
+        """
         paths = numbered_paths(_path(content._replace(folder=await self._node.tree.resolve(content.folder))))
         while there := await self._there(next(paths)):
             is_same = (there.size_bytes, there.facts.mtime_ms * 1_000_000) == (content.size_bytes, content.mtime_ns)
@@ -156,6 +164,7 @@ class Uploading:
         return False
 
     async def _there(self, path: str) -> Item | None:
+        """Return the item at a path, or None."""
         try:
             return await self._node.tree.stat(path)
         except NotFoundError:
@@ -192,7 +201,9 @@ def _attempt(content: Content) -> tuple[str, int, int]:
 
 
 async def _only_file(reader: MultipartReader) -> AsyncIterator[bytes]:
-    """The content of the file, which must be the last part: the length of others cannot be known before they end."""
+    """Yield the content of the form's file. It must be the last part, because its size is computed from the length of
+    the whole body.
+    """
     async for piece in reader.read():
         yield piece
     if await reader.next_part() is not None:
@@ -200,7 +211,7 @@ async def _only_file(reader: MultipartReader) -> AsyncIterator[bytes]:
 
 
 async def _pieces(request: Request) -> AsyncIterator[bytes]:
-    """The body as it comes. Raises UsageError when it is cut off or stalls."""
+    """Yield the request body as it arrives. Raises UsageError if it is cut off or stalls."""
     stream = request.stream()
     while True:
         try:
@@ -224,7 +235,9 @@ async def _no_content() -> AsyncIterator[bytes]:
 
 
 async def _drain(pieces: AsyncIterator[bytes]) -> bool:
-    """Read on for a while, and return whether the body has ended: a browser that is cut off shows no answer."""
+    """Discard a limited amount of a refused body, and tell whether it has ended. A browser that is cut off while
+    sending does not show the response.
+    """
     count = 0
     with suppress(RalnodeError, TimeoutError, RuntimeError):
         async with asyncio.timeout(DRAIN_SECONDS_MAX):
@@ -237,7 +250,9 @@ async def _drain(pieces: AsyncIterator[bytes]) -> bool:
 
 
 def _content(query: Mapping[str, str]) -> Content:
-    """Raises UsageError."""
+    """Build the description of an upload from its query parameters. Raises UsageError for a missing size or an invalid
+    number.
+    """
     name, folder = _base_name(query.get("name", "")), escape_typed(query.get("folder", "").strip("/"))
     size_bytes, mtime_ms = _number(query, "size", None), _number(query, "mtime_ms", 0)
     origin = f"upload of {folder}/{name} ({size_bytes} bytes, dated {mtime_ms}) to the page" if mtime_ms else ""

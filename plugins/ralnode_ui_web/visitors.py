@@ -1,4 +1,7 @@
-"""Who asks: from a request's cookie or token to a `Visitor` with rights. Pages get it as `who`."""
+"""Authentication for the page: a request's session cookie or bearer token becomes a `Visitor` with scopes.
+
+`guard.py` calls `Authenticator.recognise` for every request. Routes and templates get the visitor as `who`.
+"""
 
 from __future__ import annotations
 
@@ -19,12 +22,12 @@ from ralnode_ui_web.sessions import Session, Sessions
 
 _SCOPES: Final = {"admin": frozenset({"view", "add", "admin", "metrics"}), "viewer": frozenset({"view", "metrics"})}
 _FORWARDED: Final = ("forwarded", "x-forwarded-for", "x-real-ip", "via")
-"""A proxy on this machine speaks for somebody elsewhere."""
+"""Headers that reveal a proxy. A request with one of them does not count as local, even from the loopback address."""
 
 
 @dataclass(frozen=True, slots=True)
 class Visitor:
-    """What one request may do. `name` is for the event log."""
+    """The sender of one request, and the sender's rights. `name` identifies the sender in the event log."""
 
     name: str
     address: str
@@ -32,11 +35,11 @@ class Visitor:
     role: str = ""
     needs_password: bool = False
     is_local: bool = False
-    """Asks from this machine itself."""
+    """Whether the request comes from this machine itself, and not through a proxy."""
     by_token: bool = False
     session: Session | None = None
     only_adds: bool = False
-    """Its uploads may neither replace a file nor change a setting."""
+    """Whether the visitor's uploads are barred from replacing files and changing settings."""
 
     @property
     def is_signed_in(self) -> bool:
@@ -51,26 +54,30 @@ class Visitor:
         return "admin" in self.scopes
 
     def tell(self, text: str) -> None:
-        """On the next page; a token has none."""
+        """Queue a message for the visitor's next page. Without a session, the message is dropped."""
         if self.session is not None:
             self.session.flashes = [*self.session.flashes, text][-FLASHES_MAX:]
 
     def take_flashes(self) -> list[str]:
-        """What is to be said once."""
+        """Return the queued messages and clear them."""
         if self.session is None:
             return []
         flashes, self.session.flashes = self.session.flashes, []
         return flashes
 
     def may(self, scope: str) -> bool:
-        """Whether this right is granted. Admins have all rights; metrics are open to viewers and to this machine."""
+        """Tell whether the visitor has a scope. Admins have all scopes, and `metrics` is also open to viewers and to
+        this machine.
+        """
         if scope == "metrics" and (self.may_view or self.is_local):
             return True
         return not scope or scope in self.scopes or self.may_change
 
 
 class Authenticator:
-    """Recognises visitors. One per page; `port` makes the cookies of several pages on one machine differ."""
+    """The identifier of one page's visitors, and the owner of their sessions. `port` returns the page's port, which
+    goes into the cookie's name.
+    """
 
     def __init__(self, accounts: Accounts, options: WebOptions, port: Callable[[], int]) -> None:
         self.accounts = accounts
@@ -79,7 +86,7 @@ class Authenticator:
         self._port = port
 
     def recognise(self, scope: Scope) -> Visitor | None:
-        """None when a token was sent that does not exist or has expired."""
+        """Return the visitor who sent a request, or None if it carries an unknown or expired token."""
         headers = Headers(scope=scope)
         address = (scope.get("client") or ("", 0))[0]
         is_local = _is_loopback(address) and not any(name in headers for name in _FORWARDED)
@@ -107,23 +114,25 @@ class Authenticator:
         return mode == "always" or (mode == "until_password" and needs_password and is_local)
 
     def is_live(self, visitor: Visitor) -> bool:
-        """Whether what goes on for this visitor may go on."""
+        """Tell whether a visitor's running stream may continue, which it may unless the visitor's session has ended."""
         return visitor.session is None or self.sessions.is_live(visitor.session, time.monotonic())
 
     def sign_in(self, scope: Scope, role: str) -> str:
-        """The Set-Cookie header of a new session. The one that this browser had ends."""
+        """Replace the browser's session with a new one, and return the Set-Cookie header for it."""
         self.sign_out(scope)
         return self._cookie(scope, self.sessions.begin(role, time.monotonic()))
 
     def sign_out(self, scope: Scope) -> str:
-        """The Set-Cookie header that takes the cookie away."""
+        """End the browser's session, and return the Set-Cookie header that deletes the cookie."""
         old = HTTPConnection(scope).cookies.get(self._cookie_name(scope), "")
         if old:
             self.sessions.end(old)
         return self._cookie(scope, "", "; Max-Age=0")
 
     def _cookie_name(self, scope: Scope) -> str:
-        """Cookies know no ports: without it the pages of two nodes on one machine would sign each other out."""
+        """Return the cookie's name. It includes the port, because browsers share cookies across ports and two nodes on
+        one machine would sign each other out.
+        """
         return f"{'__Host-' if scope['scheme'] == 'https' else ''}ralnode-{self._port()}"
 
     def _cookie(self, scope: Scope, value: str, more: str = "") -> str:

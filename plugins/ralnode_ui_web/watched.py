@@ -1,4 +1,7 @@
-"""The page of watched folders: each machine's folders, their state, and what they leave out."""
+"""The page that lists each machine's watched folders, their state, and the files that they leave out.
+
+It sends the `left_out` command to the nodes concurrently, and shows a reason for each node that gives no answer.
+"""
 
 from __future__ import annotations
 
@@ -20,6 +23,8 @@ _ANSWER_SECONDS: Final = 5.0
 
 
 class WatchedFolders:
+    """The route /watched."""
+
     def __init__(self, node: NodeApi, replies: Replies) -> None:
         self._node = node
         self._replies = replies
@@ -41,7 +46,7 @@ class WatchedFolders:
         return self._replies.page(request, "watched.html", machines=machines, shows_all=params["all"], tab="machines")
 
     async def _ask(self, node: NodeStatus, params: Mapping[str, Any]) -> tuple[Mapping[str, Any], str]:
-        """Return a machine's `LeftOutPage`, or why there is none."""
+        """Return a node's `LeftOutPage` and "", or an empty mapping and the reason why the node gave none."""
         if node.liveness is Liveness.DEAD:
             return {}, "it is offline"
         try:

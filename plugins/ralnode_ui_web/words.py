@@ -1,4 +1,6 @@
-"""How the page formats numbers, times and names. Pure."""
+"""Small functions that format numbers, times, names and URLs for the page. The view models call them, and `pages.py`
+offers some to the templates.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,7 @@ _DIGITS: Final = re.compile(r"([0-9]{1,18})")
 
 
 def percent(part: float, whole: float) -> int:
-    """0 to 100: 100 only if complete, 0 only if nothing is there."""
+    """Return a percentage from 0 to 100. It is 100 only if the part is complete, and 0 only if it is empty."""
     if whole <= 0 or part <= 0:
         return 0
     return 100 if part >= whole else min(99, max(1, round(100 * part / whole)))
@@ -27,45 +29,45 @@ def counted(count: int, one: str, many: str) -> str:
 
 
 def listed(names: Sequence[str], shown: int = 3) -> str:
-    """`attic`, `attic and cellar`, `attic, cellar, loft and 4 more`."""
+    """Join names for a sentence, such as `attic and cellar` or `attic, cellar, loft and 4 more`."""
     if len(names) > shown:
         return f"{', '.join(names[:shown])} and {len(names) - shown:,} more"
     return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
 
 
 def sentence(text: str) -> str:
-    """An error message as a sentence: with a capital letter and a full stop."""
+    """Turn an error message into a sentence, with a capital letter and a full stop."""
     return f"{text[:1].upper()}{text[1:]}{'' if text.endswith(('.', '?')) else '.'}"
 
 
 def marked(text: str) -> Markup:
-    """Commands between backticks as code; all else stays text."""
+    """Escape text as HTML, and mark the parts between backticks as code."""
     return Markup(re.sub("`([^`]+)`", r"<code>\1</code>", str(escape(text))))  # noqa: S704
 
 
 def natural(name: str) -> tuple[object, ...]:
-    """For sorting as people do: `photo 9` before `photo 10`, without regard to capital letters."""
+    """Return a sort key that ignores case and puts `photo 9` before `photo 10`."""
     parts = _DIGITS.split(name.casefold())
     return (*((part, int(number or 0)) for part, number in zip(parts[::2], [*parts[1::2], ""], strict=True)), name)
 
 
 def quoted(text: str) -> str:
-    """A path, or a value, in a URL."""
+    """Percent-encode a path or value for a URL."""
     return quote(text.encode("utf-8", "surrogateescape"))
 
 
 def address(place: str, path: str) -> str:
-    """Of a file or folder on this page: `place` is files, content, small, trash or why."""
+    """Return the URL path of a file or folder under a route of the page, such as `files`, `content` or `trash`."""
     return f"/{place}/{quoted(path)}" if path else f"/{place}"
 
 
 def version(path: str, unix_ms: int) -> str:
-    """What was at a path then, as commands take it."""
+    """Return `PATH@TIME`, the notation with which commands name a path at an earlier time."""
     return f"{path}@{datetime.fromtimestamp(unix_ms / 1000, UTC).isoformat(timespec='milliseconds').replace('+00:00', 'Z')}"
 
 
 def clock(unix_ms: int) -> str:
-    """Local time of this machine, to the second."""
+    """Format a time in this machine's time zone, to the second."""
     return _moment(unix_ms).strftime("%Y-%m-%d %H:%M:%S")
 
 
@@ -85,5 +87,5 @@ def _moment(unix_ms: int) -> datetime:
 
 
 def key(text: str) -> str:
-    """A short hash."""
+    """Return a short hash of a text."""
     return hashlib.sha256(text.encode("utf-8", "surrogatepass")).hexdigest()[:_KEY_CHARS]
