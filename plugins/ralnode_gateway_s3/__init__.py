@@ -1,4 +1,9 @@
-"""S3 for backup programs and the like: restic, rclone, boto3, JuiceFS, Home Assistant. Files stay files: all doors show the same tree."""
+"""The plugin that serves the pool over the S3 protocol, for programs such as restic, rclone, boto3, JuiceFS and Home
+Assistant.
+
+Buckets are the top-level folders and objects are ordinary files, so every gateway shows the same tree. Start reading at
+`app.py`, which routes each request to an operation.
+"""
 
 from __future__ import annotations
 

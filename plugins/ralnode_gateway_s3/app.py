@@ -1,4 +1,8 @@
-"""The ASGI app: who asks, what for, and errors in the words of S3."""
+"""The S3 gateway's ASGI application, which `server.py` serves.
+
+For each request it verifies the signature, finds the operation, and refuses headers and parameters that the operation
+would ignore. It then runs the operation and turns any error into an S3 error document.
+"""
 
 from __future__ import annotations
 
@@ -37,6 +41,8 @@ Operation: TypeAlias = Callable[[Call], Awaitable[Response]]
 
 
 class App:
+    """The ASGI application that authenticates S3 requests and dispatches them."""
+
     def __init__(self, node: NodeApi, log: logging.Logger) -> None:
         self._node = node
         self._log = log
@@ -51,7 +57,9 @@ class App:
 
     @cached_property
     def _tables(self) -> Mapping[str, Mapping[str, Operation]]:
-        """By what a request is about, then by its method and part. Made when the first request comes: the node is open then."""
+        """The operations, by the target of a request and then by its method and subresource. They are built on the
+        first request, because the node's tree is open only by then.
+        """
         tree, buckets, cors = self._node.tree, self._buckets, self._cors
         objects = Objects(tree, buckets)
         uploads, lists = Uploads(tree, objects), Lists(tree, buckets)
@@ -104,7 +112,7 @@ class App:
             self._log.warning("a download by S3 was cut off: %s", error)  # returning early closes the connection
 
     async def _answer(self, signed: Signed, asked: S3Request, sent: Body) -> Response:
-        """Raises S3Error."""
+        """Authenticate and validate a request, and run its operation. Raises S3Error if any step fails."""
         program, signer = self._sign_in(signed)
         if hoisted := from_query(signed.query):
             asked = replace(asked, headers={**hoisted, **asked.headers})
@@ -132,6 +140,7 @@ class App:
         return program, check(signed, claim, program.secret)
 
     def _operation(self, asked: S3Request) -> tuple[str, Operation]:
+        """Return the name of a request's operation, such as "file PUT copy", and its handler."""
         about = "upload" if "uploadId" in asked.query else "file"
         if not asked.key:
             about = "bucket" if asked.bucket else "pool"

@@ -1,4 +1,8 @@
-"""The content of a request, in whichever of S3's formats it comes, checked while it is read."""
+"""The reader of an S3 request's body, which may be plain or `aws-chunked`.
+
+While the body streams in, `SignedBody` decodes it with `chunks.py` and checks its length, signatures and checksums.
+Operations get it as `Call.body`.
+"""
 
 from __future__ import annotations
 
@@ -14,16 +18,16 @@ from ralnode_gateway_s3.errors import S3Error
 from ralnode_gateway_s3.signature import UNSIGNED, Signer
 
 _INLINE_BYTES: Final = 32 * 1024
-"""More is hashed in a thread, which costs the event loop less from there on."""
+"""Pieces of this size or more are hashed in a thread, which then costs the event loop less than hashing them itself."""
 
 
 class SignedBody:
-    """`pieces` once; then `checksums`."""
+    """The verified body of one request. Read it once with `pieces` or `read`; after that, `checksums` is set."""
 
     def __init__(self, sent: Body, headers: Mapping[str, str], signer: Signer) -> None:
-        """Raises S3Error."""
+        """Choose the decoder and checksums from the headers. Raises S3Error if they are invalid or unsupported."""
         self.checksums: dict[str, str] = {}
-        """Headers for the answer, of what was sent and is right."""
+        """The body's verified checksums, as headers for the response."""
         self._sent = sent
         kind = headers.get("x-amz-content-sha256", UNSIGNED)
         if kind.startswith("STREAMING-") and kind not in FORMATS:
@@ -33,17 +37,19 @@ class SignedBody:
         self._headers = headers
         self._decoder = ChunkDecoder(signer if FORMATS[kind] else None) if kind in FORMATS else None
         self.size_bytes = _length(headers.get("x-amz-decoded-content-length" if self._decoder else "content-length"))
-        """None: the client did not say."""
+        """The announced size of the decoded content, or None if the client gave none."""
         if self.size_bytes is None and "transfer-encoding" not in headers:
             self.size_bytes = 0
         self._sums = Checksums(headers)
 
     def include(self, algorithm: str) -> None:
-        """Have this one among `checksums`, even if the client sends none."""
+        """Compute a checksum with this algorithm too, even if the client sends none."""
         self._sums.include(algorithm)
 
     async def pieces(self) -> AsyncIterator[bytes]:
-        """Raises S3Error at the end, too: until then the content must not have a name."""
+        """Yield the decoded content. S3Error may be raised even after the last piece, so the content must not be
+        committed until the iteration ends.
+        """
         count = 0
         async for data in self._sent.pieces():
             is_small = len(data) < _INLINE_BYTES or (self._decoder is None and self._sums.is_free)
@@ -57,7 +63,9 @@ class SignedBody:
         self.checksums = self._sums.finish(self._decoder.finish() if self._decoder else {})
 
     async def read(self, bytes_max: int) -> bytes:
-        """All of a small one, such as XML."""
+        """Return a whole small body, such as an XML document. Raises S3Error if it exceeds `bytes_max` or fails a
+        check.
+        """
         found = bytearray()
         async for piece in self.pieces():
             found += piece

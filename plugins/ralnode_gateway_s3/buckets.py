@@ -1,4 +1,8 @@
-"""Buckets are the folders at the top of the pool."""
+"""The S3 operations on buckets, which are the top-level folders of the pool: list, create, delete, and read settings.
+
+Most bucket settings are fixed or absent. Only tags and CORS rules can be changed; they are stored in the folder's facts
+(its metadata).
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,7 @@ _ABSENT: Final[Mapping[str, str]] = {
     "replication": "ReplicationConfigurationNotFoundError",
     "website": "NoSuchWebsiteConfiguration",
 }
-"""The error of S3 for a bucket without this setting."""
+"""The settings that no bucket has, each with the error code that S3 gives for its absence."""
 _FIXED: Final[Mapping[str, tuple[str, Sequence[Node]]]] = {
     "accelerate": ("AccelerateConfiguration", ()),
     "location": ("LocationConstraint", ()),  # means `us-east-1`, which all programs know; any region is taken
@@ -39,17 +43,20 @@ _FIXED: Final[Mapping[str, tuple[str, Sequence[Node]]]] = {
     "requestPayment": ("RequestPaymentConfiguration", [("Payer", "BucketOwner")]),
     "versioning": ("VersioningConfiguration", [("Status", "Enabled")]),
 }
+"""The settings that have one fixed value, each with the root element and content of its XML."""
 SETTINGS: Final = (*_ABSENT, *_FIXED)
-"""Of a bucket, that can be read. They are the same for all."""
+"""The bucket settings that `Buckets.setting` answers. They are the same for all buckets."""
 
 
 class Buckets:
+    """The bucket operations, and the access check that other operations share."""
+
     def __init__(self, tree: VersionedTree) -> None:
         self._tree = tree
         self._changing = asyncio.Lock()
 
     async def list_all(self, call: Call) -> Response:
-        """A bucket is in whichever region a program names."""
+        """Answer ListBuckets. Every bucket is reported in whichever region the client asks for."""
         asked = call.asked
         asked.takes_only("prefix", "max-buckets", "continuation-token", "bucket-region")
         limit = asked.number("max-buckets", _BUCKETS_MAX, _BUCKETS_MAX + 1)
@@ -70,7 +77,9 @@ class Buckets:
         return answer("ListAllMyBucketsResult", [OWNER, ("Buckets", listed), *about])
 
     async def _seen(self, call: Call, prefix: str, start: str, enough: int | None) -> list[Item]:
-        """The buckets that this program sees, from `start` on."""
+        """Return the buckets with this prefix that the access key may see, from `start` on. Stop reading once there are
+        `enough`.
+        """
         found: list[Item] = []
         while (enough is None or len(found) < enough) and (page := await self._tree.list("", start, KEYS_MAX)):
             found += [
@@ -89,7 +98,9 @@ class Buckets:
         return Response()
 
     async def create(self, call: Call) -> Response:
-        """Also the folder of a key that is limited to it: somebody has to make it."""
+        """Answer CreateBucket. An access key that is limited to a folder may create the bucket that holds this
+        folder.
+        """
         bucket = call.asked.bucket
         call.asked.takes_only()
         if call.program.scope != "write" or not call.program.sees(bucket):
@@ -125,7 +136,9 @@ class Buckets:
         return Response(status_code=204)
 
     async def _delete_if_only_folders(self, bucket: str) -> None:
-        """Delete a bucket's folders if it has no file: rclone leaves folder keys behind, and others were not listed."""
+        """Delete a bucket's folders if it holds no file. rclone leaves folder keys behind, and some folders never
+        appear in a client's listing.
+        """
         while True:
             folders: list[str] = []
             after = ""
@@ -141,7 +154,7 @@ class Buckets:
                     await self._tree.delete(folder, with_content=False)
 
     async def setting(self, call: Call) -> Response:
-        """One of `SETTINGS`."""
+        """Answer a request for one of the `SETTINGS`."""
         call.asked.takes_only()
         await self.check(call)
         name = call.asked.part
@@ -150,7 +163,7 @@ class Buckets:
         return answer(*_FIXED[name])
 
     async def set_versioning(self, call: Call) -> Response:
-        """Only to what it is."""
+        """Answer PutBucketVersioning. Versioning is always enabled, so only that state is accepted."""
         call.asked.takes_only()
         await self.check(call)
         if call.program.scope != "write":
@@ -171,7 +184,7 @@ class Buckets:
         return Response()
 
     async def facts(self, bucket: str) -> Facts:
-        """Return what holds a bucket's tags and CORS rules; nothing if there is no such bucket."""
+        """Return a bucket's facts, which hold its tags and CORS rules. They are empty if there is no such bucket."""
         try:
             item = await self._tree.stat(bucket)
         except (NotFoundError, BadNameError):
@@ -179,7 +192,9 @@ class Buckets:
         return item.facts if item.is_folder else NO_FACTS
 
     async def change(self, call: Call, changed: Callable[[Facts], Facts]) -> None:
-        """Change a bucket's tags or CORS rules, with a key for all of it. Raises S3Error."""
+        """Replace a bucket's facts with `changed(facts)`. Raises S3Error unless the access key may write the whole
+        bucket and the new facts fit.
+        """
         call.asked.takes_only()
         await self.check(call)
         bucket = call.path(writes=True)
@@ -191,11 +206,11 @@ class Buckets:
                 await self._tree.mark_folder(bucket, facts=facts)
 
     async def check(self, call: Call) -> None:
-        """Raises S3Error when there is no such bucket, or this program does not see it."""
+        """Raise S3Error if the bucket does not exist or the access key may not see it."""
         bucket = call.asked.bucket
         if not call.program.sees(bucket):
             raise S3Error("AccessDenied", f"The key {call.program.name} may not read the bucket {bucket}")
         if bucket == call.program.folder.partition("/")[0]:
-            return  # `ralnode key add` has named it, so it is there without a file, too
+            return  # the bucket of a key's own folder exists even before its first file
         if not await self._tree.is_folder(bucket):
             raise S3Error("NoSuchBucket", f"There is no folder {bucket!r} at the top of the pool")

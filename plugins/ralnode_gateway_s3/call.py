@@ -1,4 +1,6 @@
-"""What every operation is given, and the answers that they give."""
+"""The argument that `app.py` passes to every S3 operation, and the helpers with which operations build XML, streamed
+and error responses.
+"""
 
 from __future__ import annotations
 
@@ -20,22 +22,29 @@ from ralnode_gateway_s3.request import S3Request
 
 @dataclass(frozen=True, slots=True)
 class Call:
+    """One authenticated request: its parsed form (`asked`), the access key that signed it (`program`), and its body."""
+
     asked: S3Request
     program: ProgramKey
     body: SignedBody
     keys: Callable[[], Mapping[str, ProgramKey]]
-    """Those that are valid now."""
+    """A function that returns the access keys that are valid now, by name."""
 
     def check_key(self) -> None:
-        """Again, when the content has come: that can take hours. Raises S3Error."""
+        """Raise S3Error if the access key has been removed or changed. Call this after reading a body, which can take
+        hours.
+        """
         if self.keys().get(self.program.name) != self.program:
             raise S3Error("InvalidAccessKeyId", f"The key {self.program.name} is no longer valid. Nothing was changed")
 
     def path(self, *, writes: bool = False) -> str:
-        """Of the bucket or file in the tree, if this program may read or change it. Raises S3Error."""
+        """Return the pool path of the request's bucket or object. Raises S3Error if the access key may not read it or,
+        with `writes`, change it.
+        """
         return self.allowed(self.asked.path, writes=writes)
 
     def allowed(self, path: str, *, writes: bool = False) -> str:
+        """Return `path` if the access key may read it or, with `writes`, change it. Raises S3Error otherwise."""
         if not self.program.allows(path, writes=writes):
             raise S3Error(
                 "AccessDenied", f"The key {self.program.name} may not {'change' if writes else 'read'} {path}"
@@ -44,7 +53,9 @@ class Call:
 
 
 class Streamed(Response):
-    """The first piece is there before anything is sent: so a file that cannot be read is an error, and not half an answer."""
+    """A streaming response that stops when the client disconnects. The caller reads the first piece in advance, so that
+    an unreadable file yields an error response instead of a truncated body.
+    """
 
     def __init__(
         self, status: int, headers: Mapping[str, str], first: bytes, rest: AsyncGenerator[bytes, None]
@@ -74,10 +85,12 @@ async def _disconnected(receive: Receive) -> None:
 
 
 def answer(name: str, content: str | int | Sequence[xml.Node], status: int = 200) -> Response:
+    """Return an XML response with the root element `name`."""
     return Response(xml.write(name, content), status, media_type="application/xml")
 
 
 def refuse(error: S3Error, resource: str) -> Response:
+    """Return S3's XML error response for an error."""
     request = secrets.token_hex(8).upper()
     about = [("Code", error.code), ("Message", str(error)), ("Resource", resource), ("RequestId", request)]
     found = answer("Error", about, error.status)

@@ -1,4 +1,7 @@
-"""The checksums that a client sends with content, compared before the content gets its name."""
+"""The checksums that S3 clients send in headers or trailers: CRCs, MD5 and the SHA family.
+
+`body.py` verifies them before the content is committed as a file, and `parts.py` combines them for multipart uploads.
+"""
 
 from __future__ import annotations
 
@@ -23,6 +26,8 @@ class _Hash(Protocol):
 
 
 class Crc:
+    """A CRC with the interface of a `hashlib` hash."""
+
     def __init__(self, model: str, size_bytes: int) -> None:
         self._model = anycrc.Model(model)
         self._size_bytes = size_bytes
@@ -32,7 +37,7 @@ class Crc:
         self._value = self._model.calc(data, self._value)
 
     def append(self, digest: bytes, size_bytes: int) -> None:
-        """Go on as if content of this size and CRC had been read."""
+        """Extend the CRC as if content with this size and CRC had been read."""
         if size_bytes:
             self._value = self._model.combine(self._value, int.from_bytes(digest, "big"), size_bytes)
 
@@ -59,7 +64,7 @@ def encoded(digest: bytes) -> str:
 
 
 def algorithm_of(headers: Mapping[str, str]) -> str:
-    """Return the algorithm that a request names, if any. Raises S3Error."""
+    """Return the checksum algorithm that a request names, or "". Raises S3Error if it is unsupported."""
     return _known(headers.get(f"{PREFIX}algorithm") or headers.get("x-amz-sdk-checksum-algorithm", ""))
 
 
@@ -72,12 +77,13 @@ def _known(name: str) -> str:
 
 
 def with_type(checksums: Mapping[str, str]) -> dict[str, str]:
-    """Add the header that says how a file's checksums were made."""
+    """Return the checksum headers plus `x-amz-checksum-type`, which is COMPOSITE if a value ends in a part count."""
     kind = "COMPOSITE" if any("-" in value for value in checksums.values()) else "FULL_OBJECT"
     return {**checksums, f"{PREFIX}type": kind} if checksums else {}
 
 
 def as_xml(checksums: Mapping[str, str]) -> list[xml.Node]:
+    """Convert checksum headers into the XML elements that S3 uses for them."""
     names = {header: header.removeprefix(PREFIX) for header in checksums}
     return [
         (f"Checksum{'Type' if name == 'type' else name.upper()}", checksums[header]) for header, name in names.items()
@@ -85,10 +91,12 @@ def as_xml(checksums: Mapping[str, str]) -> list[xml.Node]:
 
 
 class Checksums:
-    """Of one body. `x-amz-trailer` may name some whose values come behind it."""
+    """The running checksums of one body. The expected values come from headers, or from a trailer that `x-amz-trailer`
+    announces.
+    """
 
     def __init__(self, headers: Mapping[str, str]) -> None:
-        """Raises S3Error."""
+        """Start a hash for each algorithm that the headers name. Raises S3Error for an unsupported algorithm."""
         self._wanted = {name: headers[PREFIX + name] for name in ALGORITHMS if PREFIX + name in headers}
         trailer = headers.get("x-amz-trailer", "").lower().replace(",", " ").split()
         self._announced = {_known(name.removeprefix(PREFIX)) for name in trailer}
@@ -101,7 +109,9 @@ class Checksums:
             self._hashes.setdefault("sha256", hashlib.sha256())
 
     def include(self, algorithm: str) -> None:
-        """Compute this one too, unless it is empty. Only before the first `update`."""
+        """Also compute this algorithm's checksum; an empty name is ignored. Call this only before the first
+        `update`.
+        """
         if algorithm:
             self._hashes[algorithm] = ALGORITHMS[algorithm]()
             self._reported.add(algorithm)
@@ -116,7 +126,9 @@ class Checksums:
             each.update(data)
 
     def finish(self, trailer: Mapping[str, str]) -> dict[str, str]:
-        """Headers for the answer: what was checked. Raises S3Error."""
+        """Compare the checksums with the expected values, and return them as response headers. Raises S3Error on a
+        mismatch.
+        """
         if len(self._payload_sha256) == 64 and self._hashes["sha256"].digest().hex() != self._payload_sha256:
             raise S3Error("XAmzContentSHA256Mismatch", "The content is not what was signed. Nothing was changed")
         behind = {name.removeprefix(PREFIX): value for name, value in trailer.items()}
@@ -132,7 +144,7 @@ class Checksums:
 
 
 def check_md5(headers: Mapping[str, str], md5: str) -> None:
-    """`Content-MD5`, with what was computed anyway for the ETag. Raises S3Error."""
+    """Raise S3Error if `Content-MD5` differs from `md5`, the hex digest that was already computed for the ETag."""
     sent = headers.get("content-md5")
     if sent is not None and sent != encoded(bytes.fromhex(md5)):
         raise S3Error("BadDigest", "The content was damaged on its way: its MD5 is another. Nothing was changed")

@@ -1,6 +1,7 @@
-"""`aws-chunked`: a body in pieces that have a size and perhaps a signature each, and headers behind the last. Bytes in, content out.
+"""The decoder of `aws-chunked` bodies, which `body.py` uses. It does no IO.
 
-https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-streaming.html
+Such a body is a series of chunks, each with a size and perhaps a signature. Trailing headers may follow the last chunk.
+See https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-streaming.html
 """
 
 from __future__ import annotations
@@ -16,29 +17,33 @@ FORMATS: Final = {
     "STREAMING-AWS4-HMAC-SHA256-PAYLOAD": True,
     "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER": True,
 }
-"""By `x-amz-content-sha256`, and whether its pieces are signed. `Content-Encoding` does not tell: minio-go leaves it out."""
+"""The values of `x-amz-content-sha256` that mean a chunked body, and whether the chunks are signed. `Content-Encoding`
+cannot be used for this, because minio-go omits it.
+"""
 _LINE_BYTES_MAX: Final = 1024
 _TRAILER_BYTES_MAX: Final = 8 * 1024
 
 
 class ChunkDecoder:
-    """`feed` all that comes, then `finish`."""
+    """The incremental decoder of one body. Call `feed` with all its bytes, then `finish`."""
 
     def __init__(self, signer: Signer | None) -> None:
-        """`signer`: of signed pieces."""
+        """Start decoding. `signer` verifies the chunks, and is None if they are unsigned."""
         self._signer = signer
         self._buffer = b""
-        """A line that has not come whole, or the trailer."""
+        """An incomplete line, or the trailer so far."""
         self._left = 0
-        """Bytes of the piece that are to come."""
+        """The bytes of the current chunk that are still to come."""
         self._is_behind_piece = False
-        """A line end is due."""
+        """Whether the next line must be the empty line that ends a chunk."""
         self._is_last = False
         self._signature = ""
         self._hash = hashlib.sha256()
 
     def feed(self, data: bytes) -> list[bytes]:
-        """Raises S3Error."""
+        """Consume bytes of the body and return the content in them. Raises S3Error for bad framing or a wrong chunk
+        signature.
+        """
         found = []
         while data:
             if self._left:
@@ -66,7 +71,9 @@ class ChunkDecoder:
         return found
 
     def finish(self) -> dict[str, str]:
-        """The headers behind the content. Raises S3Error when the last piece has not come."""
+        """Return the trailing headers. Raises S3Error if the last chunk is missing or the trailer's signature is
+        wrong.
+        """
         if not self._is_last:
             raise S3Error("IncompleteBody", "The content ended before its last piece. Nothing was changed")
         lines = [line.strip() for line in self._buffer.split(b"\n") if line.strip()]

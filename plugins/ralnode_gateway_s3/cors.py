@@ -1,6 +1,7 @@
-"""CORS: which web pages may read a bucket's answers. It lets nobody in: every request but the preflight is signed.
+"""Cross-origin resource sharing (CORS) for buckets: the rules that say which web pages may read a bucket's responses.
 
-Without a key, a bucket whose rules do not match must look exactly like one that is not there.
+The rules grant no access, because every request except the preflight must still be signed. To a client without an
+access key, a bucket with no matching rule must look exactly like a missing bucket.
 """
 
 from __future__ import annotations
@@ -23,16 +24,19 @@ from ralnode_gateway_s3.facts import latin
 from ralnode_gateway_s3.request import S3Request
 
 Rule: TypeAlias = Mapping[str, Sequence[str]]
-"""The texts of a CORSRule, by the names of their elements."""
+"""One CORSRule, as the texts of its elements by element name."""
 
 _STORED: Final = "=cors rules"
+"""The name under which a bucket's facts hold its rules as JSON."""
 _FIELDS: Final = ("ID", "AllowedOrigin", "AllowedMethod", "AllowedHeader", "ExposeHeader", "MaxAgeSeconds")
-"""A rule is stored as a list of texts for each, in this order."""
+"""The elements of a rule. A stored rule is one list of texts for each, in this order."""
 _METHODS: Final = ("GET", "HEAD", "PUT", "POST", "DELETE")
 _XML_BYTES_MAX: Final = 64 * 1024
 
 
 class Cors:
+    """The operations that read, replace and delete a bucket's rules, and the evaluation of those rules for browsers."""
+
     def __init__(self, tree: Tree, buckets: Buckets) -> None:
         self._tree = tree
         self._buckets = buckets
@@ -57,7 +61,7 @@ class Cors:
         return Response(status_code=204)
 
     async def preflight(self, asked: S3Request) -> Response:
-        """Answer a browser's OPTIONS, which is never signed. Raises S3Error."""
+        """Answer a browser's OPTIONS request, which is never signed. Raises S3Error if no rule allows it."""
         method = asked.headers.get("access-control-request-method", "")
         if not (asked.headers.get("origin") and method):
             raise S3Error("BadRequest", "OPTIONS needs the headers Origin and Access-Control-Request-Method")
@@ -67,7 +71,9 @@ class Cors:
         return Response(headers=found)
 
     async def headers_for(self, asked: S3Request) -> dict[str, str]:
-        """Return the headers that let a page read the answer to its request, be that a refusal."""
+        """Return the headers that let a web page read the response to its request, even an error. They are empty if no
+        rule matches.
+        """
         return await self._allowing(asked, asked.method, ())
 
     async def _allowing(self, asked: S3Request, method: str, names: Sequence[str]) -> dict[str, str]:
@@ -75,7 +81,7 @@ class Cors:
         try:
             rules = _rules_of(await self._buckets.facts(await self._tree.resolve(asked.bucket)))
         except RalnodeError:
-            return {}  # a stranger must not learn from the error that there is something
+            return {}  # an error would tell an unauthenticated client that the bucket exists
         rule = next((rule for rule in rules if _allows(rule, origin, method, names)), None)
         return _headers(rule, origin, names) if rule and origin else {}
 
@@ -108,7 +114,7 @@ def _headers(rule: Rule, origin: str, names: Sequence[str]) -> dict[str, str]:
 
 
 def _read_rule(element: Element) -> Rule:
-    """Raises S3Error."""
+    """Parse one CORSRule element. Raises S3Error if it is invalid."""
     if element.tag != "CORSRule" or any(each.tag not in _FIELDS for each in element):
         raise S3Error("MalformedXML", f"Only CORSRules are expected, with {', '.join(_FIELDS)}")
     rule = {name: [(each.text or "").strip() for each in element.findall(name)] for name in _FIELDS}

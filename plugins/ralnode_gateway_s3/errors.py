@@ -1,4 +1,7 @@
-"""Refusals in the words of S3: clients act on the code, people read the message."""
+"""The errors of the S3 gateway: S3's error codes with their HTTP statuses, and the mapping from ralnode's own errors.
+
+Clients act on the code, and people read the message. `call.refuse` turns an error into a response.
+"""
 
 from __future__ import annotations
 
@@ -77,11 +80,13 @@ _CODES: Final[Mapping[type[RalnodeError], str]] = {
     StorageFullError: "XMinioStorageFull",
     UnavailableError: "ServiceUnavailable",
 }
-"""The first that fits."""
+"""The S3 code for each class of ralnode error. The first class that matches is used."""
 
 
 class S3Error(Exception):
-    """Ends a request. `code` is one of Amazon's where they have one."""
+    """An error that ends a request. `code` is Amazon's code where one exists, and `headers` are added to the
+    response.
+    """
 
     def __init__(self, code: str, message: str, headers: Mapping[str, str] | None = None) -> None:
         super().__init__(message)
@@ -91,7 +96,7 @@ class S3Error(Exception):
 
 
 def translated(error: RalnodeError) -> S3Error:
-    """What the tree says."""
+    """Return the S3 error for an error of the node, keeping its message."""
     return S3Error(
         next((code for kind, code in _CODES.items() if isinstance(error, kind)), "InternalError"), str(error)
     )

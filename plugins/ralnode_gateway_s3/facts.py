@@ -1,4 +1,9 @@
-"""What S3 knows of a file in headers, and how the tree keeps it."""
+"""The conversion between an object's S3 headers and its `Facts`, the metadata that the namespace stores with each file.
+
+User metadata (`x-amz-meta-*`) goes into `Facts.meta` under its own name. Standard headers, checksums and the layout of
+parts go there under names that begin with `=`. A file's facts must fit into 2 KiB, so the gateway drops its own
+additions when room is short.
+"""
 
 from __future__ import annotations
 
@@ -17,24 +22,31 @@ from ralnode_gateway_s3.tags import tags_of
 
 META: Final = "x-amz-meta-"
 _MTIME: Final = "mtime"
-"""rclone and others put the time of change there, in seconds with a fraction."""
+"""The user metadata in which rclone and others put the modification time, in fractional seconds."""
 _KEPT: Final = ("cache-control", "content-disposition", "content-encoding", "content-language", "expires")
+"""The standard headers that are stored with an object and sent back with it."""
 _MARK: Final = "="
-"""Before the names of headers that are no `x-amz-meta-`: theirs cannot have this sign."""
+"""The prefix of all stored names that are not user metadata. A header name cannot contain this character, so the two
+never collide.
+"""
 _PARTS: Final = f"{_MARK}part "
-"""With their space these are no header's names, so no release sends them."""
+"""The prefix of the entries about multipart uploads. Its space makes it invalid in a header name, so no release sends
+these entries as headers.
+"""
 PART_SIZES: Final = f"{_PARTS}sizes"
 PART_CHECKSUMS: Final = f"{_PARTS}checksums"
 _UNDATED: Final = f"{_MARK}no mtime"
-"""The time of change that a file got because its writer named none."""
+"""The entry that records the modification time which the gateway chose because the client gave none."""
 _TOKEN: Final = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]+")
 _ROOM_BYTES: Final = 2000
-"""What a file's date and ETag leave of the 2 KiB that every release accepts."""
+"""The room for metadata: the 2 KiB of facts that every release accepts, less the date and the ETag."""
 _PAIR_BYTES: Final = 3
 
 
 def facts_of(headers: Mapping[str, str], checksums: Mapping[str, str]) -> Facts:
-    """Of a file that is written. `checksums`: headers for what was checked. Raises S3Error."""
+    """Build the facts of a new object from its request headers and verified checksum headers. Raises S3Error for an
+    invalid metadata name.
+    """
     kept = {name: headers[name] for name in _KEPT if name in headers}
     codings = kept.pop("content-encoding", "").split(",")
     if coding := ",".join(part for part in codings if part.strip() not in ("", "aws-chunked")).strip():
@@ -48,7 +60,9 @@ def facts_of(headers: Mapping[str, str], checksums: Mapping[str, str]) -> Facts:
 
 
 def dated(facts: Facts) -> Facts:
-    """Give the present time to a file whose writer named none, so that it is not read back as metadata."""
+    """Give facts without a modification time the current time, and mark that time so that it is not sent back as user
+    metadata.
+    """
     if facts.mtime_ms:
         return facts
     now_ms = time.time_ns() // 1_000_000
@@ -56,7 +70,9 @@ def dated(facts: Facts) -> Facts:
 
 
 def check_room(facts: Facts) -> None:
-    """Refuse, before any content has come, what cannot fit. The tree counts the last few bytes. Raises S3Error."""
+    """Raise S3Error if the facts cannot fit even without the gateway's additions. This estimate allows a refusal before
+    the body is read; the tree makes the exact check.
+    """
     meta = shorter(facts)[-1].meta
     text = facts.content_type + "".join(name + value for name, value in meta.items())
     size_bytes = len(text.encode("utf-8", "replace")) + _PAIR_BYTES * len(meta)
@@ -69,7 +85,9 @@ def check_room(facts: Facts) -> None:
 
 
 def shorter(facts: Facts) -> tuple[Facts, Facts]:
-    """Return facts without the checksums of the parts, and without anything that the gateway has added."""
+    """Return two smaller forms of the facts: one without the parts' checksums, and one without any of the gateway's
+    additions.
+    """
     return _without(facts, PART_CHECKSUMS), _without(facts, _MARK + CHECKSUM, _PARTS, _UNDATED)
 
 
@@ -83,12 +101,12 @@ def checksums_of(facts: Facts) -> dict[str, str]:
 
 
 def parts_of(facts: Facts) -> dict[str, str]:
-    """Return what is stored about a file's parts."""
+    """Return the stored entries about a file's parts."""
     return {name: value for name, value in facts.meta.items() if name.startswith(_PARTS)}
 
 
 def with_content_facts(facts: Facts, checksums: Mapping[str, str], parts: Mapping[str, str]) -> Facts:
-    """Replace what describes the content itself."""
+    """Return the facts with their checksums and entries about parts replaced."""
     marked = {_MARK + name: value for name, value in checksums.items()}
     return replace(facts, meta={**_without(facts, _MARK + CHECKSUM, _PARTS).meta, **marked, **parts})
 
@@ -99,7 +117,7 @@ def modified_ms(item: Item) -> int:
 
 
 def headers_of(item: Item, *, with_checksums: bool = False) -> dict[str, str]:
-    """Of a file that is read."""
+    """Return the response headers for a GET or HEAD of a whole object."""
     facts = item.facts
     found = {
         "etag": f'"{facts.etag}"',
@@ -126,14 +144,16 @@ def headers_of(item: Item, *, with_checksums: bool = False) -> dict[str, str]:
 
 
 def latin(value: str) -> str:
-    """For Starlette, which sends headers as Latin-1: what comes out are the bytes of UTF-8. Nothing in it ends the header."""
+    """Prepare a header value for Starlette, which encodes as Latin-1, so that UTF-8 bytes are sent. Unprintable
+    characters are dropped, because they could end the header.
+    """
     if value.isascii() and value.isprintable():
         return value
     return "".join(c for c in value if c.isprintable()).encode("utf-8", "replace").decode("latin-1")
 
 
 def _milliseconds(seconds: str) -> int:
-    """0 where it is no time."""
+    """Convert a time in seconds to milliseconds. Return 0 if the text is not a valid time."""
     try:
         return max(0, int(float(seconds) * 1000)) if len(seconds) <= 32 and float(seconds) < 1e11 else 0
     except (ValueError, OverflowError):

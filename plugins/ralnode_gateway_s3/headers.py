@@ -1,4 +1,8 @@
-"""Which headers each operation honours. Any other `x-amz-` header or condition is refused before the operation begins. Pure."""
+"""The table of request headers that each S3 operation honours.
+
+`app.py` refuses any other `x-amz-` header or condition before the operation starts. A client that asks for encryption,
+for example, gets an error instead of being silently ignored.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +15,7 @@ from ralnode_gateway_s3.facts import META
 from ralnode_gateway_s3.tags import TAGGING
 
 CONDITIONS: Final = frozenset({"if-match", "if-none-match", "if-unmodified-since"})
-"""Those that HTTP defines for writes too."""
+"""The conditional headers that HTTP defines for writes as well as reads."""
 _SIGNING: Final = frozenset({
     "x-amz-algorithm", "x-amz-content-sha256", "x-amz-credential", "x-amz-date", "x-amz-expires", "x-amz-security-token",
     "x-amz-signature", "x-amz-signedheaders",
@@ -19,7 +23,7 @@ _SIGNING: Final = frozenset({
 _EVERYWHERE: Final = _SIGNING | {
     "x-amz-decoded-content-length", "x-amz-trailer", "x-amz-sdk-checksum-algorithm", *(PREFIX + name for name in ALGORITHMS),
     "x-amz-checksum-algorithm", "x-amz-checksum-mode", "x-amz-checksum-type",
-    # These tell about the client, or allow the server something.
+    # These only describe the client or grant the server a permission, so ignoring them is safe.
     "x-amz-api-version", "x-amz-bypass-governance-retention", "x-amz-optional-object-attributes", "x-amz-request-id",
     "x-amz-request-payer", "x-amz-te", "x-amz-user-agent",
 }  # fmt: skip
@@ -28,7 +32,7 @@ _VALUES: Final[Mapping[str, tuple[str, ...]]] = {
     "x-amz-bucket-object-lock-enabled": ("false",),
     "x-amz-expected-bucket-owner": ("ralnode",),
     "x-amz-metadata-directive": ("COPY", "REPLACE"),
-    "x-amz-object-annotation-directive": ("COPY", "EXCLUDE"),  # no file has any
+    "x-amz-object-annotation-directive": ("COPY", "EXCLUDE"),  # no object has annotations
     "x-amz-object-lock-legal-hold": ("OFF",),
     "x-amz-object-ownership": ("BucketOwnerEnforced", "BucketOwnerPreferred"),
     "x-amz-source-expected-bucket-owner": ("ralnode",),
@@ -37,7 +41,7 @@ _VALUES: Final[Mapping[str, tuple[str, ...]]] = {
     ),
     "x-amz-tagging-directive": ("COPY", "REPLACE"),
 }  # fmt: skip
-"""Accepted with these values, which ask for no more than the pool does anyway."""
+"""Headers that are accepted only with these values, which ask for no more than the pool does anyway."""
 _READ: Final = CONDITIONS | {"if-modified-since", "if-range"}
 _SOURCE: Final = frozenset({"x-amz-copy-source", *(f"x-amz-copy-source-{name}" for name in _READ - {"if-range"})})
 _HONOURED: Final[Mapping[str, frozenset[str]]] = {
@@ -51,12 +55,15 @@ _HONOURED: Final[Mapping[str, frozenset[str]]] = {
     "upload PUT copy": _SOURCE | {"x-amz-copy-source-range"},
     "upload POST": CONDITIONS | {"x-amz-mp-object-size"},
 }
+"""The further headers of each operation, by the operation's name in `app.py`."""
 _NO_CONTENT: Final = ("x-amz-checksum-crc32", "AAAAAA==")
-"""Amazon's SDK for JavaScript puts this into every link for uploading, before it knows the content."""
+"""The CRC of empty content. Amazon's JavaScript SDK puts it into every presigned upload URL before it knows the
+content, so it is ignored there.
+"""
 
 
 def from_query(query: Iterable[tuple[str, str]]) -> dict[str, str]:
-    """Return the headers that a signed link carries as parameters."""
+    """Return the headers that a presigned URL carries as query parameters."""
     pairs = ((name.lower(), value) for name, value in query)
     return dict(
         pair for pair in pairs if pair[0].startswith("x-amz-") and pair[0] not in _SIGNING and pair != _NO_CONTENT

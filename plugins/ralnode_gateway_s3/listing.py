@@ -1,4 +1,9 @@
-"""The keys of a bucket in S3's order, from the folders of the tree."""
+"""The walk that turns the pool's tree of folders into S3's flat, sorted list of keys.
+
+`keys` returns one page, with prefixes and delimiters applied; `lists.py` formats it. A folder appears as a key that
+ends in `/` if it is *marked* (written as an S3 object), or if it is empty and was made explicitly. A *vacant* folder
+(see `Item.is_vacant`) is skipped.
+"""
 
 from __future__ import annotations
 
@@ -10,18 +15,21 @@ from ralnode.api import BadNameError, Item, NotFoundError, OccupiedError, Versio
 
 KEYS_MAX: Final = 1000
 _AFTER: Final = "\x01"
-"""Behind the name of a file, the next one that there can be: no name has a zero byte."""
+"""The suffix that makes the smallest name greater than a file's name, given that no name contains a zero byte."""
 _AFTER_SLASH: Final = "0"
+"""The character after `/`. Appended to a folder's name, it sorts after every key in that folder."""
 _AFTER_ALL: Final = "\U0010ffff" * 64
-"""Behind every ending that a name can have: it has 255 bytes at most."""
+"""A suffix that sorts after every possible rest of a name, since a name has at most 255 bytes."""
 _READ_AFTER_JUMP: Final = 8
-"""Names to read behind a common prefix that was longer than a read: the next one may be as long."""
+"""How many names to read after skipping a common prefix that outlasted a read. It is small, because the next prefix may
+cover as many names.
+"""
 
 
 class Entry(NamedTuple):
     key: str
     item: Item | None
-    """A file, a marked folder or an empty one that somebody made. None: the key is a common prefix."""
+    """The file, marked folder or explicitly made empty folder. It is None if the key is a common prefix."""
 
 
 class Page(NamedTuple):
@@ -30,12 +38,12 @@ class Page(NamedTuple):
 
 
 def next_name(item: Item) -> str:
-    """From where `Tree.list` goes on."""
+    """Return the `start` with which `Tree.list` continues after this item."""
     return item.name + (_AFTER_SLASH if item.is_folder else _AFTER)
 
 
 def common_prefix(key: str, prefix: str, delimiter: str) -> str:
-    """Return the key up to and with the first delimiter behind the prefix; empty if there is none."""
+    """Return the key up to and including the first delimiter after the prefix, or "" if there is none."""
     place = key.find(delimiter, len(prefix)) if delimiter and key.startswith(prefix) else -1
     return key[: place + len(delimiter)] if place >= 0 else ""
 
@@ -50,7 +58,9 @@ async def keys(
     delimiter: str = "",
     with_deleted: bool = False,
 ) -> Page:
-    """The keys and common prefixes that begin with the prefix and are greater than `after`."""
+    """Return up to `limit` keys and common prefixes that begin with `prefix` and sort after `after`. `with_deleted`
+    includes deleted files that still have kept versions.
+    """
     base, slash, begins = prefix.rpartition("/")
     start = after + _AFTER if after else ""
     if common := common_prefix(after, prefix, delimiter):
@@ -71,7 +81,7 @@ async def keys(
 
 
 def _behind(common: str) -> str:
-    """From where the keys no longer begin like this."""
+    """Return a start position that follows all keys with this common prefix."""
     return common[:-1] + _AFTER_SLASH if common.endswith("/") else common + _AFTER_ALL
 
 
@@ -80,16 +90,16 @@ def _key(item: Item) -> str:
 
 
 class _Level:
-    """A folder that the walk is in."""
+    """The state of the walk in one folder."""
 
     def __init__(self, path: str, start: str, folder: Item | None, count: int) -> None:
         self.path = path
         self.start = start
-        """From this key on, within the folder."""
+        """The key, relative to the folder, at which the walk continues."""
         self.empty = None if start else folder
-        """What is found if nothing is in it."""
+        """The item to list if the folder turns out to be empty."""
         self.count = count
-        """Found before."""
+        """The number of entries that had been found when the walk entered the folder."""
         self.page: deque[Item] = deque()
         self.read_count = 0
         self.read_max = KEYS_MAX + 1
@@ -97,7 +107,9 @@ class _Level:
 
 
 class _Walk:
-    """Without recursion: a path can have 500 folders."""
+    """A depth-first walk that collects up to `limit` entries in `found`. It uses a stack instead of recursion, because
+    a path can be 500 folders deep.
+    """
 
     def __init__(self, tree: VersionedTree, prefix: str, delimiter: str, limit: int, *, with_deleted: bool) -> None:
         self.found: list[Entry] = []
@@ -126,7 +138,9 @@ class _Walk:
                     self.found.append(Entry(_key(level.empty), level.empty))
 
     async def is_key(self, folder: Item) -> bool:
-        """Tell whether a folder is listed whatever the walk finds in it. Deleted files must not hide an empty one."""
+        """Tell whether a folder is listed as a key regardless of what the walk finds in it. In a listing of versions,
+        deleted files must not hide a folder that is empty now.
+        """
         if folder.is_marked or not self._with_deleted:
             return folder.is_marked
         start, count = "", 1
@@ -140,7 +154,7 @@ class _Walk:
             return False
 
     async def _visit(self, level: _Level, item: Item) -> _Level | None:
-        """Return the folder to go into, if any."""
+        """Add an item's entry, if it has one, and return the level to descend into, if any."""
         key, inner = _key(item), None
         name, _, rest = level.start.partition("/")
         level.start = next_name(item)
@@ -158,7 +172,9 @@ class _Walk:
         return inner
 
     def _jump(self, level: _Level, common: str) -> None:
-        """Go past the rest of a common prefix without reading it. It ends within a name of this folder, or the walk were not in it."""
+        """Skip the remaining keys of a common prefix without reading them. The prefix ends within a name of this
+        folder, since the walk would otherwise not have entered it.
+        """
         while level.page and _key(level.page[0]).startswith(common):
             level.page.popleft()
         if not level.page:

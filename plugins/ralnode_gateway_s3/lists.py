@@ -1,4 +1,7 @@
-"""ListObjects in its two versions, and ListObjectVersions."""
+"""The S3 operations ListObjects, ListObjectsV2 and ListObjectVersions.
+
+They parse the query, get a page of keys from `listing.py`, and format it as XML.
+"""
 
 from __future__ import annotations
 
@@ -25,6 +28,8 @@ class _Version(NamedTuple):
 
 
 class Lists:
+    """The three operations that list a bucket."""
+
     def __init__(self, tree: VersionedTree, buckets: Buckets) -> None:
         self._tree = tree
         self._buckets = buckets
@@ -72,12 +77,14 @@ class Lists:
         return answer("ListVersionsResult", [*form.head(page), *about, *form.folders(page)])
 
     async def _versions_after(self, form: _Form, marker: str, version: str) -> list[_Version]:
-        """More than the limit, if there are more."""
+        """Return the versions that follow the key and version markers. The result is longer than the limit if further
+        pages exist.
+        """
         found: list[_Version] = []
         if version and marker.startswith(form.prefix) and not common_prefix(marker, form.prefix, form.delimiter):
             found = await self._versions_of(form, marker)
             ids = [_version_id(each.entry.item) for each in found if each.entry.item]
-            if version in ids:  # if it is gone meanwhile, repeating the others is better than leaving some out
+            if version in ids:  # if the marker has expired, repeating versions is safer than omitting some
                 del found[: ids.index(version) + 1]
         while len(found) <= form.limit:  # again only if files have left the trash meanwhile
             page = await keys(
@@ -104,7 +111,9 @@ class Lists:
         return [_Version(Entry(key, each.item), place == 0, each.is_deletion) for place, each in enumerate(timeline)]
 
     async def _form(self, call: Call, *parameters: str) -> _Form:
-        """`parameters`: those that only this kind of list has. Raises S3Error."""
+        """Check access and parse the query. `parameters` are the names that only this operation takes. Raises S3Error
+        for a refusal.
+        """
         await self._buckets.check(call)
         call.asked.takes_only("prefix", "delimiter", "max-keys", "encoding-type", "metadata", *parameters)
         form, folder = _Form(call.asked), call.program.folder
@@ -119,10 +128,10 @@ class Lists:
 
 
 class _Form:
-    """What all kinds of lists are asked, and how their parts are written."""
+    """The query parameters that all listings share, and the formatting of the shared XML elements."""
 
     def __init__(self, asked: S3Request) -> None:
-        """Raises S3Error."""
+        """Read the parameters. Raises S3Error for an invalid value."""
         self.bucket = asked.bucket
         self.prefix = asked.query.get("prefix", "")
         self.delimiter = asked.query.get("delimiter", "")

@@ -1,4 +1,8 @@
-"""Files: read, written, copied, deleted."""
+"""The S3 operations on objects, which are the pool's files: get, put, copy and delete.
+
+A write first *stages* its content in the node's tree, verifies it, and only then commits it under its path. A key that
+ends in `/` stands for a folder. `uploads.py` and `tagging.py` reuse the lookups and write steps of `Objects`.
+"""
 
 from __future__ import annotations
 
@@ -54,11 +58,12 @@ from ralnode_gateway_s3.tags import TAGGING, tags_in_header, tags_of, with_tags
 from ralnode_gateway_s3.versions import missing_version, version_headers
 
 _NOTHING: Final = hashlib.md5(b"", usedforsecurity=False).hexdigest()
+"""The MD5 of empty content, which is the ETag of a folder."""
 _DELETED_MAX: Final = 1000
 _DELETE_BYTES_MAX: Final = 2 * 1024 * 1024
-"""1,000 keys of 1,024 bytes, escaped."""
+"""The largest DeleteObjects body. It fits 1,000 escaped keys of 1,024 bytes."""
 _AT_ONCE: Final = 32
-"""Deletions; they share their syncs of the disk."""
+"""How many deletions of one request run concurrently, so that they can share disk syncs."""
 _COPY_SOURCE: Final = "x-amz-copy-source"
 SOURCE_VERSION: Final = f"{_COPY_SOURCE}-version-id"
 _TYPE: Final = f"{PREFIX}type"
@@ -66,10 +71,12 @@ _LISTED_PARTS_MAX: Final = 1000
 _IF_SIZE: Final = "x-amz-if-match-size"
 _IF_TIME: Final = "x-amz-if-match-last-modified-time"
 _DELETE_IF: Final = {"ETag": "if-match", "Size": _IF_SIZE, "LastModifiedTime": _IF_TIME}
-"""Conditions in a list of files to delete, and the headers that mean the same."""
+"""The conditions in a DeleteObjects body, and the headers that mean the same."""
 
 
 class Objects:
+    """The object operations, and the steps of a write that other operations share."""
+
     def __init__(self, tree: VersionedTree, buckets: Buckets) -> None:
         self._tree = tree
         self._buckets = buckets
@@ -77,7 +84,7 @@ class Objects:
     # --- reading ----------------------------------------------------------------------------------------------------
 
     async def get(self, call: Call) -> Response:
-        """Also HEAD."""
+        """Answer GetObject or HeadObject, for the whole object, a range or a part."""
         headers, query = call.asked.headers, call.asked.query
         item = await self.asked_for(call)
         parts = part_spans(item) if "partNumber" in query else []
@@ -95,7 +102,7 @@ class Objects:
             about |= own | {name: kind for name, kind in with_type(checksums_of(item.facts)).items() if name == _TYPE}
         if len(spans) == 1 and spans[0].start == spans[0].stop:  # an empty part, which no range can name
             span, about["content-length"] = spans[0], "0"
-        elif len(spans) == 1:  # of several at once the RFC allows to send all
+        elif len(spans) == 1:  # the RFC allows answering several ranges with the whole file
             status, span = 206, spans[0]
             about |= {"content-range": span.text(item.size_bytes), "content-length": str(span.stop - span.start)}
         if call.asked.method == "HEAD" or span.start == span.stop:
@@ -108,6 +115,7 @@ class Objects:
         return Streamed(status, about, first, pieces)
 
     async def attributes(self, call: Call) -> Response:
+        """Answer GetObjectAttributes."""
         item = await self.asked_for(call)
         checksums = {name: value.partition("-")[0] for name, value in checksums_of(item.facts).items()}
         checksums = with_type(checksums_of(item.facts)) | checksums  # here S3 leaves out the number of parts
@@ -127,7 +135,9 @@ class Objects:
         return found
 
     async def asked_for(self, call: Call) -> Item:
-        """Return the file that a read is about; a folder looks like an empty one. Raises S3Error."""
+        """Return the object that a read request names; a folder looks like an empty file. Raises S3Error if it is
+        missing or forbidden.
+        """
         path = await self._to_read(call, call.path())
         try:
             item = await self.find(path, call.asked.key.endswith("/"), call.asked.query.get("versionId", ""))
@@ -139,14 +149,18 @@ class Objects:
         return item
 
     async def _to_read(self, call: Call, path: str) -> str:
-        """Return the stored spelling of a key. Only for reads: a sync writes one spelling and then deletes the other."""
+        """Return the stored Unicode spelling (NFC or NFD) of a path. Only reads do this, because a sync program may
+        write one spelling and then delete the other.
+        """
         if wants_exact_names(call.asked.headers.get("user-agent", "")):
             return path
         found = await self._tree.resolve(path)
         return found if call.program.allows(found) else path
 
     async def find(self, path: str, is_folder: bool = False, version: str = "") -> Item:
-        """Raises S3Error, also where a file is a folder or the reverse: these are two names in S3."""
+        """Return the file or folder at a path. Raises S3Error if it is missing or of the other kind, since `a` and `a/`
+        are different keys in S3.
+        """
         try:
             item = await self._tree.stat(path, version)
             if item.is_folder == is_folder and not item.is_vacant:
@@ -176,19 +190,19 @@ class Objects:
             call.check_key()
             facts = with_content_facts(facts, call.body.checksums, {})
             item = await self.name(path, [staged], facts, call.asked.headers)
-        except Exception:  # not when cancelled: then it may still get its name
+        except Exception:  # a cancelled write may still be committed, so it keeps its content
             await self._tree.forget(staged)
             raise
         about = {"etag": f'"{item.facts.etag}"', "x-amz-version-id": item.version}
         return Response(headers=about | call.body.checksums)
 
     async def name(self, path: str, parts: Sequence[Staged], facts: Facts, headers: Mapping[str, str]) -> Item:
-        """Make a file of content that was checked."""
+        """Commit staged and verified parts as the file at `path`, if the conditions in the headers hold."""
         only_if = await self.condition(path, headers)
         return await _with_fitting_facts(lambda each: self._tree.put(path, parts, each, only_if), dated(facts))
 
     async def stage(self, call: Call, *, is_part: bool = False, earlier_bytes: int = 0, upload_id: str = "") -> Staged:
-        """The content of this request. Raises S3Error when it is damaged."""
+        """Store the request's body as staged content, which has no path yet. Raises S3Error if it fails a check."""
         path, size_bytes = call.path(writes=True), call.body.size_bytes
         staged = await self._tree.stage(
             call.body.pieces(),
@@ -206,7 +220,9 @@ class Objects:
         return staged
 
     async def check_before(self, call: Call) -> Facts:
-        """Refuse what can be refused before the content has come, and return what the headers say. Raises S3Error."""
+        """Make the checks of a write that need no body, and return the facts that its headers give. Raises S3Error for
+        a refusal.
+        """
         headers = call.asked.headers
         await self._buckets.check(call)
         facts = with_tags(facts_of(headers, {}), tags_in_header(headers.get(TAGGING, "")))
@@ -215,7 +231,9 @@ class Objects:
         return facts
 
     async def condition(self, path: str, headers: Mapping[str, str]) -> Condition:
-        """Check a write's conditions now, and return what must still hold in the moment of the change. Raises S3Error."""
+        """Check a write's conditional headers now, and return the condition that must still hold at the commit. Raises
+        S3Error if they fail.
+        """
         if CONDITIONS.isdisjoint(headers):
             return condition_of(headers)
         try:
@@ -270,7 +288,9 @@ class Objects:
         return sums.finish({})
 
     async def source(self, call: Call) -> Item:
-        """Of a copy. Raises S3Error."""
+        """Return the object that `x-amz-copy-source` names. Raises S3Error if it is missing or forbidden, or fails the
+        source conditions.
+        """
         headers = call.asked.headers
         path, _, version = headers[_COPY_SOURCE].partition("?versionId=")
         path = unquote(path).removeprefix("/")
@@ -327,9 +347,10 @@ class Objects:
     async def _delete(
         self, call: Call, key: str, versions: Sequence[str], conditions: Mapping[str, str]
     ) -> dict[str, FileVersion]:
-        """Return by id the versions that went; for the one id "", the new marker. Raises S3Error.
+        """Delete some versions of a key, or add a delete marker if `versions` is `[""]`.
 
-        What is not there is deleted already.
+        Return the removed versions by id, or the new marker under the id "". A missing object counts as deleted. Raises
+        S3Error if access is denied or a condition fails.
         """
         path = call.allowed(f"{call.asked.bucket}/{key}".removesuffix("/"), writes=True)
         with suppress(BadNameError, NotFoundError):
@@ -363,7 +384,9 @@ def _as_new(marker: FileVersion | None) -> dict[str, FileVersion]:
 
 
 def _grouped(wanted: Sequence[tuple[str, str, Mapping[str, str]]]) -> list[tuple[str, list[str], Mapping[str, str]]]:
-    """Put the versions of one key together, so that none of them comes back for a moment."""
+    """Group the unconditional version deletions of each key, so that an older version never becomes current for a
+    moment.
+    """
     found: dict[str | int, tuple[str, list[str], Mapping[str, str]]] = {}
     for place, (key, version, conditions) in enumerate(wanted):
         found.setdefault(key if version and not conditions else place, (key, [], conditions))[1].append(version)
@@ -378,7 +401,9 @@ def _named(key: str, version: str, done: FileVersion | None) -> list[xml.Node]:
 
 
 def _copied_facts(source: Item, given: Facts, headers: Mapping[str, str]) -> Facts:
-    """Take metadata and tags from the source or from the request, each by its own directive. Raises S3Error."""
+    """Return a copy's facts. Metadata and tags each come from the source or the request, as their directives say.
+    Raises S3Error if the headers conflict or the facts do not fit.
+    """
     replaces_tags = _replaces(headers, "tagging")
     if headers.get(TAGGING) and not replaces_tags:
         raise S3Error("InvalidRequest", f"{TAGGING} needs {TAGGING}-directive: REPLACE. Nothing was changed")
@@ -399,7 +424,7 @@ def _changes_something(headers: Mapping[str, str]) -> bool:
 
 
 def _listed_parts(item: Item, headers: Mapping[str, str]) -> list[xml.Node]:
-    """Return a page of a file's parts; nothing if it came whole. Raises S3Error."""
+    """Return a page of a file's parts as XML elements, or nothing if no parts are recorded."""
     limit = min(_count(headers, "x-amz-max-parts", _LISTED_PARTS_MAX), _LISTED_PARTS_MAX)
     after, spans = _count(headers, "x-amz-part-number-marker", 0), part_spans(item)
     if not spans:
@@ -416,7 +441,7 @@ def _listed_parts(item: Item, headers: Mapping[str, str]) -> list[xml.Node]:
 
 
 def _count(headers: Mapping[str, str], name: str, default: int) -> int:
-    """Raises S3Error."""
+    """Read a header as a whole number. Raises S3Error if it is not one."""
     text = headers.get(name) or str(default)
     if not (text.isascii() and text.isdigit() and len(text) < 12):
         raise S3Error("InvalidArgument", f"{name} must be a number")
@@ -424,7 +449,7 @@ def _count(headers: Mapping[str, str], name: str, default: int) -> int:
 
 
 def _check_condition(headers: Mapping[str, str], item: Item | None, *, is_read: bool = True) -> int:
-    """200, or 304. Raises S3Error."""
+    """Evaluate the conditional headers, and return 200 or 304. Raises S3Error instead of returning 412."""
     etag, mtime = (item.facts.etag, modified_ms(item) / 1000) if item else (None, None)
     status = status_of(headers, etag, mtime, is_read=is_read)
     if status == 412:
@@ -441,7 +466,9 @@ def _has_conditions(headers: Mapping[str, str]) -> bool:
 
 
 def _deletable(headers: Mapping[str, str], item: Item) -> Condition:
-    """Check a deletion's conditions, and return one that holds only while the file is the one checked. Raises S3Error."""
+    """Check a deletion's conditions, and return a condition that holds only while the file keeps its ETag. Raises
+    S3Error if they fail.
+    """
     if not _has_conditions(headers):
         return Condition()
     _check_condition(headers, replace(item, facts=replace(item.facts, etag=item.facts.etag or _NOTHING)), is_read=False)
@@ -452,7 +479,7 @@ def _deletable(headers: Mapping[str, str], item: Item) -> Condition:
 
 
 def _seconds(date: str) -> int:
-    """Read a date of HTTP or ISO 8601. Raises S3Error."""
+    """Parse an HTTP or ISO 8601 date into Unix seconds. Raises S3Error if it is neither."""
     try:
         return int((datetime.fromisoformat(date) if date[:4].isdigit() else parsedate_to_datetime(date)).timestamp())
     except (ValueError, OverflowError):
@@ -460,7 +487,9 @@ def _seconds(date: str) -> int:
 
 
 def _part(call: Call, parts: Sequence[Span]) -> Span:
-    """Raises S3Error."""
+    """Return the byte span of the part that `partNumber` names. Raises S3Error for an unknown part, or if a range is
+    requested too.
+    """
     if "range" in call.asked.headers:
         raise S3Error("InvalidRequest", "Ask for a range or for a partNumber, not for both")
     number = call.asked.number("partNumber", 0, 10**6)
@@ -470,7 +499,7 @@ def _part(call: Call, parts: Sequence[Span]) -> Span:
 
 
 def _spans(headers: Mapping[str, str], item: Item) -> Sequence[Span]:
-    """Raises S3Error."""
+    """Return the byte spans that the Range header asks for. Raises S3Error if they lie outside the file."""
     try:
         return wanted_spans(headers, item.size_bytes, f'"{item.facts.etag}"')
     except UnsatisfiableError as error:

@@ -1,4 +1,6 @@
-"""`[gateway.s3]` in the configuration."""
+"""The options of the S3 gateway, from the table `[gateway.s3]` of the configuration file. The docstrings of the fields
+are published in the settings reference.
+"""
 
 from __future__ import annotations
 

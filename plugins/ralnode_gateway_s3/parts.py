@@ -1,4 +1,9 @@
-"""A file that came in parts: its checksum, made from theirs, and where each part lies in it. Pure."""
+"""The checksums and part boundaries of a file that was uploaded in parts. The module does no IO.
+
+`uploads.py` uses it to combine the parts' checksums and to record the parts in the file's facts. `objects.py` reads
+those records to serve a single part. A COMPOSITE checksum is a hash of the parts' digests, and a FULL_OBJECT checksum
+is the CRC of the whole content.
+"""
 
 from __future__ import annotations
 
@@ -17,33 +22,41 @@ from ralnode_gateway_s3.facts import PART_CHECKSUMS, PART_SIZES
 _COMPOSITE: Final = "COMPOSITE"
 _FULL: Final = "FULL_OBJECT"
 _CHECKSUMS_BYTES_MAX: Final = 1024
-"""Of all parts of a file, as text: 113 of CRC32, 22 of SHA-256. More are not recorded."""
+"""The room for all part checksums of a file as text, enough for 113 CRC32 or 22 SHA-256 values. If they need more, none
+is recorded.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Part:
+    """One received part of a multipart upload."""
+
     staged: Staged
     checksums: Mapping[str, str]
-    """As headers."""
+    """The part's checksums, as headers."""
 
 
 @dataclass(frozen=True, slots=True)
 class Summing:
-    """How the client wants the file's checksum made. Either field is empty if it did not say."""
+    """The algorithm and type of checksum that the client chose for an upload. A field is empty if the client did not
+    choose.
+    """
 
     algorithm: str
     kind: str
 
     @classmethod
     def of(cls, headers: Mapping[str, str]) -> Summing:
-        """Raises S3Error."""
+        """Read the choice from the headers. Raises S3Error if the type does not suit the algorithm."""
         found = cls(algorithm_of(headers), headers.get(f"{PREFIX}type", "").upper())
         if found.kind and found.kind not in _kinds(found.algorithm):
             raise S3Error("InvalidRequest", f"This checksum type needs another {PREFIX}algorithm. Nothing was changed")
         return found
 
     def checked(self, parts: Sequence[Part], headers: Mapping[str, str]) -> dict[str, str]:
-        """Return the file's checksums, compared with those in the completing request. Raises S3Error."""
+        """Return the whole file's checksums as headers. Raises S3Error if they cannot be computed or differ from those
+        in the completing request.
+        """
         kind = headers.get(f"{PREFIX}type", "").upper() or self.kind
         if self.kind not in ("", kind):
             raise S3Error("BadDigest", f"The upload began with the checksum type {self.kind}. Nothing was changed")
@@ -87,7 +100,9 @@ def _joined(algorithm: str, kind: str, parts: Sequence[Part]) -> str:
 
 
 def recorded(parts: Sequence[Part], algorithm: str) -> dict[str, str]:
-    """Return the facts about a file's parts: sizes as runs, such as `8388608*3,1000*1`, and checksums behind their algorithm."""
+    """Return the metadata entries that describe a file's parts: the run-length encoded sizes, such as
+    `8388608*3,1000*1`, and the algorithm followed by the checksums.
+    """
     runs = itertools.groupby(part.staged.size_bytes for part in parts)
     found = {PART_SIZES: ",".join(f"{size}*{len(list(run))}" for size, run in runs)}
     if algorithm:
@@ -103,7 +118,9 @@ def part_checksums(item: Item, number: int) -> dict[str, str]:
 
 
 def part_spans(item: Item) -> list[Span]:
-    """Return where a file's parts lie. Empty if it came whole, or its parts were not recorded."""
+    """Return the byte span of each part. The list is empty if the file was uploaded whole, or its parts were not
+    recorded.
+    """
     text = item.facts.meta.get(PART_SIZES, "")
     runs = [run.partition("*") for run in text.split(",") if run]
     ends = list(itertools.accumulate(int(size) for size, _, count in runs for _ in range(int(count))))

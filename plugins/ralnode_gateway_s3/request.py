@@ -1,4 +1,8 @@
-"""A request as S3 means it: bucket, key and what is to be done. Pure."""
+"""The parser that turns an HTTP request into an `S3Request`: bucket, key, query, headers and subresource.
+
+`app.py` calls `read_request` first. Buckets are addressed by path, as `/BUCKET/KEY`. The module also knows which query
+parameters each operation on an object takes.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +21,9 @@ PARAMETERS: Final = frozenset({
     "response-cache-control", "response-content-disposition", "response-content-encoding", "response-content-language",
     "response-content-type", "response-expires",
 })  # fmt: skip
-"""Any other one is the name of something that S3 has at a bucket or file: `PUT key?acl` must not replace the file."""
+"""The ordinary query parameters. Any other name is taken as a subresource, so that `PUT key?acl` cannot replace the
+file.
+"""
 _READING: Final = ("versionId", "partNumber", *(name for name in PARAMETERS if name.startswith("response-")))
 _TAKEN: Final[Mapping[str, tuple[str, ...]]] = {
     "file GET": _READING,
@@ -32,50 +38,55 @@ _TAKEN: Final[Mapping[str, tuple[str, ...]]] = {
     "upload DELETE": ("uploadId",),
     "upload GET": ("uploadId", "max-parts", "part-number-marker"),
 }
-"""The parameters of operations on files and uploads. Those that are not named take none."""
+"""The parameters of each operation on a file or upload. An operation that is not listed takes none."""
 _OF_POOL: Final = frozenset({"bucket-region", "max-buckets"})
+"""Parameters that are ordinary only in ListBuckets."""
 _OF_LIST: Final = frozenset({"metadata"})
-"""MinIO's clients offer with it to take more than S3 lists, and expect other servers to list as always."""
+"""A listing parameter with which MinIO's clients ask for extra fields. They expect other servers to ignore it."""
 
 
 @dataclass(frozen=True, slots=True)
 class S3Request:
+    """A parsed S3 request. Header names are in lower case."""
+
     method: str
     bucket: str
-    """Empty: all of them."""
+    """The bucket's name, or "" for a request about all buckets."""
     key: str
-    """Empty: the bucket. Ends with `/` for folders."""
+    """The object key, or "" for a request about the bucket. A folder's key ends with `/`."""
     query: Mapping[str, str]
     headers: Mapping[str, str]
     part: str
-    """Of the bucket or file, such as `versioning`; else empty. Several are joined by `&`, and name no operation."""
+    """The subresource, such as `versioning`, or "". Several are joined by `&`, which matches no operation."""
 
     @property
     def path(self) -> str:
-        """In the tree."""
+        """The path of the bucket or object in the pool."""
         return f"{self.bucket}/{self.key}".removesuffix("/")
 
     def number(self, name: str, default: int, largest: int) -> int:
-        """Of the query. Raises S3Error."""
+        """Return a numeric query parameter, capped at `largest`. Raises S3Error if it is not a number."""
         text = self.query.get(name) or str(default)
         if not (text.isascii() and text.isdigit() and len(text) < 12):
             raise S3Error("InvalidArgument", f"{name} must be a number from 0 to {largest}")
         return min(int(text), largest)
 
     def choice(self, name: str, *allowed: str) -> str:
-        """Of the query, in lower case; empty if it is not there. Raises S3Error."""
+        """Return a query parameter in lower case, or "" if it is absent. Raises S3Error if its value is not in
+        `allowed`.
+        """
         text = self.query.get(name, "").lower()
         if text and text not in allowed:
             raise S3Error("InvalidArgument", f"{name} must be {' or '.join(allowed)}")
         return text
 
     def check_parameters(self, operation: str) -> None:
-        """Refuse what an operation on a file or upload would ignore. Raises S3Error."""
+        """Raise S3Error for a parameter that this operation on a file or upload would ignore."""
         if self.key:
             self.takes_only(*_TAKEN.get(operation, ()))
 
     def takes_only(self, *names: str) -> None:
-        """Refuse parameters that belong to other operations, and values that are not UTF-8. Raises S3Error."""
+        """Raise S3Error for a non-empty parameter other than `names`, or for a value that is not UTF-8."""
         for name, value in self.query.items():
             if value and name not in (*names, self.part, "x-id"):
                 raise S3Error("InvalidArgument", f"The parameter {name} does not belong to this request")
@@ -86,7 +97,7 @@ class S3Request:
 
 
 def read_request(scope: Mapping[str, Any]) -> tuple[Signed, S3Request]:
-    """What was signed, and what it means. Raises S3Error."""
+    """Return the signed parts of an ASGI request, and its meaning in S3. Raises S3Error if the path is not UTF-8."""
     headers: dict[str, str] = {}
     for name, value in scope["headers"]:
         text = value.decode("utf-8", "surrogateescape")

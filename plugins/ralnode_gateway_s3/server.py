@@ -1,4 +1,7 @@
-"""The gateway as a service: open while there is a key for a program."""
+"""The lifecycle of the S3 gateway: `S3Gateway` is the object that the node starts and stops.
+
+It serves the application from `app.py`, and listens only while at least one access key exists.
+"""
 
 from __future__ import annotations
 
@@ -11,13 +14,15 @@ from ralnode_gateway_s3.app import App
 from ralnode_gateway_s3.options import S3Options
 
 _CLOSE_SECONDS: Final = 1.0
-"""For answers under way when the node stops."""
+"""How long running responses may continue when the node stops."""
 _IDLE_SECONDS: Final = 90
-"""Programs keep connections for later, and some do not notice that one was closed."""
+"""How long an idle connection stays open. Clients keep connections for reuse, and some do not notice that one was
+closed.
+"""
 
 
 class S3Gateway:
-    """`Gateway` and `Door` of ralnode.api."""
+    """The S3 gateway as a plugin. It implements `Gateway` and `Door` of `ralnode.api`."""
 
     def __init__(self, context: Context, options: S3Options) -> None:
         node = context.node
@@ -37,15 +42,16 @@ class S3Gateway:
 
     @property
     def url(self) -> str:
-        """Empty while it is closed."""
+        """The gateway's URL, or "" while it is closed."""
         return self._server.url
 
     @property
     def ports(self) -> GatewayStatus:
-        """0 where it does not listen."""
+        """The ports in use, with 0 for a port that is closed."""
         return self._server.listening()
 
     def sign_in(self, host: str, key: ProgramKey) -> SignIn:
+        """Return the settings that a user enters into an S3 client to use this access key."""
         options, open_at = self._options, self._server.listening()
         endpoint = f"http://{host}:{open_at.port or options.port}"
         if options.tls_certificate:

@@ -1,5 +1,6 @@
-"""AWS Signature Version 4: who sent a request, and that nobody has changed it. Pure.
+"""The verification of AWS Signature Version 4, which proves who sent a request and that it is unchanged.
 
+`app.py` calls `read_claim`, looks up the access key's secret, and calls `check`. The module does no IO. See
 https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-authenticating-requests.html
 """
 
@@ -19,14 +20,16 @@ from ralnode_gateway_s3.errors import S3Error
 UNSIGNED: Final = "UNSIGNED-PAYLOAD"
 ALGORITHM: Final = "AWS4-HMAC-SHA256"
 SKEW_SECONDS_MAX: Final = 900
-"""Amazon's. A request that somebody has recorded can be sent again for so long."""
+"""The allowed clock difference, the same as Amazon's. A recorded request can be replayed for this long."""
 PRESIGNED_SECONDS_MAX: Final = 7 * 86_400
 _IN_QUERY: Final = "X-Amz-Signature"
 
 
 @dataclass(frozen=True, slots=True)
 class Signed:
-    """What is signed, as it came: the path with its escapes, the query decoded, header names in lower case."""
+    """The parts of a request that a signature covers: the path with its escapes, the decoded query, and the headers
+    with names in lower case.
+    """
 
     method: str
     raw_path: bytes
@@ -36,11 +39,11 @@ class Signed:
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """Who somebody claims to be, and what is to prove it."""
+    """The access key and signature that a request presents, not yet verified."""
 
     access_key: str
     scope: str
-    """DATE/REGION/s3/aws4_request."""
+    """The credential scope, `DATE/REGION/s3/aws4_request`."""
     signed_headers: tuple[str, ...]
     signature: str
     date: str
@@ -48,7 +51,9 @@ class Claim:
 
 
 class Signer:
-    """Signs for one secret and scope, a body piece by piece, each with what came before it."""
+    """The signer for one secret and scope. It also verifies a chunked body, in which each signature depends on the
+    previous one, so chunks must be passed in order.
+    """
 
     def __init__(self, secret: str, claim: Claim) -> None:
         self._keyed = _keyed(secret, claim.scope)
@@ -79,7 +84,9 @@ class Signer:
 
 @lru_cache(maxsize=64)
 def _keyed(secret: str, scope: str) -> hmac.HMAC:
-    """The same for all that a program sends on one day. To be copied, not changed."""
+    """Return an HMAC with the derived signing key, which is the same for a client's whole day. It is cached, so callers
+    must copy it before use.
+    """
     key = f"AWS4{secret}".encode()
     for part in scope.split("/"):
         key = hmac.digest(key, part.encode(), "sha256")
@@ -87,7 +94,9 @@ def _keyed(secret: str, scope: str) -> hmac.HMAC:
 
 
 def read_claim(asked: Signed, now_seconds: float) -> Claim:
-    """From the `Authorization` header or a presigned URL. Raises S3Error when there is none, or it is not valid now."""
+    """Read the claim from the `Authorization` header or a presigned URL. Raises S3Error if it is missing, malformed or
+    not valid at this time.
+    """
     query = dict(asked.query)
     if _IN_QUERY in query:
         return _presigned(query, now_seconds)
@@ -112,7 +121,9 @@ def read_claim(asked: Signed, now_seconds: float) -> Claim:
 
 
 def check(asked: Signed, claim: Claim, secret: str) -> Signer:
-    """For the body, if it is signed in pieces. Raises S3Error."""
+    """Verify a request's signature, and return the signer for the chunks of its body. Raises S3Error if the signature
+    is wrong or omits a required header.
+    """
     unsigned = {name for name in asked.headers if name.startswith("x-amz-")} - set(claim.signed_headers)
     if "host" not in claim.signed_headers or unsigned:
         raise S3Error("AccessDenied", f"There are headers that are not signed: {', '.join(sorted(unsigned)) or 'host'}")
@@ -126,7 +137,9 @@ def check(asked: Signed, claim: Claim, secret: str) -> Signer:
 
 
 def canonical_request(asked: Signed, claim: Claim) -> str:
-    """The path is decoded and escaped again, since clients differ in what they escape."""
+    """Return the canonical form of a request, which is what gets signed. The path is decoded and escaped again, because
+    clients differ in what they escape.
+    """
     path = quote(unquote_to_bytes(asked.raw_path), safe="/")
     query = sorted(
         (quote(name, safe="", errors="surrogateescape"), quote(value, safe="", errors="surrogateescape"))

@@ -1,4 +1,7 @@
-"""Reading, replacing and deleting the tags of files and buckets."""
+"""The S3 operations that read, replace and delete the tags of objects and buckets.
+
+`tags.py` validates tags and defines how they are stored.
+"""
 
 from __future__ import annotations
 
@@ -20,6 +23,8 @@ _XML_BYTES_MAX: Final = 64 * 1024
 
 
 class Tagging:
+    """The operations on the `tagging` subresource."""
+
     def __init__(self, tree: Tree, buckets: Buckets, objects: Objects) -> None:
         self._tree = tree
         self._buckets = buckets
@@ -33,7 +38,7 @@ class Tagging:
         return _listed(tags)
 
     async def set_of_bucket(self, call: Call) -> Response:
-        """Also DELETE."""
+        """Replace a bucket's tags for PUT, or remove them for DELETE."""
         await self._buckets.change(call, partial(with_tags, tags=await _wanted(call, BUCKET_TAGS_MAX)))
         return Response(status_code=204)
 
@@ -44,7 +49,9 @@ class Tagging:
         return found
 
     async def set_of_file(self, call: Call) -> Response:
-        """Also DELETE. A version never changes, so the file gets a new one with the same content, ETag and mtime."""
+        """Replace a file's tags for PUT, or remove them for DELETE. Versions are immutable, so the file gets a new
+        version with the same content, ETag and mtime.
+        """
         path = call.path(writes=True)
         tags = await _wanted(call, FILE_TAGS_MAX)
         await self._buckets.check(call)
@@ -68,12 +75,12 @@ class Tagging:
         unchanged = Condition(etags=frozenset({item.facts.etag}))
         try:
             return await self._tree.copy(item, item.path, facts, unchanged)
-        except UsageError:  # the checksums of parts give way to tags, that of the file does not
+        except UsageError:  # make room by dropping the parts' checksums, but keep the file's own
             return await self._tree.copy(item, item.path, shorter(facts)[0], unchanged)
 
 
 async def _wanted(call: Call, count_max: int) -> Mapping[str, str]:
-    """Raises S3Error."""
+    """Return the tags in the body of a PUT, or none for a DELETE. Raises S3Error if they are invalid."""
     return tags_in_xml(await call.body.read(_XML_BYTES_MAX), count_max) if call.asked.method == "PUT" else {}
 
 

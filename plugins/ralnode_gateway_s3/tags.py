@@ -1,4 +1,7 @@
-"""Tags: S3's rules for them, and their place among the facts of a file or bucket. Pure."""
+"""The parsing and validation of S3 tags, and their storage in the facts (the metadata) of a file or bucket.
+
+The operations that use tags are in `tagging.py` and `objects.py`.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,9 @@ _KEY_CHARS_MAX: Final = 128
 _VALUE_CHARS_MAX: Final = 256
 _SIGNS: Final = "+-=._:/@"
 _STORED: Final = "=tag "
-"""Before each key. It can begin no header's name, so no release sends a tag as metadata."""
+"""The prefix of each tag's key in `Facts.meta`. It is invalid in a header name, so no release sends a tag as user
+metadata.
+"""
 
 
 def tags_of(facts: Facts) -> dict[str, str]:
@@ -27,18 +32,18 @@ def tags_of(facts: Facts) -> dict[str, str]:
 
 
 def with_tags(facts: Facts, tags: Mapping[str, str]) -> Facts:
-    """Replace all tags."""
+    """Return the facts with all their tags replaced by `tags`."""
     meta = {name: value for name, value in facts.meta.items() if not name.startswith(_STORED)}
     return replace(facts, meta=meta | {_STORED + key: value for key, value in tags.items()})
 
 
 def tags_in_header(text: str) -> dict[str, str]:
-    """Read `x-amz-tagging`. Raises S3Error."""
+    """Parse the `x-amz-tagging` header. Raises S3Error if the tags break S3's rules."""
     return _checked(parse_qsl(text, keep_blank_values=True), FILE_TAGS_MAX) if text else {}
 
 
 def tags_in_xml(content: bytes, count_max: int) -> dict[str, str]:
-    """Raises S3Error."""
+    """Parse a Tagging document. Raises S3Error if it is malformed or the tags break S3's rules."""
     root, pairs = xml.read(content, "Tagging"), []
     if [each.tag for each in root] != ["TagSet"]:
         raise S3Error("MalformedXML", "Tagging must have one TagSet")

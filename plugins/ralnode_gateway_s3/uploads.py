@@ -1,7 +1,7 @@
-"""Multipart uploads.
+"""The S3 operations of multipart uploads: begin, upload or copy a part, complete, abort and list.
 
-Their state is kept in memory. A client has to begin again after the node has restarted, or has discarded the parts of an
-idle upload.
+Each part is staged in the node's tree, and completion commits the parts as one file. The state of an upload is kept in
+memory only. A client must start again after the node restarts, or discards the parts of an idle upload.
 """
 
 from __future__ import annotations
@@ -32,36 +32,42 @@ from ralnode_gateway_s3.objects import SOURCE_VERSION, Objects
 from ralnode_gateway_s3.parts import Part, Summing, recorded
 
 UPLOADS_MAX: Final = 1000
-"""Under way at one time, for each key."""
+"""The most unfinished uploads of each access key."""
 KEPT_SECONDS: Final = 86_400.0
-"""After the last part; the tree keeps parts for as long."""
+"""How long an upload survives after its last part. The tree keeps staged parts for the same time."""
 _DONE_SECONDS: Final = 300.0
-"""For a program that has not got the last answer to ask again."""
+"""How long a completed upload is remembered, so that a client that missed the response can retry."""
 PARTS_MAX: Final = 10_000
 _COMPLETE_BYTES_MAX: Final = 4 * 1024 * 1024
-"""10,000 parts with checksums."""
+"""The largest body of a completing request. It fits 10,000 parts with checksums."""
 _COPY_RANGE: Final = re.compile(r"bytes=([0-9]{1,19})-([0-9]{1,19})")
 
 
 @dataclass(slots=True)
 class Upload:
+    """The state of one multipart upload. `program` names its access key, `done` is the file once it is complete, and
+    the lock `turn` orders changes to its parts.
+    """
+
     path: str
     facts: Facts
     program: str
     begun_ms: int
     touched: float
-    """When something was last done with it."""
+    """The monotonic time of the last activity, in seconds."""
     summing: Summing
     conditions: Mapping[str, str]
-    """Those of its beginning, which must still hold at its end."""
+    """The conditional headers of the request that began the upload. They must still hold at completion."""
     parts: dict[int, Part] = field(default_factory=dict)
     checksums: Mapping[str, str] = field(default_factory=dict)
-    """Of the file, when it is done."""
+    """The checksums of the whole file, set at completion."""
     done: Item | None = None
     turn: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
 class Uploads:
+    """The multipart operations, and the table of uploads by upload id."""
+
     def __init__(self, tree: Tree, objects: Objects) -> None:
         self._tree = tree
         self._objects = objects
@@ -81,7 +87,7 @@ class Uploads:
             >= UPLOADS_MAX
         ):
             raise S3Error("SlowDown", f"{UPLOADS_MAX} uploads have begun and not ended; abort some, or wait a day")
-        name = f"{time.time_ns():016x}{secrets.token_urlsafe(24)}"  # lists go by the name, and begin with the oldest
+        name = f"{time.time_ns():016x}{secrets.token_urlsafe(24)}"  # listings sort by id, oldest first
         headers = call.asked.headers
         summing, conditions = Summing.of(headers), {each: headers[each] for each in CONDITIONS if each in headers}
         self._uploads[name] = Upload(
@@ -125,6 +131,7 @@ class Uploads:
         return found
 
     async def _copied(self, call: Call, source: Item, algorithm: str, earlier_bytes: int) -> Part:
+        """Stage a range of an existing object as a part."""
         span = _copied_span(call.asked.headers.get("x-amz-copy-source-range", ""), source.size_bytes)
         sums = Checksums({})
         sums.include(algorithm)
@@ -156,6 +163,7 @@ class Uploads:
         return found
 
     async def _join(self, call: Call, upload: Upload, wanted: Sequence[Element]) -> Item:
+        """Check the parts that the completing request names, commit them as the file, and discard the other parts."""
         texts, headers = [each.findtext("PartNumber") or "" for each in wanted], call.asked.headers
         numbers = [int(text) if text.isascii() and text.isdigit() and len(text) < 6 else 0 for text in texts]
         parts = [upload.parts.get(number) for number in numbers]
@@ -196,7 +204,7 @@ class Uploads:
         return Response(status_code=204)
 
     async def list_all(self, call: Call) -> Response:
-        """Of a bucket."""
+        """Answer ListMultipartUploads for a bucket."""
         asked, query = call.asked, call.asked.query
         asked.takes_only("prefix", "delimiter", "key-marker", "upload-id-marker", "max-uploads", "encoding-type")
         call.allowed(f"{asked.bucket}/{query.get('prefix', '')}".rstrip("/"))
@@ -259,7 +267,9 @@ class Uploads:
         return answer("ListPartsResult", about)
 
     def _find(self, call: Call, *, writes: bool = True) -> Upload:
-        """Raises S3Error."""
+        """Return the upload that a request names. Raises S3Error if access is denied, or the upload is unknown or has
+        ended.
+        """
         path = call.path(writes=writes)
         upload = self._uploads.get(call.asked.query.get("uploadId", ""))
         if upload is None or upload.path != path or self._has_ended(upload):
@@ -287,7 +297,9 @@ def _is_named(part: Part, named: Element) -> bool:
 
 
 def _copied_span(wanted: str, size_bytes: int) -> Span:
-    """Raises S3Error: unlike a range that is read, this one must be exact."""
+    """Parse `x-amz-copy-source-range`. Raises S3Error unless the range lies wholly within the source; unlike a read, it
+    is not clipped.
+    """
     if not wanted:
         return Span(0, size_bytes)
     match = _COPY_RANGE.fullmatch(wanted)

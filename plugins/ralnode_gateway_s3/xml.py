@@ -1,4 +1,6 @@
-"""The XML of S3: written from tuples, read into tuples. Pure."""
+"""The XML of S3 requests and responses. Operations write responses from nested tuples, and read request bodies into
+ElementTree elements.
+"""
 
 from __future__ import annotations
 
@@ -12,14 +14,15 @@ from xml.sax.saxutils import escape
 from ralnode_gateway_s3.errors import S3Error
 
 Node: TypeAlias = "tuple[str, str | int | Sequence[Node]]"
+"""An element to write: its name, and its text or children."""
 
 _SPACE: Final = "http://s3.amazonaws.com/doc/2006-03-01/"
 _CONTROL: Final = re.compile("[\x00-\x08\x0b-\x1f\ufffe\uffff\ud800-\udfff]")
-"""What XML cannot have."""
+"""The characters that are replaced on output, because XML cannot carry them unchanged."""
 
 
 def write(name: str, content: str | int | Sequence[Node]) -> bytes:
-    """A document. Errors are in no namespace."""
+    """Return a whole document in S3's namespace. An error document has no namespace."""
     text = "".join(_written((name, content)))
     space = "" if name == "Error" else f" xmlns={_SPACE!r}"
     return f'<?xml version="1.0" encoding="UTF-8"?>\n{text.replace(">", f"{space}>", 1)}'.encode()
@@ -37,8 +40,11 @@ def _written(node: Node) -> Iterable[str]:
 
 
 def read(data: bytes, name: str) -> ElementTree.Element:
-    """With this root, and names without their namespace. Raises S3Error."""
-    # Entities can make a small document huge, and they begin like this in every encoding but UTF-16, which has zeros in it.
+    """Parse a document, and strip the namespaces from its tags. Raises S3Error if it is malformed, has declarations, or
+    has a root other than `name`.
+    """
+    # Entities can make a small document huge. Their declarations begin with `<!` in every encoding but UTF-16, which
+    # contains zero bytes.
     if b"<!" in data or b"\0" in data:
         raise S3Error("MalformedXML", "Declarations are not allowed in this XML")
     try:

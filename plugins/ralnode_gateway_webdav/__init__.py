@@ -1,4 +1,8 @@
-"""The pool as a network drive (WebDAV, RFC 4918) for Finder, GNOME, KDE, Windows, phones, Kodi and rclone."""
+"""The plugin that serves the pool as a network drive over WebDAV (RFC 4918), for Finder, GNOME, KDE, Windows, phones,
+Kodi and rclone.
+
+Start reading at `app.py`, which passes each request to `reading.py` or `writing.py`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The ASGI application: who asks, which method answers, and what errors become."""
+"""The WebDAV gateway's ASGI application, which `server.py` serves.
+
+It authenticates each request with HTTP Basic against the node's access keys, resolves the path, and checks the key's
+rights. It then calls the method's handler in `reading.py` or `writing.py`, and turns errors into HTTP statuses.
+"""
 
 from __future__ import annotations
 
@@ -49,11 +53,13 @@ _STATUSES: Final[tuple[tuple[type[RalnodeError], int], ...]] = (
     (UsageError, 400),
     (UnavailableError, 503),
 )
-"""The first that fits."""
+"""The HTTP status for each class of ralnode error. The first class that matches is used."""
 _Method = Callable[[Call], Awaitable[Response]]
 
 
 class WebdavApp:
+    """The ASGI application. It owns the lock table, for which `clock` gives the time in seconds."""
+
     def __init__(self, node: NodeApi, log: logging.Logger, clock: Callable[[], float]) -> None:
         self._node = node
         self._log = log
@@ -81,7 +87,7 @@ class WebdavApp:
 
     async def _answer(self, scope: Scope, headers: Headers, body: Body) -> Response:
         method = scope["method"]
-        if method == "OPTIONS":  # asked before anybody signs in
+        if method == "OPTIONS":  # clients send this before they authenticate
             return Response(headers={"dav": "1, 2", "allow": self._allow, "ms-author-via": "DAV"})
         try:
             key = self._key(headers)
@@ -119,6 +125,7 @@ class WebdavApp:
             return _told(500, "This is a bug of ralnode; the log of the node has more")
 
     def _key(self, headers: Headers) -> ProgramKey | None:
+        """Return the access key whose name and secret are in the Authorization header, or None."""
         scheme, _, given = headers.get("authorization", "").partition(" ")
         try:
             name, _, password = base64.b64decode(given, validate=True).decode().partition(":")
@@ -128,6 +135,7 @@ class WebdavApp:
         return key if key and hmac.compare_digest(password.encode(), key.secret.encode()) else None
 
     async def _to_new_name(self, call: Call) -> Response:
+        """Resolve the destination of a COPY or MOVE, and carry it out."""
         new = await path_to_write(self._node.tree, self._locks, call, destination_of(call))
         return await self._writing.copy_or_move(call, new)
 

@@ -1,4 +1,8 @@
-"""One request: whose it is, and which file or folder it means."""
+"""The authenticated request that `app.py` passes to each WebDAV handler, and the conversion between URLs and pool
+paths.
+
+`Call` parses WebDAV's own headers on demand, and raises DavError if one is invalid.
+"""
 
 from __future__ import annotations
 
@@ -18,6 +22,8 @@ from ralnode_gateway_webdav.locks import SECONDS_MAX
 
 @dataclass(frozen=True, slots=True)
 class Call:
+    """One request. `path` is its target in the pool, and `key` is the client's access key."""
+
     method: str
     path: str
     headers: Headers
@@ -27,7 +33,7 @@ class Call:
 
     @property
     def depth(self) -> str:
-        """Raises DavError, as all of these do."""
+        """The Depth header: "0", "1", or by default "infinity"."""
         found = self.headers.get("depth", "infinity").strip().lower()
         if found not in ("0", "1", "infinity"):
             raise DavError(400, f"there is no depth {found[:20]!r}; it can be 0, 1 or infinity")
@@ -42,16 +48,17 @@ class Call:
 
     @property
     def conditions(self) -> list[StateList]:
-        """Of the header `If`."""
+        """The state lists of the `If` header."""
         return read_if(self.headers["if"]) if "if" in self.headers else []
 
     @property
     def tokens(self) -> frozenset[str]:
-        """Of all locks that the client knows of."""
+        """All lock tokens that the client has submitted in the `If` header."""
         return frozenset(state.token for each in self.conditions for state in each.states if state.token)
 
     @property
     def lock_seconds(self) -> int:
+        """The lock duration that the Timeout header asks for, at most `SECONDS_MAX`."""
         for wish in self.headers.get("timeout", "").split(","):
             seconds = wish.strip().lower().removeprefix("second-")
             if seconds.isascii() and seconds.isdigit():
@@ -59,7 +66,7 @@ class Call:
         return SECONDS_MAX
 
     async def document(self) -> bytes:
-        """Its body, which is XML."""
+        """Read the request's XML body. Raises DavError if it is too long or fails its checksums."""
         body = await self.body.whole(BODY_BYTES_MAX)
         if body is None:
             raise DavError(413, "the request is too long")
@@ -68,7 +75,9 @@ class Call:
 
 
 def path_in(url: str) -> str:
-    """Of a whole address, or of its path alone, in a header. Raises DavError."""
+    """Return the pool path for a URL or absolute path from a header. Raises DavError if it has a query, a fragment or a
+    zero byte.
+    """
     if "?" in url or "#" in url:
         raise DavError(400, "a name with ? or # must be encoded. Nothing was changed")
     _, scheme, rest = url.partition("://")
@@ -76,7 +85,9 @@ def path_in(url: str) -> str:
 
 
 def path_of(encoded: str) -> str:
-    """Return the path in the pool for the path of a URL. URLs carry any bytes, so clients never see escaped names."""
+    """Return the pool path for a URL's path. A URL can carry any bytes, so clients never see the escapes that the pool
+    uses in names.
+    """
     raw = unquote_to_bytes(encoded)
     if b"\0" in raw:
         raise DavError(400, "a name cannot have a zero byte")
@@ -84,4 +95,5 @@ def path_of(encoded: str) -> str:
 
 
 def href_of(path: str, *, is_folder: bool) -> str:
+    """Return the URL path for a pool path. A folder's URL ends with a slash."""
     return f"/{quote(unescape_path(path))}{'/' if is_folder and path else ''}"

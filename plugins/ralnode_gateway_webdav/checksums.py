@@ -1,4 +1,8 @@
-"""The checksums that a client says of what it sends: Content-MD5, OC-Checksum, and the digests of RFC 9530 and RFC 3230."""
+"""The verification of the checksums that a WebDAV client sends with a body.
+
+The headers are Content-MD5, ownCloud's OC-Checksum, and the digests of RFC 9530 and RFC 3230. `writing.py` checks an
+upload before committing it, and `call.py` checks XML bodies.
+"""
 
 from __future__ import annotations
 
@@ -16,11 +20,11 @@ _KINDS: Final = {
     "md5": "md5", "sha": "sha1", "sha1": "sha1", "sha256": "sha256", "sha-256": "sha256", "sha512": "sha512",
     "sha-512": "sha512", "sha3-256": "sha3_256", "adler": "adler32", "adler32": "adler32",
 }  # fmt: skip
-"""By their names in headers."""
+"""The supported algorithms, by the names that headers use for them."""
 
 
 class Checksums:
-    """All that a request says. Raises DavError if one of them cannot be checked."""
+    """The checksums that one request declares. The constructor raises DavError if any is malformed or unsupported."""
 
     def __init__(self, headers: Headers) -> None:
         try:
@@ -32,19 +36,22 @@ class Checksums:
         self._adler = zlib.adler32(b"") if "adler32" in kinds else None
 
     async def watching(self, pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+        """Pass on the pieces of a body, and hash them on the way."""
         async for piece in pieces:
             self._update(piece)
             yield piece
 
     def check_watched(self, md5: str) -> None:
-        """`md5`: in hex; the tree works it out anyway. Raises DavError."""
+        """Raise DavError if the content that passed through `watching` fails a checksum. `md5` is its hex digest, which
+        the tree computes anyway.
+        """
         found = {kind: each.digest() for kind, each in self._hashes.items()}
         found |= {"md5": bytes.fromhex(md5), "adler32": (self._adler or 0).to_bytes(4, "big")}
         if any(found[kind] != value for kind, value in self._said):
             raise DavError(400, "the content came damaged: its checksum is another one. Nothing was changed")
 
     def check_whole(self, body: bytes) -> None:
-        """Raises DavError."""
+        """Raise DavError if a complete body fails a checksum."""
         self._update(body)
         self.check_watched(hashlib.md5(body, usedforsecurity=False).hexdigest())
 
@@ -56,7 +63,9 @@ class Checksums:
 
 
 def _said(headers: Headers) -> Iterator[tuple[str, bytes]]:
-    """Kinds and values. Raises ValueError, DavError."""
+    """Yield the algorithm and value of each declared checksum. Raises ValueError for a malformed value, and DavError
+    for an unknown algorithm.
+    """
     for value in _members(headers, "content-md5"):
         yield "md5", base64.b64decode(value, validate=True)
     for member in " ".join(_members(headers, "oc-checksum")).split():

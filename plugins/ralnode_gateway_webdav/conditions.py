@@ -1,4 +1,8 @@
-"""The `If` header (RFC 4918, section 10.4): lists of lock tokens and ETags, one of which must hold. Pure."""
+"""The parser of WebDAV's `If` header (RFC 4918, section 10.4).
+
+The header holds lists of lock tokens and ETags, and is true if at least one list holds. `preconditions.py` evaluates
+the result.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,7 @@ _PARTS: Final = re.compile(r'\s*(?:(\()|(\))|(Not)\b|<([^<>]*)>|\[(?:W/)?"([^"\]
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """What a file must have, or must not have: a lock, or an ETag."""
+    """One condition: a lock token or an ETag. The resource must have it if `is_wanted`, and must lack it otherwise."""
 
     token: str
     etag: str
@@ -23,15 +27,15 @@ class State:
 
 @dataclass(frozen=True, slots=True)
 class StateList:
-    """All of these must hold."""
+    """A list of conditions that must all hold for one resource."""
 
     url: str
-    """Of which file; empty: the one that the request is for."""
+    """The URL of the resource, or "" for the target of the request."""
     states: tuple[State, ...]
 
 
 def read_if(header: str) -> list[StateList]:
-    """Raises DavError."""
+    """Parse an `If` header. Raises DavError if it is malformed."""
     found: list[StateList] = []
     url, states, is_wanted = "", None, True
     for begins, ends, negates, link, etag in _parts(header):

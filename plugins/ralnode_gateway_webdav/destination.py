@@ -1,4 +1,6 @@
-"""Where COPY and MOVE are to go: the header `Destination` (RFC 4918, section 10.3). Pure."""
+"""The parser of the `Destination` header of COPY and MOVE (RFC 4918, section 10.3). It also checks that the destination
+is on this server, allowing for reverse proxies.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,9 @@ _FORWARDED_HOST: Final = re.compile(r'(?:^|[;,])\s*host="?([^";,]+)', re.IGNOREC
 
 
 def destination_of(call: Call) -> str:
-    """Return its path in the pool. Raises DavError, also if it is on another server."""
+    """Return the pool path of the destination. Raises DavError if the header is missing, malformed or names another
+    server.
+    """
     url = call.headers.get("destination")
     if url is None:
         raise DavError(400, "the header Destination is missing")
@@ -33,7 +37,9 @@ def destination_of(call: Call) -> str:
 
 
 def _is_here(url: str, call: Call) -> bool:
-    """Behind a proxy that keeps to itself which host was asked for, any host may be this one. Raises ValueError."""
+    """Tell whether a URL names this server. Behind a proxy that does not pass on the original host, every URL counts.
+    Raises ValueError for a malformed address.
+    """
     forwarded = _forwarded_hosts(call.headers)
     is_proxied = call.http_version == "1.0" or any(name in call.headers for name in _OF_PROXIES)  # 1.0: plain nginx
     if is_proxied and not forwarded:

@@ -1,4 +1,8 @@
-"""The XML of WebDAV (RFC 4918, section 14): what requests ask for, and answers. Pure."""
+"""The XML of WebDAV (RFC 4918, section 14): parsers for request bodies, and builders for responses.
+
+Element names have ElementTree's form, `{namespace}name`. The module also defines `DavError`, which the whole gateway
+raises.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +21,9 @@ OWNCLOUD: Final = "{http://owncloud.org/ns}"
 BODY_BYTES_MAX: Final = 64 * 1024
 _DEPTH_MAX: Final = 32
 _NO_XML: Final = re.compile("[\ufffe\uffff]")
-"""Names may have these. Clients go by the address, in which they are escaped."""
+"""Characters that file names may contain but XML may not. Replacing them is safe, because clients identify a file by
+its escaped URL.
+"""
 
 HEAD: Final = '<?xml version="1.0" encoding="utf-8"?>\n'
 MULTISTATUS: Final = f'{HEAD}<D:multistatus xmlns:D="DAV:" xmlns:oc="{OWNCLOUD[1:-1]}">\n'
@@ -25,7 +31,9 @@ MULTISTATUS_END: Final = "</D:multistatus>\n"
 
 
 class DavError(Exception):
-    """The answer to a request that cannot be done. `condition`: the element of RFC 4918, section 16, that names the reason."""
+    """An error that ends a request with an HTTP status. `condition` is the element from RFC 4918, section 16, that
+    names the reason, if there is one.
+    """
 
     def __init__(self, status: int, reason: str, condition: str = "") -> None:
         super().__init__(reason)
@@ -35,17 +43,17 @@ class DavError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """Properties by their names, as `{namespace}name`."""
+    """The properties that a PROPFIND asks for. With `names_only`, it wants the names without values."""
 
     names: tuple[str, ...] = ()
     with_all: bool = False
-    """All that a client gets without asking for them by name."""
+    """Whether `allprop` is requested, which means all properties that need not be asked for by name."""
     names_only: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class Update:
-    """Of a property: set to this element, or removed."""
+    """One step of a PROPPATCH: set a property to this element, or remove the property."""
 
     element: Element
     is_set: bool
@@ -53,9 +61,11 @@ class Update:
 
 @dataclass(frozen=True, slots=True)
 class LockWish:
+    """The lock that a LOCK request asks for."""
+
     is_exclusive: bool
     owner: str
-    """As XML; empty if the client says nothing."""
+    """The client's `owner` element as XML, or "" if it gave none."""
 
 
 def read_propfind(body: bytes) -> Wanted:
@@ -70,7 +80,7 @@ def read_propfind(body: bytes) -> Wanted:
 
 
 def read_proppatch(body: bytes) -> list[Update]:
-    """In the order in which they are to be done."""
+    """Parse a PROPPATCH body into its updates, in the order in which they apply."""
     return [
         Update(element, part.tag == f"{DAV}set")
         for part in _parse(body, "propertyupdate")
@@ -89,7 +99,9 @@ def read_lockinfo(body: bytes) -> LockWish:
 
 
 def _parse(body: bytes, name: str) -> Element:
-    """Without a document type, so that no entity can grow."""
+    """Parse a body whose root must be the DAV element `name`. Document types are refused, so that entities cannot
+    expand. Raises DavError for a bad document.
+    """
     try:
         text = body.decode("utf-8-sig")
         if "<!DOCTYPE" in text:
@@ -105,13 +117,13 @@ def _parse(body: bytes, name: str) -> Element:
 
 
 def as_text(element: Element) -> str:
-    """For use inside of other XML."""
+    """Serialise an element for embedding in other XML. This clears the element's tail."""
     element.tail = None
     return ElementTree.tostring(element, "unicode")
 
 
 def element(name: str, content: str | None = None) -> str:
-    """`content` is XML; None: an empty element."""
+    """Return an element as text. `content` must already be XML, and None makes an empty element."""
     space, _, local = name[1:].rpartition("}") if name.startswith("{") else ("", "", name)
     if name.startswith((DAV, OWNCLOUD)):
         tag, declared = f"{'D' if name.startswith(DAV) else 'oc'}:{local}", ""
@@ -121,7 +133,7 @@ def element(name: str, content: str | None = None) -> str:
 
 
 def response(href: str, found: Mapping[int, Iterable[str]]) -> str:
-    """Of one file or folder: elements by their status."""
+    """Return the `response` element of one file or folder. `found` holds its property elements by HTTP status."""
     groups = "".join(
         f"<D:propstat><D:prop>{''.join(elements)}</D:prop><D:status>{status_line(status)}</D:status></D:propstat>"
         for status, elements in found.items()

@@ -1,4 +1,8 @@
-"""Locks of this node's WebDAV clients, in memory: they are gone after a restart, and other doors do not know them."""
+"""The table of WebDAV write locks on this node, which `writing.py` checks before each change.
+
+Locks are kept in memory and vanish on a restart. They bind only this gateway's clients; other nodes and other gateways
+do not see them.
+"""
 
 from __future__ import annotations
 
@@ -13,28 +17,30 @@ from ralnode_gateway_webdav.documents import DavError, element
 
 LOCKS_MAX: Final = 10_000
 SECONDS_MAX: Final = 3600
-"""Clients refresh the locks that they still need."""
+"""The longest duration of a lock. Clients refresh the locks that they still need."""
 
 
 @dataclass(frozen=True, slots=True)
 class Lock:
+    """One lock. `user` names the access key that holds it, and `ends` is its expiry on the table's clock."""
+
     token: str
     path: str
     is_deep: bool
-    """Of a folder: with all that is in it."""
+    """Whether a folder's lock also covers everything below the folder."""
     is_exclusive: bool
     owner: str
-    """XML from the client."""
+    """The client's `owner` element, as XML."""
     user: str
     seconds: int
-    """That remained when it was handed out or looked up."""
+    """The time that remained when the lock was granted or looked up."""
     ends: float
 
     def covers(self, path: str) -> bool:
         return path == self.path or (self.is_deep and is_below(path, self.path))
 
     def described(self, href: str) -> str:
-        """An `activelock`. `href`: of `path`."""
+        """Return the lock as an `activelock` element. `href` is the URL of the lock's path."""
         scope = element("{DAV:}exclusive" if self.is_exclusive else "{DAV:}shared")
         return (
             f"<D:activelock><D:locktype><D:write/></D:locktype><D:lockscope>{scope}</D:lockscope>"
@@ -48,6 +54,8 @@ def is_below(path: str, folder: str) -> bool:
 
 
 class Locks:
+    """All locks, by token. `clock` returns the time in seconds."""
+
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
         self._locks: dict[str, Lock] = {}
@@ -57,6 +65,7 @@ class Locks:
         return (lock for lock in self._locks.values() if lock.ends > now)
 
     def covering(self, path: str) -> list[Lock]:
+        """Return the unexpired locks that apply to a path, each with its remaining time."""
         if not self._locks:
             return []
         now = self._clock()
@@ -64,8 +73,9 @@ class Locks:
         return [replace(lock, seconds=min(lock.seconds, math.ceil(lock.ends - now))) for lock in found]
 
     def check(self, path: str, tokens: Collection[str], user: str, *, with_all: bool) -> None:
-        """Whether somebody who has these tokens may change what is at this path; `with_all`: also all that is in it, and that
-        it is in its folder. Raises DavError."""
+        """Raise DavError if a lock prevents `user`, who holds `tokens`, from changing a path. `with_all` also checks
+        the locks below the path and on its parent, as creating or deleting it requires.
+        """
         if not self._locks:
             return
         parent = path.rpartition("/")[0]
@@ -79,7 +89,7 @@ class Locks:
                 raise DavError(423, "another program has locked it; try again later", "lock-token-submitted")
 
     def add(self, path: str, user: str, seconds: int, owner: str, *, is_deep: bool, is_exclusive: bool) -> Lock:
-        """Raises DavError when another one is in the way."""
+        """Grant a new lock. Raises DavError if it conflicts with another lock, or the table is full."""
         self._locks = {lock.token: lock for lock in self._valid()}
         for lock in self._locks.values():
             is_near = lock.covers(path) or (is_deep and is_below(lock.path, path))
@@ -93,7 +103,7 @@ class Locks:
         return lock
 
     def refresh(self, path: str, tokens: Collection[str], user: str, seconds: int) -> Lock:
-        """Raises DavError."""
+        """Extend the user's lock on a path. Raises DavError if none of the tokens names such a lock."""
         for lock in self.covering(path):
             if lock.token in tokens and lock.user == user:
                 self._locks[lock.token] = replace(lock, seconds=seconds, ends=self._clock() + seconds)
@@ -101,7 +111,7 @@ class Locks:
         raise DavError(412, "this lock has ended", "lock-token-matches-request-uri")
 
     def remove(self, path: str, token: str, user: str) -> None:
-        """Raises DavError."""
+        """Release a lock. Raises DavError if it does not cover the path, or belongs to another user."""
         lock = self._locks.get(token)
         if lock is None or not lock.covers(path):
             raise DavError(409, "there is no such lock here", "lock-token-matches-request-uri")
@@ -110,6 +120,6 @@ class Locks:
         del self._locks[token]
 
     def drop(self, path: str) -> None:
-        """Of what has gone, with all that was in it."""
+        """Remove the locks on and below a path that no longer exists."""
         for token in [each.token for each in self._locks.values() if each.path == path or is_below(each.path, path)]:
             del self._locks[token]

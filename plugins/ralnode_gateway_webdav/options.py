@@ -1,4 +1,6 @@
-"""`[gateway.webdav]` in the configuration."""
+"""The options of the WebDAV gateway, from the table `[gateway.webdav]` of the configuration file. The docstrings of the
+fields are published in the settings reference.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Whether the conditions of a request hold for what is there now: those of RFC 9110, section 13, and `If`."""
+"""The evaluation of a request's preconditions against the current files and locks.
+
+It covers HTTP's conditional headers (RFC 9110, section 13) and WebDAV's `If` header, which `conditions.py` parses.
+`reading.py` and `writing.py` call it before they act.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +20,7 @@ _CONDITIONS: Final = ("if", "if-match", "if-none-match", "if-unmodified-since")
 
 
 async def find(tree: Tree, path: str) -> Item | None:
+    """Return the item at a path, or None."""
     try:
         return await tree.stat(path)
     except NotFoundError:
@@ -23,14 +28,16 @@ async def find(tree: Tree, path: str) -> Item | None:
 
 
 def status_for(call: Call, there: Item | None) -> int:
-    """By the conditions of HTTP: 200 (go on), 304 or 412."""
+    """Evaluate HTTP's conditional headers against the item `there`. Return 200 to proceed, or else 304 or 412."""
     headers = {name: ", ".join(call.headers.getlist(name)) for name in call.headers if name.startswith("if-")}
     etag, mtime_seconds = (there.facts.etag, there.facts.mtime_ms / 1000) if there else (None, None)
     return status_of(headers, etag, mtime_seconds, is_read=call.method in ("GET", "HEAD"))
 
 
 def unchanged(call: Call, there: Item | None) -> Condition:
-    """For a request with conditions: that `there`, for which they hold, is still there at the moment of the change. Raises DavError."""
+    """Check HTTP's conditional headers, and return the condition under which the tree may commit: that the item is
+    still `there`. A request without preconditions gets `ANY`. Raises DavError if the headers fail.
+    """
     if not any(name in call.headers for name in _CONDITIONS):
         return ANY
     if status_for(call, there) == 412:
@@ -39,7 +46,7 @@ def unchanged(call: Call, there: Item | None) -> Condition:
 
 
 async def check_if(tree: Tree, locks: Locks, call: Call) -> None:
-    """The header `If`. Raises DavError."""
+    """Raise DavError if the request has an `If` header and none of its lists holds."""
     lists = call.conditions
     if lists and not any([await _holds(tree, locks, call, each) for each in lists]):
         raise DavError(412, "the If header does not hold: a lock has ended, or the file has changed")

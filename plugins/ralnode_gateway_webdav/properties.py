@@ -1,4 +1,8 @@
-"""What WebDAV clients see of a file or folder, and what they may change of that."""
+"""The WebDAV properties of files and folders: their values for PROPFIND, and their changes for PROPPATCH.
+
+Standard properties are computed from the item. A client's own properties ("dead" properties in RFC 4918) are stored in
+the file's facts, which are its metadata in the namespace.
+"""
 
 from __future__ import annotations
 
@@ -16,12 +20,16 @@ from ralnode.api.httpconditions import http_date
 from ralnode_gateway_webdav.documents import DAV, OWNCLOUD, Update, Wanted, as_text, element
 
 OTHERS: Final = "dav properties"
-"""Under this name programs' own properties are kept with a file, as JSON. With a space: no header of S3 can be called like this."""
+"""The name under which `Facts.meta` holds clients' own properties as JSON. Its space keeps it from colliding with an S3
+header.
+"""
 WINDOWS: Final = "{urn:schemas-microsoft-com:}"
 _DATES: Final = (f"{DAV}lastmodified", f"{DAV}getlastmodified", f"{WINDOWS}Win32LastModifiedTime")
-"""Names under which clients set the time of change: rclone, others, Windows."""
+"""The properties with which rclone, other clients and Windows, in this order, set the modification time."""
 _TYPES: Final = mimetypes.MimeTypes()
-"""The built-in table only: the same answer on every machine."""
+"""Python's built-in table of media types, without the system's additions, so that every machine gives the same
+answer.
+"""
 _TYPES.add_type("audio/x-wav", ".wav")  # Python 3.14 says audio/vnd.wave, which browsers do not play
 _LOCKS: Final = "".join(
     f"<D:lockentry><D:lockscope><D:{scope}/></D:lockscope><D:locktype><D:write/></D:locktype></D:lockentry>"
@@ -34,13 +42,13 @@ def content_type(item: Item) -> str:
 
 
 def _checksum(item: Item) -> str | None:
-    """An ETag without a dash is an MD5."""
+    """Return ownCloud's checksum element if the file's ETag is an MD5, which it is unless it contains a dash."""
     is_md5 = not item.is_folder and "-" not in item.facts.etag
     return f"<oc:checksum>MD5:{item.facts.etag}</oc:checksum>" if is_md5 else None
 
 
 def _created(item: Item) -> str | None:
-    """Windows wants one; only the time of change is known."""
+    """Return the modification time as the creation date. Windows wants such a date, but the pool stores none."""
     return datetime.fromtimestamp(item.facts.mtime_ms // 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
@@ -55,14 +63,14 @@ _KNOWN: Final[Mapping[str, Callable[[Item], str | None]]] = {
     f"{DAV}supportedlock": lambda _: _LOCKS,
     f"{OWNCLOUD}checksums": _checksum,
 }
-"""As XML; None: it has none."""
+"""The computed properties. Each function returns the value as XML, or None if the item lacks the property."""
 _LOCKDISCOVERY: Final = f"{DAV}lockdiscovery"
 QUOTA: Final = (f"{DAV}quota-available-bytes", f"{DAV}quota-used-bytes")
-"""Only for those who ask for them by name (RFC 4331)."""
+"""The quota properties, which are sent only when a client asks for them by name (RFC 4331)."""
 
 
 def described(item: Item, wanted: Wanted, locks: str, room: Room | None) -> dict[int, list[str]]:
-    """Elements by status. `locks`: as XML."""
+    """Return an item's requested property elements, by HTTP status. `locks` is the XML of its active locks."""
     others = own_properties(item.facts)
     names: Iterable[str] = wanted.names
     if wanted.with_all or wanted.names_only:
@@ -86,17 +94,19 @@ def described(item: Item, wanted: Wanted, locks: str, room: Room | None) -> dict
 
 
 def own_properties(facts: Facts) -> dict[str, str]:
-    """Programs' own, as XML by their names."""
+    """Return the properties that clients have stored, as XML by name."""
     try:
         return {str(name): str(value) for name, value in json.loads(facts.meta.get(OTHERS, "{}")).items()}
     except (ValueError, AttributeError, RecursionError):
-        return {}  # another machine of the pool has written it
+        return {}  # another node may have written a malformed value
 
 
 def updated(item: Item, updates: Iterable[Update]) -> tuple[Facts, dict[str, int]]:
-    """What is then said about the file, and a status for each property: if one is not 200, nothing is to be changed.
+    """Apply updates to an item's facts. Return the new facts and an HTTP status for each property.
 
-    What Windows says besides the date is taken and forgotten. A folder has a date and nothing else."""
+    The caller must store the facts only if every status is 200. Windows' properties other than the date are accepted
+    and discarded. On a folder, only the date can be set.
+    """
     facts, statuses = item.facts, dict[str, int]()
     others = own_properties(facts)
     for update in updates:
@@ -118,6 +128,7 @@ def updated(item: Item, updates: Iterable[Update]) -> tuple[Facts, dict[str, int
 
 
 def with_own(facts: Facts, others: Mapping[str, str]) -> Facts:
+    """Return the facts with the clients' own properties replaced by `others`."""
     meta = {name: value for name, value in facts.meta.items() if name != OTHERS}
     if others:
         meta[OTHERS] = json.dumps(others, separators=(",", ":"))
@@ -125,7 +136,7 @@ def with_own(facts: Facts, others: Mapping[str, str]) -> Facts:
 
 
 def read_time(text: str) -> int:
-    """Seconds since 1970, or a date of HTTP, in milliseconds; 0 if it is neither."""
+    """Parse Unix seconds or an HTTP date into milliseconds. Return 0 if the text is neither."""
     try:
         return int(float(text) * 1000)
     except (ValueError, OverflowError):

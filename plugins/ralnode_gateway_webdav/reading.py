@@ -1,4 +1,7 @@
-"""What changes nothing: GET, HEAD, PROPFIND."""
+"""The handlers of the WebDAV methods that change nothing: GET, HEAD and PROPFIND.
+
+`app.py` calls them after authentication. They read the node's tree and stream their responses.
+"""
 
 from __future__ import annotations
 
@@ -26,10 +29,12 @@ from ralnode_gateway_webdav.preconditions import check_if, status_for, unchanged
 from ralnode_gateway_webdav.properties import QUOTA, content_type, described
 
 PAGE: Final = 250
-"""Files that are described at once: the node does nothing else for 10 ms, and 50 on a slow machine."""
+"""How many entries PROPFIND describes at once. That blocks the event loop for 10 ms, or 50 ms on a slow machine."""
 XML: Final = "application/xml; charset=utf-8"
 _TO_END: Final = "x-ralnode-to-end"
-"""Says that the range ends where the file did when it was listed. That length is all that rclone can say of the version it means."""
+"""The header with which a client says that its range ends where the file ended when it was listed. That length is
+rclone's only way to identify the version that it means.
+"""
 _ENDLESS: Final = 2**63
 _FOR_PEOPLE: Final = (
     "This is a network drive (WebDAV). Open this address in your file manager: in Finder with Go > Connect to Server, in GNOME Files "
@@ -38,7 +43,7 @@ _FOR_PEOPLE: Final = (
 
 
 class Streamed(StreamingResponse):
-    """Closes what it reads from, also when the client has gone."""
+    """A streaming response that closes its source, even if the client disconnects."""
 
     async def stream_response(self, send: Send) -> None:
         async with aclosing(self.body_iterator):  # type: ignore[type-var]
@@ -46,11 +51,14 @@ class Streamed(StreamingResponse):
 
 
 class Reading:
+    """The handlers of GET, HEAD and PROPFIND."""
+
     def __init__(self, node: NodeApi, locks: Locks) -> None:
         self._node = node
         self._locks = locks
 
     async def get(self, call: Call) -> Response:
+        """Send a file or one range of it. For a folder, send a note that explains how to mount the drive."""
         item = await self._node.tree.stat(call.path)
         await check_if(self._node.tree, self._locks, call)
         status = status_for(call, item)
@@ -79,7 +87,9 @@ class Reading:
         return Streamed(await self._node.tree.open(item, span.start, span.stop), 206 if is_part else 200, headers)
 
     async def _as_listed(self, call: Call, current: Item) -> Item:
-        """Return the newest version that ends where the range does, else `current`. Raises DavError rather than cut that short."""
+        """Return the newest version whose size equals the end of the range, or else `current`. Raises DavError if the
+        range would then truncate `current`.
+        """
         spans = wanted_spans(call.headers, _ENDLESS, f'"{current.facts.etag}"')
         if len(spans) != 1 or spans[0].stop in (current.size_bytes, _ENDLESS):
             return current
@@ -108,7 +118,9 @@ class Reading:
         return Streamed(self._described(call, item, page, wanted), 207, media_type=XML)
 
     async def _towards_own_folder(self, call: Call) -> Item:
-        """All that a program sees in a folder above its own, whether it is there yet or not."""
+        """Return the next folder on the way to the access key's own folder, whether or not it exists yet. It is the
+        only entry that the key sees here.
+        """
         depth = len(call.path.split("/")) if call.path else 0
         path = "/".join(call.key.folder.split("/")[: depth + 1])
         try:
@@ -119,7 +131,7 @@ class Reading:
     async def _described(
         self, call: Call, item: Item, page: Sequence[Item], wanted: Wanted
     ) -> AsyncGenerator[str, None]:
-        """In pages, so that a large folder takes no memory."""
+        """Yield the multistatus document page by page, so that a large folder needs little memory."""
         room = await self._node.tree.room() if set(QUOTA) & set(wanted.names) else None
 
         def one(item: Item) -> str:

@@ -1,4 +1,7 @@
-"""The network drive as a service: open on the LAN as soon as a program has a key."""
+"""The lifecycle of the WebDAV gateway: `WebdavGateway` is the object that the node starts and stops.
+
+It serves the application from `app.py`, and listens only while at least one access key exists.
+"""
 
 from __future__ import annotations
 
@@ -14,11 +17,13 @@ from ralnode_gateway_webdav.options import WebdavOptions
 
 CLOSE_SECONDS: Final = 1.0
 IDLE_SECONDS: Final = 75
-"""Programs keep connections for the next request, and some report an error when one was closed."""
+"""How long an idle connection stays open. Clients keep connections for reuse, and some report an error if one was
+closed.
+"""
 
 
 class WebdavGateway:
-    """`Gateway` and `Door` of ralnode.api."""
+    """The WebDAV gateway as a plugin. It implements `Gateway` and `Door` of `ralnode.api`."""
 
     def __init__(self, context: Context, options: WebdavOptions) -> None:
         if options.connections_max < 1:
@@ -35,6 +40,7 @@ class WebdavGateway:
         return self._server.url
 
     def sign_in(self, host: str, key: ProgramKey) -> SignIn:
+        """Return the settings that a user enters into a WebDAV client to use this access key."""
         options, open_at = self._options, self._server.listening()
         host, path = f"[{host}]" if ":" in host else host, href_of(key.folder, is_folder=True)
         fields = {"Address": f"http://{host}:{open_at.port or options.port}{path}"}

@@ -1,4 +1,10 @@
-"""Decides which stored name a request means, where names differ only in how their accents are encoded (NFC, NFD)."""
+"""The mapping from a request's path to a stored path, where names differ only in their Unicode normalisation (NFC or
+NFD).
+
+Clients do not always send a name in the spelling in which it is stored. Lookups therefore accept either spelling, but a
+write replaces the other spelling only with evidence that the client meant it. `app.py` resolves every request's path
+here.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +14,7 @@ from ralnode_gateway_webdav.call import Call
 from ralnode_gateway_webdav.locks import Locks
 
 _MACOS = "WebDAVFS"
-"""Begins the User-Agent of macOS, which sends every name decomposed however it was listed."""
+"""The start of the User-Agent of macOS, which sends every name decomposed (NFD), however it was listed."""
 
 
 async def path_to_find(tree: Tree, call: Call, path: str) -> str:
@@ -19,7 +25,9 @@ async def path_to_find(tree: Tree, call: Call, path: str) -> str:
 
 
 async def path_to_write(tree: Tree, locks: Locks, call: Call, path: str) -> str:
-    """Return where a write goes. It replaces another spelling only if the client must have meant that file."""
+    """Return the path that a write goes to. It replaces a file with another spelling only if that file is locked, the
+    PUT has If-Match, or the client is macOS.
+    """
     found = await _stored(tree, call.key, path)
     if found == path:
         return path
@@ -33,6 +41,7 @@ async def path_to_write(tree: Tree, locks: Locks, call: Call, path: str) -> str:
 
 
 async def _in_stored_folder(tree: Tree, key: ProgramKey, path: str) -> str:
+    """Resolve the spelling of a path's folder, but keep its last name as given."""
     folder, slash, name = _as_in_key(key, path).rpartition("/")
     return await _stored(tree, key, folder) + slash + name
 

@@ -1,4 +1,9 @@
-"""What changes files and folders: PUT, PROPPATCH, MKCOL, DELETE, COPY, MOVE; and LOCK, UNLOCK."""
+"""The handlers of the WebDAV methods that change files or locks: PUT, PROPPATCH, MKCOL, DELETE, COPY, MOVE, LOCK and
+UNLOCK.
+
+`app.py` calls them after authentication. Each checks the request's preconditions and the lock table before it changes
+the node's tree.
+"""
 
 from __future__ import annotations
 
@@ -30,12 +35,16 @@ _LENGTH: Final = re.compile(r"[0-9]{1,19}")
 
 
 class Writing:
+    """The handlers of the methods that change something."""
+
     def __init__(self, node: NodeApi, locks: Locks) -> None:
         self._node = node
         self._locks = locks
 
     async def put(self, call: Call) -> Response:
-        """The old file stays whole until all of the new one is here."""
+        """Store a file. An existing file is replaced only after all of the new content has arrived and been
+        verified.
+        """
         if "content-range" in call.headers:
             raise DavError(400, "a part of a file cannot be written; send all of it")
         await self._check_put(call)
@@ -56,14 +65,16 @@ class Writing:
             own = {name: value for name, value in before.meta.items() if name == OTHERS}
             facts = Facts(mtime_ms, before.is_executable, content_type=call.headers.get("content-type", ""), meta=own)
             item = await self._node.tree.put(call.path, [staged], facts, only_if)
-        except Exception:  # not when cancelled: then it may still get its name
+        except Exception:  # a cancelled write may still be committed, so it keeps its content
             await self._node.tree.forget(staged)
             raise
         headers = {"etag": f'"{item.facts.etag}"'} | ({"x-oc-mtime": "accepted"} if mtime_ms else {})
         return Response(status_code=204 if there else 201, headers=headers)
 
     async def _check_put(self, call: Call) -> tuple[Item | None, Condition]:
-        """What is there, and what must be there when the new file gets its name. Raises DavError."""
+        """Return the file that a PUT would replace, if any, and the condition for the commit. Raises DavError if the
+        PUT is not allowed now.
+        """
         there = await self._find(call.path)
         if there is not None and there.is_folder:
             raise DavError(405, "there is a folder with this name")
@@ -112,7 +123,9 @@ class Writing:
         return Response(status_code=204)
 
     async def copy_or_move(self, call: Call, new: str) -> Response:
-        """What is at `new` goes into the trash, if the client allows that."""
+        """Copy or move the request's target to `new`. An item that is already there goes to the trash, if the Overwrite
+        header allows that.
+        """
         old, is_move = call.path, call.method == "MOVE"
         if not (old and call.key.allows(old, writes=is_move) and new and call.key.allows(new, writes=True)):
             raise DavError(403, f"{call.key.name} may not do that there")
@@ -139,7 +152,7 @@ class Writing:
     # --- locks ------------------------------------------------------------------------------------------------------
 
     async def lock(self, call: Call) -> Response:
-        """With a name that is free it makes an empty file."""
+        """Grant a lock, or refresh one if the request has no body. Locking an unused name creates an empty file."""
         body, there = await call.document(), await self._find(call.path)
         unchanged(call, there)
         await check_if(self._node.tree, self._locks, call)
@@ -180,19 +193,23 @@ class Writing:
     async def _check_parent(self, call: Call, path: str) -> None:
         parent = path.rpartition("/")[0]
         if parent == call.key.folder:
-            return  # it is made with the first file
+            return  # the key's own folder is created with its first file
         there = await self._find(parent)
         if there is None or not there.is_folder:
             raise DavError(409, "the folder for it does not exist")
 
     async def _check(self, call: Call, path: str, *, with_all: bool = False) -> None:
-        """A condition that fails comes first, then a lock whose token is missing."""
+        """Check the `If` header and then the locks, so that a failed condition is reported before a missing lock
+        token.
+        """
         await check_if(self._node.tree, self._locks, call)
         self._locks.check(path, call.tokens, call.key.name, with_all=with_all)
 
 
 def _check_depth(call: Call, item: Item | None, *allowed: str) -> None:
-    """A folder is never taken whole when less was asked for. Raises DavError."""
+    """Raise DavError if the item is a folder and the Depth header is not in `allowed`. This keeps a shallow request
+    from affecting a whole folder.
+    """
     if item is not None and item.is_folder and call.depth not in allowed:
         raise DavError(400, f"{call.method} of a folder needs the depth {' or '.join(allowed)}. Nothing was changed")
 
