@@ -17,7 +17,7 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Mapping
-from typing import Any, Final, NoReturn
+from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
@@ -32,7 +32,9 @@ from ralnode.control.entries import Take
 from ralnode.control.protocol.wire import error_table
 from ralnode.control.streams import Route, status_of
 from ralnode.control.uploads import Uploads
-from ralnode.node.node import Node
+
+if TYPE_CHECKING:
+    from ralnode.node.node import Node
 
 PARAMS_BYTES_MAX: Final = 64 * 1024
 """The size limit of a command's parameters, which are only names, addresses and numbers."""

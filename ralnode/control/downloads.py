@@ -7,6 +7,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
+from typing import TYPE_CHECKING
 
 from ralnode.api import Listed, Reading, UnavailableError, UsageError
 from ralnode.api.finding import FolderSize
@@ -22,7 +23,9 @@ from ralnode.dag import cid
 from ralnode.files.tree.name_finder import line_of
 from ralnode.namespace.model.rows import joined
 from ralnode.namespace.query.queries import ReadTransaction
-from ralnode.node.node import Node
+
+if TYPE_CHECKING:
+    from ralnode.node.node import Node
 
 _SIZED_AT_ONCE = 500
 

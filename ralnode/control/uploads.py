@@ -12,7 +12,7 @@ import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from ralnode.api import RalnodeError, UsageError
 from ralnode.api.limits import BLOCK_BYTES_MAX, COPIES_MAX, FORBIDDEN_IN_NAMES, PRIORITY_MAX
@@ -34,7 +34,9 @@ from ralnode.localfs.measurement import BLOCKS_ASKED_MAX, Measurement
 from ralnode.localfs.model import DIRECTORY
 from ralnode.localfs.walk import brief_reason
 from ralnode.namespace.write.add_rules import AddOutcome, machine_mark
-from ralnode.node.node import Node
+
+if TYPE_CHECKING:
+    from ralnode.node.node import Node
 
 PROGRESS_SECONDS: Final = 0.2
 """Between two lines of progress."""

@@ -169,7 +169,7 @@ async def _run_once(node: Node, end: HardEnd) -> bool:
         await node.run()
     finally:
         limit.cancel()
-    return node.reopens
+    return node.lifecycle.reopens
 
 
 def _with_ports_of(node: Node) -> Config:
@@ -181,7 +181,7 @@ def _with_ports_of(node: Node) -> Config:
 
 
 async def _arm_when_stopping(node: Node, end: HardEnd) -> None:
-    await node.stopping.wait()
-    if node.reopens:
+    await node.lifecycle.stopping.wait()
+    if node.lifecycle.reopens:
         end.exit_code = FAULT_EXIT_CODE  # the supervisor should start us again
     end.arm()

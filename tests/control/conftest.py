@@ -332,6 +332,7 @@ class ControlNode:
 
     def __init__(self, name: str, wire: Wire, make_machine: MakeMachine, key: str = "") -> None:
         self.watchers = []
+        self.admin = self
         self.wire = wire
         self.machine = make_machine(key or name)
         self.namespace_db = self.machine.namespace_db
@@ -481,7 +482,7 @@ class ControlNode:
     async def confirm_time(self) -> None:
         self.tell(ev.TimeConfirmed())
 
-    async def tell_page_url(self) -> None:
+    async def announce_page_url(self) -> None:
         """It is the same."""
 
     def check_clock(self) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ralnode.api import ClusterStatus, Held
 from ralnode.compat.node.roots import LISTING_FILES_MAX, find_roots
@@ -14,7 +14,9 @@ from ralnode.control.protocol import answers
 from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode.control.protocol.params import HintParams, RemoveParams
 from ralnode.dag import cid
-from ralnode.node.node import Node
+
+if TYPE_CHECKING:
+    from ralnode.node.node import Node
 
 
 async def run_with_old_keys(node: Node, name: str, command: Callable[[Node, Any], Awaitable[Any]], params: Any) -> Json:

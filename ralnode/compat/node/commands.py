@@ -17,10 +17,10 @@ from ralnode.control.protocol.answers import ChangePreview
 from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode.control.protocol.params import PreviewParams
 from ralnode.core.clock import clock
-from ralnode.node.node import Node
 
 if TYPE_CHECKING:
     from ralnode.control.commands.registry import Command
+    from ralnode.node.node import Node
 
 _DANGEROUS: Final = frozenset({"rm", "capacity", "stop", "leftovers", "empty_trash", "forget", "replace", "rotate"})
 """Commands that can lose data or service when sent by mistake."""

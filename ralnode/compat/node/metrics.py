@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING
 
 from ralnode.api import Health, Metric
 from ralnode.compat.node.census import LEVELS, Census
@@ -10,7 +11,9 @@ from ralnode.compat.node.sources import OLD_HEALTHS, Json, old_health
 from ralnode.control.protocol.params import Nothing
 from ralnode.dag import cid
 from ralnode.node.metrics.table import sample
-from ralnode.node.node import Node
+
+if TYPE_CHECKING:
+    from ralnode.node.node import Node
 
 
 async def list_metrics(node: Node, _params: Nothing) -> Json:

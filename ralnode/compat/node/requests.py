@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ralnode.api import UsageError
 from ralnode.compat.node.roots import resolve_source
 from ralnode.namespace.model.rows import Kind
 from ralnode.namespace.query.queries import ReadTransaction
-from ralnode.node.node import Node
+
+if TYPE_CHECKING:
+    from ralnode.node.node import Node
 
 
 async def translate_request(node: Node, name: str, params: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:

@@ -6,12 +6,14 @@ import logging
 import math
 import time
 from collections.abc import Iterable
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from ralnode.api import RalnodeError, UsageError
 from ralnode.compat.node.memo import FolderRoot
 from ralnode.dag import cid
-from ralnode.node.node import Node
+
+if TYPE_CHECKING:
+    from ralnode.node.node import Node
 
 LISTING_FILES_MAX: Final = 10_000
 """Files that a status or listing may go through to make the CIDs of folders: a fifth of a second."""

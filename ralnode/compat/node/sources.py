@@ -6,13 +6,15 @@ import asyncio
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from ralnode.api import EntryStatus, Health, NotFoundError
 from ralnode.compat.node.roots import find_roots, resolve_source
 from ralnode.control.protocol.params import Nothing
 from ralnode.dag import cid
-from ralnode.node.node import Node
+
+if TYPE_CHECKING:
+    from ralnode.node.node import Node
 
 Json = dict[str, Any]
 

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from cryptography import x509
 from cryptography.hazmat.primitives.hashes import SHA256
@@ -15,7 +16,9 @@ from ralnode.compat.node.roots import LISTING_FILES_MAX, find_roots
 from ralnode.compat.node.sources import Json, describe_sources, old_health
 from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode.dag import cid
-from ralnode.node.node import Node
+
+if TYPE_CHECKING:
+    from ralnode.node.node import Node
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,13 +5,16 @@ it.
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from ralnode.api import RefusedError
 from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
 from ralnode.control.protocol.clock_answers import ClockAnswer, ClockParams
 from ralnode.core.clock import clock
 from ralnode.namespace.write import date_repair
-from ralnode.node.node import Node
+
+if TYPE_CHECKING:
+    from ralnode.node.node import Node
 
 
 async def show_or_confirm(node: Node, params: ClockParams) -> ClockAnswer:
@@ -24,7 +27,7 @@ async def show_or_confirm(node: Node, params: ClockParams) -> ClockAnswer:
         raise RefusedError(f"{objection} Nothing was changed")
     if params.unix_ms and abs(now.unix_ms - params.unix_ms) > CLOCK_AHEAD_MS_MAX:
         raise RefusedError("this machine's clock no longer shows the time that you confirmed. Nothing was changed")
-    await node.confirm_time()
+    await node.admin.confirm_time()
     node.say("info", "the owner has confirmed this machine's clock")
     return replace(await _describe(node), future_count=before.future_count, expiring_count=before.expiring_count)
 

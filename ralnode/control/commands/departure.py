@@ -7,7 +7,7 @@ from __future__ import annotations
 import asyncio
 import time
 from dataclasses import asdict
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from ralnode.api import Liveness, NodeId, NodeInfo, RefusedError, UnavailableError
 from ralnode.api.quantities import format_size
@@ -20,7 +20,9 @@ from ralnode.dag import cid
 from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.placement.space_offer import lacking_bytes
 from ralnode.engine.pool_view import PoolView
-from ralnode.node.node import Node
+
+if TYPE_CHECKING:
+    from ralnode.node.node import Node
 
 _PLAN_WAIT_SECONDS: Final = 10.0
 """How long `replace` waits for the old machine to plan with a new one that has only just joined."""
@@ -43,8 +45,8 @@ async def capacity(node: Node, params: CapacityParams) -> answers.CapacityAnswer
         less_bytes = before.capacity_bytes - new_bytes
         check_room(node.engine, max(0, node.engine.me.room_bytes - less_bytes), one_copy=params.one_copy)
     if params.one_copy or not node.engine.me.draining:
-        await node.accept_one_copy(params.one_copy)
-    await node.set_capacity(new_bytes)
+        await node.admin.accept_one_copy(params.one_copy)
+    await node.admin.set_capacity(new_bytes)
     return _capacity(node, before.capacity_bytes)
 
 
@@ -59,13 +61,13 @@ async def drain(node: Node, params: DrainParams) -> answers.DrainAnswer:
                 f"cannot drain {engine.me.name}: no other machine is online to take its files. Nothing was changed"
             )
         check_room(engine, 0, one_copy=params.one_copy)
-        await node.accept_one_copy(params.one_copy)
-        await node.set_draining(True)
+        await node.admin.accept_one_copy(params.one_copy)
+        await node.admin.set_draining(True)
     elif params.draining and params.one_copy:
-        await node.accept_one_copy(True)
+        await node.admin.accept_one_copy(True)
     elif params.draining is False and engine.me.draining:
-        await node.set_draining(False)
-        await node.accept_one_copy(False)
+        await node.admin.set_draining(False)
+        await node.admin.accept_one_copy(False)
     draining = engine.me.draining if params.draining is None else params.draining
     left = (engine.table.count(COPY), engine.table.figures().copy_bytes) if draining else (0, 0)
     return answers.DrainAnswer(engine.me.name, draining, *left, draining and engine.is_drained)
@@ -80,7 +82,7 @@ async def replace(node: Node, params: ReplaceParams) -> answers.ReplacedAnswer:
     is_live = engine.liveness(old.id) in (Liveness.ALIVE, Liveness.SUSPECT)
     if is_live:
         await _drain_replaced(node, old.id, one_copy=params.one_copy)
-    await node.take_over(old.id)
+    await node.admin.take_over(old.id)
     return answers.ReplacedAnswer(engine.me.name, old.name, cid.peer_id(old.id), is_live)
 
 

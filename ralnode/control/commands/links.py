@@ -5,7 +5,7 @@ node.
 from __future__ import annotations
 
 import ipaddress
-from typing import Final
+from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from ralnode.api import RefusedError
@@ -21,7 +21,9 @@ from ralnode.control.protocol.link_answers import (
 from ralnode.control.protocol.params import Nothing
 from ralnode.core.clock import clock
 from ralnode.files.tree.shared_links import SharedLinks
-from ralnode.node.node import Node
+
+if TYPE_CHECKING:
+    from ralnode.node.node import Node
 
 _LOOPBACK: Final = (
     "This link works only on this machine, because the status page listens only there. To open the page to your network, "

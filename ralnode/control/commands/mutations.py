@@ -7,7 +7,7 @@ from __future__ import annotations
 import asyncio
 import os
 from dataclasses import asdict
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from ralnode.api import (
     Address,
@@ -39,7 +39,9 @@ from ralnode.engine.health.headline import listed
 from ralnode.engine.pool_view import PoolView
 from ralnode.identity.identity import SECRET_BYTES
 from ralnode.identity.join_code import JoinCode
-from ralnode.node.node import Node
+
+if TYPE_CHECKING:
+    from ralnode.node.node import Node
 
 _HEARD_LOOKS: Final = 50
 """Within five seconds machines that are online have heard what was decided."""
@@ -47,21 +49,21 @@ _HEARD_LOOKS: Final = 50
 
 async def stop(node: Node, params: StopParams) -> answers.StopAnswer:
     away_seconds = None if params.away_minutes is None else params.away_minutes * 60
-    await node.stop_soon(away_seconds)
+    await node.admin.stop_soon(away_seconds)
     return answers.StopAnswer(node.engine.me.name, away_seconds, os.getpid())
 
 
 async def forget(node: Node, params: NodeParams) -> answers.ForgottenAnswer:
     """Remove a dead node from the cluster. Raise RefusedError if it is online."""
     found = find_dead_node(node.engine, params.node)
-    await node.forget(found.id)
+    await node.admin.forget(found.id)
     return answers.ForgottenAnswer(found.name, cid.peer_id(found.id))
 
 
 async def share(node: Node, params: ShareParams) -> answers.ShareAnswer:
     """Show who may read files without a password, or change it for the whole cluster."""
     if params.readers is not None:
-        await node.share(params.readers)
+        await node.admin.share(params.readers)
         for _ in range(_HEARD_LOOKS):
             if set(node.engine.live()).isdisjoint(node.engine.unaware_of_sharing()):
                 break
@@ -138,12 +140,12 @@ async def page(node: Node, params: PageParams) -> answers.PageAnswer:
     if page is None:
         raise NotFoundError("this node has no status page with sign-in; see [use] ui in the configuration")
     table = await page.administer(params.action, asdict(params))
-    await node.tell_page_url()
+    await node.admin.announce_page_url()
     return from_jsonable(answers.PageAnswer, to_jsonable({**table, "page_url": getattr(page, "url", "")}))
 
 
 async def hint_peer(node: Node, params: HintParams) -> answers.DoneAnswer:
-    await node.hint(params.addresses)
+    await node.admin.hint(params.addresses)
     return answers.DoneAnswer(node.engine.me.name)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from ralnode.api.damaged import DamagedPage
 from ralnode.api.finding import FoundPage, UsagePage
@@ -35,7 +36,9 @@ from ralnode.control.protocol.params import (
 )
 from ralnode.control.protocol.upload_answers import UploadsParams
 from ralnode.dag import cid
-from ralnode.node.node import Node
+
+if TYPE_CHECKING:
+    from ralnode.node.node import Node
 
 
 async def entries(node: Node, _params: Nothing) -> answers.EntriesAnswer:

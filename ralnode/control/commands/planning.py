@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 import numpy as np
 
@@ -18,7 +19,9 @@ from ralnode.engine.blockmap.block_rows import COPY, Rows
 from ralnode.engine.blockmap.key_sets import distinct
 from ralnode.engine.placement.plan_scheduler import ActivePlan
 from ralnode.engine.pool_view import PoolView
-from ralnode.node.node import Node
+
+if TYPE_CHECKING:
+    from ralnode.node.node import Node
 
 
 async def plan(node: Node, _params: Nothing) -> answers.PlanAnswer:

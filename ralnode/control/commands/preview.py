@@ -4,6 +4,8 @@ It changes nothing. Clients send it to the node that would be changed, since onl
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from ralnode.api import RefusedError, Usage, UsageError
 from ralnode.api.policy_text import undo_sentence
 from ralnode.api.quantities import format_duration, format_size
@@ -14,7 +16,9 @@ from ralnode.control.protocol.answers import ChangePreview
 from ralnode.control.protocol.params import PreviewParams
 from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.query import totals
-from ralnode.node.node import Node
+
+if TYPE_CHECKING:
+    from ralnode.node.node import Node
 
 
 async def preview(node: Node, params: PreviewParams) -> ChangePreview:

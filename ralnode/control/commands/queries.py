@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from ralnode.api import ClusterStatus
 from ralnode.control.protocol import answers
 from ralnode.control.protocol.params import Nothing
 from ralnode.core.plugins.host import PluginsAnswer
 from ralnode.core.plugins.selection import effective
-from ralnode.node.node import Node
+
+if TYPE_CHECKING:
+    from ralnode.node.node import Node
 
 
 async def status(node: Node, _params: Nothing) -> ClusterStatus:

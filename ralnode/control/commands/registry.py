@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 from functools import wraps
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from ralnode.api import NodeCommand, NodeId, NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError
 from ralnode.compat.node import commands as old
@@ -63,7 +63,9 @@ from ralnode.core.config.parsing import parse_request, suggest
 from ralnode.core.plugins.host import PluginSet
 from ralnode.core.supervision.background import plugin_errors
 from ralnode.node.extensions import extension_commands
-from ralnode.node.node import Node
+
+if TYPE_CHECKING:
+    from ralnode.node.node import Node
 
 
 class Origin(StrEnum):

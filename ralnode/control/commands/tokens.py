@@ -5,14 +5,16 @@ only there.
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from ralnode.api import Door, ManagedUi, NotFoundError, ProgramKey, UsageError
 from ralnode.control.commands.mutations import page_of
 from ralnode.control.protocol.answers import SignInLines, TokenLine, TokensAnswer
 from ralnode.control.protocol.params import TokenParams
 from ralnode.files.tree.keys import SCOPES
-from ralnode.node.node import Node
+
+if TYPE_CHECKING:
+    from ralnode.node.node import Node
 
 _NO_PAGE: Final = "this node has no status page with sign-in; see [use] ui in the configuration"
 

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import asdict, replace
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from ralnode.api import NodeInfo, NotFoundError, RalnodeError
 from ralnode.control.protocol.jsonable import from_jsonable
 from ralnode.control.protocol.upload_answers import UploadsAnswer, UploadsParams
 from ralnode.control.protocol.wire import decode_answer, encode
-from ralnode.node.node import Node
+
+if TYPE_CHECKING:
+    from ralnode.node.node import Node
 
 _ANSWER_SECONDS: Final = 10.0
 """The longest that a peer which has just gone offline can delay `du` and `rm`."""

@@ -71,7 +71,7 @@ async def test_a_node_whose_disk_has_gone_says_so_and_creates_nothing(home, tmp_
             for attempt in (
                 a.namespace_db.check(),
                 a.namespace_db.repair(a.engine.files, print),
-                a.set_draining(False),
+                a.admin.set_draining(False),
             ):
                 with pytest.raises(DiskGoneError):
                     await attempt

@@ -79,7 +79,7 @@ async def test_a_node_too_small_for_the_names_says_so_until_it_is_larger(home: H
             await until(lambda: NAMES_TOO_LARGE in problems(a) & problems(b))
             assert "list of files does not fit the capacity (it needs about" in b.status().sentence
             assert not files(b, "many")
-            await b.set_capacity(30_000_000)
+            await b.admin.set_capacity(30_000_000)
             await until(lambda: files(b, "many") == 2000 and NAMES_TOO_LARGE not in problems(b))
 
 
@@ -110,7 +110,7 @@ async def test_a_lone_node_that_its_names_fill_says_so(home: Home, tmp_path: Pat
                 await fill_with_long_names(a, f"more {number}", 500)
         await until(lambda: NAMES_TOO_LARGE in problems(a))
         assert "list of files does not fit the capacity (it needs about" in a.status().sentence
-        await a.set_capacity(40_000_000)
+        await a.admin.set_capacity(40_000_000)
         await until(lambda: NAMES_TOO_LARGE not in problems(a))
         await add(a, tmp_path / "note")
 

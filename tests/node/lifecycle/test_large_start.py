@@ -17,7 +17,7 @@ from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.namespace.integrity.checksums import DamagedError
 from ralnode.namespace.service import change_feed
 from ralnode.namespace.store import NamespaceStore
-from ralnode.node import node as node_module
+from ralnode.node import assembly
 
 pytestmark = pytest.mark.slow
 COUNT, BLOCKS = 40, 4
@@ -27,7 +27,7 @@ PROFILE = Profile(chunk_bytes=64)
 @pytest.fixture
 def home(tmp_path, monkeypatch):
     shrink_limits(monkeypatch, 32)
-    for module in (change_feed, node_module):
+    for module in (change_feed, assembly):
         monkeypatch.setattr(module, "PART_CONTENTS_MAX", 7)
     monkeypatch.setattr(list_cache, "FRAME_FILES", 10)
     monkeypatch.setattr(list_cache, "RANGE_BLOCKS", 50)

@@ -193,7 +193,7 @@ async def test_every_documented_metric_is_told(lab: Lab) -> None:
 
 async def test_the_control_socket_may_set_the_capacity_and_it_is_kept(lab: Lab) -> None:
     async with lab.running() as node:
-        await node.set_capacity(5 * 10**8)
+        await node.admin.set_capacity(5 * 10**8)
         await until(lambda: node.engine.me.capacity_bytes == 5 * 10**8)
     async with lab.running() as node:
         assert node.engine.me.capacity_bytes == 5 * 10**8
@@ -206,15 +206,15 @@ async def test_changes_are_told_at_most_twice_a_second(lab: Lab) -> None:
             times.append(loop.time())
             if len(times) == 3:
                 break
-            await node.set_capacity(10**8 + len(times))
-            await node.set_capacity(10**9 + len(times))
+            await node.admin.set_capacity(10**8 + len(times))
+            await node.admin.set_capacity(10**9 + len(times))
         assert all(later - earlier >= 0.45 for earlier, later in pairwise(times))
 
 
 async def test_hints_are_remembered_and_given_again(lab: Lab) -> None:
     async with lab.running() as node:
         await node.api.command("status", {})
-        await node.hint([node.engine.me.addresses[0]._replace(port=7)])
+        await node.admin.hint([node.engine.me.addresses[0]._replace(port=7)])
     async with lab.running() as node:
         assert node.data.hints() == [node.engine.me.addresses[0]._replace(port=7)]
 
@@ -223,7 +223,7 @@ async def test_an_absence_is_announced_however_busy_the_node_is(lab: Lab) -> Non
     async with lab.running() as node:
         while node.inbox.offer(Ticked()):
             pass
-        await node.stop_soon(60)
+        await node.admin.stop_soon(60)
         await until(lambda: node.engine.me.away_until_ms > 0)
 
 
@@ -268,14 +268,14 @@ async def test_a_capacity_is_cut_by_the_disk_of_the_blocks_and_comes_back_with_i
     small = '[storage.fake]\ndisk_free_bytes = "300 MB"'
     async with lab.running(small) as node:
         assert node.engine.me.capacity_bytes == node.storage.usage().capacity_bytes == 300_000_000
-        await node.regain_capacity()
+        await node.admin.regain_capacity()
         assert node.storage.usage().capacity_bytes == 300_000_000
         store = cast("MemoryStorage", node.store)
         store.faults.disk_free_bytes = 310_000_000
-        await node.regain_capacity()
+        await node.admin.regain_capacity()
         assert node.storage.usage().capacity_bytes == 300_000_000, "not worth a new plan"
         store.faults.disk_free_bytes = None
-        await node.regain_capacity()
+        await node.admin.regain_capacity()
         await until(lambda: node.engine.me.capacity_bytes == 1_000_000_000)
     async with lab.running(small) as node:
         assert node.engine.me.capacity_bytes == 300_000_000

@@ -59,7 +59,7 @@ def start(tmp_path, monkeypatch):
 
 async def assert_stores(node, folder):
     assert await whole(node, await add(node, folder / "file", 5000)) == (folder / "file").read_bytes()
-    assert not node.stopping.is_set()
+    assert not node.lifecycle.stopping.is_set()
 
 
 @pytest.mark.parametrize(

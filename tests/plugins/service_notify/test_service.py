@@ -38,7 +38,7 @@ async def test_the_latest_setting_counts_and_bad_ones_change_nothing(home):
     async with home.node("desk") as desk:
         await desk.api.change_pool_settings("mine", {"a": "2", "c": "ü" * 1000})
         async with home.node("attic") as attic:
-            await attic.hint(desk.engine.me.addresses)
+            await attic.admin.hint(desk.engine.me.addresses)
             await agree([attic, desk], "mine", {"a": "2", "b": "1", "c": "ü" * 1000})
             await attic.api.change_pool_settings("mine", {"a": None, "c": None, "never set": None})
             await agree([attic, desk], "mine", {"b": "1"})  # the value that had lost does not return

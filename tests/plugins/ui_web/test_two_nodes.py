@@ -358,7 +358,7 @@ async def test_draining_outlives_a_restart(tmp_path: Path) -> None:
         code = join_code(attic)
         async with running(tmp_path, "cellar", code) as cellar:
             await until(lambda: len(cellar.engine.live()) == 2)
-            await cellar.set_draining(True)
+            await cellar.admin.set_draining(True)
             await until(lambda: cellar.engine.me.draining)
         async with running(tmp_path, "cellar", code) as cellar:
             assert cellar.engine.me.draining

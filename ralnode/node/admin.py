@@ -1,0 +1,174 @@
+"""Carries out the administrative changes to a running node, such as a new capacity, draining or forgetting a peer.
+
+The handlers in control/commands/ call these methods as `node.admin`. A change that must survive a restart is saved in
+the data folder or in the engine's state. Peers learn of it from the node record, which this module also keeps up to
+date with the node's addresses.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING
+
+from ralnode.api import READERS_SENTENCES, Address, LocalError, NodeId, Readers, RefusedError
+from ralnode.api.quantities import format_size
+from ralnode.blocks.capacity import fitting
+from ralnode.core import limits
+from ralnode.core.clock import clock
+from ralnode.core.config.addresses import reachable_port
+from ralnode.engine.events import FeatureActivated, NodeChanged, NodeForgotten, PeerHinted, ReadersChosen, TimeConfirmed
+
+if TYPE_CHECKING:
+    from ralnode.node.node import Node
+
+
+class Admin:
+    """The administrative operations of one node. Call them on the event loop."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._data_folder_lock = asyncio.Lock()
+
+    async def set_capacity(self, capacity_bytes: int) -> None:
+        """Set the capacity in the store, in the data folder and in the node record.
+
+        Raise StorageFullError if the store cannot take this capacity, or LocalError if it cannot be saved. The old
+        capacity then stays.
+        """
+        before = self._node.storage.usage().capacity_bytes
+        await self._node.storage.set_capacity(capacity_bytes)
+        try:
+            await self.write_data_folder(partial(self._node.data.declare_capacity, capacity_bytes))
+        except LocalError:
+            await self._node.storage.set_capacity(before)
+            raise
+        await self._node.inbox.put(NodeChanged(capacity_bytes=capacity_bytes))
+        self._node.usage.changed()
+
+    async def regain_capacity(self) -> None:
+        """Raise a capacity that was cut to fit the disk, if the disk has free space again.
+
+        Every change causes a new plan, so the capacity grows only by at least a tenth, or to the full size that was
+        asked for.
+        """
+        async with self._data_folder_lock:  # `set_capacity` may be saving a new capacity
+            usage, wanted_bytes = self._node.storage.usage(), self._node.data.wanted_capacity(None) or 0
+            capacity_bytes = fitting(usage, wanted_bytes)
+            if usage.capacity_bytes < min(wanted_bytes, usage.capacity_bytes * 11 // 10) <= capacity_bytes:
+                await self._node.storage.set_capacity(capacity_bytes)
+                await self._node.inbox.put(NodeChanged(capacity_bytes=capacity_bytes))
+                self._node.say("info", f"the disk has room again: this machine shares {format_size(capacity_bytes)}")
+
+    async def set_draining(self, draining: bool) -> None:
+        """Begin or end draining, which moves this node's replicas to its peers. The choice survives a restart."""
+        await self.write_data_folder(partial(self._node.data.declare_draining, draining))
+        await self._node.inbox.put(NodeChanged(draining=draining))
+
+    async def accept_one_copy(self, one_copy: bool) -> None:
+        """Set whether this node may release replicas although files are then left on one machine only."""
+        await self.write_data_folder(partial(self._node.data.declare_one_copy, one_copy))
+        await self._node.inbox.put(NodeChanged(least_copies=self._node.data.least_copies()))
+
+    async def take_over(self, peer: NodeId) -> None:
+        """Record that this node replaces `peer`, so that plans give it the share of that peer."""
+        await self.write_data_folder(partial(self._node.data.declare_replaced, peer))
+        await self._node.inbox.put(NodeChanged(replaces=peer))
+
+    async def forget(self, peer: NodeId) -> None:
+        """Take a dead peer out of every plan, until it comes back.
+
+        Raise RefusedError while this machine's clock is wrong. A timestamp in the future would keep the peer out even
+        after its return.
+        """
+        self._node.check_clock()
+        await self._node.inbox.put(NodeForgotten(peer))
+
+    async def share(self, readers: Readers) -> None:
+        """Set who may read the pool's files. The choice is durable here on return, and each peer applies it when it
+        learns of it.
+
+        Raise RefusedError while this machine's clock is wrong.
+        """
+        self._node.check_clock()
+        self._node.core_loop.turn([ReadersChosen(readers)])
+        await self._node.saver.flush()
+
+    async def confirm_time(self) -> None:
+        """Accept this machine's clock as right, durably, and expire the trash by it."""
+        self._node.core_loop.turn([TimeConfirmed()])
+        await self._node.saver.flush()
+        await self._node.trash.look()
+
+    async def require_feature(self, feature: str, purpose: str) -> None:
+        """Activate a feature for the whole pool, durably. `purpose` names the operation that needs it, for error
+        messages.
+
+        Raise RefusedError if this machine's clock is wrong, if it has yet to meet its peers, or if a peer's release
+        lacks the feature.
+        """
+        if feature not in self._node.engine.active_features:
+            self._node.check_clock()
+            is_joining = self._node.settings.known_peers or self._node.data.hints()
+            if is_joining and len(self._node.engine.ever_met()) == 1:
+                raise RefusedError(f"{purpose} must wait until this machine has met the others. Nothing was changed")
+            if lacking := self._node.engine.lacking_feature(feature):
+                raise RefusedError(
+                    f"{purpose} needs a newer ralnode on {', '.join(lacking)}. Nothing was changed. Upgrade it there, or "
+                    "use `ralnode forget` for a machine that is gone for good"
+                )
+            self._node.core_loop.turn([FeatureActivated(feature)])
+        await self._node.saver.flush()
+
+    async def hint(self, addresses: Sequence[Address]) -> None:
+        """Give the engine addresses at which a peer may listen, and save them for the next start."""
+        await self.write_data_folder(partial(self._node.data.remember_hints, addresses))
+        for address in addresses:
+            await self._node.inbox.put(PeerHinted(address, "user"))
+
+    async def stop_soon(self, away_seconds: float | None) -> None:
+        """Schedule a clean stop, late enough for the current command to be answered.
+
+        With `away_seconds`, first ask the peers to move no blocks for that long, as for a reboot.
+        """
+        delay = limits.STOP_DELAY_SECONDS
+        if away_seconds is not None:
+            await self._node.inbox.put(NodeChanged(away_until_ms=clock().unix_ms + int(away_seconds * 1000)))
+            delay = limits.AWAY_SPREAD_SECONDS
+        asyncio.get_running_loop().call_later(delay, self._node.request_stop)
+
+    async def write_data_folder(self, write: Callable[[], None]) -> None:
+        """Run a blocking write to the data folder in a thread, after all earlier ones have finished."""
+        async with self._data_folder_lock:
+            await asyncio.to_thread(write)
+
+    async def announce_page_url(self) -> None:
+        """Update the web page's URL in the node record. The page moves to the LAN when it gets a password."""
+        if self._node.pages and self._node.pages[0].service.url != self._node.engine.me.page_url:
+            await self._node.inbox.put(NodeChanged(page_url=self._node.pages[0].service.url))
+
+    async def announce_gateway_port(self) -> None:
+        """Update the port in the node record at which other machines can reach a gateway of this node."""
+        port = reachable_port(self._node.open_gateways(), self._node.engine.me.addresses)
+        if port != self._node.engine.me.gateway_port:
+            await self._node.inbox.put(NodeChanged(gateway_port=port))
+
+    async def watch_addresses(self, every_seconds: float) -> None:
+        """Keep the addresses, gateway port and page URL in the node record up to date, until cancelled.
+
+        Addresses change with DHCP or a new cable, and a gateway may come up late. This loop also logs each change of
+        who may read.
+        """
+        readers = self._node.readers()
+        while True:
+            await asyncio.sleep(every_seconds)
+            if self._node.readers() != readers:
+                readers = self._node.readers()
+                self._node.say("info", READERS_SENTENCES[readers])
+            found = await asyncio.to_thread(self._node.addresses)
+            if found != self._node.engine.me.addresses:
+                self._node.say("info", f"this node's address is now {found[0]}")
+                await self._node.inbox.put(NodeChanged(addresses=found))
+            await self.announce_gateway_port()
+            await self.announce_page_url()

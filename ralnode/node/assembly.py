@@ -1,0 +1,547 @@
+"""Builds the parts of a node, connects them, and registers how each is closed.
+
+node/lifecycle.py calls `open_node`, which lists the stages in order. The main stages each return a frozen dataclass of
+the parts that they have built, and `Node.attach` makes those parts attributes of the node for the later stages.
+Closing runs in the reverse order, also after a start that has failed halfway.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import secrets
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TYPE_CHECKING, Any, cast
+
+from ralnode.api import (
+    Address,
+    ConfigError,
+    Context,
+    Discovery,
+    EventLine,
+    Gateway,
+    Gossip,
+    Hint,
+    ListsHeld,
+    NodeInfo,
+    Planner,
+    Storage,
+    Transport,
+    Ui,
+)
+from ralnode.api.quantities import format_size
+from ralnode.api.roles.storage import RecoveringStorage
+from ralnode.api.roles.transport import CopyingTransport
+from ralnode.blocks.capacity import fitting, room_bytes
+from ralnode.blocks.dag_index import DagIndex
+from ralnode.blocks.fetch import Fetches
+from ralnode.blocks.finder import BlockFinder
+from ralnode.blocks.guarded_transport import GuardedTransport
+from ralnode.blocks.inventory import Inventory
+from ralnode.blocks.list_cache import ListCache
+from ralnode.blocks.recoveries import Recoveries, missed_blocks
+from ralnode.blocks.scrub import VerifyJob
+from ralnode.compat.format1.readd import make_way
+from ralnode.compat.format1.upgrade import Format1Upgrade
+from ralnode.compat.node.memo import Memo
+from ralnode.core import limits
+from ralnode.core.clock import clock
+from ralnode.core.config.derived import engine_options, info_of, settings_of
+from ralnode.core.loop.core_loop import CoreLoop
+from ralnode.core.loop.peer_exchange import Exchanges
+from ralnode.core.loop.planner_thread import Planning
+from ralnode.core.loop.state_saver import Saver
+from ralnode.core.loop.tasks import Tasks
+from ralnode.core.loop.usage import UsageWatch
+from ralnode.core.plugins.construction import Named, build_one, role_name
+from ralnode.core.plugins.host import Offer
+from ralnode.core.process.logs import logger
+from ralnode.core.process.memory import HeapTrimmer
+from ralnode.core.process.sd_notify import StoreProbe
+from ralnode.core.supervision.background import BackgroundService
+from ralnode.core.supervision.services import OptionalServices
+from ralnode.core.supervision.supervisor import bounded, guarded_start, run_essential
+from ralnode.engine.cluster.features import PATH_POLICY
+from ralnode.engine.encoding.fields import INT_MAX
+from ralnode.engine.engine import Engine
+from ralnode.engine.events import (
+    Effect,
+    Event,
+    FeatureActivated,
+    Loaded,
+    NamesChanged,
+    NodeChanged,
+    PeerHinted,
+    Stopping,
+)
+from ralnode.files.ingest.file_index import FileIndex
+from ralnode.files.ingest.ingest import Ingest
+from ralnode.files.ingest.model import Added
+from ralnode.files.ingest.previous_adds import PreviousAdds
+from ralnode.files.ingest.resume import forget_old
+from ralnode.files.ingest.staging import Staging
+from ralnode.files.tree.access import NamespaceAccess
+from ralnode.files.tree.browser import Browser
+from ralnode.files.tree.contents import ContentWriter
+from ralnode.files.tree.keys import ProgramKeys
+from ralnode.files.tree.node_tree import NodeTree
+from ralnode.files.tree.policies import PathPolicies
+from ralnode.files.tree.trash import Trash
+from ralnode.files.write.destination import Destinations
+from ralnode.files.write.transaction import WritePath
+from ralnode.identity.data_dir import NODE_FILE, DataDir
+from ralnode.identity.data_dir_record import DataDirRecord
+from ralnode.identity.identity import open_identity
+from ralnode.identity.join_source import find_join_code
+from ralnode.identity.last_start import check_data_dir, record_start
+from ralnode.identity.rotation import Rotation
+from ralnode.namespace.integrity.salvage import open_table
+from ralnode.namespace.model.content_refs import START
+from ralnode.namespace.model.policy import Policies
+from ralnode.namespace.service.change_feed import PART_CONTENTS_MAX
+from ralnode.namespace.service.database import NamespaceDb
+from ralnode.namespace.service.folder_dags import FolderDags
+from ralnode.namespace.service.integrity_guard import IntegrityGuard
+from ralnode.namespace.service.peer_sync import NamespaceSync
+from ralnode.namespace.store import NamespaceStore
+from ralnode.namespace.write.batch import WriteRules
+from ralnode.node.effects import Dispatcher
+from ralnode.node.metrics.meters import Meters
+from ralnode.node.metrics.rates import Rates
+
+if TYPE_CHECKING:
+    from ralnode.node.node import Node
+
+
+@dataclass(frozen=True)
+class PluginParts:
+    """The objects that the chosen plugins provide."""
+
+    store: Storage
+    transport: Transport
+    gossip: Gossip
+    planner: Planner
+    discoveries: Sequence[Named[Discovery]]
+    gateways: Sequence[Named[Gateway]]
+    pages: Sequence[Named[Ui]]
+    services: OptionalServices
+
+
+@dataclass(frozen=True)
+class StoreParts:
+    """The open block store, and the objects that watch it."""
+
+    storage: Storage
+    meters: Meters
+    dag: DagIndex
+    usage: UsageWatch
+    recoveries: Recoveries
+    heap: HeapTrimmer
+
+
+@dataclass(frozen=True)
+class NamespaceParts:
+    """The open namespace. `repairs` holds the errors that were logged while a damaged names.db was repaired."""
+
+    namespace_store: NamespaceStore
+    namespace_db: NamespaceDb
+    format1: Format1Upgrade
+    repairs: list[str]
+
+
+@dataclass(frozen=True)
+class ClusterParts:
+    """The engine, the loop that feeds it, and the objects that carry out its effects."""
+
+    engine: Engine
+    core_loop: CoreLoop
+    saver: Saver
+    effects: Dispatcher
+    inventory: Inventory
+    namespace_sync: NamespaceSync
+    list_cache: ListCache
+    rates: Rates
+
+
+@dataclass(frozen=True)
+class FileParts:
+    """The objects through which commands and gateways read, write and check files."""
+
+    folders: FolderDags
+    names_guard: IntegrityGuard
+    finder: BlockFinder
+    namespace: NamespaceAccess
+    program_keys: ProgramKeys
+    trash: Trash
+    policies: PathPolicies
+    writes: WritePath
+    file_index: FileIndex
+    ingest: Ingest
+    staging: Staging
+    tree: NodeTree
+    verify_job: VerifyJob
+
+
+async def open_node(node: Node, stack: AsyncExitStack) -> None:
+    """Open every part of `node` and start its tasks. Unwinding `stack` closes them in the reverse order."""
+    node.compat = Memo()
+    _open_data_folder(node, stack)
+    node.attach(build_plugins(node))
+    store = node.attach(await open_store(node, stack))
+    await _fit_capacity(node)
+    await _open_network(node, stack)
+    namespace = node.attach(await open_namespace(node, stack))
+    await node.admin.write_data_folder(node.data.refill_ballast)
+    await node.storage.measure()
+    cluster = node.attach(open_cluster(node, namespace))
+    files = node.attach(open_files(node, stack))
+    node.rotation = Rotation(node.identity, node.data, node.engine, node.lifecycle.request_reopening)
+    await files.folders.load()
+    is_loading = await _start_engine(node, namespace, cluster)
+    _on_close(stack, "the last words", partial(_stop_engine, cluster), limits.GOODBYE_SECONDS)
+    _start_tasks(node, store, cluster, files, is_loading=is_loading)
+    await _start_services(node, stack)
+
+
+def _on_close(stack: AsyncExitStack, name: str, step: Callable[[], Awaitable[object]], seconds: float) -> None:
+    """Register a closing step. If it fails or takes longer than `seconds`, it is logged by `name` and closing goes on."""
+    stack.push_async_callback(bounded, name, step, seconds, logger("node"))
+
+
+def _open_data_folder(node: Node, stack: AsyncExitStack) -> None:
+    """Lock the data folder, and set the node's `data`, `identity` and `settings` from it."""
+    options = node.config.node
+    assert options.data_dir is not None, "config.load fills it in"
+    check_data_dir(node.config, node.environ)
+    node.data = stack.enter_context(DataDir(options.data_dir, options.disk_timeout_seconds))
+    code = find_join_code(options, node.environ)
+    node.identity = open_identity(node.data.path, code.secret if code else None)
+    DataDirRecord.of(options.data_dir, node.environ).note(node.identity.id)
+    record_start(node.config, node.environ)
+    wanted_bytes = node.data.wanted_capacity(options.capacity_bytes)
+    for note in node.data.notes:
+        node.say("warning", note)
+    node.settings = settings_of(options, node.data.path, wanted_bytes or INT_MAX, code.addresses if code else ())
+
+
+def build_plugins(node: Node) -> PluginParts:
+    """Build the chosen provider of every role, without starting any. A background service is built when it starts."""
+    boot_nonce = node.data.next_boot_nonce()
+
+    def build(offer: Offer) -> Any:
+        log, rng = logger(role_name(offer)), random.Random(secrets.randbits(64))
+        progress = node.lifecycle.notifier.progress
+        context = Context(node.settings, node.identity, node.api, log, rng, boot_nonce, progress)
+        return build_one(offer, node.config, context)
+
+    def build_all(role: str) -> Sequence[Named[Any]]:
+        return [Named(role_name(offer), build(offer)) for offer in node.chosen.by_role[role]]
+
+    store = build(node.chosen.one("storage"))
+    transport = build(node.chosen.one("transport"))
+    if node.bandwidth and not isinstance(transport, CopyingTransport):
+        raise ConfigError(
+            "[node] bandwidth_limit: the chosen transport cannot tell copies from reads. Nothing was started"
+        )
+    gossip = build(node.chosen.one("gossip"))
+    planner = build(node.chosen.one("planner"))
+    discoveries, gateways, pages = build_all("discovery"), build_all("gateway"), build_all("ui")
+    transport = cast("Transport", GuardedTransport(transport, node.border))  # it forwards the members that it lacks
+    background = [
+        Named(role_name(offer), BackgroundService(partial(build, offer))) for offer in node.chosen.by_role["service"]
+    ]
+    services = OptionalServices(discoveries, gateways, pages, background, Tasks(node.lifecycle.fail), node.log)
+    return PluginParts(store, transport, gossip, planner, discoveries, gateways, pages, services)
+
+
+async def open_store(node: Node, stack: AsyncExitStack) -> StoreParts:
+    """Open the block store, wrapped so that its operations are counted for the metrics."""
+    meters, recoveries, heap = Meters(node.store), Recoveries(), HeapTrimmer()
+    storage = meters.storage
+
+    async def when_idle() -> None:
+        await asyncio.to_thread(heap.trim)
+        await node.admin.write_data_folder(node.data.refill_ballast)
+        await node.admin.regain_capacity()
+
+    usage = UsageWatch(storage, node.inbox, when_idle)
+    _on_close(stack, "the block store", node.store.close, limits.STORE_STOP_SECONDS)
+    if isinstance(node.store, RecoveringStorage):
+        node.store.report_recovery(recoveries.note_blocks, recoveries.note_rebuild)
+    await guarded_start("the block store", storage.open(node.lost_blocks.add))
+    return StoreParts(storage, meters, DagIndex(storage), usage, recoveries, heap)
+
+
+async def _fit_capacity(node: Node) -> None:
+    """Fit the capacity to the disk. Only the open store knows the free space, since it may be on a disk of its own."""
+    usage, wanted_bytes = await node.storage.measure(), node.data.wanted_capacity(None)
+    is_lost = wanted_bytes is None and not node.data.is_first_start
+    capacity_bytes = fitting(usage, 0 if is_lost else wanted_bytes)
+    if capacity_bytes != usage.capacity_bytes:
+        await node.storage.set_capacity(capacity_bytes)
+    node.settings = replace(node.settings, capacity_bytes=capacity_bytes)
+    if is_lost:  # the owner may not have wanted half of the disk
+        node.say(
+            "warning",
+            f"the capacity of this node was lost with {node.data.path / NODE_FILE}: using {format_size(capacity_bytes)}, so "
+            "that it takes no more of the disk. Set it with `ralnode capacity SIZE`",
+        )
+    elif wanted_bytes is None:
+        await node.admin.write_data_folder(partial(node.data.declare_capacity, capacity_bytes))
+    elif capacity_bytes < wanted_bytes:
+        node.say(
+            "warning",
+            f"the disk has room for {format_size(room_bytes(usage) or 0)}, not for {format_size(wanted_bytes)}: using "
+            f"{format_size(capacity_bytes)} until it has more",
+        )
+
+
+async def _open_network(node: Node, stack: AsyncExitStack) -> None:
+    """Bind the gossip socket and start the transport.
+
+    This precedes the engine, whose node record names the ports that were bound. Meanwhile, the peers' sync requests wait
+    in the inbox.
+    """
+    node.exchanges = Exchanges(node.transport, node.inbox, node.tasks)
+    _on_close(stack, "the gossip socket", node.udp.close, limits.TASKS_STOP_SECONDS)
+    await node.udp.open(node.settings.listen_host, node.settings.gossip_port)
+    _on_close(stack, "the running tasks", node.tasks.close, limits.TASKS_STOP_SECONDS)
+    _on_close(stack, "the core", node.core_tasks.close, limits.TASKS_STOP_SECONDS)
+    _on_close(stack, "the transport", node.transport.stop, limits.TRANSPORT_STOP_SECONDS)
+    await guarded_start("the transport", node.transport.start(node.peers))
+
+
+async def open_namespace(node: Node, stack: AsyncExitStack) -> NamespaceParts:
+    """Open names.db, repair it if it is damaged, and convert a catalogue of data format 1. Raise LocalError on failure."""
+    format1 = Format1Upgrade(node.storage, node.data, node.say)
+    await format1.load()
+    repairs: list[str] = []
+
+    def log_repair(level: str, text: str) -> None:
+        node.say(level, text)
+        if level == "error":
+            repairs.append(text.encode(errors="backslashreplace").decode())
+
+    def open_names() -> NamespaceStore:
+        folder, me, name = node.data.path, node.identity.id, node.settings.name
+        # A node that has blocks has had a namespace. If the file is missing, it counts as lost at this time.
+        lost_ms = clock().unix_ms if node.storage.usage().block_count and not format1.is_due else 0
+        table = open_table(folder, me + secrets.token_bytes(4), name, log_repair, may_defer=not format1.is_due)
+        return NamespaceStore.in_folder(folder, me, name, secrets.token_bytes(4), lost_ms, table=table)
+
+    names = await asyncio.to_thread(open_names)
+    namespace_db = NamespaceDb(
+        names, node.data.path, clock, lambda event: node.core_loop.turn([event]), node.data.monitor
+    )
+    _on_close(stack, "the table of names", namespace_db.close, limits.STORE_STOP_SECONDS)
+    if format1.is_due:
+        me = NodeInfo(node.identity.id, node.settings.name, 0)
+        await format1.run(names, node.identity, me, node.config.node.sources_dir)
+    return NamespaceParts(names, namespace_db, format1, repairs)
+
+
+def open_cluster(node: Node, namespace: NamespaceParts) -> ClusterParts:
+    """Build the engine, its loop and the objects that carry out its effects. Nothing runs until `_start_engine`."""
+    options, settings = node.config.node, node.settings
+    me = info_of(node.identity.id, settings, node.addresses(), node.udp.port)
+    engine = Engine(
+        replace(me, draining=node.data.is_draining(), replaces=node.data.replaced()),
+        node.identity,
+        node.gossip,
+        engine_options(options, node.planner),
+        random.Random(secrets.randbits(64)),
+        Address(settings.listen_host, node.udp.port),
+        node.border,
+    )
+    node.problems.sources.append(partial(node.data.monitor.problems, engine.problems))
+    node.problems.sources.append(engine.problems)
+    stored, held = node.usage.changed, node.store if isinstance(node.store, ListsHeld) else None
+    fetches = Fetches(node.storage, node.transport, node.inbox, node.tasks, stored, limit=node.bandwidth)
+    inventory = Inventory(
+        node.storage, node.transport, node.dag, node.inbox, node.tasks, node.gc_guard, node.say, stored, held,
+    )  # fmt: skip
+    saver = Saver(node.storage, node.say)
+    namespace_sync = NamespaceSync(
+        node.namespace_db, node.transport, node.inbox, node.tasks, lambda: engine.active_features
+    )
+    dispatcher = Dispatcher(
+        saver=saver,
+        exchanges=node.exchanges,
+        planning=Planning(node.planner, node.inbox, node.tasks, node.say),
+        fetches=fetches,
+        inventory=inventory,
+        send=node.udp.send,
+        namespace_sync=namespace_sync,
+        fail=node.lifecycle.fail,
+        log=node.log,
+    )
+    list_cache = ListCache(node.data.path, node.storage, held, engine)
+
+    def watch(events: Sequence[Event], effects: Sequence[Effect]) -> None:
+        node.meters.tally.watch(events, effects)
+        list_cache.watch(events)
+
+    core_loop = CoreLoop(engine, node.inbox, dispatcher.carry_out, clock, watch)
+    rates = Rates(node.identity.id, node.transport.traffic, late=node.meters.loop_lag.observe)
+    namespace.namespace_store.rules = WriteRules(options.copies, lambda: PATH_POLICY in engine.active_features)
+    return ClusterParts(engine, core_loop, saver, dispatcher, inventory, namespace_sync, list_cache, rates)
+
+
+def open_files(node: Node, stack: AsyncExitStack) -> FileParts:
+    """Build the read and write paths on top of the store, the namespace and the engine."""
+    folders = FolderDags(node.storage, node.namespace_db)
+    names_guard = IntegrityGuard(node.namespace_db, node.namespace_sync, folders, node.engine, node.say)
+    node.problems.sources.append(names_guard.problems)
+    node.problems.sources.append(node.services.problems)
+    finder = BlockFinder(node.storage, node.transport, node.engine, folders)
+    namespace = NamespaceAccess(node.namespace_db, node.engine, finder, clock, node.check_clock)
+    program_keys = ProgramKeys(node.identity, node.engine, namespace)
+    trash = Trash(node.namespace_db, node.engine, clock, lambda wanted: writes.copies.confirmed(wanted))  # noqa: PLW0108 - `writes` is built below
+    policies = PathPolicies(namespace, node.engine, clock, node.config.node.copies, node.admin.require_feature)
+    writes = WritePath(
+        storage=node.storage, index=node.dag, engine=node.engine, names=node.namespace_db, finder=finder,
+        guard=node.gc_guard, trash=trash,
+        destinations=Destinations(node.namespace_db, node.config.node.copies, policies.prepare),
+        say=partial(node.say, "info"),
+    )  # fmt: skip
+    file_index = FileIndex(node.data.path, node.data.monitor)
+    previous_adds = partial(PreviousAdds, file_index, node.namespace_db, namespace.copies.whole)
+    ingest = Ingest(writes, previous_adds)
+    staging = Staging(writes, lambda root, size_bytes: namespace.reader.content(root, 0, size_bytes))
+    contents = ContentWriter(namespace, staging, writes, trash, node.engine, clock)
+    browser = Browser(namespace, policies, node.engine, finder, node.status)
+    tree = NodeTree(namespace, contents, browser, policies, node.engine, clock)
+    verify_job = VerifyJob(
+        lambda: node.storage, check_names=names_guard.check, missed=partial(missed_blocks, node.engine)
+    )
+    stack.callback(file_index.close)
+    stack.callback(ingest.close)
+    stack.callback(staging.close)
+    _on_close(stack, "the verification", verify_job.close, limits.TASKS_STOP_SECONDS)
+    return FileParts(
+        folders, names_guard, finder, namespace, program_keys, trash, policies, writes, file_index, ingest, staging,
+        tree, verify_job,
+    )  # fmt: skip
+
+
+async def _start_engine(node: Node, namespace: NamespaceParts, cluster: ClusterParts) -> bool:
+    """Start the engine from its saved state, mark the node as open, and load the extensions.
+
+    Return whether the pool's contents are still to be loaded, which `_load_and_save_lists` does in the background.
+    """
+    names = namespace.namespace_store
+
+    def read_initial_names() -> tuple[NamesChanged, bool]:
+        if names.table.is_checked and not cluster.list_cache.exists():
+            sources, following = names.sources_after(START, PART_CONTENTS_MAX)
+            if following is None:
+                return replace(names.outline(), sources=tuple(sources)), False
+        return names.outline(), True
+
+    saved = await node.storage.load_state(b"catalogue/")
+    initial, is_loading = await asyncio.to_thread(read_initial_names)
+    cluster.effects.carry_out(node.engine.start(saved, initial, node.storage.usage(), clock(), is_loading=is_loading))
+    node.core_loop.turn([NodeChanged(least_copies=node.data.least_copies())])
+    if PATH_POLICY not in node.engine.active_features and Policies(names.table).within(""):
+        node.core_loop.turn([FeatureActivated(PATH_POLICY)])  # the saved activation was lost with the block index
+    node.is_open = True
+    node.extensions.load(node)
+    node.engine.events.extend(EventLine(clock().unix_ms, "error", text) for text in namespace.repairs)
+    if initial.is_incomplete and not initial.is_lost and names.table.is_checked:
+        node.say(
+            "warning",
+            "part of the list of files is missing on this machine: names.db was damaged, or is older than the blocks. "
+            "It comes back from any machine that knows it; until then no block is freed here",
+        )
+    if initial.is_lost:
+        node.say(
+            "warning",
+            "the list of files was lost on this machine. It comes back from the others as soon as one is online; until then nothing is "
+            "deleted here. If there is no other machine, restore a backup: ralnode restore FILE",
+        )
+    return is_loading
+
+
+async def _stop_engine(cluster: ClusterParts) -> None:
+    """Carry out the engine's last effects and make its state durable. A drained node leaves the cluster for good."""
+    cluster.effects.carry_out(cluster.engine.handle(Stopping(for_good=cluster.engine.is_drained), clock()))
+    await asyncio.shield(cluster.saver.flush())
+
+
+def _start_tasks(node: Node, store: StoreParts, cluster: ClusterParts, files: FileParts, *, is_loading: bool) -> None:
+    """Start the background tasks of all parts, in the order listed. If an essential task ends, the node fails."""
+    essential = {
+        "saving": node.saver.run(),
+        "core loop": node.core_loop.run(),
+        "transport": node.transport.wait(),
+        "gossip socket": node.udp.wait(),
+        "disk usage": node.usage.run(),
+        "disk faults": node.usage.watch_faults(node.say),
+        "recovered blocks": store.recoveries.run(
+            node.storage, node.engine.table, node.inbox, cluster.inventory.finish_listings
+        ),
+        "lost blocks": cluster.inventory.watch(node.lost_blocks),
+        "data folder": node.data.monitor.run(),
+        "heap": store.heap.run(),
+        "rates": node.rates.run(),
+        "check of all blocks": node.verify_job.run(),
+        "addresses": node.admin.watch_addresses(limits.ADDRESS_SECONDS),
+        "next secret": node.rotation.watch(),
+        "parts of adds": node.writes.spiller.run(),
+        "abandoned writes": node.writes.run(lambda size: node.inbox.put(NodeChanged(upload_bytes=size))),
+        "names": node.namespace_db.run(),
+        "block lists": _load_and_save_lists(node.namespace_db, cluster, is_loading=is_loading),
+        "repair of names": files.names_guard.repair_when_damaged(),
+        "comparison of names": files.names_guard.compare_after_starts(),
+        "small files": node.writes.group_commit.run(),
+        "trash": node.trash.run(),
+    }
+    for name, work in essential.items():
+        node.core_tasks.spawn(name, run_essential(name, work))
+    probe = StoreProbe(node.storage)
+    node.core_tasks.spawn("watchdog", node.lifecycle.notifier.watch(probe.reads, probe.writes))
+    node.core_tasks.spawn("notes of old adds", forget_old(node.storage))
+    node.core_tasks.spawn("status line", node.lifecycle.notifier.tell(lambda: node.status().sentence))
+
+
+async def _load_and_save_lists(namespace_db: NamespaceDb, cluster: ClusterParts, *, is_loading: bool) -> None:
+    """Load a large pool's contents while the node already serves requests, then keep the cache of block lists saved."""
+    if is_loading:
+        await namespace_db.load()
+        await cluster.list_cache.recall(lambda event: cluster.core_loop.turn([event]))
+        await namespace_db.is_checked.wait()  # until then, what was loaded may be damaged
+        await namespace_db.between_changes(lambda: cluster.core_loop.turn([Loaded()]))
+    await cluster.list_cache.run()
+
+
+async def _start_services(node: Node, stack: AsyncExitStack) -> None:
+    """Start discovery, gateways, pages and services, then the process's extras, and last the extensions' tasks."""
+
+    def offer_hint(hint: Hint) -> None:
+        node.inbox.offer(PeerHinted(hint.address, hint.origin))
+
+    for address in node.data.hints():
+        node.inbox.offer(PeerHinted(address, "remembered"))
+
+    _on_close(stack, "the optional services", node.services.stop, limits.SERVICES_STOP_SECONDS)
+    await node.services.start(offer_hint, node.transport.port)
+    if node.pages:
+        node.core_loop.turn([NodeChanged(page_url=node.pages[0].service.url)])
+    await node.admin.announce_gateway_port()
+    if node.extras is not None:
+        await node.extras(stack)
+    reporting = Tasks(node.lifecycle.fail)  # closed before the watchers, so that their last problems stay in the record
+    _on_close(stack, "the report of problems", reporting.close, limits.TASKS_STOP_SECONDS)
+    reporting.spawn("problems", node.problems.run(node.engine, node.inbox))
+    reporting.spawn("off-site copy", node.extensions.check_offsite(node))
+    for name, extension in node.extensions.loaded.items():
+        reporting.spawn(f"plugin {name}", extension.run())
+
+
+async def prepare_add(node: Node, added: Added) -> None:
+    """Prepare the namespace for publishing `added`, which includes moving aside an entry of data format 1."""
+    await node.namespace.prepare(added.place.path)
+    await make_way(node.namespace, added, node.say)
