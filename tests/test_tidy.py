@@ -48,11 +48,11 @@ def _layer(module: str) -> str:
 @pytest.mark.parametrize(
     "path", [p for p in SOURCES if _layer(_module(p)) in ("ralnode.engine", "ralnode.dag")], ids=lambda p: p.stem
 )
-def test_core_and_dag_can_do_no_io_and_tell_no_time(path: Path) -> None:
+def test_the_engine_and_dag_do_no_io_and_read_no_clock(path: Path) -> None:
     used = {name.split(".")[0] for name in _imports(path)} & IO_MODULES - ALLOWED_IO.get(_module(path), set())
     assert not used, (
-        f"{path.name} imports {used}: core and dag are pure, so that a whole cluster runs in one thread from one seed. "
-        "Return an effect and let the host do it"
+        f"{path.name} imports {used}: the engine and dag are pure, so that a whole cluster runs in one thread from one seed. "
+        "Return an effect and let the node do it"
     )
     dice = re.findall(r"\brandom\.(?!Random)\w+\(", path.read_text())
     assert not dice, f"{path.name} rolls {dice}: dice are handed in, seeded"
@@ -80,13 +80,6 @@ def test_every_hook_is_documented_with_its_arguments() -> None:
     for name, hook in inspect.getmembers(hooks, lambda value: hasattr(value, "ralnode_spec")):
         arguments = ", ".join(inspect.signature(hook).parameters)
         assert f"`{name}({arguments})`" in guide, f"docs/plugins.md has no row for {name}({arguments})"
-
-
-def test_the_core_names_no_plugin() -> None:
-    for path in ROOT.glob("ralnode/**/*.py"):
-        assert not re.search(r"^\s*(from|import) ralnode_\w+", path.read_text(), re.MULTILINE), (
-            f"{path} imports a plugin: plugins are found through entry points, built-in or not"
-        )
 
 
 def test_every_folder_of_code_is_a_package() -> None:

@@ -15,7 +15,7 @@ case "$0 $*" in *$FAILING*) echo "the stand-in fails" && exit "$CODE" ;; esac
 """
 PROGRAMS = [
     *(f".venv{suffix}/bin/python" for suffix in ("", "-3.12", "-3.13", "-3.14")),
-    *(f".venv/bin/{name}" for name in ("ruff", "mypy")),
+    *(f".venv/bin/{name}" for name in ("ruff", "lint-imports", "mypy")),
     *(f"packaging/{name}" for name in ("build", "deb", "deb-test", "systemd-test", "install")),
 ]
 TOOLS = """
@@ -82,7 +82,7 @@ def test_a_failed_step_is_shown_and_fails_ci_after_the_other_steps(check, failin
     assert "slow.xml" in calls and "deb-test" in calls
 
 
-@pytest.mark.parametrize("failing", ["ruff check", "ruff format", "mypy", "tests.xml"])
+@pytest.mark.parametrize("failing", ["ruff check", "ruff format", "lint-imports", "mypy", "tests.xml"])
 def test_a_failed_step_fails_the_quick_check(check, failing):
     assert check(failing=failing, code=3)[0].returncode == 3
 
