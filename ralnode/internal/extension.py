@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from ralnode.blocks.dag_index import DagIndex
     from ralnode.core.config.effective import Config
     from ralnode.core.plugins.construction import Named
-    from ralnode.engine.engine import Engine
+    from ralnode.engine.pool_view import PoolView
     from ralnode.files.ingest.file_index import FileIndex
     from ralnode.files.ingest.ingest import Ingest
     from ralnode.files.ingest.model import Added, AddOptions, Report
@@ -44,7 +44,6 @@ class NodeAccess(Protocol):
     store: Storage
     """The storage plugin's own object, for testing which optional protocols it implements."""
     dag: DagIndex
-    engine: Engine
     namespace_db: NamespaceDb
     namespace: NamespaceAccess
     folders: FolderDags
@@ -54,6 +53,10 @@ class NodeAccess(Protocol):
     gateways: Sequence[Named[Gateway]]
     watchers: list[Any]
     """The running folder watchers. The watch plugin fills this list, and the greeting of `ralnode run` reads it."""
+
+    @property
+    def engine(self) -> PoolView:
+        """The read-only view of the pool's state."""
 
     def say(self, level: str, text: str) -> None:
         """Write a line to the log and the event log. `level` is info, warning or error."""
