@@ -14,9 +14,9 @@ from typing import Final
 from ralnode.api import RalnodeError
 from ralnode.api.filenames import escape_path
 from ralnode.api.workers import Workers
-from ralnode.compat.format1.seeds import Untouched, load_seeds, renamed_tops
 from ralnode.core.process.logs import logger
 from ralnode.internal.folder_list import WatchedFolder
+from ralnode.internal.format1 import Untouched, load_seeds, renamed_tops
 from ralnode.internal.grants import Grant, read_grants
 from ralnode.localfs.model import FILE
 from ralnode_watch.backlog import RETRY_SECONDS

@@ -18,7 +18,6 @@ from ralnode.api.limits import KIB, MIB
 from ralnode.api.workers import Workers
 from ralnode.blocks.block_listing import all_keys
 from ralnode.blocks.dag_index import DagIndex
-from ralnode.compat.format1.seeds import Untouched
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.ingest.file_index import FileIndex, IndexEntry, Presence, split_local
 from ralnode.files.ingest.ingest import Ingest
@@ -27,6 +26,7 @@ from ralnode.files.ingest.publish import new_file
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.write.transaction import WritePath
 from ralnode.internal.folder_list import WatchedFolder
+from ralnode.internal.format1 import Untouched
 from ralnode.localfs.file_identity import is_coarse
 from ralnode.localfs.hashing import FileChangedError
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, IngestedFile, Item

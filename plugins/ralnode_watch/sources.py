@@ -11,8 +11,8 @@ import secrets
 from dataclasses import replace
 from pathlib import Path
 
-from ralnode.compat.format1.seeds import load_seeds
 from ralnode.internal.folder_list import WatchedFolder
+from ralnode.internal.format1 import load_seeds
 from ralnode_watch.publisher import NodeParts
 
 
