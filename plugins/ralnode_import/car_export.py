@@ -15,21 +15,21 @@ from ralnode.dag.errors import DagError
 from ralnode.dag.trustless import Format, GatewayRequest
 
 
-async def car_of(control: NodeApi, roots: Sequence[bytes]) -> AsyncIterator[bytes]:
+async def car_of(node: NodeApi, roots: Sequence[bytes]) -> AsyncIterator[bytes]:
     """Yield the bytes of a CAR file with these roots, one DAG after the other. Raises UnavailableError if no live node
     has some block.
     """
     yield encode_header(roots)
     for root in roots:
-        source = control.find(root)
+        source = node.find(root)
         is_huge = source is not None and source.leaf_count + source.interior_count > DISTINCT_BLOCKS_MAX
-        async for piece in _below(control, GatewayRequest(root, [], Format.CAR, allows_duplicates=is_huge)):
+        async for piece in _dag_sections(node, GatewayRequest(root, [], Format.CAR, allows_duplicates=is_huge)):
             yield piece
 
 
-async def _below(control: NodeApi, request: GatewayRequest) -> AsyncIterator[bytes]:
+async def _dag_sections(node: NodeApi, request: GatewayRequest) -> AsyncIterator[bytes]:
     async def get(keys: Sequence[bytes]) -> Sequence[bytes]:
-        return await control.blocks([cid.to_key(key) for key in keys], root=request.cid)
+        return await node.blocks([cid.to_key(key) for key in keys], root=request.cid)
 
     try:
         async for step in stream(plan_car(request), get):

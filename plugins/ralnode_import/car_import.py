@@ -54,14 +54,14 @@ class CarImport:
         Raises UsageError for a file that is malformed, cut off, or whose DAG is not whole; and StorageFullError.
         """
         try:
-            return await self._import(_gathered(body))
+            return await self._import(_regroup(body))
         except DagError as error:
             raise UsageError(f"the CAR file cannot be imported: {error}. Nothing was added") from error
 
     async def _import(self, pieces: AsyncIterator[bytes]) -> list[Added]:
         blocks, head_bytes = list[Block](), 0
         while self._reader.roots is None and (piece := await anext(pieces, b"")):  # the header names the destination
-            blocks, head_bytes = await asyncio.to_thread(self._blocks, piece), head_bytes + len(piece)
+            blocks, head_bytes = await asyncio.to_thread(self._parse_blocks, piece), head_bytes + len(piece)
         if self._reader.roots is None:
             self._reader.finish()
         roots = self._reader.roots or ()
@@ -75,22 +75,24 @@ class CarImport:
             else None
         )
         async with await self._writes.begin(named[roots[0]].place, size, WriteOptions(reserves=True)) as transaction:
-            await transaction.put(blocks, partial(self._count, head_bytes))
+            await transaction.put(blocks, partial(self._report_stored, head_bytes))
             async for piece in pieces:
-                await transaction.put(await asyncio.to_thread(self._blocks, piece), partial(self._count, len(piece)))
+                await transaction.put(
+                    await asyncio.to_thread(self._parse_blocks, piece), partial(self._report_stored, len(piece))
+                )
             self._reader.finish()
             await transaction.flush()
-            return [await _checked(transaction, root, options) for root, options in named.items()]
+            return [await _add_for_root(transaction, root, options) for root, options in named.items()]
 
-    def _blocks(self, piece: bytes) -> list[Block]:
+    def _parse_blocks(self, piece: bytes) -> list[Block]:
         return list(self._reader.feed(piece))
 
-    def _count(self, size_bytes: int) -> None:
+    def _report_stored(self, size_bytes: int) -> None:
         self._read_bytes += size_bytes
         self._report(Progress(self._read_bytes, self._size_bytes))
 
 
-async def _checked(transaction: WriteTransaction, root: bytes, options: AddOptions) -> Added:
+async def _add_for_root(transaction: WriteTransaction, root: bytes, options: AddOptions) -> Added:
     """Return the add for a root. Raises UsageError if its DAG is not whole."""
     text = cid.to_text(root)
     try:
@@ -102,7 +104,7 @@ async def _checked(transaction: WriteTransaction, root: bytes, options: AddOptio
     return replace(added_by_root(root, dag, options), transaction=transaction)
 
 
-async def _gathered(body: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+async def _regroup(body: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
     """Regroup a stream into pieces of at least READ_BYTES. The last piece may be smaller."""
     gathered = bytearray()
     async for piece in body:

@@ -68,9 +68,9 @@ def command(
     params = {"name": "" if is_stdin else file.stem, **params}
     try:
         with nullcontext(sys.stdin.buffer) if is_stdin else file.open("rb") as stream:
-            size_bytes = 0 if is_stdin else _checked(ctx, file, stream)
+            size_bytes = 0 if is_stdin else _verify(ctx, file, stream)
             if size_bytes and not fits_unmeasured(client, params | {"content_bytes": size_bytes, "is_car": True}):
-                params |= _measured(ctx, client, stream, params, size_bytes)
+                params |= _measure(ctx, client, stream, params, size_bytes)
             answers = _send(ctx, client, stream, params | {"content_bytes": size_bytes}, file.name)
     except FileNotFoundError:
         raise NotFoundError(f"there is no file {file}") from None
@@ -78,7 +78,7 @@ def command(
         show_added(ctx, answer, format_added)
 
 
-def _checked(ctx: typer.Context, file: Path, stream: IO[bytes]) -> int:
+def _verify(ctx: typer.Context, file: Path, stream: IO[bytes]) -> int:
     """Verify a CAR file, rewind it and return its size. Raises UsageError for a malformed file, before anything is
     sent.
     """
@@ -98,14 +98,14 @@ def _checked(ctx: typer.Context, file: Path, stream: IO[bytes]) -> int:
     return size_bytes
 
 
-def _measured(
+def _measure(
     ctx: typer.Context, client: NodeClient, stream: IO[bytes], params: dict[str, Any], size_bytes: int
 ) -> dict[str, int]:
     """Return the parameters that tell the node how much of the file is new."""
-    measuring = load("ralnode.cli.source_measurement")
+    measurement = load("ralnode.cli.source_measurement")
     with Meter(ctx, "measuring", size_bytes) as meter:
         try:
-            found = dict(measuring.measure(client, params, measuring.car_blocks(_pieces(stream), meter.advance)))
+            found = dict(measurement.measure(client, params, measurement.car_blocks(_pieces(stream), meter.advance)))
         except DagError as error:
             raise LocalError(f"the file changed while it was read: {error}. Nothing was sent") from error
     stream.seek(0)
@@ -113,11 +113,11 @@ def _measured(
 
 
 def _send(
-    ctx: typer.Context, client: NodeClient, stream: IO[bytes], params: dict[str, Any], what: str
+    ctx: typer.Context, client: NodeClient, stream: IO[bytes], params: dict[str, Any], label: str
 ) -> list[AddedAnswer]:
-    with Meter(ctx, what, params["content_bytes"] or None) as meter:
+    with Meter(ctx, label, params["content_bytes"] or None) as meter:
         lines = client.upload("/v1/import", params, _pieces(stream))
-        return list(read_results(lines, lambda told: meter.at(told.bytes_done)))
+        return list(read_results(lines, lambda progress: meter.at(progress.bytes_done)))
 
 
 def _pieces(stream: IO[bytes]) -> Iterator[bytes]:

@@ -70,9 +70,9 @@ def command(
         raise UsageError("say what to export: one NAME or CID, or --all")
     client, params = node_client(ctx), {"ref": reference} if reference else {}
     if output == Path("-"):
-        _to_stdout(client, params)
+        _write_to_stdout(client, params)
         return
-    top = _everything(client) if everything else _one(client, reference)
+    top = _describe_all(client) if everything else _describe_one(client, reference)
     name = (top.path or reference).rpartition("/")[2] + ".car"
     target = (output or Path()) / name if output is None or output.is_dir() else output
     check_target(target, force=force)
@@ -82,16 +82,16 @@ def command(
     show(ctx, answer, lambda done: Text(f"{clean(done.path)}  {format_size(done.size_bytes)}  {done.root}"))
 
 
-def _one(client: NodeClient, reference: str) -> ListingLine:
+def _describe_one(client: NodeClient, reference: str) -> ListingLine:
     return from_jsonable(ListingLine, next(iter(client.lines("GET", "/v1/list", {"ref": reference}))))
 
 
-def _everything(client: NodeClient) -> ListingLine:
+def _describe_all(client: NodeClient) -> ListingLine:
     found = client.ask(EntriesAnswer, "entries").entries
     return ListingLine("everything", "", sum(entry.size_bytes for entry in found))
 
 
-def _to_stdout(client: NodeClient, params: dict[str, Any]) -> None:
+def _write_to_stdout(client: NodeClient, params: dict[str, Any]) -> None:
     """Write the CAR. One that fails ends inside a section, since a pipe does not pass on our exit code."""
     has_begun = False
     try:

@@ -159,7 +159,7 @@ class FolderWatcher:
         finally:
             self._disk_check_began = None
         session = self._session
-        if session is None or (session.files, session.disk) != (self.files, disk) or session.feed.has_gap:
+        if session is None or (session.files, session.disk) != (self.files, disk) or session.monitor.has_gap:
             publisher = await self._load(disk)
             self._end_session()
             session = self._session = WatchSession(publisher, disk, self._clock, self._woken.set)
@@ -217,7 +217,7 @@ class FolderWatcher:
 
     def _end_session(self) -> None:
         if self._session is not None:
-            self._session.feed.close()
+            self._session.monitor.close()
         self._session, self._failure, self._knows_removed = None, FolderState(), False
 
     def _log_new_warnings(self) -> None:

@@ -131,7 +131,7 @@ class Publisher:
             files = await self.node.namespace.read(partial(self._assign_top_names, files))
             entries = [each.now for each in files if self.untouched.has(each.now)]
             files = await self._expand_folders([each for each in files if not self.untouched.has(each.now)], failures)
-        dags = [(made.built.cid, made.dag) for made in added.files if made.built and made.dag]
+        dags = [(ingested.built.cid, ingested.dag) for ingested in added.files if ingested.built and ingested.dag]
         contents = ((each.file.path, each.file.content) for each in files)
         results = await transaction.commit(dags, contents, partial(self._reconcile, files))
         moved = []
@@ -177,10 +177,10 @@ class Publisher:
             if entry.presence is Presence.HERE and entry.path not in known:
                 on_disk.add(_identity(entry))
         files = []
-        for made in stored:
-            item, found = made.item, candidates[made.item.path]
+        for ingested in stored:
+            item, found = ingested.item, candidates[ingested.item.path]
             try:
-                file = new_file(made, self.saved.pool_path(self.folder, found.path))
+                file = new_file(ingested, self.saved.pool_path(self.folder, found.path))
             except ValueError as error:
                 failures.append(LeftOut(found.path, Reason.BAD_NAME, str(error)))
                 continue

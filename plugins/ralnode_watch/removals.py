@@ -35,26 +35,26 @@ class RemovalDetector:
         self._directories: set[bytes] = set()
         """The indexed directories that the pool does not have."""
         self._publisher = publisher
-        self._seen: dict[Writer, int] | None = None
+        self._vector: dict[Writer, int] | None = None
 
     def invalidate(self) -> None:
         """Make the next `find` compare again, because the index has changed."""
-        self._seen = None
+        self._vector = None
 
     async def find(self) -> bool:
         """Bring `paths` up to date. Return False if nothing has changed since the last call."""
-        publisher, look = self._publisher, self._publisher.node.namespace.read
-        seen = await look(lambda names: names.table.version_vector())
-        if seen == self._seen:
+        publisher, read_names = self._publisher, self._publisher.node.namespace.read
+        vector = await read_names(lambda names: names.table.version_vector())
+        if vector == self._vector:
             return False
         read_page = partial(publisher.node.file_index.page, publisher.folder.index_key)
         comparison, after, absent = _Comparison(publisher.folder, publisher.saved), b"", list[IndexEntry]()
         while page := await publisher.disk.run(partial(read_page, after, _PAGE_ENTRIES)):
-            absent += await look(partial(comparison.find_absent, page))
+            absent += await read_names(partial(comparison.find_absent, page))
             after = page[-1].path
         self.paths = [each.path for each in absent if each.kind != DIRECTORY]
         self._directories = {each.path for each in absent if each.kind == DIRECTORY}
-        self._seen = seen
+        self._vector = vector
         return True
 
     async def forget(self, paths: Sequence[bytes]) -> None:

@@ -67,7 +67,7 @@ class Scanner:
         files: FolderFiles,
         saved: SavedState,
         index: FileIndex,
-        feed: InotifyMonitor,
+        monitor: InotifyMonitor,
         excludes: Excludes,
     ) -> None:
         self.queue: dict[bytes, None] = {b"": None}
@@ -78,7 +78,7 @@ class Scanner:
         self._files = files
         self._saved = saved
         self._index = index
-        self._feed = feed
+        self._monitor = monitor
         self._given = excludes
         self._known: dict[bytes, _Directory] = {}
         self._types: dict[int, str] = {}
@@ -136,7 +136,7 @@ class Scanner:
         return len(names)
 
     def _enter(self, directory: bytes, parent: _Directory | None, found: ScanResult) -> list[bytes]:
-        self._feed.watch(directory, self._files.watch)  # before the listing, so that nothing falls between the two
+        self._monitor.watch(directory, self._files.watch)  # before the listing, so that nothing falls between the two
         status, names = self._files.enter(directory)
         if parent is not None:
             self._check_mount(directory, is_mounted=status.st_dev != parent.device, is_empty=not names)

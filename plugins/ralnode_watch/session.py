@@ -61,9 +61,9 @@ class WatchSession:
         self._run = publisher.disk.run
         self._clock = clock
         excludes = Excludes.of(self._folder.excludes)
-        self.feed = InotifyMonitor(clock.seconds, wake)
-        self._scanner = Scanner(self._folder, self.files, self._saved, self._index, self.feed, excludes)
-        self._originals = ReplicationChecker(self._folder, publisher.node, publisher.disk)
+        self.monitor = InotifyMonitor(clock.seconds, wake)
+        self._scanner = Scanner(self._folder, self.files, self._saved, self._index, self.monitor, excludes)
+        self._replication = ReplicationChecker(self._folder, publisher.node, publisher.disk)
         self._removals = RemovalDetector(publisher)
         self._compare_at = clock.seconds()
         self._gone: set[bytes] = set()
@@ -75,11 +75,11 @@ class WatchSession:
     async def step(self) -> float:
         """Scan a little and publish one batch. Return the seconds until more is due."""
         self._queue_timed_scans()
-        if self.feed.dirty or self._scanner.queue:
+        if self.monitor.dirty or self._scanner.queue:
             self.scanning_since = self._clock.seconds()
             await self._scan()
             self.scanning_since = None
-        if self.feed.has_gap:
+        if self.monitor.has_gap:
             return 0
         await self.record_gone()
         await self._publish()
@@ -87,12 +87,12 @@ class WatchSession:
             await self._run_idle_checks()
         if self._scanner.queue and self.state.waiting_count < _WAITING_MAX:
             return 0
-        longest = GATHER_SECONDS if self.feed.dirty or self.feed.vanished else MOUNT_SECONDS
+        longest = GATHER_SECONDS if self.monitor.dirty or self.monitor.vanished else MOUNT_SECONDS
         return min(longest, self.backlog.next_due() - self._clock.seconds())
 
     async def record_gone(self) -> None:
         """Write into the index what the feed has seen go."""
-        gone = self.feed.take_gone()
+        gone = self.monitor.take_gone()
         self._gone |= gone
         await self._mark_gone(gone)
         if b"" in gone:  # a folder that is made in its place is no empty mount point
@@ -117,34 +117,34 @@ class WatchSession:
         return len(paths)
 
     def _queue_timed_scans(self) -> None:
-        now, pause = self._clock.seconds(), _POLL_SECONDS if self.feed.failure else RESCAN_SECONDS
+        now, pause = self._clock.seconds(), _POLL_SECONDS if self.monitor.failure else RESCAN_SECONDS
         if not self._scanner.queue and now > self._scanned_at + max(pause, self._scan_seconds / _SCAN_SHARE):
             self._scanner.queue[b""], self._scan_seconds, self._scanned_at = None, 0, now
-            self.feed.dirty.update(self.backlog.paths())
+            self.monitor.dirty.update(self.backlog.paths())
         if now > self._retry_at and self.state.left_out.keys() & (again := {Reason.UNREADABLE, Reason.DISK_MISSING}):
             paths = [each.path for each in self.backlog.left_out() if each.reason in again]
-            self.feed.dirty.update(paths)
+            self.monitor.dirty.update(paths)
             self._retry_at = now + RETRY_SECONDS * (1 + len(paths) / BATCH_FILES)
 
     async def _scan(self) -> None:
-        feed, began, mounted = self.feed, self._clock.seconds(), list(self._saved.mounts)
-        dirty, gone, feed.dirty, self._gone = feed.dirty, self._gone, set(), set()
+        monitor, began, mounted = self.monitor, self._clock.seconds(), list(self._saved.mounts)
+        dirty, gone, monitor.dirty, self._gone = monitor.dirty, self._gone, set(), set()
         found = await self._run(
             partial(self._scanner.scan, dirty, gone, BATCH_FILES if self.state.waiting_count < _WAITING_MAX else 0)
         )
         self._scan_seconds += self._clock.seconds() - began if found.listed else 0
         if await self._run(self.files.disk) != self.disk or b"" in found.missing:
-            feed.has_gap = True  # what seems to be missing has only been unmounted
+            monitor.has_gap = True  # what seems to be missing has only been unmounted
             return
         if top := next((each for each in found.left_out if not each.path), None):
             raise LocalError(f"cannot watch the folder {self._folder.path}: {top.detail}")
-        feed.drain()
-        missing = [path for path in found.missing if path not in feed.vanished and path not in feed.dirty]
-        await self._mark_gone([*missing, *(path for path in found.replaced if path not in feed.arrived)])
+        monitor.drain()
+        missing = [path for path in found.missing if path not in monitor.vanished and path not in monitor.dirty]
+        await self._mark_gone([*missing, *(path for path in found.replaced if path not in monitor.arrived)])
         self.backlog.update(found, self._clock.seconds(), self._clock.wall_ns())
-        for path in dirty - feed.dirty:
+        for path in dirty - monitor.dirty:
             if path not in self.backlog:
-                feed.arrived.pop(path, None)
+                monitor.arrived.pop(path, None)
         is_other = self._saved.identity != self.disk.identity and bool(found.candidates)
         if is_other or mounted != self._saved.mounts:
             self._saved.identity = self.disk.identity
@@ -155,16 +155,16 @@ class WatchSession:
         if not (batch := self.backlog.due(self._clock.seconds())):
             return
         failures = {each.path: each for each in await self._publisher.publish(batch)}
-        self.feed.drain()
+        self.monitor.drain()
         self._removals.invalidate()
         for path in (each.path for each in batch):
             if path in failures:
                 self.backlog.postpone(failures[path], self._clock.seconds())
-                self.feed.dirty.add(path)
+                self.monitor.dirty.add(path)
             else:
                 self.backlog.finish(path)
-                if path not in self.feed.dirty:
-                    self.feed.arrived.pop(path, None)
+                if path not in self.monitor.dirty:
+                    self.monitor.arrived.pop(path, None)
         self._count()
 
     async def _run_idle_checks(self) -> None:
@@ -178,7 +178,7 @@ class WatchSession:
             self._compare_at = now + (self._clock.seconds() - now) / _SCAN_SHARE
             self._count()
         if now > self._confirm_at:
-            before, self.never_copied = self.never_copied, await self._originals.confirm_gone()
+            before, self.never_copied = self.never_copied, await self._replication.confirm_gone()
             self._confirm_at = (
                 now + MOUNT_SECONDS * (1 + len(self.never_copied) / 100) if self.never_copied else float("inf")
             )
@@ -186,7 +186,7 @@ class WatchSession:
                 self._heal_at = min(self._heal_at, now)
             self._count()
         if now >= self._heal_at and (self._publisher.node.engine.is_listed() or now > self._heal_at + RESCAN_SECONDS):
-            self.feed.dirty.update(await self._originals.invalidate_incomplete())
+            self.monitor.dirty.update(await self._replication.invalidate_incomplete())
             self._heal_at = now + max(RESCAN_SECONDS, (self._clock.seconds() - now) / _SCAN_SHARE)
 
     async def _mark_gone(self, paths: Collection[bytes]) -> None:
@@ -207,4 +207,4 @@ class WatchSession:
         removed = (path for path in self._removals.paths if not self.backlog.covers(path))
         self.removed = [LeftOut(path, Reason.REMOVED, detail) for path in removed]
         counts.update(each.reason for each in (*self.never_copied, *self.removed))
-        self.state = FolderState(self._scanner.is_first, waiting_count, counts, polling_reason=self.feed.failure)
+        self.state = FolderState(self._scanner.is_first, waiting_count, counts, polling_reason=self.monitor.failure)

@@ -55,17 +55,19 @@ class CarStream:
             if self._foreign_count > FOREIGN_COUNT_MAX or self._foreign_bytes > FOREIGN_BYTES_MAX:
                 raise DagError("the CAR holds much that does not belong to what was asked for")
             return False
-        promised = self._expected.pop(key)
+        stated_bytes = self._expected.pop(key)
         if key == self.root:
             self.root_block = data
         if cids.codec_of(key) in (cids.RAW, cids.DAG_PB):
-            self._open(key, data, promised)
+            self._open(key, data, stated_bytes)
         return True
 
-    def _open(self, key: bytes, data: bytes, promised: int | None) -> None:
+    def _open(self, key: bytes, data: bytes, stated_bytes: int | None) -> None:
         node = open_node(key, data)
-        if promised is not None and node.size_bytes != promised:
-            raise DagError(f"{cids.to_text(key)} has {node.size_bytes} bytes of content, its parent says {promised}")
+        if stated_bytes is not None and node.size_bytes != stated_bytes:
+            raise DagError(
+                f"{cids.to_text(key)} has {node.size_bytes} bytes of content, its parent says {stated_bytes}"
+            )
         for position in range(node.link_count):
             child = cids.to_key(node.link(position).cid)
             if cids.identity_data(child) is None:

@@ -242,8 +242,8 @@ class Pull:
         """Fetch the leaves that the store lacks, in order."""
         in_flight = set[asyncio.Task[None]]()
         try:
-            async for key, promised in self._missing_leaves(leaves):
-                in_flight.add(asyncio.create_task(self._fetch_leaf(key, promised)))
+            async for key, stated_bytes in self._missing_leaves(leaves):
+                in_flight.add(asyncio.create_task(self._fetch_leaf(key, stated_bytes)))
                 if len(in_flight) >= self._client.at_once:
                     await self._wait_for_any(in_flight)
             while in_flight:
@@ -268,13 +268,13 @@ class Pull:
                 yield each
             asked = set(part)  # those of the part before may be on their way; of older ones the store knows
 
-    async def _fetch_leaf(self, key: BlockKey, promised: int | None) -> None:
-        """Fetch and store one leaf, and check its size. A `promised` size of 0 is ignored, since some tools write that
+    async def _fetch_leaf(self, key: BlockKey, stated_bytes: int | None) -> None:
+        """Fetch and store one leaf, and check its size. A `stated_bytes` size of 0 is ignored, since some tools write that
         for a file in a folder.
         """
         block = await self._client.block(key)
-        if promised and cids.codec_of(key) == cids.RAW and len(block) != promised:
-            raise DagError(f"{cids.to_text(key)} has {len(block)} bytes, what links to it says {promised}")
+        if stated_bytes and cids.codec_of(key) == cids.RAW and len(block) != stated_bytes:
+            raise DagError(f"{cids.to_text(key)} has {len(block)} bytes, what links to it says {stated_bytes}")
         await self._store([Block(key, block)])
 
     # --- both -------------------------------------------------------------------------------------------------------
@@ -309,9 +309,9 @@ class Pull:
     async def _store(self, blocks: Sequence[Block]) -> None:
         self._received_count += len(blocks)
         async with self._writing:
-            await self._transaction.put(blocks, partial(self._stored, sum(len(block.data) for block in blocks)))
+            await self._transaction.put(blocks, partial(self._report_stored, sum(len(block.data) for block in blocks)))
 
-    def _stored(self, size_bytes: int) -> None:
+    def _report_stored(self, size_bytes: int) -> None:
         self._set_progress(self._done_bytes + size_bytes, self._total_bytes)
 
     def _set_progress(self, done_bytes: int, total_bytes: int) -> None:

@@ -63,7 +63,7 @@ class ConfinedFolder:
         os.chdir("/")
         path = b""
         for name in directory.split(b"/") if directory else ():
-            path = join_local(path, _plain(name))
+            path = join_local(path, _plain_name(name))
             descriptor = os.open(name, os.O_PATH | os.O_DIRECTORY | os.O_NOFOLLOW)
             try:
                 self._admit(path, os.fstat(descriptor).st_uid, is_mount=extended_status(descriptor).is_mount)
@@ -86,7 +86,7 @@ class ConfinedFolder:
 
     def _describe(self, directory: bytes, name: bytes) -> Message:
         try:
-            entry = describe_entry(_plain(name))
+            entry = describe_entry(_plain_name(name))
             is_mount = not stat.S_ISLNK(entry.mode) and extended_status(name).is_mount
             self._admit(join_local(directory, name), entry.uid, is_mount=is_mount)
         except (OSError, WithheldError) as error:
@@ -97,7 +97,7 @@ class ConfinedFolder:
         directory, name = split_local(path)
         self._walk(directory)
         self._privacy.check_name(name)
-        descriptor = _open_regular(_plain(name))
+        descriptor = _open_regular(_plain_name(name))
         with ExitStack() as on_failure:
             on_failure.callback(os.close, descriptor)
             self._admit(path, os.fstat(descriptor).st_uid, is_mount=extended_status(descriptor).is_mount)
@@ -135,7 +135,7 @@ def describe_entry(name: bytes) -> Entry:
     )
 
 
-def _plain(name: bytes) -> bytes:
+def _plain_name(name: bytes) -> bytes:
     if name in (b"", b".", b"..") or b"/" in name:
         raise ValueError("a path must lead straight down")
     return name
