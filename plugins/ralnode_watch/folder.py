@@ -22,9 +22,9 @@ from ralnode.localfs.model import FILE
 from ralnode_watch.backlog import RETRY_SECONDS
 from ralnode_watch.files import DirectFiles, DiskIdentity, FolderFiles, MissingError
 from ralnode_watch.model import FolderState, LeftOut, Reason, SavedState
-from ralnode_watch.originals import ReplicationChecker
 from ralnode_watch.publisher import NodeParts, Publisher
 from ralnode_watch.reader.client import ReaderAddress, ReaderFiles
+from ralnode_watch.replication import ReplicationChecker
 from ralnode_watch.session import GATHER_SECONDS, MOUNT_SECONDS, Clock, WatchSession
 
 _HUNG_SECONDS: Final = 60.0

@@ -41,8 +41,8 @@ from ralnode_watch.files import FolderFiles
 from ralnode_watch.model import DISPLACED, Candidate, LeftOut, Reason, SavedState
 from ralnode_watch.privacy import WithheldError
 from ralnode_watch.reconcile import LocalFile, Move, Reconciler
-from ralnode_watch.rereading import find_unchanged
 from ralnode_watch.scanner import digest_of
+from ralnode_watch.unchanged_files import find_unchanged
 
 COPIED_BYTES_MAX: Final = 256 * KIB
 """Smaller files are copied at once if there is room: that costs less than a reference now and a copy later."""

@@ -30,8 +30,8 @@ from ralnode_watch.messages import (
     UnwatchParams,
     WatchParams,
 )
-from ralnode_watch.originals import unlink_if_copied
 from ralnode_watch.registry import FolderRegistry
+from ralnode_watch.replication import unlink_if_copied
 
 
 def folder_routes(node: NodeAccess, registry: FolderRegistry) -> list[Route]:

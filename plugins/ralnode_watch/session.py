@@ -18,9 +18,9 @@ from ralnode_watch.backlog import BATCH_FILES, RETRY_SECONDS, SETTLE_SECONDS, Ba
 from ralnode_watch.events import InotifyMonitor
 from ralnode_watch.files import DiskIdentity
 from ralnode_watch.model import FolderState, LeftOut, Reason
-from ralnode_watch.originals import ReplicationChecker
 from ralnode_watch.publisher import Publisher
 from ralnode_watch.removals import RemovalDetector
+from ralnode_watch.replication import ReplicationChecker
 from ralnode_watch.scanner import Scanner
 
 RESCAN_SECONDS: Final = 300.0

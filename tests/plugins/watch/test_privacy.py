@@ -9,8 +9,8 @@ from watch_lab import watch_lab
 from ralnode.engine.blockmap.block_rows import LINKED
 from ralnode.internal.folder_list import FILE, WatchedFolder, read_folders, write_folders
 from ralnode_watch.left_out_handler import LeftOutParams, left_out
-from ralnode_watch.originals import count_linked_only
 from ralnode_watch.problems import problems_of
+from ralnode_watch.replication import count_linked_only
 
 PEM = b"-----BEGIN PRIVATE KEY-----\n"
 

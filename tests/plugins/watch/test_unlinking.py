@@ -6,7 +6,7 @@ import pytest
 from home_nodes import Home, add, know_each_other, until, whole
 
 from ralnode.engine.blockmap.block_rows import LINKED
-from ralnode_watch.originals import count_linked_only, unlink_if_copied
+from ralnode_watch.replication import count_linked_only, unlink_if_copied
 
 pytestmark = pytest.mark.slow
 
