@@ -1,4 +1,12 @@
-"""Imports and exports IPFS content: CAR files, and pulls from gateways and IPFS nodes."""
+"""This plugin imports and exports IPFS content. This module only declares its commands, so that `ralnode --help` loads
+nothing else.
+
+    ralnode import      command.py         uploads a CAR file to car_import.py
+    ralnode export      export_command.py  downloads a CAR file from car_export.py
+    ralnode add --from  from_option.py     has pull/ fetch a DAG from a gateway or from IPFS nodes
+
+The modules on the right run in the node, behind the routes of extension.py.
+"""
 
 from ralnode.cli.command_table import BuiltinCommand, OptionPlugin
 from ralnode.cliapi import FILES

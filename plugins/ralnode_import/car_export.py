@@ -28,6 +28,8 @@ async def car_of(node: NodeApi, roots: Sequence[bytes]) -> AsyncIterator[bytes]:
 
 
 async def _dag_sections(node: NodeApi, request: GatewayRequest) -> AsyncIterator[bytes]:
+    """Yield the CAR sections of one DAG, one for each block."""
+
     async def get(keys: Sequence[bytes]) -> Sequence[bytes]:
         return await node.blocks([cid.to_key(key) for key in keys], root=request.cid)
 

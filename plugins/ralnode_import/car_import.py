@@ -30,7 +30,9 @@ ROOTS_MAX: Final = 1000
 
 
 class CarImport:
-    """One import. `size_bytes` is the size of the file, 0 if unknown: then nothing is reserved beforehand."""
+    """The import of one CAR file. `size_bytes` is the size of the file, or 0 if that is unknown; then no room is
+    reserved beforehand.
+    """
 
     def __init__(
         self,

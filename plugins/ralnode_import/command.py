@@ -115,6 +115,7 @@ def _measure(
 def _send(
     ctx: typer.Context, client: NodeClient, stream: IO[bytes], params: dict[str, Any], label: str
 ) -> list[AddedAnswer]:
+    """Upload the CAR file while showing progress, and return the node's answer for each root."""
     with Meter(ctx, label, params["content_bytes"] or None) as meter:
         lines = client.upload("/v1/import", params, _pieces(stream))
         return list(read_results(lines, lambda progress: meter.at(progress.bytes_done)))

@@ -34,6 +34,8 @@ stops between two sections would be valid.
 
 @dataclass(frozen=True, slots=True)
 class Exported:
+    """The result of an export to a file, as `--json` prints it."""
+
     path: str
     root: str
     size_bytes: int
@@ -92,7 +94,9 @@ def _describe_all(client: NodeClient) -> ListingLine:
 
 
 def _write_to_stdout(client: NodeClient, params: dict[str, Any]) -> None:
-    """Write the CAR. One that fails ends inside a section, since a pipe does not pass on our exit code."""
+    """Write the CAR to standard output. After a failure, end it inside a section, since a pipe does not pass on the
+    exit code.
+    """
     has_begun = False
     try:
         for frame in client.frames("/v1/export", params):

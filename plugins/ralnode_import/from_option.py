@@ -1,4 +1,5 @@
-"""Adds the options `--from` and `--insecure` to `ralnode add`: the node pulls CIDs from IPFS gateways or nodes.
+"""This module adds the options `--from` and `--insecure` to `ralnode add`, with which the node pulls CIDs from IPFS
+gateways or nodes.
 
 The command line calls `pull_from` as ralnode/cli/plugin_options.py describes, and prints each answer that it yields.
 """

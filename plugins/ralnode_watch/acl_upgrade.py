@@ -1,6 +1,8 @@
-"""Hands the folders that release 0.2.0 opened with ACLs over to the reader, and then removes those ACLs. For root.
+"""This module hands the folders that release 0.2.0 opened with ACLs over to the reader, and then removes those ACLs. It
+needs root.
 
-ralnode-watch-upgrade.service runs this while a unit has such folders. Each folder goes through three stages:
+ralnode-watch-upgrade.service runs it, through `ralnode watch finish-upgrade`, while a unit has such folders. Each
+folder goes through three stages:
 
     1. It is granted to the reader, which is tested. If the test fails, the node goes on reading it through the ACLs.
     2. The node has scanned it through the reader, and no content depends on blocks that are linked into local files.
@@ -37,6 +39,7 @@ def upgrade_folder(service: Service, folder: Path) -> list[str]:
 
 
 def _hand_over(service: Service, line: FolderLine, *, has_reader: bool) -> None:
+    """Grant a folder to the reader. Raise UnavailableError until the node has scanned the folder through the reader."""
     folder = Path(line.path)
     if not has_reader:
         raise UnavailableError("the service's unit file is from an older release")
@@ -57,6 +60,7 @@ def _drop_links(service: Service, folder: Path) -> None:
 
 
 def _ask(service: Service, action: str, **params: str) -> object:
+    """Post to one of the `/v1/folders` routes of a service's node, and return the JSON answer."""
     return NodeClient([service.layout.control_socket(service.config)]).post(f"/v1/folders/{action}", {}, params)
 
 

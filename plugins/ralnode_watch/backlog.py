@@ -22,8 +22,11 @@ BUSY_SECONDS: Final = 10.0
 RETRY_SECONDS: Final = 10.0
 RETRY_SECONDS_MAX: Final = 300.0
 _RETRY_BYTES_PER_SECOND: Final = 10 * MIB
-"""A large file that fails at its end must not keep its disk busy."""
+"""The read rate by which a failed file's size lengthens its longest pause between attempts. A large file that fails at
+its end must not keep its disk busy.
+"""
 BATCH_FILES: Final = 4096
+"""The most entries in one batch."""
 _BATCH_BYTES: Final = 256 * MIB
 
 
@@ -99,6 +102,7 @@ class Backlog:
         return min((each.due for each in self._waiting.values()), default=float("inf"))
 
     def finish(self, path: bytes) -> None:
+        """Remove a published entry from the queue."""
         del self._waiting[path]
 
     def postpone(self, failure: LeftOut, now: float) -> None:

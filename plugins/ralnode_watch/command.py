@@ -182,6 +182,7 @@ def finish_upgrade() -> None:
 
 
 def _watch(ctx: typer.Context, params: WatchParams) -> None:
+    """Carry out `watch add` or `watch move`, and print the result."""
     known = _folders_to_change(ctx)
     path, service = _as_listed(known, params.path), _service(known)
     old = next((each for each in known.folders if each.path == path), None)
@@ -210,7 +211,7 @@ def _wait_for_scan(ctx: typer.Context, line: FolderLine) -> FolderLine:
 
 
 def _describe_removed(line: FolderLine, earlier_count: int | None) -> list[str]:
-    """Say what a repeated `watch add` does with the files that were removed from the pool."""
+    """Return the sentences that say what a repeated `watch add` does with the files that were removed from the pool."""
     remedy = f"To store them again: ralnode watch add {shlex.quote(line.path)}"
     so_far = f" ({earlier_count:,} at the last count)" if earlier_count else ""
     if line.restored_count is None:
@@ -249,7 +250,7 @@ def _watch_as_service(ctx: typer.Context, service: Service, known: FoldersAnswer
         _warn([f"it has files that do not belong to {grant.user}. To store those too, repeat this with --other-users"])
     if moved_from and moved_from != folder:
         service.record(moved_from, None)
-        if service.has_acls(moved_from):  # they have moved with it
+        if service.has_acls(moved_from):  # the ACLs have moved with the folder
             access.write_acl_grants(service.config, {folder: []} | access.read_acl_grants(service.config))
     if service.has_acls(folder):
         units.systemctl("restart", "--no-block", units.WATCH_UPGRADE, may_fail=True)
@@ -257,6 +258,7 @@ def _watch_as_service(ctx: typer.Context, service: Service, known: FoldersAnswer
 
 
 def _changes_flags(params: WatchParams, old: FolderLine) -> bool:
+    """Tell whether a request changes a folder's setting for private keys or for other users' files."""
     changes_keys = params.private_keys not in (None, old.includes_private_keys)
     return changes_keys or params.other_users not in (None, old.includes_other_users)
 
@@ -281,6 +283,7 @@ def _has_other_users(folder: Path, uid: int) -> bool:
 
 
 def _end_access(service: Service, folder: Path) -> None:
+    """End a folder's grant, and remove the ACLs that release 0.2.0 left in it, now or through the upgrade service."""
     service.record(folder, None)
     if not service.has_acls(folder):
         return
@@ -333,6 +336,7 @@ def _folders_to_change(ctx: typer.Context) -> FoldersAnswer:
 
 
 def _service(known: FoldersAnswer) -> Service | None:
+    """Return the system service that runs the node, or None if there is none or this command does not run as root."""
     return Service.with_pid(Layout(), known.pid) if os.geteuid() == 0 else None
 
 

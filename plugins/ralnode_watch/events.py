@@ -21,9 +21,13 @@ from inotify_simple import INotify, flags
 from ralnode.files.ingest.file_index import join_local, split_local
 
 MOMENT_SECONDS: Final = 1.0
-"""An editor that saves by renaming leaves the name free for milliseconds. After this long, the file has gone."""
+"""The longest time for which a name may be free before its file counts as deleted. An editor that saves by renaming
+leaves the name free for milliseconds.
+"""
 _FROZEN_SECONDS: Final = 2 * MOMENT_SECONDS
-"""Events carry no time. After this long without a pulse, as under heavy swapping, their distances are unknown."""
+"""The pause between two reads of inotify beyond which the process counts as having stalled, as under heavy swapping.
+Events carry no time, so the intervals between those that queued up meanwhile are unknown.
+"""
 _PAUSE_SECONDS: Final = 0.05
 """The pause between two reads of inotify, in which the kernel merges the events of a busy file."""
 _LEFT: Final = int(flags.DELETE | flags.MOVED_FROM)
@@ -43,12 +47,15 @@ class InotifyMonitor:
         self.failure = ""
         """The reason why some directories are not watched, or empty if all are."""
         self.has_gap = False
-        """Events were lost, the folder was deleted or a disk was unmounted, so this monitor must be replaced."""
+        """Whether events were lost, the folder was deleted or a disk was unmounted. This monitor must then be
+        replaced.
+        """
         self.dirty: set[bytes] = set()
+        """The paths that have changed, and that the scanner has yet to examine."""
         self.vanished: dict[bytes, float] = {}
-        """Names that have been free for no more than a moment, and since when."""
+        """The names that have been free for no more than MOMENT_SECONDS, each with the time when it became free."""
         self.arrived: dict[bytes, float] = {}
-        """Names that were seen to get a new file, and when."""
+        """The names that got a new file, each with the time of that event."""
         self._gone: set[bytes] = set()
         self._deleted: dict[tuple[bytes, bytes], bytes] = {}
         """The settled file that was deleted or moved out last, by directory and extension."""
@@ -74,7 +81,9 @@ class InotifyMonitor:
             inotify.close()
 
     def watch(self, directory: bytes, add: Callable[[bytes, int], int]) -> None:
-        """Report the changes in a directory; `add` is `FolderFiles.watch`. If it cannot be read, the scanner will say so."""
+        """Begin to report the changes in a directory; `add` is `FolderFiles.watch`. An unreadable directory is skipped,
+        since the scanner reports it.
+        """
         if (inotify := self._inotify) is None:
             return
         try:
@@ -129,6 +138,7 @@ class InotifyMonitor:
             self._wake()
 
     def _note(self, path: bytes, mask: int, earliest: float, *, is_removal: bool) -> None:
+        """Record one event. `earliest` is the earliest time at which it can have happened."""
         self.dirty.add(path)
         if mask & _LEFT and mask & flags.ISDIR:
             self._gone.add(path)
@@ -144,13 +154,16 @@ class InotifyMonitor:
                 self._gone.add(path)
 
     def _note_deleted(self, path: bytes) -> None:
-        """Count files as gone at once when two of a kind leave together: that is `rm *`, not an editor's save."""
+        """Count files as gone at once when two with the same extension leave a directory together. That is `rm *`, not
+        an editor's save.
+        """
         kind = split_local(path)[0], os.path.splitext(path)[1]
         other, self._deleted[kind] = self._deleted.get(kind, path), path
         if other != path and other not in self.arrived:
             self._gone |= {path, other}
 
     def _pulse(self) -> None:
+        """Read the events every MOMENT_SECONDS, so that `drain` can tell a stalled process from a quiet folder."""
         self._timer = self._loop.call_later(MOMENT_SECONDS, self._pulse)
         self.drain()
 
@@ -174,5 +187,6 @@ def add_watch(inotify: int, place: bytes) -> int:
 
 
 def _explain(error: OSError) -> str:
+    """Describe a failure of inotify, naming the kernel's limit if one was reached."""
     limit = _LIMITS.get(error.errno or 0)
     return f"the limit fs.inotify.{limit} is reached; raise it with sysctl" if limit else str(error.strerror)

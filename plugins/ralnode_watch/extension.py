@@ -1,4 +1,6 @@
-"""Connects watching to the node: starts the watchers, and offers their routes, their command and their problems."""
+"""This module connects watching to the node, which loads it through the entry point group `ralnode.extensions`. It
+starts and stops the watchers (registry.py), and offers their routes, the `left_out` command and their problems.
+"""
 
 from __future__ import annotations
 
@@ -17,6 +19,8 @@ from ralnode_watch.routes import folder_routes
 
 
 class WatchExtension(NodeExtension):
+    """The watch plugin's part of a running node."""
+
     commands = (NodeCommand("left_out", left_out, LeftOutParams, from_peer=True, from_page=True),)
 
     def __init__(self, node: NodeAccess) -> None:

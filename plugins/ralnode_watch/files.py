@@ -1,6 +1,7 @@
-"""`FolderFiles` is the interface for all access to a watched folder.
+"""This module defines `FolderFiles`, the interface through which the scanner and the publisher read a watched folder.
 
-`DirectFiles` implements it with the node's own rights. `ReaderFiles` (reader/client.py) implements it through the reader.
+`DirectFiles` implements it with the node's own rights. `ReaderFiles` (reader/client.py) implements it through the
+reader.
 """
 
 from __future__ import annotations
@@ -51,7 +52,7 @@ class FolderFiles(Protocol):
 
     privacy: Privacy
     can_link: bool
-    """The store can open the files by their paths, so it may refer to them instead of copying them."""
+    """Whether the store can open the files by their paths, and so may link to them instead of copying them."""
 
     def disk(self) -> DiskIdentity:
         """Identify what is at the folder's path now. Raises MissingError and other RalnodeErrors."""
@@ -87,7 +88,7 @@ class FolderFiles(Protocol):
 
 
 class DirectFiles:
-    """Reads a folder with the node's own rights."""
+    """The `FolderFiles` that reads a folder with the node's own rights."""
 
     can_link = True
 
@@ -116,6 +117,9 @@ class DirectFiles:
         return DiskIdentity(status.st_dev, [status.st_ino, birth_ns(folder.local(b""))], below)
 
     def _check_links(self) -> None:
+        """Raise RefusedError if the folder's path passes through a symbolic link that belongs to neither root nor the
+        node's user. The folder of `sources_dir` is exempt.
+        """
         path = self._folder.path
         for each in () if self._folder.follows_top_links else (path, *path.parents):
             if each.is_symlink() and each.lstat().st_uid not in (0, os.geteuid()):
@@ -150,6 +154,7 @@ class DirectFiles:
         return item, 0 if item.kind == SYMLINK else birth_ns(place)
 
     def _open_unless_key(self, place: bytes) -> int:
+        """Open a file and return its descriptor. Raise WithheldError if its content is a private key."""
         descriptor = os.open(place, os.O_RDONLY | os.O_NONBLOCK)
         try:
             self.privacy.check_content(descriptor)

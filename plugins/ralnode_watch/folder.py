@@ -28,8 +28,10 @@ from ralnode_watch.replication import ReplicationChecker
 from ralnode_watch.session import GATHER_SECONDS, MOUNT_SECONDS, Clock, WatchSession
 
 _HUNG_SECONDS: Final = 60.0
+"""The time after which a disk check or a part of a scan counts as hanging."""
 _PAGE_ENTRIES: Final = 2048
 _KEY_BYTES_MAX: Final = 256 * 1024
+"""The size above which a stored file is not read again to see whether it is a private key."""
 
 
 class FolderWatcher:
@@ -107,7 +109,7 @@ class FolderWatcher:
 
     async def count_uncopied(self) -> int:
         """Count the stored files that the pool can read only in this folder."""
-        thread = Workers("watch")  # the watcher's own may hang on its disk
+        thread = Workers("watch")  # the watcher's own thread may hang on its disk
         try:
             return await ReplicationChecker(self.folder, self._node, thread).count_uncopied()
         finally:
@@ -151,6 +153,7 @@ class FolderWatcher:
         return seconds
 
     async def _step(self) -> float:
+        """Check the disk, start a new session if the old one is no longer valid, and run one step of the session."""
         if self._session is not None:
             await self._session.record_gone()
         self._disk_check_began = self._clock.seconds()
@@ -221,7 +224,7 @@ class FolderWatcher:
         self._session, self._failure, self._knows_removed = None, FolderState(), False
 
     def _log_new_warnings(self) -> None:
-        """Warn once of each kind of trouble, and again only after it has ended."""
+        """Log one warning for each kind of trouble, and repeat it only if the trouble has ended in between."""
         state = self.state()
         polling = (
             state.polling_reason

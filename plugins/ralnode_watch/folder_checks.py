@@ -25,12 +25,12 @@ def parse_target(text: str) -> str:
 
 
 def real_path(path: Path) -> Path:
-    """Resolve the links in a path as far as possible. Blocking."""
+    """Resolve the links in a path as far as possible. This blocks on the disk."""
     return Path(os.path.realpath(path))
 
 
 def check_apart(folder: WatchedFolder, others: Iterable[WatchedFolder]) -> None:
-    """Raise RefusedError if a folder overlaps another, on the disk or in the pool. Blocking."""
+    """Raise RefusedError if a folder overlaps another, on the disk or in the pool. This blocks on the disk."""
     for other in others:
         mine, theirs = real_path(folder.path), real_path(other.path)
         move = shlex.join(["ralnode", "watch", "move", str(other.path), str(folder.path)])

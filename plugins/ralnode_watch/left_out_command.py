@@ -60,6 +60,9 @@ def command(
 
 
 def _collect(client: NodeClient, node: NodeStatus, *, everything: bool) -> Machine:
+    """Fetch one node's list. A failure is recorded in the result, with the watching problems that the node last
+    reported.
+    """
     machine = Machine(node.name, node.id)
     try:
         for page in _pages(client, everything=everything):
@@ -73,6 +76,7 @@ def _collect(client: NodeClient, node: NodeStatus, *, everything: bool) -> Machi
 
 
 def _pages(client: NodeClient, *, everything: bool) -> Iterator[LeftOutPage]:
+    """Yield the pages of a node's list. Raise PeerError if they do not advance or exceed _PAGES_MAX."""
     start = ""
     for _ in range(_PAGES_MAX):
         page = client.ask(LeftOutPage, "left_out", {"all": everything, "start": start})
@@ -86,6 +90,7 @@ def _pages(client: NodeClient, *, everything: bool) -> Iterator[LeftOutPage]:
 
 
 def _lines(machine: Machine, *, everything: bool) -> Iterator[str]:
+    """Yield the output for one node: each watched folder, followed by its left-out files."""
     files = machine.files
     for folder in machine.folders:
         skipped = f"; {folder.skipped_count:,} excluded or hidden{'' if everything else ' (see --all)'}"

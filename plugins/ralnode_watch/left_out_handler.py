@@ -19,11 +19,13 @@ from ralnode_watch.problems import problems_of
 
 _PAGE_FILES_MAX: Final = 1000
 _PAGE_CHARACTERS_MAX: Final = 100_000
-"""Keeps a page of very long paths small enough for a peer."""
+"""The amount of text after which a page ends, so that a page of very long paths stays small enough for a peer."""
 
 
 @dataclass(frozen=True, slots=True)
 class LeftOutParams:
+    """The parameters of the `left_out` command."""
+
     all: bool = False
     """If true, excluded and hidden files are listed too."""
     start: str = ""

@@ -21,20 +21,22 @@ class WatchParams:
     private_keys: bool | None = None
     other_users: bool | None = None
     keeps_removed: bool | None = None
-    """True if the flags of a grant change, so that removed files must not be stored again. The node cannot see this
+    """Whether the flags of a grant change, so that removed files must not be stored again. The node cannot see this
     itself, since root writes the grant first.
     """
 
 
 @dataclass(frozen=True, slots=True)
 class UnwatchParams:
+    """A request to stop watching a folder. With `force`, files that are not copied yet do not prevent that."""
+
     path: str
     force: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class UnlinkParams:
-    """Names a folder that the node is about to lose access to."""
+    """A request to drop the store's links into a folder that the node is about to lose access to."""
 
     path: str
 
@@ -54,9 +56,11 @@ class FolderLine:
     waiting_count: int
     left_out_count: int
     excluded_count: int
-    """Left out on purpose: excludes, litter, hidden files, and those of `withheld_count`."""
+    """The number of entries that are left out on purpose: excluded files, litter, hidden files, and those of
+    `withheld_count`.
+    """
     withheld_count: int = 0
-    """Private keys and other users' files that were not asked for."""
+    """The number of private keys and other users' files that are left out because the user has not asked for them."""
     includes_private_keys: bool = True
     includes_other_users: bool = True
     read_as: str = ""
@@ -70,6 +74,8 @@ class FolderLine:
 
 @dataclass(frozen=True, slots=True)
 class FoldersAnswer:
+    """The answer of `/v1/folders/list`."""
+
     folders: tuple[FolderLine, ...]
     may_change: bool
     """Whether the user who asks may change the list."""
@@ -81,6 +87,8 @@ class FoldersAnswer:
 
 @dataclass(frozen=True, slots=True)
 class LinkedAnswer:
+    """The answer of `/v1/folders/unlink`. The links were dropped only if its count is 0."""
+
     uncopied_count: int | None
     """The number of contents that would be incomplete without this node's linked blocks, or None while that is
     unknown.

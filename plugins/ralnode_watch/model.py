@@ -25,11 +25,13 @@ class SavedState:
     """The state of a watched folder as a whole, which is saved in the file index."""
 
     is_adopting: bool = True
-    """The folder's files may have been published before this index existed, so any kept version counts as published."""
+    """Whether the folder's files may have been published before this index existed. If so, any kept version of a file
+    counts as published.
+    """
     identity: list[int] = field(default_factory=list)
-    """Inode and birth time of the folder when it last had something in it."""
+    """The inode and birth time of the folder when it last had something in it."""
     mounts: list[str] = field(default_factory=list)
-    """Directories in it where a disk was mounted."""
+    """The directories in the folder where a disk was mounted."""
     top_names: dict[str, str] = field(default_factory=dict)
     """The pool name of each top-level directory. It is used only if the folder's target is the top of the pool."""
 
@@ -78,7 +80,9 @@ class Reason(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class LeftOut:
-    """A file, or a directory with all that is in it. `path` is relative to the watched folder."""
+    """A file that is not in the pool, or a directory with all that is in it, and the reason. `path` is relative to the
+    watched folder.
+    """
 
     path: bytes
     reason: Reason
@@ -90,13 +94,13 @@ class FolderState:
     """A summary of how far the pool is behind a watched folder."""
 
     is_scanning: bool = True
-    """The first scan since the start or a mount has not ended, so the counts are lower bounds."""
+    """Whether the first scan since the start or a mount is still running, so that the counts are lower bounds."""
     waiting_count: int = 0
-    """Files that will be stored without anybody's help."""
+    """The number of files that will be stored without the user's help."""
     left_out: Mapping[Reason, int] = field(default_factory=dict)
     problem: str = ""
     """The reason why nothing is stored from the folder now, as a sentence without its full stop."""
     is_missing: bool = False
-    """The problem is that the folder, or its disk, is not there."""
+    """Whether the problem is that the folder, or its disk, is not there."""
     polling_reason: str = ""
     """The reason why inotify fails, so that changes are found only by scanning."""

@@ -47,7 +47,9 @@ class Privacy:
             )
 
     def check_content(self, descriptor: int) -> None:
-        """Withhold an open file that is a PEM key, unless everybody may read it. Blocking. Also raises OSError."""
+        """Withhold an open file that is a PEM key, unless everybody may read it. This reads from the disk, and may
+        raise OSError.
+        """
         if self.includes_private_keys:
             return
         mode = os.fstat(descriptor).st_mode
@@ -56,6 +58,8 @@ class Privacy:
 
 
 def check_not_data_folder(place: bytes) -> None:
-    """Raise WithheldError for the folder with a node's keys and blocks, which is never stored. Blocking."""
+    """Raise WithheldError for the folder with a node's keys and blocks, which is never stored. This blocks on
+    the disk.
+    """
     if is_data_folder(place):
         raise WithheldError(Reason.EXCLUDED, "it is the data folder of a node")

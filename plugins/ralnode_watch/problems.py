@@ -36,7 +36,7 @@ class WatchProblems:
 
 
 def problems_of(watcher: FolderWatcher) -> Iterator[Problem]:
-    """Yield what keeps one folder from being wholly in the pool."""
+    """Yield the problems that keep one folder from being wholly in the pool."""
     state, folder = watcher.state(), escape_path(watcher.folder.local(b""))
     if state.problem:
         text = state.problem.replace(str(watcher.folder.path), folder)
@@ -53,5 +53,6 @@ def problems_of(watcher: FolderWatcher) -> Iterator[Problem]:
 
 
 def _example(first: LeftOut, count: int, folder: str) -> str:
+    """Return a problem's text, which names the first of `count` left-out files and its reason."""
     others = f" and {count - 1:,} more" if count > 1 else ""
     return f"{escape_path(first.path)}{others} in {folder} could not be added: {'as for the first, ' * (count > 1)}{first.detail}"

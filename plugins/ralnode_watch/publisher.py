@@ -45,7 +45,7 @@ from ralnode_watch.scanner import digest_of
 from ralnode_watch.unchanged_files import find_unchanged
 
 COPIED_BYTES_MAX: Final = 256 * KIB
-"""Smaller files are copied at once if there is room: that costs less than a reference now and a copy later."""
+"""The size up to which a file is copied at once if there is room. That costs less than a link now and a copy later."""
 _SPARE_BYTES: Final = 8 * MIB
 
 
@@ -80,7 +80,7 @@ class Publisher:
     disk: Workers
 
     async def publish(self, batch: Sequence[Candidate]) -> list[LeftOut]:
-        """Publish what can be, and return the rest with the reasons."""
+        """Publish a batch, and return the entries that have failed, with the reasons."""
         groups = await self.node.namespace.read(partial(self._group, batch))
         return [
             each
@@ -115,6 +115,9 @@ class Publisher:
         return failures + [LeftOut(each.path, Reason.REFUSED, str(refusal)) for each in group]
 
     async def _store(self, path: str, group: Sequence[Candidate], *, is_small: bool) -> list[LeftOut]:
+        """Ingest a group of files under the policy of `path`, commit their rows and update the index. Return the files
+        that have failed.
+        """
         size_bytes = sum(each.item.stamp.size_bytes + ENTRY_BYTES for each in group)
         is_copied = not self.files.can_link or (
             is_small and await self.node.writes.admission.fits_here(size_bytes + _SPARE_BYTES)
@@ -166,7 +169,9 @@ class Publisher:
     def _describe(
         self, group: Sequence[Candidate], stored: Sequence[IngestedFile], failures: list[LeftOut]
     ) -> list[LocalFile]:
-        """Join what was read with what the index knows. Moves come first, since they free names. Blocking."""
+        """Combine each ingested file with its index entry, and detect moves. Moves are sorted first, since they free
+        names. This blocks on the disk.
+        """
         index, key, candidates = self.node.file_index, self.folder.index_key, {each.item.path: each for each in group}
         known = index.with_paths(key, [each.path for each in group])
         twins: dict[tuple[int, int], list[IndexEntry]] = {}
@@ -194,7 +199,9 @@ class Publisher:
         return sorted(files, key=lambda each: (each.now.kind == DIRECTORY, each.move is None))
 
     def _find_move(self, now: IndexEntry, twins: list[IndexEntry]) -> Move | None:
-        """Take from the entries with this file's inode and birth time the one whose name it has left."""
+        """Return the move that has brought a file to its name, or None. `twins` are the index entries with the file's
+        inode and birth time; the matching entry is removed from them.
+        """
         for entry in twins:
             is_same = entry.kind == now.kind and (
                 not is_coarse(now.birth_ns) or (entry.digest, entry.stamp[:2]) == (now.digest, now.stamp[:2])
@@ -205,6 +212,7 @@ class Publisher:
         return None
 
     def _has_left(self, entry: IndexEntry) -> bool:
+        """Tell whether an indexed file is no longer on the disk under its indexed name."""
         try:
             inode = self.files.lstat(entry.path).st_ino
         except (OSError, WithheldError) as error:
@@ -212,6 +220,7 @@ class Publisher:
         return entry.presence is not Presence.HERE and entry.kind != DIRECTORY and inode != entry.stamp.inode
 
     def _vacated(self, path: bytes) -> Iterator[str]:
+        """Yield the pool paths of the directories above `path` that have left the disk, innermost first."""
         while (path := split_local(path)[0]) and not self._exists(path):
             yield self.saved.pool_path(self.folder, path)
 
@@ -223,7 +232,9 @@ class Publisher:
         return True
 
     def _assign_top_names(self, files: list[LocalFile], names: ReadTransaction) -> list[LocalFile]:
-        """Keep a directory apart from another machine's folder of its name, unless they have a file in common."""
+        """Choose the pool name of each new top-level directory. It gets another name if another machine has a folder of
+        its name, unless the two have a file in common.
+        """
         new: dict[str, list[LocalFile]] = {}
         for each in () if self.folder.to else files:
             top, slash, _ = each.now.path.partition(b"/")
@@ -243,7 +254,9 @@ class Publisher:
         ]
 
     async def _expand_folders(self, files: list[LocalFile], failures: list[LeftOut]) -> list[LocalFile]:
-        """Turn folders that came by their CID into rows, and return the files that can then be written."""
+        """Expand into rows the parent folders that the pool holds as a single DAG, and return the files that can then
+        be written.
+        """
         parents = {split(each.file.path)[0] for each in files}
         for folder in await self.node.namespace.read(partial(_dag_folders, parents)):
             try:
@@ -270,7 +283,9 @@ def live_paths(roots: Iterable[Root], names: ReadTransaction) -> dict[Root, str]
 
 
 def _displaced(local: LocalFile) -> Iterator[IndexEntry]:
-    """Yield an entry for the earlier file of this name, if `Originals` has yet to confirm its copies."""
+    """Yield an index entry for the earlier file of this name, if `ReplicationChecker` has yet to confirm its
+    replicas.
+    """
     old = local.before
     if old is None or old.kind != FILE or old.digest == local.now.digest:
         return
@@ -284,6 +299,7 @@ def _identity(entry: IndexEntry) -> tuple[int, int]:
 
 
 def _dag_folders(parents: set[str], names: ReadTransaction) -> list[str]:
+    """Return the folders, at or above these, that the pool holds as a single DAG."""
     above = {folder for parent in parents if parent for folder in folders_above(f"{parent}/")}
     return [folder for folder in above if names.table.kind_at(folder) is Kind.DAG]
 

@@ -27,13 +27,17 @@ class Move:
     entry: IndexEntry
     pool_path: str
     vacated: Sequence[str]
-    """The folders above it, innermost first, that have left the disk too."""
+    """The pool paths of the folders above the earlier place that have left the disk too, innermost first."""
     replaces: bool = False
-    """The file that had the new name is still on the disk, under another."""
+    """Whether the file that had the new name is still on the disk under another name, so that its version may be
+    replaced.
+    """
 
 
 class LocalFile(NamedTuple):
-    """A file, link or directory that was read. `file.path` is where it belongs in the pool."""
+    """A file, link or directory that was read. `file.path` is where it belongs in the pool, `now` is its new index
+    entry, and `before` is the earlier index entry of its path.
+    """
 
     file: NewFile
     now: IndexEntry
@@ -86,6 +90,7 @@ class Reconciler:
             return error
 
     def _folder(self, local: LocalFile) -> Dot:
+        """Write a row for a directory if one is needed to keep it as an empty folder or to record its mode."""
         file = local.file
         if local.move is not None:
             self._vacated.update((local.move.pool_path, *local.move.vacated))
@@ -107,6 +112,7 @@ class Reconciler:
         return NO_VERSION
 
     def _file(self, local: LocalFile) -> Dot:
+        """Write a file or link as a move, a new version or a new file, and return the row that has its content."""
         file, before = local.file, local.before
         if local.move is not None and (moved := self._move(local, local.move)) is not None:
             return moved
@@ -127,7 +133,9 @@ class Reconciler:
         return written or self._put(self._make_room(local, own), file)
 
     def _published(self, entry: IndexEntry, path: str) -> tuple[str, Row] | None:
-        """Return the visible path and the row of what was published for an entry, if the pool has not changed it."""
+        """Return the visible path and the row of the version that was published for an index entry, or None if the pool
+        has changed or removed it.
+        """
         row = self._table.by_id(entry.version) if entry.version != NO_VERSION else None
         if row is not None and row.ended == NEVER:
             return self._table.shown_path(row), row
@@ -139,6 +147,7 @@ class Reconciler:
         return None
 
     def _update_mode(self, own: tuple[str, Row], file: NewFile) -> Dot:
+        """Write a new version of an unchanged file if its mode has changed, and return the current row."""
         path, row = own
         old, new = decode_facts(row.facts), decode_facts(file.facts)
         if old.is_executable == new.is_executable and old.mode == new.mode:
@@ -179,7 +188,9 @@ class Reconciler:
                     self._batch.carry_settings(folder, settings)
 
     def _make_room(self, local: LocalFile, own: tuple[str, Row] | None) -> str:
-        """Return a path for a file that may replace nothing. `own` is what an earlier file of its name became."""
+        """Return a path for a file that must not replace other content. `own` is the version that was published for an
+        earlier local file of this name; if that is in the way, it is moved aside.
+        """
         file = local.file
         self._clear_way(file.path)
         if self._table.is_unused(file.path):
@@ -195,6 +206,7 @@ class Reconciler:
         return path
 
     def _put(self, path: str, file: NewFile) -> Dot:
+        """Write a file unless the path already has its content, and return the row."""
         there = self._table.shown_at(path)
         if there is not None and has_content(there, file.content, file.facts):
             return there.id

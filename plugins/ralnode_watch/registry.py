@@ -28,7 +28,7 @@ from ralnode_watch.reader.client import ReaderAddress
 from ralnode_watch.sources import identify_sources, is_sources
 
 _FLAG_PREFIX: Final = "sources-"
-"""Begins the id of a folder from a repeated `--sources`, which `--no-sources` forgets."""
+"""The prefix of the ID of a folder that came from a repeated `--sources`. `--no-sources` forgets such folders."""
 
 
 class FolderRegistry:
@@ -123,6 +123,9 @@ class FolderRegistry:
         return FolderWatcher(folder, self._node, is_new=is_new, restores=restores, reader=self.reader)
 
     async def _add_sources(self, path: Path, *, is_inherited: bool) -> None:
+        """Add the watcher for the folder of `sources_dir` or a single `--sources`. An overlap with another folder only
+        causes a warning.
+        """
         if self._node.watchers and (same := await self._find(str(path))):
             self._node.say("warning", f"{path} is already watched, and still goes to /{same.folder.to} in the pool")
             return
@@ -182,6 +185,9 @@ class FolderRegistry:
         return replace(folder, excludes=(*kept, *params.excludes), includes_hidden=hidden)
 
     async def _check_place(self, folder: WatchedFolder) -> None:
+        """Raise RalnodeError if a folder lies in the data folder, overlaps another watched folder, or has a target that
+        cannot be a folder of the pool.
+        """
         if folder.path.is_relative_to(await asyncio.to_thread(real_path, self._node.data.path)):
             raise RefusedError(f"cannot watch {folder.path}: it holds the node's own data")
         others = [each.folder for each in self._node.watchers if each.folder.id != folder.id]
@@ -199,6 +205,7 @@ class FolderRegistry:
             raise RefusedError(f"{folder.path} is set as sources_dir ({origin}). Change it there, and restart the node")
 
     async def _find(self, text: str) -> FolderWatcher | None:
+        """Return the watcher of a path, comparing resolved paths if none matches literally."""
         path, watchers = _absolute(text), {each.folder.path: each for each in self._node.watchers}
         return watchers.get(path) or await asyncio.to_thread(
             lambda: next((each for at, each in watchers.items() if real_path(at) == real_path(path)), None)
@@ -214,12 +221,14 @@ class FolderRegistry:
         self._saved = folders
 
     async def _forget(self, folder: WatchedFolder, watcher: FolderWatcher | None = None) -> None:
+        """Remove a folder from the saved list, stop its watcher, and delete its file index."""
         await self._save({key: each for key, each in self._saved.items() if key != folder.id})
         if watcher:
             await self._stop(watcher)
         await asyncio.to_thread(self._node.file_index.forget, folder.index_key)
 
     def _run_watchers(self) -> None:
+        """Start a task for each watcher that has none."""
         self._tasks |= {
             each: asyncio.create_task(each.run()) for each in self._node.watchers if each not in self._tasks
         }

@@ -1,7 +1,8 @@
-"""`RemovalDetector`: finds the files that are in a watched folder, were stored, and have since been removed from the pool.
+"""This module finds the files that are in a watched folder, were stored, and have since been removed from the pool. The
+watch session calls it.
 
-The scanner cannot notice them, because they still match the index. They are not stored again unasked, or `ralnode rm`
-would undo itself. Instead they are reported until the user stores them again, excludes them or deletes them.
+The scanner cannot notice such files, because they still match the index. They are not stored again unasked, or `ralnode
+rm` would undo itself. Instead they are reported until the user stores them again, excludes them or deletes them.
 """
 
 from __future__ import annotations
@@ -79,10 +80,12 @@ class _Comparison:
     """The time of the newest live symbolic link to each target. Links have no database index, so they are read once."""
 
     def find_absent(self, entries: Sequence[IndexEntry], names: ReadTransaction) -> list[IndexEntry]:
+        """Return the index entries that have no counterpart in the pool."""
         live = _live_versions(names.table, entries)
         return [each for each in entries if each.version not in live and not self._is_in_pool(each, names.table)]
 
     def _is_in_pool(self, entry: IndexEntry, table: Table) -> bool:
+        """Tell whether the pool still has an entry's path, or has its content under a later name."""
         row = table.by_id(entry.version) if entry.version != NO_VERSION else None
         path = row.path if row and row.path else self.saved.pool_path(self.folder, entry.path)
         if table.exists(path) or any(table.kind_at(each) is Kind.DAG for each in folders_above(path)):
@@ -106,6 +109,7 @@ class _Comparison:
 
 
 def _live_versions(table: Table, entries: Sequence[IndexEntry]) -> set[Dot]:
+    """Return the entries' published versions whose rows are still live."""
     numbers: dict[Writer, list[int]] = {}
     for version in (each.version for each in entries if each.version != NO_VERSION):
         numbers.setdefault(version.writer, []).append(version.number)

@@ -33,18 +33,20 @@ _PAGE_ENTRIES: Final = 4096
 
 @dataclass(frozen=True, slots=True)
 class ReplicationChecker:
-    """Compares one folder's file index with the blocks that the pool holds. `disk` is the thread for calls that may
-    hang.
+    """The comparison of one folder's file index with the blocks that the pool holds. `disk` is the thread for calls
+    that may hang.
     """
 
     folder: WatchedFolder
     node: NodeParts
     disk: Workers
     _dropped: set[Root] = field(default_factory=set)
-    """Contents whose references have just gone, which the engine may not know yet."""
+    """The contents whose links the store has just dropped, which the engine may not know yet."""
 
     async def confirm_gone(self) -> list[LeftOut]:
-        """Return the files that have left the disk and are not whole in the pool. The others are not asked about again."""
+        """Return the files that have left the disk and are not whole in the pool. Mark the other departed files in the
+        index, so that they are not checked again.
+        """
         index, key = self.node.file_index, self.folder.index_key
         entries, lost = await self.disk.run(partial(index.unconfirmed, key)), list[LeftOut]()
         for start in range(0, len(entries), _PAGE_ENTRIES):
@@ -59,7 +61,7 @@ class ReplicationChecker:
         return lost
 
     async def invalidate_incomplete(self) -> list[bytes]:
-        """Have the files read again of which no machine that is online has every block. Return their paths."""
+        """Mark files for rereading if the machines that are online lack some of their blocks. Return their paths."""
         engine = self.node.engine
         if not self._dropped and engine.is_listed() and not engine.table.count(ABSENT):
             return []
@@ -99,7 +101,9 @@ class ReplicationChecker:
         return await self.node.namespace.read(partial(live_paths, lacking)) if lacking else {}
 
     async def _drop_references(self, root: Root) -> bool:
-        """Read a referenced block, by which the store notices that its file has gone. Return whether it has."""
+        """Read a content's first and last linked block, so that the store notices if their file has gone. Return
+        whether it has.
+        """
         storage, source = self.node.storage, self.node.engine.files.get(root)
         with suppress(NotFoundError):
             keys = list(await self.node.dag.leaf_keys(source)) if source else []

@@ -35,6 +35,8 @@ from ralnode_watch.replication import unlink_if_copied
 
 
 def folder_routes(node: NodeAccess, registry: FolderRegistry) -> list[Route]:
+    """Return the four `/v1/folders` routes of a node."""
+
     async def show(request: Request) -> Response:
         lines = sorted(map(_describe, node.watchers), key=lambda line: line.path)
         return _answer(FoldersAnswer(tuple(lines), is_owner(request), os.getpid(), registry.reader is not None))
@@ -66,7 +68,7 @@ def _check_owner(request: Request) -> None:
 
 
 def _answer(value: object) -> Response:
-    """Encode as ASCII, in which a path that is not UTF-8 survives."""
+    """Return a JSON response. It is encoded as ASCII, in which a path that is not UTF-8 survives."""
     return Response(json.dumps(to_jsonable(value)), media_type="application/json")
 
 

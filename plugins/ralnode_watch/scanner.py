@@ -27,7 +27,9 @@ from ralnode_watch.model import Candidate, LeftOut, Reason, SavedState
 from ralnode_watch.privacy import WithheldError
 
 _POOL_MOUNT: Final = "fuse.rclone"
+"""The file system type of `ralnode mount`. Watching such a mount could copy the pool into itself."""
 _CARD_TYPES: Final = ("vfat", "msdos", "exfat", "fuseblk")
+"""The file system types of memory cards."""
 
 
 @dataclass(slots=True)
@@ -42,14 +44,18 @@ class ScanResult:
     """Directories whose subtrees are no longer scanned."""
     candidates: list[Candidate] = field(default_factory=list)
     replaced: list[bytes] = field(default_factory=list)
-    """Candidates that are not the indexed file, by inode and birth time."""
+    """The paths of the candidates whose inode or birth time shows that they are not the indexed file."""
     linked: set[int] = field(default_factory=set)
-    """Inodes of candidates that have several names. The kernel reports a write under one of them only."""
+    """The inodes of the candidates that have several hard links. The kernel reports a write under only one of the
+    names.
+    """
     missing: list[bytes] = field(default_factory=list)
     left_out: list[LeftOut] = field(default_factory=list)
 
 
 class _Directory(NamedTuple):
+    """A directory that has been listed, and the exclude patterns that apply inside it."""
+
     device: int
     inode: int
     mode: int
@@ -71,9 +77,9 @@ class Scanner:
         excludes: Excludes,
     ) -> None:
         self.queue: dict[bytes, None] = {b"": None}
-        """Directories to list, with all below them."""
+        """The directories that are still to be listed, with all below them, as an ordered set."""
         self.is_first = True
-        """The first full scan has not ended yet."""
+        """Whether the first full scan is still under way."""
         self._folder = folder
         self._files = files
         self._saved = saved
@@ -85,7 +91,9 @@ class Scanner:
         """The file system of each device."""
 
     def scan(self, paths: Iterable[bytes], gone: Collection[bytes], entries_max: int) -> ScanResult:
-        """Examine these paths, then queued directories until so many entries were seen. Raises LocalError."""
+        """Examine `paths`, and then queued directories until `entries_max` entries were seen. The directories in `gone`
+        are forgotten first. Raises LocalError.
+        """
         found = ScanResult()
         self._forget(gone, found)
         self._examine_paths(paths, found)
@@ -136,6 +144,7 @@ class Scanner:
         return len(names)
 
     def _enter(self, directory: bytes, parent: _Directory | None, found: ScanResult) -> list[bytes]:
+        """Watch a directory with inotify, load its exclude patterns, and return its names."""
         self._monitor.watch(directory, self._files.watch)  # before the listing, so that nothing falls between the two
         status, names = self._files.enter(directory)
         if parent is not None:
@@ -148,6 +157,9 @@ class Scanner:
         return names
 
     def _check_mount(self, directory: bytes, *, is_mounted: bool, is_empty: bool) -> None:
+        """Keep the saved mount points up to date. Raise WithheldError for an rclone mount, and for a mount point whose
+        disk is missing.
+        """
         name, mounts = os.fsdecode(directory), self._saved.mounts
         if (
             is_mounted
@@ -167,6 +179,7 @@ class Scanner:
             mounts.remove(name)
 
     def _examine(self, path: bytes, entry: IndexEntry | None, found: ScanResult, *, recurses: bool) -> None:
+        """Compare one entry with the index, or queue it if it is a directory that has to be listed."""
         try:
             status = self._stat(path)
             if not stat.S_ISDIR(status.st_mode):
@@ -199,6 +212,7 @@ class Scanner:
             raise WithheldError(Reason.DISK_MISSING, "the link leads nowhere; is its disk mounted?") from None
 
     def _check_wanted(self, path: bytes, *, is_folder: bool) -> None:
+        """Raise WithheldError for an entry that is excluded, hidden or litter."""
         parent, name = split_local(path)
         is_excluded = self._known[parent].excludes.match(path, is_folder=is_folder)
         if is_excluded:
@@ -209,6 +223,7 @@ class Scanner:
             raise WithheldError(Reason.HIDDEN, "its name begins with a dot")
 
     def _compare(self, path: bytes, status: os.stat_result, entry: IndexEntry | None, found: ScanResult) -> None:
+        """Add an entry to the candidates unless it matches its index entry."""
         if entry is not None and entry.presence is not Presence.HERE:
             entry = None
         if entry and entry.kind == FILE and entry.stamp == stamp_of(status) and not self._may_be_swapped(path, status):
@@ -232,6 +247,7 @@ class Scanner:
         return self._types[status.st_dev] in _CARD_TYPES
 
     def _is_another(self, candidate: Candidate, entry: IndexEntry) -> bool:
+        """Tell whether a candidate is another file than the indexed one, rather than an edit of it."""
         if candidate.item.kind != FILE or entry.kind != FILE:
             return candidate.item.kind != entry.kind
         if self.is_first and is_coarse(candidate.birth_ns):  # an inode alone proves nothing after a gap
@@ -239,7 +255,7 @@ class Scanner:
         return (candidate.item.stamp.inode, candidate.birth_ns) != (entry.stamp.inode, entry.birth_ns)
 
     def _describe(self, path: bytes, status: os.stat_result) -> Candidate:
-        """Make a candidate of an entry that the pool can take."""
+        """Return the candidate for an entry. Raise WithheldError if the pool cannot take its name or its type."""
         parts = path.split(b"/")
         try:
             if check_path(self._saved.pool_path(self._folder, path)).startswith(HIDDEN):
@@ -255,7 +271,7 @@ class Scanner:
 
 
 def digest_of(item: Item) -> bytes:
-    """Return what the index compares of a link or a directory."""
+    """Return the value by which the index compares an entry that is no file: a directory's mode, or a link's target."""
     return b"%o" % (item.mode or 0) if item.kind == DIRECTORY else item.target
 
 

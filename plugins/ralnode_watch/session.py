@@ -32,13 +32,15 @@ _SCAN_SHARE: Final = 0.05
 MOUNT_SECONDS: Final = 2.0
 """The interval between checks of whether a disk was mounted or unmounted."""
 GATHER_SECONDS: Final = 0.2
-"""Events that follow each other within this time make one round."""
+"""The pause before each round, so that events that follow each other closely are handled together."""
 _WAITING_MAX: Final = 4 * BATCH_FILES
 """The scan pauses while this many files wait, which bounds the memory."""
 
 
 @dataclass(frozen=True, slots=True)
 class Clock:
+    """The monotonic clock and the wall clock, which tests replace."""
+
     seconds: Callable[[], float] = time.monotonic
     wall_ns: Callable[[], int] = time.time_ns
 
@@ -52,10 +54,11 @@ class WatchSession:
         self.state = FolderState()
         self.backlog = Backlog()
         self.never_copied: Sequence[LeftOut] = ()
+        """The files that left the disk before the pool had replicas of all their blocks."""
         self.removed: Sequence[LeftOut] = ()
         """The files that were removed from the pool, and are neither excluded nor waiting."""
         self.scanning_since: float | None = None
-        """When the part of a scan that is under way began."""
+        """The time when the running part of a scan began, or None between scans."""
         self._publisher = publisher
         self._folder, self._saved, self._index = publisher.folder, publisher.saved, publisher.node.file_index
         self._run = publisher.disk.run
@@ -91,7 +94,7 @@ class WatchSession:
         return min(longest, self.backlog.next_due() - self._clock.seconds())
 
     async def record_gone(self) -> None:
-        """Write into the index what the feed has seen go."""
+        """Mark in the index the paths that the inotify monitor has seen disappear."""
         gone = self.monitor.take_gone()
         self._gone |= gone
         await self._mark_gone(gone)
@@ -117,6 +120,7 @@ class WatchSession:
         return len(paths)
 
     def _queue_timed_scans(self) -> None:
+        """Queue a full scan, and another look at unreadable entries and missing disks, when they are due."""
         now, pause = self._clock.seconds(), _POLL_SECONDS if self.monitor.failure else RESCAN_SECONDS
         if not self._scanner.queue and now > self._scanned_at + max(pause, self._scan_seconds / _SCAN_SHARE):
             self._scanner.queue[b""], self._scan_seconds, self._scanned_at = None, 0, now
@@ -127,6 +131,7 @@ class WatchSession:
             self._retry_at = now + RETRY_SECONDS * (1 + len(paths) / BATCH_FILES)
 
     async def _scan(self) -> None:
+        """Examine the changed paths and a part of the queued directories, and update the backlog and the index."""
         monitor, began, mounted = self.monitor, self._clock.seconds(), list(self._saved.mounts)
         dirty, gone, monitor.dirty, self._gone = monitor.dirty, self._gone, set(), set()
         found = await self._run(
@@ -152,6 +157,7 @@ class WatchSession:
         self._count()
 
     async def _publish(self) -> None:
+        """Publish the batch that is due, and postpone the entries that fail."""
         if not (batch := self.backlog.due(self._clock.seconds())):
             return
         failures = {each.path: each for each in await self._publisher.publish(batch)}
@@ -168,7 +174,9 @@ class WatchSession:
         self._count()
 
     async def _run_idle_checks(self) -> None:
-        """Do what has to wait until the files that have settled, and so all moves, are published."""
+        """Look for files that were removed from the pool or lack replicas. These checks must wait until the settled
+        files, and so all moves, are published.
+        """
         now = self._clock.seconds()
         if self._saved.is_adopting and not self.state.waiting_count and Reason.REFUSED not in self.state.left_out:
             self._saved.is_adopting = False
@@ -199,6 +207,7 @@ class WatchSession:
         await self._run(partial(self._index.update, self._folder.index_key, state=asdict(self._saved)))
 
     def _count(self) -> None:
+        """Recompute `removed` and `state`."""
         waiting_count, counts = self.backlog.counts()
         detail = (
             "it was removed from the pool. Delete it here too, exclude it, or store it again with: "

@@ -19,9 +19,9 @@ from ralnode_watch.publisher import NodeParts
 async def identify_sources(
     node: NodeParts, path: Path, known: WatchedFolder | None, *, is_inherited: bool
 ) -> WatchedFolder:
-    """Return the folder's settings, under the id of `known` if it is that folder.
+    """Return the folder's settings, under the ID of `known` if it is that folder.
 
-    `is_inherited`: the setting is older than the node's list of folders.
+    `is_inherited` means that the setting is older than the node's list of folders.
     """
     if known and known.path == path:
         return known

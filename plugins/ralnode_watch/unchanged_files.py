@@ -1,4 +1,5 @@
-"""Recognises large files that only seem to have changed, so that they are not copied into the pool a second time.
+"""This module recognises large files that only seem to have changed, so that they are not copied into the pool a second
+time. The publisher calls it for folders whose files cannot be linked.
 
 A rename, a chmod or the removal of an ACL gives a file a new change time, and so it is read again. It is hashed first,
 and stored only if its content is new. `LocalMeasurer` cannot replace this: it only decides whether an add fits, and the
@@ -21,7 +22,9 @@ from ralnode.namespace.model.rows import Content
 
 
 def find_unchanged(items: Sequence[Item], index: FileIndex, key: str) -> dict[Item, Content]:
-    """Return the files that still have the content that the index has for their inode. Blocking."""
+    """Return the files that still have the content that the index has for their inode. This blocks while it hashes
+    them.
+    """
     files = [item for item in items if item.kind == FILE]
     indexed = index.with_inodes(key, {item.stamp.inode for item in files})
     digests = {entry.stamp[:3]: entry.digest for entry in indexed}  # by size, modification time and inode
@@ -34,6 +37,7 @@ def find_unchanged(items: Sequence[Item], index: FileIndex, key: str) -> dict[It
 
 
 def _hash(item: Item) -> Content:
+    """Chunk and hash a file without storing it, and return its content."""
     hasher, assembly, size = Hasher(V1_2025, link=True), DagAssembler(V1_2025), item.stamp.size_bytes
     for start in range(0, size, JOB_BYTES):
         length = min(JOB_BYTES, size - start)

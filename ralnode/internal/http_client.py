@@ -34,7 +34,7 @@ RAW_TYPE: Final = "application/vnd.ipld.raw"
 CAR_TYPE: Final = "application/vnd.ipld.car"
 CONNECT_SECONDS: Final = 10.0
 SILENT_SECONDS: Final = 60.0
-"""A gateway that looks for a block in the wide world needs that long before it says anything."""
+"""The socket's read timeout. A gateway that searches the public IPFS network may need this long before it answers."""
 BLOCK_SECONDS: Final = 120.0
 """The time limit for the body of one block or document, even if data keeps arriving."""
 REDIRECTS_MAX: Final = 5
@@ -145,6 +145,7 @@ class BlockingClient:
         raise NoCarError
 
     def _pieces(self, response: http.client.HTTPResponse) -> Iterator[bytes]:
+        """Yield a response's body in pieces. Raise PeerError if it arrives too slowly."""
         began, seen = time.monotonic(), 0
         while piece := self._piece(response):
             yield piece
@@ -155,6 +156,7 @@ class BlockingClient:
                 began, seen = time.monotonic(), 0
 
     def _small_body(self, response: http.client.HTTPResponse, bytes_max: int = BLOCK_BYTES_MAX) -> bytes:
+        """Read a whole body of at most `bytes_max` within BLOCK_SECONDS."""
         ends = time.monotonic() + BLOCK_SECONDS
         data = bytearray()
         while piece := self._piece(response):
@@ -208,6 +210,7 @@ class BlockingClient:
     def _ask(
         self, connection: http.client.HTTPConnection, address: GatewayAddress, path: str, headers: Mapping[str, str]
     ) -> http.client.HTTPResponse:
+        """Send one request, connecting first if needed, and return the response with its body unread."""
         headers = {**headers, "User-Agent": f"ralnode/{__version__}"}
         if address.origin == self._address.origin:  # a redirect must not carry them elsewhere
             headers = {**headers, **self._credentials}
@@ -238,6 +241,7 @@ class BlockingClient:
         return _tls(insecure=self._insecure).wrap_socket(plain, server_hostname=address.host)
 
     def _connection(self, address: GatewayAddress) -> http.client.HTTPConnection:
+        """Return an idle connection to this address, or a new one that is not connected yet."""
         if self._closed.is_set():
             raise UnavailableError("this was given up")
         with self._lock:
@@ -258,6 +262,7 @@ class BlockingClient:
             connection.close()
 
     def _put_back(self, connection: http.client.HTTPConnection, address: GatewayAddress, *, is_reusable: bool) -> None:
+        """Keep a connection for reuse if it is intact and leads to this client's server, and close it otherwise."""
         is_home = (address.host, address.port) == (self._address.host, self._address.port)
         with self._lock:
             self._used.discard(connection)
@@ -277,7 +282,7 @@ def _tls(*, insecure: bool) -> ssl.SSLContext:
 
 
 class NoCarError(Exception):
-    """The gateway makes no CAR of this; single blocks may be had."""
+    """The gateway provides no CAR of this DAG, but it may still serve single blocks."""
 
 
 class _BrokeOffError(PeerError):
@@ -293,6 +298,7 @@ class _LaterError(Exception):
 
 
 def _check_status(response: http.client.HTTPResponse, address: GatewayAddress) -> None:
+    """Raise the error that a trustless gateway's status code stands for."""
     status = response.status
     if status == 200:
         return
@@ -344,7 +350,9 @@ GATEWAY: Final = Dialect(
 )  # fmt: skip
 DOCUMENTS: Final = Dialect("GET", "", _check_document)
 KUBO_RPC: Final = Dialect("POST", "/api/v0/block/get?arg={}&offline=true", _check_rpc)
-"""Block by block: `dag/export` takes twice as long for large files, and cannot go on from where it stopped."""
+"""The dialect of Kubo's RPC. It fetches block by block, since `dag/export` takes twice as long for large files and
+cannot resume.
+"""
 
 
 def _retry_after(response: http.client.HTTPResponse) -> float:
@@ -360,6 +368,7 @@ def _reason(error: Exception) -> str:
 
 
 def _cut(connection: http.client.HTTPConnection) -> None:
+    """Shut a connection down and close it, which wakes a thread that is reading from it."""
     sock = connection.sock
     if sock is not None:
         with suppress(OSError):

@@ -48,6 +48,9 @@ class CarStream:
         self._reader.finish()
 
     def _belongs(self, block: Block) -> bool:
+        """Tell whether a block was expected, and if so expect its children. Raise DagError after too many unexpected
+        blocks.
+        """
         key, data = block
         if key not in self._expected:
             self._foreign_count += 1
@@ -63,6 +66,9 @@ class CarStream:
         return True
 
     def _open(self, key: bytes, data: bytes, stated_bytes: int | None) -> None:
+        """Check a block's content size against the size that its parent states, and add its children to the expected
+        blocks.
+        """
         node = open_node(key, data)
         if stated_bytes is not None and node.size_bytes != stated_bytes:
             raise DagError(

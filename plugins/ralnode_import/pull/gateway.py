@@ -23,7 +23,9 @@ T = TypeVar("T")
 
 
 class GatewayClient:
-    """Implements `ralnode.api.BlockClient`."""
+    """The `ralnode.api.BlockClient` for one HTTP server. It stops asking for CAR streams once the server has given
+    none.
+    """
 
     at_once = THREADS
 
@@ -84,5 +86,5 @@ class _Gatherer:
 
 
 def _close(pieces: Generator[bytes, None, None]) -> None:
-    with suppress(ValueError):  # another thread is at it still; it ends with its connection
+    with suppress(ValueError):  # another thread still reads the stream, which ends with its connection
         pieces.close()

@@ -46,13 +46,13 @@ from ralnode_import.pull.carstream import CarStream
 LOOKUP_KEYS_MAX: Final = 16_384
 """The most leaves to look up in the store at once. It exceeds the number that can be on their way into the store."""
 NODES_READ: Final = 16
-"""Nodes read from the store at once: 32 MiB at most."""
+"""The number of DAG nodes that are read from the store at once, which take 32 MiB at most."""
 NODES_WAITING_MAX: Final = 500_000
 """The most unvisited nodes, which take 60 MB. Above a tenth of this, nodes are visited one at a time, depth first."""
 CARS_BROKEN_MAX: Final = 3
 """After this many broken or invalid CAR streams, a pull fetches single blocks only."""
 _INLINE_BYTES: Final = 4096
-"""Blocks that are decoded on the event loop."""
+"""The size up to which a block is decoded on the event loop instead of in a thread."""
 T = TypeVar("T")
 
 
@@ -111,6 +111,7 @@ class Pull:
         return replace(added_by_root(root, dag, options, self._top), transaction=self._transaction)
 
     async def _fetch(self, root: bytes) -> Dag:
+        """Fetch the interior nodes and then the leaves, and return the DAG."""
         try:
             await self._fetch_interior(self._root)
             await self._transaction.flush()
@@ -122,7 +123,7 @@ class Pull:
                 await self._transaction.admit(size)
             await self._fetch_leaves(dag.leaves)
         finally:
-            await self._transaction.flush(waits=False)  # what came stays as cache, whatever has failed
+            await self._transaction.flush(waits=False)  # the blocks that have arrived stay cached, whatever has failed
         await self._transaction.flush()
         return dag
 
@@ -165,6 +166,7 @@ class Pull:
             await _cancel(in_flight)
 
     async def _read_stored(self, nodes: Sequence[_Node]) -> Sequence[bytes | None]:
+        """Return each node's block from the store or from its inline CID, or None if it is missing."""
         inline = [cids.identity_data(node.key) for node in nodes]
         stored = iter(
             await self._transaction.get_many([n.key for n, data in zip(nodes, inline, strict=True) if data is None])
@@ -192,7 +194,7 @@ class Pull:
             async with aclosing(pieces):
                 async for piece in pieces:
                     blocks = await asyncio.to_thread(stream.feed, piece)
-                    block = stream.root_block  # of a piece that raised nothing
+                    block = stream.root_block  # taken only after `feed` has accepted the whole piece
                     if block is not None:
                         await self._admit_root(root, block)
                         if self._is_short_of_room:
@@ -204,7 +206,7 @@ class Pull:
         except (PeerError, DagError):
             self._cars_left -= 1
         async with self._writing:
-            await self._transaction.flush()  # or what is below would be asked for again
+            await self._transaction.flush()  # otherwise the blocks below the root would be requested again
         return block
 
     async def _admit_root(self, key: BlockKey, block: bytes) -> None:
@@ -233,6 +235,7 @@ class Pull:
         return tally.measurement
 
     def _check_content(self, size_bytes: int) -> None:
+        """Raise RefusedError if the caller has named another size for the content."""
         if self._size_bytes is not None and size_bytes != self._size_bytes:
             raise RefusedError(f"it has {size_bytes:,} bytes, and should have {self._size_bytes:,}. It was not added")
 
@@ -266,11 +269,11 @@ class Pull:
             self._set_progress(self._done_bytes + here_bytes, self._total_bytes)
             for each in wanted:
                 yield each
-            asked = set(part)  # those of the part before may be on their way; of older ones the store knows
+            asked = set(part)  # this part's leaves may still be in flight; the store knows of older ones
 
     async def _fetch_leaf(self, key: BlockKey, stated_bytes: int | None) -> None:
-        """Fetch and store one leaf, and check its size. A `stated_bytes` size of 0 is ignored, since some tools write that
-        for a file in a folder.
+        """Fetch and store one leaf, and check it against the size that its parent states. A stated size of 0 is
+        ignored, since some tools write that for a file in a folder.
         """
         block = await self._client.block(key)
         if stated_bytes and cids.codec_of(key) == cids.RAW and len(block) != stated_bytes:
@@ -320,6 +323,8 @@ class Pull:
 
 
 class _Node(NamedTuple):
+    """A dag-pb block that has to be visited, and its distance from the root."""
+
     key: BlockKey
     depth: int
 

@@ -20,14 +20,16 @@ from ralnode_import.pull.gateway import GatewayClient
 from ralnode_import.pull.pull import Pull
 
 ANYONE: Final = "ipfs"
-"""The place that stands for whoever has it."""
+"""The place that stands for any IPFS node that has the content."""
 KUBO: Final = "kubo+"
-"""Before the URL of a Kubo's RPC."""
+"""The prefix that marks a URL as the RPC address of a Kubo."""
 PLACES_MAX: Final = 64
 
 
 class Puller:
-    """`services`: those of the node, among which one may be a `BlockSource`."""
+    """The starter of pulls for one node. `services` are the node's gateways, of which one may be a `BlockSource` that
+    reaches IPFS nodes.
+    """
 
     def __init__(self, writes: WritePath, services: Sequence[object]) -> None:
         self._writes = writes
@@ -44,7 +46,9 @@ class Puller:
         dialled: str = "",
         size_bytes: int | None = None,
     ) -> Added:
-        """`places` and `dialled`: see `NodeApi.pull`; `size_bytes`: see `Pull.run`. Raises UsageError for places that are none, and what `Pull.run` raises."""
+        """Fetch the DAG below `root`, and return the add to publish. `NodeApi.pull` explains `places` and `dialled`,
+        and `Pull.run` explains `size_bytes` and the errors. Invalid places raise UsageError.
+        """
         client, silent_seconds = self._client(root, places, insecure=insecure, dialled=dialled)
         try:
             return await Pull(self._writes, client, options, report, silent_seconds).run(root, size_bytes)
@@ -80,6 +84,7 @@ class Puller:
 
 
 def _over_http(root: bytes, url: str, *, insecure: bool, dialled: str) -> GatewayClient:
+    """Return a client for the URL of a trustless gateway or of a Kubo's RPC."""
     is_rpc = url.startswith(KUBO)
     address = GatewayAddress.parse(without_credentials(url).removeprefix(KUBO) if is_rpc else url)
     dialect, credentials = (KUBO_RPC, authorization_headers(url)) if is_rpc else (GATEWAY, {})
@@ -90,5 +95,6 @@ def _over_http(root: bytes, url: str, *, insecure: bool, dialled: str) -> Gatewa
 
 
 def _is_peer(place: str) -> bool:
+    """Tell whether a place looks like the multiaddress of an IPFS node, which ends in /p2p/PEER-ID."""
     parts = place.split("/")
     return len(parts) >= 5 and parts[0] == "" and parts[-2] == "p2p" and all(parts[1:]) and place.isprintable()

@@ -30,7 +30,7 @@ from ralnode_watch.reader.protocol import Entry, Message, to_bytes, to_text
 SOCKET_VARIABLE: Final = "WATCH_READER"
 GRANTS_VARIABLE: Final = "WATCH_GRANTS"
 _ANSWER_SECONDS: Final = 60.0
-"""A disk may take half of this to spin up."""
+"""The timeout for an answer of the reader. A disk may take half of this to spin up."""
 _UNANSWERED_MAX: Final = 3
 """Each connection that hangs keeps a process of the reader, so only this many are left behind for one folder."""
 _REMEDY: Final = "See `journalctl -u ralnode-reader`, then run: sudo systemctl restart ralnode-reader.socket"
@@ -50,14 +50,18 @@ class ReaderAddress:
 
     @classmethod
     def from_environment(cls, environ: Mapping[str, str]) -> ReaderAddress | None:
-        """Read what the node's unit sets; None for a node that was started in another way."""
+        """Read the address from the variables that the node's systemd unit sets. Return None for a node that was
+        started in another way.
+        """
         if environ.get(SOCKET_VARIABLE) and environ.get(GRANTS_VARIABLE):
             return cls(Path(environ[SOCKET_VARIABLE]), Path(environ[GRANTS_VARIABLE]))
         return None
 
 
 class ReaderConnection:
-    """Asks the reader about one folder, from any thread, and connects when needed. After a failure, all calls fail until `release`."""
+    """A thread-safe connection to the reader for one folder, which connects when needed. After a failure, all calls
+    fail until `release`.
+    """
 
     def __init__(self, address: ReaderAddress, folder: Path) -> None:
         self._address = address
@@ -75,7 +79,9 @@ class ReaderConnection:
             return self._connect()
 
     def ask(self, action: str, path: bytes, sent: int | None = None, **more: object) -> tuple[Message, int | None]:
-        """Return an answer and its descriptor. Raises what `unpack` does, ReaderError and MissingError."""
+        """Send a request, with the descriptor `sent` if given, and return the answer and its descriptor. Raises OSError
+        or WithheldError for the entry, and ReaderError or MissingError for the folder.
+        """
         with self._lock:
             while True:
                 if self._socket is None:
@@ -86,6 +92,7 @@ class ReaderConnection:
                 self._disconnect()
 
     def release(self) -> None:
+        """Disconnect and forget any failure. The next request connects again."""
         with self._lock:
             self._failure = ""
             self._disconnect()
@@ -140,6 +147,7 @@ class ReaderConnection:
         return answer, descriptor
 
     def _fail(self, cause: str) -> ReaderError:
+        """Disconnect, remember the failure for later calls, and return the error to raise."""
         self._disconnect()
         self._failure = f"cannot read the watched folder {self._folder}: {cause}"
         return ReaderError(self._failure)
@@ -174,7 +182,9 @@ def _has_ended(connection: socket.socket) -> bool:
 
 
 class ReaderFiles:
-    """Implements `FolderFiles` through the reader. The node cannot open these files by their paths, so none is linked."""
+    """The `FolderFiles` that reads a folder through the reader. The node cannot open these files by their paths, so
+    none is linked.
+    """
 
     can_link = False
 

@@ -1,6 +1,8 @@
-"""`ConfinedFolder`: answers a node's requests in a process whose root directory is the watched folder.
+"""This module answers a node's requests in a child process of the reader, whose root directory is the watched folder.
+server.py passes each request to `ConfinedFolder`.
 
-Each request walks down from the root, one name at a time, with the working directory as its cursor. No link is followed.
+Each request walks down from the root, one name at a time, with the working directory as its cursor. No link is
+followed.
 """
 
 from __future__ import annotations
@@ -23,7 +25,9 @@ from ralnode_watch.reader.protocol import NAMES_MAX, Entry, Message, to_bytes, t
 
 
 class ConfinedFolder:
-    """`mount_points` are those below the folder, relative to it."""
+    """A watched folder as the confined process sees it. `mount_points` are the mount points below the folder, relative
+    to it.
+    """
 
     def __init__(self, grant: Grant, mount_points: Collection[bytes]) -> None:
         self._grant = grant
@@ -94,6 +98,7 @@ class ConfinedFolder:
         return {"entry": entry}
 
     def _open(self, path: bytes) -> int:
+        """Return a read-only descriptor of a regular file that the grant covers. Raises OSError and WithheldError."""
         directory, name = split_local(path)
         self._walk(directory)
         self._privacy.check_name(name)
@@ -106,7 +111,9 @@ class ConfinedFolder:
         return descriptor
 
     def _open_ignore_file(self, directory: bytes) -> int:
-        """Open a directory's patterns. If they are withheld, the directory is unreadable, or its excluded files would be stored."""
+        """Open a directory's .ralignore. A withheld one raises OSError, so that the directory counts as unreadable;
+        otherwise its excluded files would be stored.
+        """
         self._walk(directory)
         if os.path.islink(IGNORE_FILE):
             raise OSError(errno.ELOOP, "its .ralignore is a symbolic link, which the service does not follow")
@@ -136,6 +143,7 @@ def describe_entry(name: bytes) -> Entry:
 
 
 def _plain_name(name: bytes) -> bytes:
+    """Return the name unchanged. Raise ValueError unless it is a single path component that leads down."""
     if name in (b"", b".", b"..") or b"/" in name:
         raise ValueError("a path must lead straight down")
     return name

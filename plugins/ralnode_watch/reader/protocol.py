@@ -1,6 +1,8 @@
-"""The messages between a node and the reader: a length, a JSON object, and at most one descriptor.
+"""This module defines the messages between a node (client.py) and the reader (server.py). A message is a length, a JSON
+object, and at most one file descriptor.
 
-Paths travel as Latin-1, which keeps every byte. A request names its `action`. An answer is the result, or has one of:
+Paths travel as Latin-1, which keeps every byte. A request names its `action`. An answer is the result, or has one of
+these keys:
 
     errno     a system call has failed for this entry
     withheld  the entry is not to be read; the value is a `Reason`
@@ -24,7 +26,7 @@ NAMES_MAX: Final = 256
 """The most entries that one request may ask about. Even with a cold cache, a disk answers for them within seconds."""
 REQUEST_BYTES_MAX: Final = 1 << 20
 ANSWER_BYTES_MAX: Final = 1 << 30
-"""Enough for the names of a directory with ten million entries."""
+"""The size limit of an answer, which is enough for the names of a directory with ten million entries."""
 _LENGTH: Final = struct.Struct("!I")
 
 

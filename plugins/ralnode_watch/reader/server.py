@@ -27,7 +27,7 @@ from ralnode_watch.reader.folder import ConfinedFolder, describe_entry
 from ralnode_watch.reader.protocol import Message, to_text
 
 _UCRED: Final = struct.Struct("iII")
-"""Process, user and group; see unix(7)."""
+"""The layout of SO_PEERCRED: process, user and group ID; see unix(7)."""
 
 
 def main(grants_dir: Path) -> None:
@@ -56,6 +56,7 @@ def _run_child(connection: socket.socket, grants_dir: Path) -> NoReturn:
 
 
 def _serve(connection: socket.socket, grants_dir: Path) -> None:
+    """Answer the requests of one connection until it closes, a request is refused, or root changes the grants."""
     try:
         request, _ = protocol.receive(connection, protocol.REQUEST_BYTES_MAX)
         path, grant, version = _find_grant(request, grants_dir)
@@ -102,6 +103,9 @@ def _greet(connection: socket.socket, path: Path, grant: Grant) -> ConfinedFolde
 
 
 def _find_grant(request: Message, grants_dir: Path) -> tuple[Path, Grant, GrantsVersion]:
+    """Return the folder that the first request names, its grant, and the version of the grants file. Raise RefusedError
+    if root has not granted the folder.
+    """
     if request["version"] != protocol.VERSION:
         raise RefusedError("the reader is of another release. Run: sudo systemctl restart ralnode-reader")
     name, path = request["grants"], Path(request["folder"])
