@@ -36,7 +36,7 @@ class DagCache:
         dag = self._dags.get(root)
         if dag is not None:
             self._dags.move_to_end(root)
-            self._watch_oversize()
+            self._restart_idle_timer()
         return dag
 
     def put(self, root: Root, dag: Dag) -> None:
@@ -45,14 +45,14 @@ class DagCache:
         self._size_bytes += _memory_bytes(dag)
         while self._size_bytes > self._size_bytes_max and len(self._dags) > 1:
             self.forget(next(iter(self._dags)))
-        self._watch_oversize()
+        self._restart_idle_timer()
 
     def forget(self, root: Root) -> None:
         dag = self._dags.pop(root, None)
         if dag is not None:
             self._size_bytes -= _memory_bytes(dag)
 
-    def _watch_oversize(self) -> None:
+    def _restart_idle_timer(self) -> None:
         """Restarts the time after which a tree that is too large is dropped."""
         if self._size_bytes > self._size_bytes_max:
             if self._timer is not None:

@@ -54,7 +54,7 @@ class Fetches:
         self._limit = limit
         self._inbox = inbox
         self._tasks = tasks
-        self._stored = stored
+        self._on_usage_changed = stored
         self._copy_retry_seconds = copy_retry_seconds
         self._slots = asyncio.Semaphore(FETCH_TASKS_MAX)
         self._budget = MemoryBudget()
@@ -92,7 +92,7 @@ class Fetches:
         work.close()
         del self._running[number]
         ended = self._outcomes.pop(number, FetchEnded(number, reason="cancelled"))
-        self._stored()
+        self._on_usage_changed()
         if not self._inbox.offer(ended):
             self._tasks.spawn("fetch ended", self._inbox.put(ended))
 
@@ -142,7 +142,7 @@ class Fetches:
 
     def _writer(self, task: int, reservation: Reservation) -> GroupWriter:
         async def stored(keys: Sequence[BlockKey], size_bytes: int) -> None:
-            self._stored()
+            self._on_usage_changed()
             await self._inbox.put(BlocksStored(task, cid.short_keys(keys), size_bytes))
 
         return GroupWriter(self._storage, reservation, stored, budget=self._budget)

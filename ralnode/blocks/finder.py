@@ -140,7 +140,7 @@ class BlockFinder:
         found, failure = await self._hedge.read(wanted.keys, from_store, from_others)
         if missing := [key for key in wanted.keys if found.get(key) is None]:
             wanted = replace(wanted, source=self._engine.files.get(root)) if root else wanted
-            reason = self._out_of_reach(wanted, missing)
+            reason = self._unavailable_reason(wanted, missing)
             if failure is not None:
                 reason = f"{_cannot_read(wanted, missing)}: no other machine has sent it, and here {str(failure).rstrip('.')}"
             raise UnavailableError(reason)
@@ -186,7 +186,7 @@ class BlockFinder:
             except (PeerError, UnavailableError, LocalError, TimeoutError):
                 return False
 
-        peers = self._everybody()
+        peers = self._live_peers()
         answers = await asyncio.gather(*map(has_it, peers))
         return [peer.id for peer, is_there in zip(peers, answers, strict=True) if is_there and peer.id]
 
@@ -194,7 +194,7 @@ class BlockFinder:
         self, keys: Keys, seen: Mapping[bytes, int] | None = None, *, is_urgent: bool = False
     ) -> Mapping[NodeId, HaveResponse]:
         """What each peer that answers in time has of these blocks. `keys` ascending. `seen`: only who knows as much may speak of copies."""
-        peers = _rotated(self._everybody(), next(self._turn))
+        peers = _rotated(self._live_peers(), next(self._turn))
         peers = peers[:_ASKED_AT_ONCE_MAX] if seen is None else peers  # a count of copies needs every answer
         answers = await asyncio.gather(*(self.ask_about(peer, keys, seen, is_urgent=is_urgent) for peer in peers))
         return {peer.id: found for peer, found in zip(peers, answers, strict=True) if peer.id and found is not None}
@@ -203,17 +203,17 @@ class BlockFinder:
         self, peer: Peer, keys: Keys, seen: Mapping[bytes, int] | None, *, is_urgent: bool = False
     ) -> HaveResponse | None:
         """Ask one peer which of these blocks it has; None when it does not answer in time."""
-        patience, asked_at = current_breaker(), _now()
-        if peer.id in patience.skipped(asked_at):
+        breaker, asked_at = current_breaker(), _now()
+        if peer.id in breaker.skipped(asked_at):
             return None
         try:
             async with asyncio.timeout(_ASKED_SECONDS_MAX):
                 _, _, body = await self._transport.sync(peer, encode_request(HaveRequest(keys, seen, is_urgent)))
             answer = decode_response(body, len(keys))
         except (PeerError, UnavailableError, LocalError, TimeoutError, ValueError):
-            patience.failed(peer.id, "have", asked_at, _now())
+            breaker.failed(peer.id, "have", asked_at, _now())
             return None
-        patience.answered(peer.id, "have")
+        breaker.answered(peer.id, "have")
         return answer
 
     # --- from others ------------------------------------------------------------------------------------------------
@@ -237,10 +237,10 @@ class BlockFinder:
         found.update(await self._search(_Search(holders)))
         still = [key for key in lacking if found[key] is None]
         if still:
-            found.update(await self._search(_Search(await self._look_everywhere(still))))
+            found.update(await self._search(_Search(await self._ask_all_peers(still))))
         return found
 
-    async def _look_everywhere(self, keys: Sequence[BlockKey]) -> Mapping[BlockKey, Sequence[Peer]]:
+    async def _ask_all_peers(self, keys: Sequence[BlockKey]) -> Mapping[BlockKey, Sequence[Peer]]:
         """Return who may have each block. `have` tells only of leaves, so all who answer are named for what may be an interior node."""
         short = np.unique(cids.short_keys(keys))
         there = await self.who_has(short)
@@ -293,8 +293,8 @@ class BlockFinder:
 
     async def _receive(self, request: _Request, found: dict[BlockKey, bytes]) -> None:
         """Takes what comes; a failure leaves the rest to others."""
-        patience = current_breaker()
-        if request.peer.id in patience.skipped(_now()):
+        breaker = current_breaker()
+        if request.peer.id in breaker.skipped(_now()):
             return
         stream = with_limits(self._transport.fetch_blocks(request.peer, cids.short_keys(request.keys)))
         try:
@@ -304,9 +304,9 @@ class BlockFinder:
                     request.received_count += len(batch)
                     found.update({block.key: block.data for block in batch})
         except (PeerError, UnavailableError, LocalError):
-            patience.failed(request.peer.id, "fetch", request.heard_at, _now())
+            breaker.failed(request.peer.id, "fetch", request.heard_at, _now())
         else:
-            patience.answered(request.peer.id, "fetch")
+            breaker.answered(request.peer.id, "fetch")
 
     def _is_silent(self, request: _Request) -> bool:
         """Whether nothing has come for so long that others should be asked, also by the reads that follow."""
@@ -320,7 +320,7 @@ class BlockFinder:
 
     # --- words ------------------------------------------------------------------------------------------------------
 
-    def _out_of_reach(self, wanted: WantedBlocks, missing: Sequence[BlockKey]) -> str:
+    def _unavailable_reason(self, wanted: WantedBlocks, missing: Sequence[BlockKey]) -> str:
         source, block, what = wanted.source, f"block {cids.to_text(missing[0])}", _cannot_read(wanted, missing)
         if wanted.is_local_only:
             return f"{what}: {block} is not on this node, and no other was to be asked"
@@ -340,7 +340,7 @@ class BlockFinder:
             )
         return f"{what}: {nobody}. `ralnode status` names those that are offline"
 
-    def _everybody(self) -> Sequence[Peer]:
+    def _live_peers(self) -> Sequence[Peer]:
         return [self._engine.peer(node) for node in self._engine.live() if node != self._engine.me.id]
 
 

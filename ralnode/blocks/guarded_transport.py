@@ -20,25 +20,25 @@ class GuardedTransport:
 
     def __init__(self, transport: Transport, border: PeerFaultBoundary) -> None:
         self._transport = transport
-        self._border = border
+        self._boundary = border
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._transport, name)
 
     async def sync(self, peer: Peer, body: bytes) -> tuple[NodeId, Address, bytes]:
-        with self._border.around():
+        with self._boundary.around():
             return await self._transport.sync(peer, body)
 
     async def command(self, peer: Peer, body: bytes) -> bytes:
-        with self._border.around():
+        with self._boundary.around():
             return await self._transport.command(peer, body)
 
     async def has_block(self, peer: Peer, key: BlockKey) -> bool:
-        with self._border.around():
+        with self._boundary.around():
             return await self._transport.has_block(peer, key)
 
     async def fetch_block(self, peer: Peer, key: BlockKey) -> bytes | None:
-        with self._border.around():
+        with self._boundary.around():
             return await self._transport.fetch_block(peer, key)
 
     def fetch_blocks(self, peer: Peer, keys: Keys) -> AsyncIterator[Sequence[Block]]:
@@ -53,7 +53,7 @@ class GuardedTransport:
     async def _guarded(self, stream: AsyncIterator[Sequence[Block]]) -> AsyncGenerator[Sequence[Block], None]:
         """Closes `stream` when it is left early."""
         try:
-            with self._border.around():
+            with self._boundary.around():
                 async for batch in stream:
                     yield batch
                     del batch  # so that it is not held while the next one is awaited

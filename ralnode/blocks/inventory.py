@@ -70,7 +70,7 @@ class LostBlocks:
     """`Storage.open`'s on_lost, which may come before there is anybody to tell."""
 
     def __init__(self) -> None:
-        self.news = asyncio.Event()
+        self.has_changes = asyncio.Event()
         self._keys: list[BlockKey] = []
         self._lost_count = 0
 
@@ -81,13 +81,13 @@ class LostBlocks:
     def add_unlinked(self, keys: Sequence[BlockKey]) -> None:
         """Add blocks whose links were dropped on purpose. The engine must hear of them, but they are no loss."""
         self._keys += keys
-        self.news.set()
+        self.has_changes.set()
 
     def take(self) -> tuple[Sequence[BlockKey], int]:
         """Return the blocks that have gone since the last call, and how many of them were lost."""
         taken = self._keys, self._lost_count
         self._keys, self._lost_count = [], 0
-        self.news.clear()
+        self.has_changes.clear()
         return taken
 
 
@@ -111,8 +111,8 @@ class Inventory:
         self._inbox = inbox
         self._tasks = tasks
         self._guard = guard
-        self._say = say
-        self._stored = stored
+        self._log_event = say
+        self._on_usage_changed = stored
         self._held = held
         self._interior_slots = asyncio.Semaphore(INTERIOR_TASKS_MAX)
         self._interiors: dict[asyncio.Task[None], FetchInterior] = {}
@@ -151,7 +151,7 @@ class Inventory:
         except (RalnodeError, OSError) as error:
             peer = None if isinstance(error, LocalError | OSError) else effect.peer.id
             fault, reason = isinstance(error, BadBlockError), str(error) or type(error).__name__
-        self._stored()
+        self._on_usage_changed()
         missing = set(_roots(lacking))
         if stored := tuple(root for root in _roots(effect.sources) if root not in missing):
             await self._inbox.put(InteriorStored(stored))
@@ -195,13 +195,13 @@ class Inventory:
     async def watch(self, lost: LostBlocks) -> None:
         """Never returns. Tells the engine which blocks turned out to be damaged, or whose file has changed."""
         while True:
-            await lost.news.wait()
+            await lost.has_changes.wait()
             await asyncio.sleep(LOST_SECONDS)
             keys, lost_count = lost.take()
             if lost_count:
                 blocks = "1 block here was" if lost_count == 1 else f"{lost_count:,} blocks here were"
-                self._say("warning", f"{blocks} lost (damaged, or their file has changed); fetching again")
-            self._stored()
+                self._log_event("warning", f"{blocks} lost (damaged, or their file has changed); fetching again")
+            self._on_usage_changed()
             await self._inbox.put(BlocksGone(cid.short_keys(keys)))
 
     # --- copies and cache -------------------------------------------------------------------------------------------
@@ -217,8 +217,8 @@ class Inventory:
             gone = set(await self._storage.keep(keys))
             kept = np.unique(cid.short_keys(key for key in keys if key not in gone))
         except StorageError as error:
-            self._say("warning", f"cached blocks could not be kept: {error}")
-        self._stored()
+            self._log_event("warning", f"cached blocks could not be kept: {error}")
+        self._on_usage_changed()
         await self._inbox.put(BlocksKept(kept, np.setdiff1d(effect.keys, kept, assume_unique=True)))
 
     def begin_evicted(self, effect: FindEvicted) -> None:
@@ -233,9 +233,9 @@ class Inventory:
         await self._inbox.put(EvictedFound(np.concatenate(gone)))
 
     def begin_let_go(self, effect: ReleaseBlocks) -> None:
-        self._tasks.spawn("let go of blocks", self._let_go(effect, self._guard.watch()))
+        self._tasks.spawn("let go of blocks", self._release(effect, self._guard.watch()))
 
-    async def _let_go(self, effect: ReleaseBlocks, watch: RemovalWatch) -> None:
+    async def _release(self, effect: ReleaseBlocks, watch: RemovalWatch) -> None:
         keys: Keys = _NONE
         found: Sequence[BlockKey] = ()
         try:
@@ -245,14 +245,14 @@ class Inventory:
             with self._guard.removing(keys):
                 await self._storage.release([key for key in found if cid.short_key(key) in free])
         except StorageError as error:
-            keys = await self._no_copies(found)
-            self._say("warning", f"blocks that others have could not be let go of: {error}")
+            keys = await self._no_longer_replicas(found)
+            self._log_event("warning", f"blocks that others have could not be let go of: {error}")
         finally:
             watch.end()
-        self._stored()
+        self._on_usage_changed()
         await self._inbox.put(BlocksReleased(effect.number, keys))
 
-    async def _no_copies(self, keys: Sequence[BlockKey]) -> Keys:
+    async def _no_longer_replicas(self, keys: Sequence[BlockKey]) -> Keys:
         """Of a release that broke off: others must not be told that this is a copy when it is none any more."""
         try:
             held = await self._storage.held(keys)
@@ -277,10 +277,10 @@ class Inventory:
                     count += await self._storage.delete(gone)
                 keys = np.concatenate([keys, cid.short_keys(gone)])
         except StorageError as error:
-            self._say("warning", f"could not delete all blocks of what was removed ({count:,} are gone): {error}")
+            self._log_event("warning", f"could not delete all blocks of what was removed ({count:,} are gone): {error}")
         finally:
             watch.end()
-        self._stored()
+        self._on_usage_changed()
         await self._inbox.put(BlocksDeleted(effect.number, distinct(keys)))
 
     def begin_copies(self, _effect: ListCopies) -> None:

@@ -44,22 +44,22 @@ class ListCache:
         self._files: list[tuple[Root, Leaves, Keys]] = []
         self._leaf_count = 0
         self._frames: deque[BlockLists] = deque(maxlen=_WAITING_FRAMES_MAX)
-        self._news = asyncio.Event()
+        self._has_work = asyncio.Event()
 
     def exists(self) -> bool:
         """Tell whether there is something to recall. Blocking."""
         return self._held is not None and self._path.is_file()
 
-    async def recall(self, tell: Callable[[Event], None]) -> None:
+    async def recall(self, emit: Callable[[Event], None]) -> None:
         """Tell the saved lists, and then which blocks the store has. Raises StorageError."""
         if self._held is None:
             return
         async for lists, end in self._read():
             self._end, self._saved_count = end, self._saved_count + len(lists.roots)
-            tell(ListsRecalled(lists))
+            emit(ListsRecalled(lists))
         for first, last in key_ranges(self._storage.usage().block_count, RANGE_BLOCKS) if self._saved_count else ():
             held = await retry_while_disk_fails(self._storage, partial(self._held.held_between, first, last))
-            tell(HeldListed(first, last, *held))
+            emit(HeldListed(first, last, *held))
 
     def watch(self, events: Sequence[Event]) -> None:
         """Take note of the lists in events that the engine has handled."""
@@ -72,8 +72,8 @@ class ListCache:
     async def run(self) -> None:
         """Never returns. Call it after `recall`."""
         while True:
-            await self._news.wait()
-            self._news.clear()
+            await self._has_work.wait()
+            self._has_work.clear()
             with suppress(StorageError, OSError):
                 while self._frames:
                     lists = self._frames.popleft()
@@ -88,7 +88,7 @@ class ListCache:
         if len(self._files) >= FRAME_FILES or self._leaf_count >= FRAME_LEAVES:
             self._frames.append(BlockLists.of(self._files))
             self._files, self._leaf_count = [], 0
-            self._news.set()
+            self._has_work.set()
 
     async def _read(self) -> AsyncIterator[tuple[BlockLists, int]]:
         end = 0

@@ -139,13 +139,13 @@ class Reader:
         try:
             root = cids.parse(text)
         except ValueError:
-            raise await self.unknown(reference) from None
+            raise await self.not_found_error(reference) from None
         try:
             return await self.dag(root, rest, reference)
         except UnavailableError as error:  # with the CID as it was typed, not as blocks are known
             raise UnavailableError(str(error).replace(cids.to_text(cids.to_key(root)), text)) from error
 
-    async def unknown(self, reference: str) -> NotFoundError:
+    async def not_found_error(self, reference: str) -> NotFoundError:
         """Says what there is instead, as near as possible."""
         path = await self.resolve(reference.strip("/"))
         for missing in (*folders_above(path), path):

@@ -29,29 +29,29 @@ class Recoveries:
     def __init__(self) -> None:
         self._keys: list[BlockKey] = []
         self._is_rebuilt = False
-        self._news = asyncio.Event()
+        self._has_work = asyncio.Event()
 
     def note_blocks(self, keys: Sequence[BlockKey]) -> None:
         self._keys += keys
-        self._news.set()
+        self._has_work.set()
 
     def note_rebuild(self) -> None:
         self._is_rebuilt = True
-        self._news.set()
+        self._has_work.set()
 
     async def run(
         self, storage: Storage, table: BlockTable, inbox: Inbox, listed: Callable[[], Awaitable[None]]
     ) -> None:
         """Never returns. `listed` waits for the listings under way, whose older answers must reach the engine first."""
         while True:
-            await self._news.wait()
-            self._news.clear()
+            await self._has_work.wait()
+            self._has_work.clear()
             keys, is_rebuilt, self._keys, self._is_rebuilt = self._keys, self._is_rebuilt, [], False
             await asyncio.sleep(2 * LOST_SECONDS if keys else 0)  # the engine must hear of the loss first
             await listed()
             for start in range(0, len(keys), RANGE_BLOCKS):
                 await retry_while_disk_fails(
-                    storage, partial(_tell_held, storage, inbox, keys[start : start + RANGE_BLOCKS])
+                    storage, partial(_emit_held, storage, inbox, keys[start : start + RANGE_BLOCKS])
                 )
             if is_rebuilt:
                 await retry_while_disk_fails(storage, partial(_compare_all, storage, table, inbox))
@@ -66,7 +66,7 @@ def missed_blocks(engine: PoolView, keys: Sequence[BlockKey]) -> list[BlockKey]:
     return [key for key, is_missed in zip(keys, within(short, rows.keys[rows.are_missing]), strict=True) if is_missed]
 
 
-async def _tell_held(storage: Storage, inbox: Inbox, keys: Sequence[BlockKey]) -> None:
+async def _emit_held(storage: Storage, inbox: Inbox, keys: Sequence[BlockKey]) -> None:
     held = await states_of(storage, keys)
     await inbox.put(BlocksRecovered(cid.short_keys(keys)[held != ABSENT], held[held != ABSENT]))
 
@@ -76,15 +76,15 @@ async def _compare_all(storage: Storage, table: BlockTable, inbox: Inbox) -> Non
     for keys, _ in table.keys_where(lambda rows: np.ones(len(rows), bool)):
         before = table.held_of(keys)
         found = await storage.find(keys)
-        await _tell_gone(inbox, keys[before != ABSENT], found)
+        await _emit_gone(inbox, keys[before != ABSENT], found)
         are_new = within(cid.short_keys(found), keys[before != COPY])
         if new := [key for key, is_new in zip(found, are_new, strict=True) if is_new]:
-            await _tell_held(storage, inbox, new)
+            await _emit_held(storage, inbox, new)
     for first, last in key_ranges(len(table), RANGE_BLOCKS):
         interior = distinct(table.interior_between(first, last).keys)
-        await _tell_gone(inbox, interior, await storage.find(interior))
+        await _emit_gone(inbox, interior, await storage.find(interior))
 
 
-async def _tell_gone(inbox: Inbox, expected: Keys, found: Sequence[BlockKey]) -> None:
+async def _emit_gone(inbox: Inbox, expected: Keys, found: Sequence[BlockKey]) -> None:
     if len(gone := np.setdiff1d(expected, cid.short_keys(found))):
         await inbox.put(BlocksGone(gone))

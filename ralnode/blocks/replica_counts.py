@@ -17,7 +17,7 @@ from ralnode.engine.blockmap.key_sets import union
 from ralnode.engine.placement.space_offer import has_failed
 from ralnode.engine.pool_view import PoolView
 
-_LOOKS: Final = 20
+_ATTEMPTS: Final = 20
 """For blocks that no machine says it has: one of them may be busy, or copies on their way."""
 
 
@@ -63,7 +63,7 @@ class ReplicaCounter:
         """Of old versions that have got a name again: some machine that knows of it must have a copy of every block, since the old ones may
         expire at any moment. Raises UnavailableError."""
         left = set(roots)
-        for _ in range(_LOOKS):
+        for _ in range(_ATTEMPTS):
             left -= await self.whole(left)
             if not left:
                 return
@@ -80,7 +80,7 @@ class ReplicaCounter:
         for start in range(0, len(keys), KEYS_MAX):
             part = keys[start : start + KEYS_MAX]
             there = np.zeros(len(part), bool)
-            for _ in range(_LOOKS):
+            for _ in range(_ATTEMPTS):
                 for answer in (await self._finder.who_has(part)).values():
                     there |= answer.there
                 if there.all():

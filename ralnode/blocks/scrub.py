@@ -68,10 +68,10 @@ class VerifyJob:
         self._unix_ms = unix_ms
         self._rng = rng or random.SystemRandom()
         self._task: asyncio.Task[None] | None = None
-        self._going = asyncio.Event()
+        self._is_unpaused = asyncio.Event()
         self._changing = asyncio.Lock()
         """Held from before a check is ended until the next one is under way: two would read the whole disk at once."""
-        self._is_by_itself = False
+        self._is_scheduled = False
         self.state = VerifyState()
 
     # --- by itself
@@ -103,7 +103,7 @@ class VerifyJob:
         now, due = self._unix_ms(), self.state.due_unix_ms
         is_far = due > now + (1 + _SPREAD) * _INTERVAL_MS  # the clock was wrong when it was set
         if not self._is_running and not self._changing.locked() and (due <= now or is_far):
-            self._is_by_itself = True
+            self._is_scheduled = True
             position = self.state.progress.position
             self._begin(CHECK_BYTES_PER_SECOND, position, self.state.bad_count if position else 0)
 
@@ -116,10 +116,10 @@ class VerifyJob:
         """All blocks from the first on, also when the check that runs by itself is under way. Raises RefusedError when one
         that a person began is."""
         async with self._changing:
-            if self._is_running and not self._is_by_itself:
+            if self._is_running and not self._is_scheduled:
                 raise RefusedError("a check is already running. To see its progress: ralnode verify --progress")
             await self._end()
-            self._is_by_itself = False
+            self._is_scheduled = False
             self._begin(bytes_per_second, b"", 0)
 
     def pause(self) -> None:
@@ -128,7 +128,7 @@ class VerifyJob:
             raise RefusedError("the check is already paused. To continue: ralnode verify --resume")
         if self.state.state != "running":
             raise RefusedError("no check is running. Nothing was changed")
-        self._going.clear()
+        self._is_unpaused.clear()
         self.state = replace(self.state, state="paused")
 
     def resume(self) -> None:
@@ -136,7 +136,7 @@ class VerifyJob:
         if self.state.state != "paused":
             raise RefusedError("no check is paused. Nothing was changed")
         self.state = replace(self.state, state="running")
-        self._going.set()
+        self._is_unpaused.set()
 
     async def stop(self) -> None:
         """Ends it if it runs; it goes on by itself a day later. What was found bad stays found."""
@@ -170,7 +170,7 @@ class VerifyJob:
             "running", VerifyProgress(0, 0, 0, position=position), bad_count=bad_count,
             ended_unix_ms=self.state.ended_unix_ms, due_unix_ms=self._unix_ms(),
         )  # fmt: skip
-        self._going.set()
+        self._is_unpaused.set()
         self._task = asyncio.create_task(self._check(bytes_per_second, position), name="verify")
 
     async def _check(self, bytes_per_second: int | None, position: bytes) -> None:
@@ -185,7 +185,7 @@ class VerifyJob:
                 if loop.time() >= save_at:
                     await self._save()
                     save_at = loop.time() + CHECK_SAVE_SECONDS
-                await self._going.wait()
+                await self._is_unpaused.wait()
             has_checked = bool(position) or self.state.progress.checked_count > 0
             ended_unix_ms = self._unix_ms() if has_checked else self.state.ended_unix_ms
             self.state = replace(self.state, state="done", ended_unix_ms=ended_unix_ms, due_unix_ms=self._next_month())

@@ -103,13 +103,13 @@ class GroupWriter:
         """Returns when there is room for more. `then` is called when this and all that was added before is durable. Raises
         what storing an earlier group raised."""
         for block in blocks:
-            if self._is_enough():
+            if self._is_group_full():
                 await self.begin()
             self._group.blocks.append(block)
             self._group.size_bytes += len(block.data)
             self._budget.held_bytes += len(block.data)
         self._group.then += [then] if then is not None else []
-        if self._is_enough():
+        if self._is_group_full():
             await self.begin()
 
     async def finish(self) -> None:
@@ -117,7 +117,7 @@ class GroupWriter:
         await self.begin()
         await self._settle(0)
 
-    def _is_enough(self) -> bool:
+    def _is_group_full(self) -> bool:
         group = self._group
         is_large = group.size_bytes >= self._group_bytes or len(group.blocks) >= self._scale * PUT_BATCH_BLOCKS
         is_old = time.monotonic() - group.begun_at > self._scale * GROUP_SECONDS_MAX

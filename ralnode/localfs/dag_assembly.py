@@ -117,7 +117,7 @@ class DagAssembler:
         elif part.is_last and len(part.leaves) == 1 and self._file is None and not part.is_resumed:
             self._single_leaf(part, output)
         else:
-            self._leaves(part, output)
+            self._add_leaves(part, output)
 
     @staticmethod
     def _single_leaf(part: Part, output: AssemblerOutput) -> None:
@@ -130,7 +130,7 @@ class DagAssembler:
         output.made.append(IngestedFile(part.item, Built(*leaf), dag))
         output.file_count += 1
 
-    def _leaves(self, part: Part, output: AssemblerOutput) -> None:
+    def _add_leaves(self, part: Part, output: AssemblerOutput) -> None:
         file = self._file
         if file is None or file.item is not part.item:
             file = self._file = _OpenFile(part.item, self._profile)
@@ -139,15 +139,15 @@ class DagAssembler:
         file.slices += part.slices
         keys = b"".join([cids.to_key(leaf.cid) for leaf in part.leaves])
         file.dag.leaves.extend_known(keys, [leaf.stored_bytes for leaf in part.leaves])
-        self._interior(file, file.builder.add_all(part.leaves), output)
+        self._add_interior(file, file.builder.add_all(part.leaves), output)
         if part.is_resumed:
             file.leaf_count += len(part.leaves)
         else:
-            self._count(file, part.leaves, output)
+            self._emit_checkpoints(file, part.leaves, output)
         if part.is_last:
             self._end(file, output)
 
-    def _count(self, file: _OpenFile, leaves: Sequence[Leaf], output: AssemblerOutput) -> None:
+    def _emit_checkpoints(self, file: _OpenFile, leaves: Sequence[Leaf], output: AssemblerOutput) -> None:
         """Slices are handed out with the checkpoint that they belong to, so that its blocks are durable before it is."""
         file.waiting += leaves
         file.leaf_count += len(leaves)
@@ -155,19 +155,19 @@ class DagAssembler:
             number = (file.leaf_count - len(file.waiting)) // self._per_checkpoint
             output.checkpoints.append(Checkpoint(file.item, number, file.waiting[: self._per_checkpoint]))
             del file.waiting[: self._per_checkpoint]
-            self._hand_out(file, output)
+            self._emit_slices(file, output)
 
     def _end(self, file: _OpenFile, output: AssemblerOutput) -> None:
-        self._hand_out(file, output)
+        self._emit_slices(file, output)
         built, blocks = file.builder.finish()
-        self._interior(file, blocks, output)
+        self._add_interior(file, blocks, output)
         file.dag.content_bytes = built.content_bytes
         output.made.append(IngestedFile(file.item, built, file.dag))
         output.file_count += 1
         self._file = None
 
     @staticmethod
-    def _interior(file: _OpenFile, blocks: Sequence[Block], output: AssemblerOutput) -> None:
+    def _add_interior(file: _OpenFile, blocks: Sequence[Block], output: AssemblerOutput) -> None:
         output.blocks += blocks
         for block in blocks:
             if block.key not in file.interior:  # zeros lead to the same node again and again
@@ -176,7 +176,7 @@ class DagAssembler:
                 file.dag.interior_bytes += len(block.data)
 
     @staticmethod
-    def _hand_out(file: _OpenFile, output: AssemblerOutput) -> None:
+    def _emit_slices(file: _OpenFile, output: AssemblerOutput) -> None:
         if file.slices:
             output.runs.append(LinkedRun(file.item, file.slices))
             file.slices = []

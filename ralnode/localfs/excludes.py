@@ -34,7 +34,7 @@ class Excludes:
         """Compile patterns in gitignore syntax. A malformed one matches nothing; see `check_syntax`."""
         return cls(_compile(map(os.fsencode, patterns)), obeys_files=obeys_files)
 
-    def entering(self, folder: bytes, local_path: bytes) -> Excludes:
+    def enter_folder(self, folder: bytes, local_path: bytes) -> Excludes:
         """Add the `.ralignore` of a folder, given relative to the top and on disk. Raises OSError."""
         file = Path(os.fsdecode(local_path + b"/" + IGNORE_FILE))
         return self.with_file(folder, file.read_bytes()) if self.obeys_files and file.is_file() else self

@@ -111,7 +111,7 @@ class _Scan:
             with os.scandir(item.local_path) as found:
                 names = sorted((entry.name, entry.is_dir(follow_symlinks=False)) for entry in found)
             if self.selection and (IGNORE_FILE, False) in names:
-                excludes = excludes.entering(b"/".join(item.path), item.local_path)
+                excludes = excludes.enter_folder(b"/".join(item.path), item.local_path)
         yield item
         for name, is_folder in names:
             path, place = (*item.path, name), item.local_path + b"/" + name

@@ -129,7 +129,7 @@ async def test_lost_blocks_are_told_together_and_said_once(bench: Any, monkeypat
     assert [text for _level, text in bench.said] == [
         "3 blocks here were lost (damaged, or their file has changed); fetching again"
     ]
-    assert not lost.news.is_set()
+    assert not lost.has_changes.is_set()
 
 
 # --- copies and cache -------------------------------------------------------------------------------------------------

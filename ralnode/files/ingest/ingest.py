@@ -53,7 +53,7 @@ _NOTED_BYTES_MIN: Final = 16 * KIB
 """In a spooled add, or by itself. To note a smaller file costs as much as to read it again."""
 _LINKS_AHEAD: Final = 32
 """Small files are linked one by one; the store groups what waits."""
-_BEFORE_SECONDS: Final = 30.0
+_PREVIOUS_ADDS_SECONDS: Final = 30.0
 
 
 def _silent(_progress: object) -> None:
@@ -106,8 +106,8 @@ class Ingest:
     """One per node. Adds may run beside each other; each takes its own bounded memory."""
 
     def __init__(self, writes: WritePath, make_before: Callable[[AddOptions], PreviousAdds] | None = None) -> None:
-        self._make_before = make_before
-        self._before_last: tuple[AddOptions, float, PreviousAdds | None] | None = None
+        self._make_previous_adds = make_before
+        self._last_previous_adds: tuple[AddOptions, float, PreviousAdds | None] | None = None
         self._writes = writes
         self._storage = writes.storage
         self._measurer = LocalMeasurer(writes.admission)
@@ -166,7 +166,7 @@ class Ingest:
             jobs = make(entries, options.profile, add.checkpoints, self._hashing(add))
             added = await self._run(add, jobs, constant_measure(measurement))
         finally:
-            self._before_last = None
+            self._last_previous_adds = None
         if added is None:
             async for files in add.parts():
                 await add.checkpoints.published(files)
@@ -178,7 +178,7 @@ class Ingest:
     async def resume_offsets(self, files: Sequence[UploadFile], options: AddOptions = AddOptions()) -> list[int]:  # noqa: B008
         """How much of each file, from its beginning, need not be sent again: 0, a part, or all of it."""
         checkpoints = Checkpoints(
-            self._storage, options.profile, self._before(options), link=False, rereads=options.rereads
+            self._storage, options.profile, self._cached_previous_adds(options), link=False, rereads=options.rereads
         )
         return [await checkpoints.here_bytes(_asked_item(file)) for file in files]
 
@@ -189,7 +189,11 @@ class Ingest:
 
     def earlier(self, options: AddOptions) -> PreviousAdds | None:
         """Return the index of an explicit add from this machine's disks."""
-        return self._make_before(options) if self._make_before and options.origin and options.is_explicit else None
+        return (
+            self._make_previous_adds(options)
+            if self._make_previous_adds and options.origin and options.is_explicit
+            else None
+        )
 
     # --- one add, step by step --------------------------------------------------------------------------------------
 
@@ -199,7 +203,7 @@ class Ingest:
         checkpoints = Checkpoints(
             self._storage,
             options.profile,
-            self._before(options),
+            self._cached_previous_adds(options),
             link=options.link,
             bytes_min=bytes_min if options.notes_small_files else CHECKPOINT_BYTES,
             rereads=options.rereads,
@@ -209,15 +213,15 @@ class Ingest:
             add.made = SpooledFiles(spool, add.failed)
         return add
 
-    def _before(self, options: AddOptions) -> PreviousAdds | None:
+    def _cached_previous_adds(self, options: AddOptions) -> PreviousAdds | None:
         """A client asks about the files of one folder again and again, 256 at a time."""
         if (
             options.rereads or options.link or not options.is_explicit
         ):  # references are made again where they are lacking
             return None
-        last, now = self._before_last, time.monotonic()
-        if last is None or last[0] != options or now > last[1] + _BEFORE_SECONDS:
-            last = self._before_last = options, now, self.earlier(options)
+        last, now = self._last_previous_adds, time.monotonic()
+        if last is None or last[0] != options or now > last[1] + _PREVIOUS_ADDS_SECONDS:
+            last = self._last_previous_adds = options, now, self.earlier(options)
         return last[2]
 
     async def _run(self, add: _AddState, jobs: Jobs, measure_source: Measure | None) -> Added | None:
@@ -235,7 +239,7 @@ class Ingest:
         async with await self._writes.begin(add.options.place, size, options) as transaction:
             await self._store(add, jobs, transaction)
         async with transaction:  # the last checkpoints are saved by now
-            added = await self._whole(add, transaction)
+            added = await self._finish(add, transaction)
         if added is None:
             await transaction.abort()
         return added
@@ -294,7 +298,7 @@ class Ingest:
         if add.failed and not add.options.skips_failed:
             raise next(iter(add.failed.values()))
 
-    async def _whole(self, add: _AddState, transaction: WriteTransaction) -> Added | None:
+    async def _finish(self, add: _AddState, transaction: WriteTransaction) -> Added | None:
         """None when a block has gone that an earlier add had left."""
         options, made = add.options, add.made
         if isinstance(made, SpooledFiles):

@@ -78,7 +78,7 @@ async def linked_jobs(
     batch = _Batch(profile, hashing)
     async for entry in entries:
         try:
-            item = await asyncio.to_thread(_proven, entry)
+            item = await asyncio.to_thread(_verified_item, entry)
         except LocalError as error:
             failed[item_of(entry)] = LocalError(str(error))  # without the traceback, which keeps the lent file open
             continue
@@ -96,7 +96,7 @@ async def _local(item: Item, checkpoints: Checkpoints | None, batch: _Batch, len
             yield job
 
 
-def _proven(entry: UploadEntry) -> Item:
+def _verified_item(entry: UploadEntry) -> Item:
     """Raises UsageError when the file that was lent is not the one that is named, LocalError when we cannot read that."""
     item = item_of(entry)
     if item.kind != FILE:
@@ -178,7 +178,7 @@ async def _known(item: Item, checkpoints: Checkpoints | None) -> list[Part]:
     """What need not be read: all of the file, or its beginning."""
     if item.kind != FILE or checkpoints is None:
         return []
-    same = await checkpoints.before.content(item) if checkpoints.before is not None else None
+    same = await checkpoints.previous_adds.content(item) if checkpoints.previous_adds is not None else None
     if same is not None:
         return [Part(item, same=same)]
     built = await checkpoints.finished(item)

@@ -51,7 +51,7 @@ class Checkpoints:
         self,
         storage: Storage,
         profile: Profile,
-        before: PreviousAdds | None = None,
+        previous_adds: PreviousAdds | None = None,
         *,
         link: bool,
         bytes_min: int = 0,
@@ -62,7 +62,7 @@ class Checkpoints:
         """Notes that another add has left of files below `bytes_min`."""
         self._rereads = rereads
         self._bytes_min = bytes_min
-        self.before = before
+        self.previous_adds = previous_adds
         self._storage = storage
         self._profile = profile
         self._checkpoint_bytes = leaves_per_checkpoint(profile) * profile.chunk_bytes
@@ -106,7 +106,7 @@ class Checkpoints:
 
     async def here_bytes(self, item: Item) -> int:
         """How much of the file, from its beginning, need not be read again."""
-        is_same = self.before is not None and await self.before.content(item) is not None
+        is_same = self.previous_adds is not None and await self.previous_adds.content(item) is not None
         if is_same or await self.finished(item) is not None:
             return item.stamp.size_bytes
         return sum(leaf.content_bytes for leaf in await self.leaves(item))

@@ -45,13 +45,13 @@ class Staging:
         self._read = read
         self._turns = asyncio.Semaphore(_TURNS)
         self._options = WriteOptions(budget=MemoryBudget(_HELD_BYTES_MAX), under_way_max=_GROUPS_MAX)
-        self._cutter = Workers("upload cut")
+        self._hash_thread = Workers("upload cut")
         self._summer = Workers("upload md5")
         """One thread, so in order. It is the slowest step, and has the next chunks waiting."""
 
     def close(self) -> None:
         """After the last upload has ended or was cancelled."""
-        self._cutter.stop()
+        self._hash_thread.stop()
         self._summer.stop()
 
     async def stage(
@@ -112,7 +112,7 @@ class Staging:
         builder, md5 = FileBuilder(V1_2025), hashlib.md5(usedforsecurity=False)
 
         async def store(chunk: bytes) -> None:
-            await transaction.put(await self._cutter.run(partial(_cut, builder, chunk)))
+            await transaction.put(await self._hash_thread.run(partial(_cut, builder, chunk)))
 
         chunk = await chunks.next()
         while True:

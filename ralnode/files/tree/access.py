@@ -65,7 +65,7 @@ class NamespaceAccess:
         """Return the entry at a path. Raises NotFoundError that suggests similar names."""
         seen = await self.read(partial(ReadTransaction.stat, path=await self.reader.resolve(path.strip("/"))))
         if seen is None or not seen.path:
-            raise await self.reader.unknown(path)
+            raise await self.reader.not_found_error(path)
         return seen
 
     async def below(self, path: str) -> Sequence[Row]:
@@ -90,10 +90,10 @@ class NamespaceAccess:
         self.check_clock()
         result, path = await commit(lambda batch: (work(batch), synced_path(batch)))
         if path is not None:
-            await self.spread(path)
+            await self.wait_for_peers(path)
         return result
 
-    async def spread(self, path: str) -> None:
+    async def wait_for_peers(self, path: str) -> None:
         """Wait until every reachable machine knows all changes so far, such as that of `path`. Raises UnavailableError."""
         await wait_until_known(path, partial(self.copies.have_all_seen, dict(self._engine.seen())))
 

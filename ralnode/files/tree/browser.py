@@ -68,7 +68,7 @@ class Browser:
         if opened.kind != "directory":
             return FolderAnswer(path, is_folder=False)
         if not opened.cid:  # as it was at a time: what is in it has other names than this path and its own
-            raise await self._namespace.reader.unknown(path)
+            raise await self._namespace.reader.not_found_error(path)
         found: list[Listed] = []
         async with aclosing(opened.entries()) as entries:  # type: ignore[type-var]
             async for listed in entries:

@@ -118,7 +118,7 @@ class DamageIndex:
             above = await self._db.read(partial(ReadTransaction.stat, path=folder))
             if above is not None and above.row is not None and above.row.content.kind is Kind.DAG:
                 return folder
-        raise await self._reader.unknown(typed)
+        raise await self._reader.not_found_error(typed)
 
     async def _files_with(self, roots: Sequence[Root]) -> Sequence[_File]:
         runs = [

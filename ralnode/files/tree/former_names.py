@@ -40,9 +40,9 @@ class FormerNames:
         """
         capacities = [each.capacity_bytes for each in self._engine.nodes() if each.capacity_bytes]
         harmful_bytes = int(_HARMFUL_SHARE * min([*capacities, ROW_BYTES * limits.NAME_ROWS_MAX]))
-        paths = await self._burdened(path, min(_WORTHWHILE_BYTES, harmful_bytes), 0)
+        paths = await self._paths_worth_pruning(path, min(_WORTHWHILE_BYTES, harmful_bytes), 0)
         if paths and not await self._is_known_to_all():
-            paths = await self._burdened(path, harmful_bytes, _HARMFUL_SHARE)
+            paths = await self._paths_worth_pruning(path, harmful_bytes, _HARMFUL_SHARE)
         if not paths:
             return 0, 0
 
@@ -56,7 +56,7 @@ class FormerNames:
             await self._names.compact()
         return freed
 
-    async def _burdened(self, path: str, pool_bytes: int, quota_share: float) -> list[str]:
+    async def _paths_worth_pruning(self, path: str, pool_bytes: int, quota_share: float) -> list[str]:
         return await self._names.read(lambda names: paths_worth_pruning(names.table, path, pool_bytes, quota_share))
 
     async def _is_known_to_all(self) -> bool:

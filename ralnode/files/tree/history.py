@@ -25,7 +25,7 @@ from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.former_names import former_bytes
 from ralnode.namespace.write.restore import Restored, restore_as_of, restore_deleted
 
-_NAMED_MAX: Final = 5
+_EXAMPLE_PATHS_MAX: Final = 5
 """Paths that the answer of a restore gives as examples of each count."""
 _TAKEN: Final = "{} {} not restored, since a file is where a folder was, or the reverse"
 
@@ -51,7 +51,7 @@ class History:
             return LogAnswer(whole, versions)
         path, until_ms = await self._split_time(path)
         if until_ms is None:
-            raise await self._namespace.reader.unknown(path)
+            raise await self._namespace.reader.not_found_error(path)
         if not (versions := await self._namespace.read(partial(read, name=path, until_ms=until_ms))):
             raise NotFoundError(
                 f"nothing is kept of {path!r} from that time or before. Its versions: ralnode log {path_argument(path)}"
@@ -169,7 +169,7 @@ class History:
                 names.stat(path) or totals.version_totals(names.table, path)[0] or former_bytes(names.table, path)
             )
         ):
-            raise await self._namespace.reader.unknown(path)
+            raise await self._namespace.reader.not_found_error(path)
         answer, emptied_ms = await self._namespace.remove(work)
         name_count, name_bytes = await self._namespace.former_names.free(path, emptied_ms)
         return replace(answer, name_count=name_count, name_bytes=name_bytes)
@@ -197,22 +197,22 @@ def _restore_answer(
         len(files),
         sum(row.content.size_bytes for row in files),
         later_count=len(done.later),
-        later_paths=tuple(done.later[:_NAMED_MAX]),
+        later_paths=tuple(done.later[:_EXAMPLE_PATHS_MAX]),
         trashed_count=len(done.trashed),
-        trashed_paths=tuple(done.trashed[:_NAMED_MAX]),
+        trashed_paths=tuple(done.trashed[:_EXAMPLE_PATHS_MAX]),
         lost_count=len(lost),
-        lost_paths=tuple(lost[:_NAMED_MAX]),
+        lost_paths=tuple(lost[:_EXAMPLE_PATHS_MAX]),
         may_be_incomplete=done.may_be_incomplete,
         notes=tuple(notes),
         taken_count=len(done.taken),
-        taken_paths=tuple(done.taken[:_NAMED_MAX]),
+        taken_paths=tuple(done.taken[:_EXAMPLE_PATHS_MAX]),
     )
 
 
 def _counted(paths: Sequence[str], noun: str, words: str) -> str:
     """Put a count and its noun into `words`, and add the first few paths."""
-    more = f" and {len(paths) - _NAMED_MAX:,} more" if len(paths) > _NAMED_MAX else ""
-    return f"{words.format(f'{len(paths):,}', noun + 's' * (len(paths) != 1))}: {', '.join(paths[:_NAMED_MAX])}{more}"
+    more = f" and {len(paths) - _EXAMPLE_PATHS_MAX:,} more" if len(paths) > _EXAMPLE_PATHS_MAX else ""
+    return f"{words.format(f'{len(paths):,}', noun + 's' * (len(paths) != 1))}: {', '.join(paths[:_EXAMPLE_PATHS_MAX])}{more}"
 
 
 def _check_given(path: str) -> None:

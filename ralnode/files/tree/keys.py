@@ -28,15 +28,15 @@ class ProgramKeys:
         self._engine = engine
         self._namespace = namespace
         self._given: Mapping[str, GivenKey] = {}
-        self._made: Mapping[str, ProgramKey] = {}
+        self._derived: Mapping[str, ProgramKey] = {}
         """Of `_given`."""
 
     def all(self) -> Mapping[str, ProgramKey]:
         given = self._engine.files.keys
         if given is not self._given:
             good = {name: key for name, key in given.items() if _NAME.fullmatch(name) and key.scope in SCOPES}
-            self._given, self._made = given, {name: self._key(name, key) for name, key in good.items()}
-        return self._made
+            self._given, self._derived = given, {name: self._key(name, key) for name, key in good.items()}
+        return self._derived
 
     def _key(self, name: str, given: GivenKey) -> ProgramKey:
         raw = self._identity.derive("key for programs", f"{name} {given.salt}".encode(), _SECRET_BYTES)

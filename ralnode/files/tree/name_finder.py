@@ -100,7 +100,7 @@ class NameFinder:
                     f"{folder!r} came by its CID, so the names in it cannot be searched or counted. "
                     f"List them with: ralnode ls {path_argument(path)}"
                 )
-        return await self._namespace.reader.unknown(path)
+        return await self._namespace.reader.not_found_error(path)
 
 
 def parse_cursor(top: str, time_ms: int | None, start: str) -> tuple[int | None, str]:

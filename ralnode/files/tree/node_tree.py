@@ -56,9 +56,9 @@ from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 
 _FOLDER: Final = Content(Kind.FOLDER)
-_KNOWN_MAX: Final = 4096
+_STAT_CACHE_MAX: Final = 4096
 """Answers of `stat` that are remembered until any name changes: about 3 MiB, more with long names and facts."""
-_KNOWN_META_MAX: Final = 8
+_CACHED_META_MAX: Final = 8
 """Pairs of a file that is remembered. A program may give it hundreds, which take 34 KB."""
 
 
@@ -78,8 +78,8 @@ class NodeTree:
         self._contents = contents
         self._engine = engine
         self._now = now
-        self._known: dict[str, Item] = {}
-        self._known_at = 0
+        self._stat_cache: dict[str, Item] = {}
+        self._stat_cache_change_count = 0
         history = History(namespace, now)
         self._versions = FileVersions(namespace, contents)
         self.timeline = self._versions.timeline
@@ -121,11 +121,11 @@ class NodeTree:
 
     async def _present(self, path: str) -> Item | None:
         """Look up a path, cached until any name changes: programs ask again for each range that they read."""
-        if self._known_at != self._namespace.change_count or len(self._known) >= _KNOWN_MAX:
-            self._known, self._known_at = {}, self._namespace.change_count
-        known = self._known  # after a change it is another one, which this answer must not get into
+        if self._stat_cache_change_count != self._namespace.change_count or len(self._stat_cache) >= _STAT_CACHE_MAX:
+            self._stat_cache, self._stat_cache_change_count = {}, self._namespace.change_count
+        known = self._stat_cache  # after a change it is another one, which this answer must not get into
         found = known.get(path) or await self._namespace.read(partial(item_at, path=path))
-        if found is not None and len(found.facts.meta) <= _KNOWN_META_MAX:
+        if found is not None and len(found.facts.meta) <= _CACHED_META_MAX:
             known[path] = found
         return found
 
@@ -163,10 +163,12 @@ class NodeTree:
     async def open(self, file: Item, start: int = 0, end: int | None = None) -> AsyncGenerator[bytes, None]:
         end = file.size_bytes if end is None else min(end, file.size_bytes)
         pieces = (
-            _cut(self._namespace.reader.content(file.cid, start, end - start, file.path)) if start < end else _nothing()
+            _split_pieces(self._namespace.reader.content(file.cid, start, end - start, file.path))
+            if start < end
+            else _no_pieces()
         )
         first = await anext(pieces, b"")  # so that the caller hears of an error before it has answered
-        return _all(first, pieces)
+        return _prepend(first, pieces)
 
     # --- content ----------------------------------------------------------------------------------------------------
 
@@ -390,19 +392,19 @@ def _copy_folder(batch: WriteBatch, old: str, new: str, *, is_deep: bool) -> Non
 # --- pieces -----------------------------------------------------------------------------------------------------------
 
 
-async def _nothing() -> AsyncGenerator[bytes, None]:
+async def _no_pieces() -> AsyncGenerator[bytes, None]:
     return
     yield b""
 
 
-async def _cut(contents: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
+async def _split_pieces(contents: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
     async with aclosing(contents):
         async for content in contents:
             for start in range(0, len(content), MIB):
                 yield content[start : start + MIB]
 
 
-async def _all(first: bytes, pieces: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
+async def _prepend(first: bytes, pieces: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
     async with aclosing(pieces):
         if first:
             yield first

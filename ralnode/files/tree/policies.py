@@ -93,7 +93,7 @@ class PathPolicies:
         has_key = any(is_within(key.folder, path) for key in self._engine.files.keys.values())
         is_there = await self._namespace.read(partial(ReadTransaction.stat, path=path))
         if not (is_there or makes_folder or has_key or await self._namespace.expander.is_within(path)):
-            raise NotFoundError(f"{await self._namespace.reader.unknown(path)}. To make this folder: --create")
+            raise NotFoundError(f"{await self._namespace.reader.not_found_error(path)}. To make this folder: --create")
         if not (change or makes_folder):
             return await self.describe(path)
         await self._check_honoured(path, change)
@@ -109,7 +109,7 @@ class PathPolicies:
 
         await self._namespace.change(work)
         if change.get("sync"):  # or a write through another machine would not wait yet
-            await self._namespace.spread(path)
+            await self._namespace.wait_for_peers(path)
         return await self.describe(path)
 
     async def prepare(self, path: str, change: PolicyChange) -> None:

@@ -64,7 +64,7 @@ class FileVersions:
         if root:
             await self._namespace.copies.confirm([root])
         if has_sync:  # a mark alone touches no row of this path
-            await self._namespace.spread(path)
+            await self._namespace.wait_for_peers(path)
         return found
 
 

@@ -43,7 +43,7 @@ _HEADROOM_BYTES: Final = 6 * MIB
 """Left when spilling begins: a full machine could not even tell its peers what to take."""
 _MARGINS_BYTES: Final = (0, MIB // 4, MIB, 4 * MIB)
 """Reserved beside a group, in one attempt after the other."""
-_PATIENCE_SECONDS: Final = 600.0
+_WAIT_SECONDS_MAX: Final = 600.0
 """Without room for so long a write fails: nobody takes what is here."""
 _SETTLED_SECONDS: Final = 60.0
 """So long a write waits for machines to come back before it is refused."""
@@ -271,7 +271,7 @@ class Admission:
         content_room_bytes = usage.room_bytes - self._engine.table.figures().copy_bytes
         return size_bytes <= freeable_bytes + min(0, content_room_bytes) and not self._is_disk_full()
 
-    async def admit_stream(self, claim: SpaceRequest) -> None:
+    async def admit_stream(self, request: SpaceRequest) -> None:
         """Prepare for a stream whose upper bound does not fit here. If it fits the pool, peers take blocks at once.
 
         It first waits until the parts of failed writes are erased. The stream may repeat one of them, and would otherwise
@@ -283,16 +283,16 @@ class Admission:
                 break
             has_waited = True
             await asyncio.sleep(ROOM_SECONDS)
-        self._spiller.expect(claim.spill, claim.spill.unseen_bytes)
-        if not self.interrupted and self.lacking_bytes(claim.spill.unseen_bytes, claim.spill.copies) == 0:
-            await self._spiller.activate(claim.spill)
+        self._spiller.expect(request.spill, request.spill.unseen_bytes)
+        if not self.interrupted and self.lacking_bytes(request.spill.unseen_bytes, request.spill.copies) == 0:
+            await self._spiller.activate(request.spill)
 
-    async def admit_oversize(self, claim: SpaceRequest, size_bytes: int) -> None:
+    async def admit_oversize(self, request: SpaceRequest, size_bytes: int) -> None:
         """Admit a measured write that does not fit here now, if peers have the room or it can be made.
 
         Raises StorageFullError.
         """
-        destination, began = claim.destination, time.monotonic()
+        destination, began = request.destination, time.monotonic()
         yielding_bytes = sum(each.size_bytes for each in self.interrupted.values())
         if yielding_bytes and await self.fits_here(size_bytes - yielding_bytes):
             return
@@ -300,12 +300,12 @@ class Admission:
         await self._expire_trash()
         await self._storage.measure()  # the table of names may have shrunk a moment ago
         while not await self.fits_here(size_bytes):
-            lacking = self._lacking_for(claim.spill, size_bytes)
+            lacking = self._lacking_for(request.spill, size_bytes)
             freeable_bytes = sum(each.staged_bytes for each in await self._upload_evictor.candidates(destination.path))
             if lacking is None:
                 freeable_bytes += await self._trash.reclaimable_bytes(destination.path)
             elif not lacking or await self._can_free(lacking, destination.path):
-                await self._spiller.activate(claim.spill)
+                await self._spiller.activate(request.spill)
                 return
             if freeable_bytes and await self._would_fit_here(size_bytes, freeable_bytes):
                 return
@@ -313,7 +313,7 @@ class Admission:
                 if await self.fits_here(size_bytes):  # freed while the store was read
                     return
                 missing_bytes = lacking or self._lacking_here(size_bytes)
-                raise await self.refusal(destination, missing_bytes, can_link=claim.can_link)
+                raise await self.refusal(destination, missing_bytes, can_link=request.can_link)
             await asyncio.sleep(ROOM_SECONDS)
 
     async def refusal(
@@ -341,16 +341,16 @@ class Admission:
 
     # --- while blocks come ------------------------------------------------------------------------------------------
 
-    async def with_room(self, claim: SpaceRequest, blocks: Sequence[Block], put: Put) -> None:
+    async def with_room(self, request: SpaceRequest, blocks: Sequence[Block], put: Put) -> None:
         """Call `put` with room for a group of blocks, waiting while it is being made. Raises StorageFullError.
 
         A full store may refuse in spite of a reservation, since the names and the index grow without one.
         """
         for margin_bytes in _MARGINS_BYTES:
-            reservation = await self._reserve(claim, blocks, margin_bytes)
+            reservation = await self._reserve(request, blocks, margin_bytes)
             if not margin_bytes:
-                self._count(claim, blocks)
-            claim.storing_count += 1
+                self._count(request, blocks)
+            request.storing_count += 1
             try:
                 await put(reservation)
                 break
@@ -358,7 +358,7 @@ class Admission:
                 if not blocks or margin_bytes == _MARGINS_BYTES[-1]:  # the writer empties them once they are written
                     raise
             finally:
-                claim.storing_count -= 1
+                request.storing_count -= 1
                 await asyncio.shield(reservation.release())
 
     def _new_blocks(self, spill: Spill, blocks: Sequence[Block]) -> dict[int, int]:
@@ -368,39 +368,39 @@ class Admission:
         found = zip(keys.tolist(), sizes.tolist(), strict=True)
         return {key: size_bytes for key, size_bytes in found if size_bytes and key not in spill.new_sizes}
 
-    def _count(self, claim: SpaceRequest, blocks: Sequence[Block]) -> None:
+    def _count(self, request: SpaceRequest, blocks: Sequence[Block]) -> None:
         """Record that a group of blocks has got its room."""
-        spill, new = claim.spill, self._new_blocks(claim.spill, blocks)
+        spill, new = request.spill, self._new_blocks(request.spill, blocks)
         spill.count_new(new)
         spill.left_bytes = max(0, spill.left_bytes - sum(new.values()))
         spill.unseen_bytes = max(0, spill.unseen_bytes - _stored_bytes(blocks))
 
-    async def _reserve(self, claim: SpaceRequest, blocks: Sequence[Block], margin_bytes: int) -> Reservation:
+    async def _reserve(self, request: SpaceRequest, blocks: Sequence[Block], margin_bytes: int) -> Reservation:
         size_bytes = _stored_bytes(blocks) + margin_bytes
         if self.interrupted and not await self.fits_here(size_bytes + _HEADROOM_BYTES):
             await self.drop_interrupted()
-        is_roomy = not claim.spill.is_active
+        is_roomy = not request.spill.is_active
         is_roomy = is_roomy and (not self._has_peers() or await self.fits_here(size_bytes + _HEADROOM_BYTES))
         if is_roomy and (reservation := await self.try_reserve(size_bytes)) is not None:
             return reservation
-        async with self._turn(claim):
-            return await self._wait_for_room(claim, blocks, margin_bytes)
+        async with self._turn(request):
+            return await self._wait_for_room(request, blocks, margin_bytes)
 
-    def withdraw(self, claim: SpaceRequest) -> None:
+    def withdraw(self, request: SpaceRequest) -> None:
         """Stop looking for room for a write that has failed."""
-        claim.is_withdrawn = True
+        request.is_withdrawn = True
         self._queue_moved.set()
 
-    def note_aborted(self, claim: SpaceRequest) -> None:
+    def note_aborted(self, request: SpaceRequest) -> None:
         """Record that the blocks of a write have been discarded."""
-        self._refused.pop(claim.spill.name, None)
+        self._refused.pop(request.spill.name, None)
 
     @asynccontextmanager
-    async def _turn(self, claim: SpaceRequest) -> AsyncIterator[None]:
+    async def _turn(self, request: SpaceRequest) -> AsyncIterator[None]:
         """Wait for the groups that came earlier. Those of a failed write do not: others may be waiting for its end."""
         self._queue.append(ticket := object())
         try:
-            while self._queue[0] is not ticket and not claim.is_withdrawn:
+            while self._queue[0] is not ticket and not request.is_withdrawn:
                 self._queue_moved.clear()
                 await self._queue_moved.wait()
             yield
@@ -408,8 +408,8 @@ class Admission:
             self._queue.remove(ticket)
             self._queue_moved.set()
 
-    async def _wait_for_room(self, claim: SpaceRequest, blocks: Sequence[Block], margin_bytes: int) -> Reservation:
-        spill, began = claim.spill, time.monotonic()
+    async def _wait_for_room(self, request: SpaceRequest, blocks: Sequence[Block], margin_bytes: int) -> Reservation:
+        spill, began = request.spill, time.monotonic()
         held = await self._storage.held([block.key for block in blocks])
         here = (Held.COPY,) if margin_bytes else (Held.COPY, Held.CACHED)  # cache may have gone since the first attempt
         absent = {block.key: block for block, how in zip(blocks, held, strict=True) if how not in here}
@@ -423,7 +423,7 @@ class Admission:
                     await self._spiller.publish(spill)
             if (reservation := await self.try_reserve(size_bytes)) is not None:
                 return reservation
-            if claim.storing_count and not claim.is_withdrawn:
+            if request.storing_count and not request.is_withdrawn:
                 await asyncio.sleep(ROOM_SECONDS / 10)
                 continue
             if await self.drop_interrupted():
@@ -433,20 +433,23 @@ class Admission:
             lacking = self._lacking_for(spill, needed_bytes)
             if not self._is_disk_full() or await self._disk_may_empty():
                 full_disk_seconds = max(full_disk_seconds, waited + _FREEING_SECONDS)
-            has_hope = not claim.is_withdrawn and waited < min(_PATIENCE_SECONDS, full_disk_seconds)
+            has_hope = not request.is_withdrawn and waited < min(_WAIT_SECONDS_MAX, full_disk_seconds)
             if has_hope and lacking == 0:
                 await self._spiller.publish_all(is_urgent=waited > 4 * ROOM_SECONDS)
-            elif not (has_hope and (self._may_grow() or await self._free_for(claim, needed_bytes))):
+            elif not (has_hope and (self._may_grow() or await self._free_for(request, needed_bytes))):
                 await self._storage.measure()
                 if (reservation := await self.try_reserve(size_bytes)) is not None:  # freed while the trash was read
                     return reservation
-                if not claim.is_withdrawn:
-                    claim.is_withdrawn = True
+                if not request.is_withdrawn:
+                    request.is_withdrawn = True
                     self._refused[spill.name] = time.monotonic() + _FREEING_SECONDS
                 rest_bytes = max(needed_bytes, spill.unseen_bytes)
                 missing_bytes = self._lacking_for(spill, rest_bytes) or self._lacking_here(max(size_bytes, rest_bytes))
                 raise await self.refusal(
-                    claim.destination, missing_bytes, can_link=claim.can_link, is_upper_bound=rest_bytes > needed_bytes
+                    request.destination,
+                    missing_bytes,
+                    can_link=request.can_link,
+                    is_upper_bound=rest_bytes > needed_bytes,
                 )
             await asyncio.sleep(ROOM_SECONDS)
 
@@ -524,12 +527,12 @@ class Admission:
         if idle and not await self.fits_here(size_bytes) and await self.fits_here(size_bytes - sum(sizes)):
             await self._upload_evictor.end(idle, sizes, self._lacking_here(size_bytes), "copies of files")
 
-    async def _free_for(self, claim: SpaceRequest, needed_bytes: int) -> bool:
+    async def _free_for(self, request: SpaceRequest, needed_bytes: int) -> bool:
         """End idle uploads or evict old trash, if the rest of a write can fit that way. Return whether room is coming.
 
         `needed_bytes` is the room that the write is sure to need.
         """
-        path, spill = claim.destination.path, claim.spill
+        path, spill = request.destination.path, request.spill
         rest_bytes = max(needed_bytes, spill.unseen_bytes)
         if await self._expire_trash() or await self._is_freeing():
             return True
@@ -548,7 +551,7 @@ class Admission:
             can_fit, to_free = lacking <= sum(sizes) + reclaimable, self._lacking_for(spill, step_bytes) or 0
         if not (can_fit and to_free and (any(sizes) or reclaimable)):
             return False
-        await self._check_may_evict(claim.destination, claim.most_charged_bytes)
+        await self._check_may_evict(request.destination, request.most_charged_bytes)
         if any(sizes):
             await self._upload_evictor.end(idle, sizes, to_free, path or "an upload")
             return True

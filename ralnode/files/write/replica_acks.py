@@ -37,7 +37,7 @@ class ReplicaAcks:
         self._reached: Mapping[bytes, int] | None = None
         """What all have confirmed since the last waiter came."""
         self._waiters: set[_Waiter] = set()
-        self._has_come = asyncio.Event()
+        self._has_new_waiter = asyncio.Event()
         self._asking: asyncio.Task[None] | None = None
 
     async def wait(self, wanted: Mapping[Root, int], check: Callable[[], None] = lambda: None) -> None:
@@ -47,7 +47,7 @@ class ReplicaAcks:
         """
         loop = asyncio.get_running_loop()
         self._waiters.add(waiter := _Waiter(wanted, check, loop.create_future()))
-        self._has_come.set()
+        self._has_new_waiter.set()
         self._asking = self._asking or loop.create_task(self._ask(), name="confirm writes", context=Context())
         try:
             await waiter.done
@@ -60,9 +60,9 @@ class ReplicaAcks:
     async def _ask(self) -> None:
         pause = FIRST_PAUSE_SECONDS
         while True:
-            if self._has_come.is_set():
+            if self._has_new_waiter.is_set():
                 pause, self._reached = FIRST_PAUSE_SECONDS, None
-            self._has_come.clear()
+            self._has_new_waiter.clear()
             group = _checked(list(self._waiters))
             try:
                 await self._ask_for(group, dict(self._seen()))
@@ -72,7 +72,7 @@ class ReplicaAcks:
                         waiter.done.set_exception(error)
             with suppress(TimeoutError):
                 async with asyncio.timeout(pause):
-                    await self._has_come.wait()
+                    await self._has_new_waiter.wait()
             pause = next_pause(pause)
 
     async def _ask_for(self, group: list[_Waiter], seen: Mapping[bytes, int]) -> None:

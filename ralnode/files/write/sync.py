@@ -39,7 +39,7 @@ class SyncCommitter:
         spiller: Spiller,
         admission: Admission,
     ) -> None:
-        self._confirmations = ReplicaAcks(copies, engine.seen)
+        self._acks = ReplicaAcks(copies, engine.seen)
         self._names = names
         self._copies = copies
         self._committer = committer
@@ -104,7 +104,7 @@ class SyncCommitter:
         seconds = _TIMEOUT_SECONDS + sum(content.size_bytes for content in wanted) / _BYTES_PER_SECOND_MIN
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
-                await self._confirmations.wait({content.root: copies for content, copies in wanted.items()}, check)
+                await self._acks.wait({content.root: copies for content, copies in wanted.items()}, check)
                 return True
         return False
 

@@ -99,7 +99,7 @@ class WriteTransaction:
         self._writes = writes
         self._options = options
         self._spill = writes.spiller.open(destination.policy.copies, destination.policy.priority)
-        self._claim = SpaceRequest(destination, self._spill, can_link=options.can_link)
+        self._request = SpaceRequest(destination, self._spill, can_link=options.can_link)
         self._reservation: Reservation | None = None
         self._writer: GroupWriter | None = None
         self._keys = array("Q")
@@ -143,7 +143,7 @@ class WriteTransaction:
 
         It may be called again once more is known about the size.
         """
-        admission, claim = self._writes.admission, self._claim
+        admission, claim = self._writes.admission, self._request
         self._spill.unseen_bytes = size.stored_bytes
         claim.most_charged_bytes = most_charged_bytes(size.content_bytes, size.name_count)
         self._is_sized = bool(size.content_bytes)
@@ -188,7 +188,7 @@ class WriteTransaction:
         admission = self._writes.admission
         self._spill.unseen_bytes, self._spill.left_bytes = 0, size_bytes
         if not await (self._take_room(size_bytes) if may_reserve else admission.fits_here(size_bytes)):
-            await admission.admit_oversize(self._claim, size_bytes)
+            await admission.admit_oversize(self._request, size_bytes)
 
     def as_part(self, size_bytes: int) -> UploadPart:
         """Describe this transaction as a stored part. From now on it expires with its upload, not by itself."""
@@ -203,7 +203,7 @@ class WriteTransaction:
 
     def expect_whole_file(self, size_bytes: int) -> None:
         """Record the size of the file that this transaction joins from stored parts."""
-        self._claim.most_charged_bytes, self._is_sized = most_charged_bytes(size_bytes), True
+        self._request.most_charged_bytes, self._is_sized = most_charged_bytes(size_bytes), True
 
     async def put(self, blocks: Sequence[Block], then: Callable[[], None] | None = None) -> None:
         """Store verified blocks, one call at a time. `then` is called once they and all before them are durable."""
@@ -213,7 +213,7 @@ class WriteTransaction:
         leaves = leaves_among(blocks) if self._reservation is None else []
         self._put_bytes += sum(leaf.stored_bytes for leaf in leaves)
         if not self._is_sized:
-            self._claim.most_charged_bytes = most_charged_bytes(self._put_bytes)
+            self._request.most_charged_bytes = most_charged_bytes(self._put_bytes)
         if 0 < self._limit_bytes < self._put_bytes:
             await self._writes.admission.check_quotas(self.destination, self._put_bytes)
 
@@ -286,13 +286,13 @@ class WriteTransaction:
             group_bytes=_RESERVED_GROUP_BYTES if is_reserved else _GROUP_BYTES,
             budget=options.budget or MemoryBudget(_BUFFER_BYTES),
             staged=True,
-            with_room=None if is_reserved else partial(self._writes.admission.with_room, self._claim),
+            with_room=None if is_reserved else partial(self._writes.admission.with_room, self._request),
             under_way_max=options.under_way_max,
         )
 
     async def _end_storing(self, error: BaseException | None) -> None:
         if error is not None:
-            self._writes.admission.withdraw(self._claim)
+            self._writes.admission.withdraw(self._request)
         self.expires_at = time.monotonic() + UNCOMMITTED_SECONDS
         may_resume = self._options.is_resumable and not self.is_spilling and not isinstance(error, StorageFullError)
         writer, self._writer = self._writer, None
@@ -363,7 +363,7 @@ class WriteTransaction:
         with suppress(RalnodeError):  # staged blocks go by themselves after a day
             async for keys in self._close_and_list():
                 await self._writes.committer.discard(keys)
-        self._writes.admission.note_aborted(self._claim)
+        self._writes.admission.note_aborted(self._request)
 
     def close(self) -> Keys:
         """End the transaction and leave its blocks as they are, since a file has them. Return them. Idempotent."""

@@ -30,7 +30,7 @@ class IdleUpload(NamedTuple):
 
 
 class UploadEvictor:
-    """An upload gives way only to a write under exactly the same quotas. `say` takes a line for the event log."""
+    """An upload gives way only to a write under exactly the same quotas. `log_event` takes a line for the event log."""
 
     def __init__(
         self,
@@ -38,13 +38,13 @@ class UploadEvictor:
         destinations: Destinations,
         spiller: Spiller,
         engine: PoolView,
-        say: Callable[[str], None],
+        log_event: Callable[[str], None],
     ) -> None:
         self._uploads = uploads
         self._destinations = destinations
         self._spiller = spiller
         self._engine = engine
-        self._say = say
+        self._log_event = log_event
 
     async def candidates(self, path: str | None) -> list[IdleUpload]:
         """Return the uploads that may give way to a write to `path`, the longest idle first.
@@ -83,7 +83,9 @@ class UploadEvictor:
         if chosen:
             more = f" and {len(chosen) - 1:,} more" if len(chosen) > 1 else ""
             size = format_size(sum(each.size_bytes for each in chosen))
-            self._say(f"to make room for {purpose}, {size} of idle uploads were discarded: {chosen[0].path}{more}")
+            self._log_event(
+                f"to make room for {purpose}, {size} of idle uploads were discarded: {chosen[0].path}{more}"
+            )
             await self._uploads.end(chosen)
         return bool(chosen)
 
