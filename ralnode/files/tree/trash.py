@@ -60,10 +60,10 @@ class Trash:
         while True:
             await asyncio.sleep(_LOOK_SECONDS)
             with suppress(RalnodeError):  # the disk, or a peer: it is tried again
-                await self.look()
+                await self.expire()
                 await self._make_room_for_repair()
 
-    async def look(self) -> None:
+    async def expire(self) -> None:
         """Release holds, and let go of what is kept no longer."""
         async with self._keeping_up:
             now = self._clock()
@@ -79,12 +79,12 @@ class Trash:
     async def wait_for_release(self, path: str) -> None:
         """Look, and go on for some seconds while a version of this file is held and peers may be copying the next."""
         deadline = self._clock().seconds + _RELEASE_SECONDS
-        await self.look()
+        await self.expire()
         while len(self._engine.live()) > 1 and self._clock().seconds < deadline:
             if not await self._namespace_db.read(lambda names: any(row.is_held for row in names.versions_at(path))):
                 return
             await asyncio.sleep(ROOM_SECONDS)
-            await self.look()
+            await self.expire()
 
     async def release_holds(self) -> None:
         """Release the versions whose successors have as many copies as the members, online or not, allow."""
@@ -116,7 +116,7 @@ class Trash:
                 size_bytes -= meanwhile
                 if size_bytes <= 0:
                     return True
-            await self.look()
+            await self.expire()
             victims = await self._victims(path)
             freed = self._freed_by(victims)
             count = int(np.searchsorted(np.cumsum(freed), max(1, size_bytes))) + 1

@@ -67,7 +67,7 @@ class InterruptedWrite:
 class Trash(Protocol):
     """What admission needs of files/tree/trash.py. Sizes are those of all copies, except for quotas."""
 
-    async def look(self) -> None: ...
+    async def expire(self) -> None: ...
 
     async def wait_for_release(self, path: str) -> None: ...
 
@@ -572,7 +572,7 @@ class Admission:
         """Let go of trash whose time is up. Return whether there was any."""
         before = self._engine.files.trash_bytes
         if before:
-            await self._trash.look()
+            await self._trash.expire()
         return self._engine.files.trash_bytes < before
 
     async def _is_freeing(self) -> bool:

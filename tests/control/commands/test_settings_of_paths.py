@@ -130,7 +130,7 @@ async def until_gone(node, path):
     async with asyncio.timeout(40):
         while path in await trashed(node):
             await asyncio.sleep(0.05)
-            await node.trash.look()
+            await node.trash.expire()
 
 
 async def test_the_trash_of_one_folder_is_emptied_alone(attic, cli):

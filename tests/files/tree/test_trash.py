@@ -55,7 +55,7 @@ class Bench:
         if self.others != 0:
             unix_ms = self.machine.now.unix_ms - (0 if self.others else 400 * DAY_MS)
             self.clocks.heard(self._peer.id, SyncBody(unix_ms=unix_ms), self.machine.now)
-        await self.trash.look()
+        await self.trash.expire()
         return self.machine.files.expired_ms // DAY_MS
 
     @property
