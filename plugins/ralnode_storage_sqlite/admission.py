@@ -10,8 +10,8 @@ from typing import Any
 from ralnode.api import BlockKey, StorageFullError
 from ralnode_storage_sqlite import carfile
 from ralnode_storage_sqlite.changes import Change, LinkFile, MoveBlocks, PutBlocks
-from ralnode_storage_sqlite.ledger import Cost
 from ralnode_storage_sqlite.parts import Parts
+from ralnode_storage_sqlite.space_account import Cost
 
 
 @dataclass(slots=True)

@@ -13,8 +13,8 @@ from ralnode.api import Block, BlockKey, FileSlice, StorageError
 from ralnode_storage_sqlite.cache import STAGED_MINUTES, Cache, released_until, staged_until
 from ralnode_storage_sqlite.disk import Stamp
 from ralnode_storage_sqlite.index import Place
-from ralnode_storage_sqlite.ledger import Reservation
 from ralnode_storage_sqlite.schema import PAGE_BYTES
+from ralnode_storage_sqlite.space_account import Reservation
 from ralnode_storage_sqlite.transaction import Transaction
 
 ROWS_PER_CHANGE: Final = 200

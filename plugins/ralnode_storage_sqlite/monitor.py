@@ -14,8 +14,8 @@ from typing import Final, TypeAlias, TypeVar
 from ralnode.api import StorageError
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.faults import CHECK_DISK, DiskHealth, UnreadableError
-from ralnode_storage_sqlite.home import Home
 from ralnode_storage_sqlite.probe import probe_reads, probe_segment, probe_writes
+from ralnode_storage_sqlite.store_dir import Home
 from ralnode_storage_sqlite.threads import Threads
 
 T = TypeVar("T")

@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from logging import Logger
 
+from ralnode_storage_sqlite.clean_shutdown import Audit
 from ralnode_storage_sqlite.disk import Disk
-from ralnode_storage_sqlite.home import Home
 from ralnode_storage_sqlite.index import Index
-from ralnode_storage_sqlite.ledger import Ledger
 from ralnode_storage_sqlite.options import SqliteOptions
-from ralnode_storage_sqlite.seal import Audit
 from ralnode_storage_sqlite.segments import SegmentWriter
+from ralnode_storage_sqlite.space_account import Ledger
+from ralnode_storage_sqlite.store_dir import Home
 from ralnode_storage_sqlite.table import SegmentTable
 from ralnode_storage_sqlite.threads import Threads
 from ralnode_storage_sqlite.verified import Verified

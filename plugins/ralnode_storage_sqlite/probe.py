@@ -10,9 +10,9 @@ from typing import Final
 from ralnode.api.disk_errors import describe, is_damage, is_full
 from ralnode.api.limits import MIB
 from ralnode_storage_sqlite.disk import Disk
-from ralnode_storage_sqlite.home import Home
 from ralnode_storage_sqlite.index import LinkedFile
 from ralnode_storage_sqlite.segments import segment_path
+from ralnode_storage_sqlite.store_dir import Home
 
 _SEGMENTS_MAX: Final = 3
 """One bad sector is not a bad disk."""

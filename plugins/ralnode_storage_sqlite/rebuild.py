@@ -20,11 +20,11 @@ from ralnode.api.disk_errors import ErrorClass, classify, describe, is_damage
 from ralnode.api.migrations import check_version
 from ralnode_storage_sqlite import schema
 from ralnode_storage_sqlite.disk import Disk, Stamp
-from ralnode_storage_sqlite.home import Home, unused
 from ralnode_storage_sqlite.index import LinkedFile
 from ralnode_storage_sqlite.probe import has_changed
-from ralnode_storage_sqlite.scanning import UNREADABLE, Progress, Scan, count_links, forget_lost_damage
+from ralnode_storage_sqlite.segment_scan import UNREADABLE, Progress, Scan, count_links, forget_lost_damage
 from ralnode_storage_sqlite.segments import segment_ids, segment_path
+from ralnode_storage_sqlite.store_dir import Home, unused
 
 _ROWS: Final = 1000
 

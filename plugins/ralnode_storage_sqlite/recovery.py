@@ -22,14 +22,14 @@ from ralnode.api.disk_errors import describe, is_damage
 from ralnode.api.limits import MIB
 from ralnode.api.migrations import check_version
 from ralnode_storage_sqlite import carfile, schema
+from ralnode_storage_sqlite.clean_shutdown import damage_in
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.faults import CHECK_DISK
-from ralnode_storage_sqlite.home import Home
 from ralnode_storage_sqlite.rebuild import Rebuild
-from ralnode_storage_sqlite.scanning import Progress, Scan, count_links, forget_lost_damage
 from ralnode_storage_sqlite.schema import Say
-from ralnode_storage_sqlite.seal import damage_in
+from ralnode_storage_sqlite.segment_scan import Progress, Scan, count_links, forget_lost_damage
 from ralnode_storage_sqlite.segments import segment_ids, segment_path
+from ralnode_storage_sqlite.store_dir import Home
 
 _SAY_SECONDS: Final = 10.0
 _CHECKPOINT_PAGES: Final = 1000
@@ -38,7 +38,7 @@ _CHECKPOINT_PAGES: Final = 1000
 class Check(Enum):
     """How far the pages of the index are checked before it is used."""
 
-    LATER = "the caller checks them: see seal.py"
+    LATER = "the caller checks them: see clean_shutdown.py"
     QUICK = "as at every start"
     THOROUGH = "SQLite has reported corruption"
     KNOWN_CORRUPT = "the index is known to be damaged"

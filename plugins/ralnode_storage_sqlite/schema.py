@@ -53,7 +53,7 @@ CREATE: Final = (
 
 
 class Generation(NamedTuple):
-    """Which index this is, and how old. The segments remember the last one that let bytes of theirs go (home.py), so that
+    """Which index this is, and how old. The segments remember the last one that let bytes of theirs go (store_dir.py), so that
     an older index, or another one, is recognised."""
 
     lineage: str

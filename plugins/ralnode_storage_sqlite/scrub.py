@@ -13,8 +13,8 @@ from typing import Final
 from ralnode.api import VerifyProgress
 from ralnode.api.limits import MIB
 from ralnode_storage_sqlite.index import Place
+from ralnode_storage_sqlite.lifecycle import Opened
 from ralnode_storage_sqlite.monitor import DiskMonitor
-from ralnode_storage_sqlite.opening import Opened
 from ralnode_storage_sqlite.reader import within_bytes
 from ralnode_storage_sqlite.threads import Threads
 

@@ -21,13 +21,13 @@ from ralnode.api.limits import MIB
 from ralnode_storage_sqlite import carfile
 from ralnode_storage_sqlite.disk import Buffer, Disk
 from ralnode_storage_sqlite.faults import syncing
-from ralnode_storage_sqlite.home import MARKER
 from ralnode_storage_sqlite.index import Place
+from ralnode_storage_sqlite.store_dir import MARKER
 from ralnode_storage_sqlite.verified import OutsideChanges
 
 SEGMENT_BYTES_MIN: Final = MIB
 _SEGMENTS_PER_CAPACITY: Final = 64
-"""Room for rewriting half a segment is kept free (see ledger.py), so one is only a small part of the capacity."""
+"""Room for rewriting half a segment is kept free (see space_account.py), so one is only a small part of the capacity."""
 
 UNACKNOWLEDGED_BYTES_MAX: Final = 256 * MIB
 """Written and not committed yet: what the next start after a crash has to read again."""

@@ -32,7 +32,7 @@ from ralnode.api import (
 )
 from ralnode.api.disk_errors import describe
 from ralnode.api.limits import BLOCK_BYTES_MAX
-from ralnode_storage_sqlite import ledger as room
+from ralnode_storage_sqlite import space_account as room
 from ralnode_storage_sqlite.cache import Cache
 from ralnode_storage_sqlite.changes import (
     DeleteBlocks,
@@ -43,17 +43,17 @@ from ralnode_storage_sqlite.changes import (
 )
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.faults import UnreadableError
-from ralnode_storage_sqlite.finding import find, held_between
-from ralnode_storage_sqlite.home import Home
 from ralnode_storage_sqlite.index import KEYS_PER_QUERY, pieces
+from ralnode_storage_sqlite.lifecycle import Listeners, OnBlocks, Opened, open_store, start_store
 from ralnode_storage_sqlite.monitor import DiskMonitor
-from ralnode_storage_sqlite.opening import Listeners, OnBlocks, Opened, open_store, start_store
 from ralnode_storage_sqlite.options import SqliteOptions
 from ralnode_storage_sqlite.probe import probe_reads
 from ralnode_storage_sqlite.rebuild import Rebuild, refuse
 from ralnode_storage_sqlite.repair import IndexRepair
 from ralnode_storage_sqlite.scrub import scrub
 from ralnode_storage_sqlite.segments import UNACKNOWLEDGED_BYTES_MAX, segment_length_bytes
+from ralnode_storage_sqlite.short_keys import find, held_between
+from ralnode_storage_sqlite.store_dir import Home
 from ralnode_storage_sqlite.threads import Threads
 
 _SORTED_AT_ONCE: Final = 32_768

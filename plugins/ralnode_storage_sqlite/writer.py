@@ -1,4 +1,4 @@
-"""`Writer`: the one task that changes a store. While one group of changes is made durable (committing.py), the blocks of
+"""`Writer`: the one task that changes a store. While one group of changes is made durable (committer.py), the blocks of
 the next are written already, so that the disk, the processor and the index work at the same time.
 
 Only puts and saved documents overlap like that. Before anything else all that came before is committed, and nothing is
@@ -22,7 +22,7 @@ from ralnode.api.disk_errors import ErrorClass, classify, describe, is_full
 from ralnode.api.limits import MIB
 from ralnode_storage_sqlite.admission import Admission, Entry
 from ralnode_storage_sqlite.changes import ANY_RANK, Change, MoveBlocks, PutBlocks
-from ralnode_storage_sqlite.committing import Committer, Group
+from ralnode_storage_sqlite.committer import Committer, Group
 from ralnode_storage_sqlite.faults import CHECK_DISK, SyncError, UnreadableError
 from ralnode_storage_sqlite.index import IndexDamagedError
 from ralnode_storage_sqlite.parts import Parts

@@ -12,7 +12,7 @@ from typing import Any
 
 from ralnode.cli.main import entry
 from ralnode.localfs import hashing
-from ralnode_storage_sqlite.committing import Committer
+from ralnode_storage_sqlite.committer import Committer
 from ralnode_storage_sqlite.segments import SegmentWriter
 
 SCRIPT = __file__

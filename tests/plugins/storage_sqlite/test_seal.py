@@ -10,15 +10,15 @@ import pytest
 from ralnode.api import Held, StorageError
 from ralnode.dag import cid
 from ralnode.testing.store_under_test import keys_of, make_blocks
-from ralnode_storage_sqlite import seal
-from ralnode_storage_sqlite.home import Home
+from ralnode_storage_sqlite import clean_shutdown
+from ralnode_storage_sqlite.store_dir import Home
 
 BLOCKS = make_blocks(3, 20_000)
 
 
 @pytest.fixture
 async def folder(open_store, tmp_path, monkeypatch):
-    monkeypatch.setattr(seal, "SEALED_BYTES_MIN", 0)
+    monkeypatch.setattr(clean_shutdown, "SEALED_BYTES_MIN", 0)
     store = await open_store()
     await store.put(BLOCKS)
     await store.close()
@@ -35,8 +35,8 @@ def forget_a_block(folder):
 
 
 async def test_reads_are_served_before_the_check_and_claims_and_changes_wait(folder, open_store, monkeypatch):
-    may_check, adds_up = threading.Event(), seal.adds_up
-    monkeypatch.setattr(seal, "adds_up", lambda index: may_check.wait(60) and adds_up(index))
+    may_check, adds_up = threading.Event(), clean_shutdown.adds_up
+    monkeypatch.setattr(clean_shutdown, "adds_up", lambda index: may_check.wait(60) and adds_up(index))
     store = await open_store()
     try:
         calls = store.held([BLOCKS[0].key]), store.copies(), store.delete([BLOCKS[2].key])
@@ -57,7 +57,7 @@ async def test_an_index_that_was_touched_is_checked_before_the_start(folder, ope
 
 async def test_an_index_that_rotted_under_its_seal_claims_and_deletes_nothing(folder, open_store):
     forget_a_block(folder)
-    seal.seal(Home(folder, bytes(32), None))
+    clean_shutdown.seal(Home(folder, bytes(32), None))
     store = await open_store()
     for refused in (store.held(keys_of(BLOCKS)), store.copies(), store.delete(keys_of(BLOCKS))):
         with pytest.raises(StorageError, match=r"index\.db"):
@@ -88,7 +88,7 @@ async def test_a_page_that_no_sum_covers_is_checked_under_the_seal_too(folder, o
     with (folder / "index.db").open("r+b") as file:
         file.seek((page - 1) * page_bytes)
         file.write(bytes(page_bytes))
-    seal.seal(Home(folder, bytes(32), None))
+    clean_shutdown.seal(Home(folder, bytes(32), None))
     store = await open_store()
     with pytest.raises(StorageError, match=r"index\.db"):
         await store.held(keys_of(BLOCKS))

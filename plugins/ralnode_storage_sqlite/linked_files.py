@@ -14,7 +14,7 @@ from ralnode.api import BlockKey, FileSlice, StorageError
 from ralnode.api.disk_errors import describe
 from ralnode_storage_sqlite.changes import ROWS_PER_CHANGE, Found, LinkFile, QuarantineBlocks
 from ralnode_storage_sqlite.disk import Stamp
-from ralnode_storage_sqlite.evicting import Evictor
+from ralnode_storage_sqlite.evictor import Evictor
 from ralnode_storage_sqlite.index import LinkedFile, Place, pieces
 from ralnode_storage_sqlite.losses import Losses
 from ralnode_storage_sqlite.parts import Parts

@@ -16,8 +16,8 @@ from ralnode.api.disk_errors import is_damage, is_full
 from ralnode.api.limits import MIB
 from ralnode_storage_sqlite import carfile
 from ralnode_storage_sqlite.disk import Disk
-from ralnode_storage_sqlite.home import Home, unused
 from ralnode_storage_sqlite.segments import segment_path
+from ralnode_storage_sqlite.store_dir import Home, unused
 
 _REPORT_BYTES: Final = 32 * MIB
 _BLANK_BYTES: Final = 64 * 1024

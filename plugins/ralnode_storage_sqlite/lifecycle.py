@@ -15,14 +15,13 @@ from typing import NamedTuple
 from ralnode.api import BlockKey, StorageError
 from ralnode.api.database import remedy_for
 from ralnode.api.disk_errors import is_damage, is_full
-from ralnode_storage_sqlite import ledger as room
+from ralnode_storage_sqlite import space_account as room
+from ralnode_storage_sqlite.clean_shutdown import Audit, break_seal, seal
 from ralnode_storage_sqlite.disk import Disk
-from ralnode_storage_sqlite.evicting import Evictor
+from ralnode_storage_sqlite.evictor import Evictor
 from ralnode_storage_sqlite.faults import DiskHealth
-from ralnode_storage_sqlite.home import Home
 from ralnode_storage_sqlite.index import Index
-from ralnode_storage_sqlite.ledger import Ledger
-from ralnode_storage_sqlite.linking import Linking
+from ralnode_storage_sqlite.linked_files import Linking
 from ralnode_storage_sqlite.losses import Losses
 from ralnode_storage_sqlite.monitor import DiskMonitor
 from ralnode_storage_sqlite.options import SqliteOptions
@@ -32,8 +31,9 @@ from ralnode_storage_sqlite.reader import Reader
 from ralnode_storage_sqlite.reclaim import Reclaimer
 from ralnode_storage_sqlite.recovery import Check, recover
 from ralnode_storage_sqlite.schema import PAGE_BYTES
-from ralnode_storage_sqlite.seal import Audit, break_seal, seal
 from ralnode_storage_sqlite.segments import SegmentWriter
+from ralnode_storage_sqlite.space_account import Ledger
+from ralnode_storage_sqlite.store_dir import Home
 from ralnode_storage_sqlite.table import SegmentTable
 from ralnode_storage_sqlite.threads import Threads
 from ralnode_storage_sqlite.verified import Verified

@@ -9,9 +9,9 @@ from typing import Final, TypeVar
 from ralnode.api import StorageFullError
 from ralnode.api.limits import MIB
 from ralnode_storage_sqlite.changes import EvictCache
-from ralnode_storage_sqlite.ledger import LackingError
 from ralnode_storage_sqlite.parts import Parts
 from ralnode_storage_sqlite.reclaim import Reclaimer
+from ralnode_storage_sqlite.space_account import LackingError
 from ralnode_storage_sqlite.writer import Writer
 
 T = TypeVar("T")

@@ -17,7 +17,7 @@ from ralnode.api import StorageError
 from ralnode.api.disk_errors import is_damage
 from ralnode.api.limits import MIB
 from ralnode_storage_sqlite import schema
-from ralnode_storage_sqlite.home import Home
+from ralnode_storage_sqlite.store_dir import Home
 from ralnode_storage_sqlite.threads import Threads
 
 SEALED_BYTES_MIN: Final = 16 * MIB

@@ -16,10 +16,10 @@ from ralnode.api.disk_errors import describe
 from ralnode_storage_sqlite.admission import Admission, Entry
 from ralnode_storage_sqlite.changes import PutBlocks, SealTail
 from ralnode_storage_sqlite.index import Place
-from ralnode_storage_sqlite.ledger import wal_bytes
 from ralnode_storage_sqlite.parts import Parts
 from ralnode_storage_sqlite.schema import PAGE_BYTES
 from ralnode_storage_sqlite.segments import Layout, Tail
+from ralnode_storage_sqlite.space_account import wal_bytes
 from ralnode_storage_sqlite.table import Delta
 from ralnode_storage_sqlite.transaction import Transaction
 
