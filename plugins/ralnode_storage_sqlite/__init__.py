@@ -1,4 +1,6 @@
-"""Storage plugin: blocks in append-only CAR segments, found through an SQLite index. Entry point only."""
+"""The default storage plugin, which keeps blocks in append-only CAR segments and finds them through an SQLite index.
+This module registers the provider; `SqliteStorage` in store.py is the place to start reading.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""`Admission`: before a batch of changes is carried out, decides what of it is new and what there is room for."""
+"""`Admission` prepares a batch of changes for the writer (writer.py). It removes from each put the blocks that the
+store already has, and charges the rest to the `SpaceAccount`. A change that does not fit fails before anything is
+written.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,11 @@ from ralnode_storage_sqlite.space_account import Cost
 
 @dataclass(slots=True)
 class Entry:
-    """A change on its way. `bytes_in_flight` is to be given back when it is over, `reservation_bytes` if it failed."""
+    """A submitted change, and the future on which its caller waits.
+
+    `bytes_in_flight` goes back to the space account when the change ends. `reservation_bytes` goes back to the caller's
+    reservation only if the change fails.
+    """
 
     change: Change
     future: asyncio.Future[Any]
@@ -39,7 +46,7 @@ class Entry:
 
 
 class Admission:
-    """Used by the writer alone."""
+    """Deduplicates puts and accounts for their space. Only the writer's task calls it."""
 
     def __init__(self, parts: Parts) -> None:
         self._index = parts.index
@@ -51,9 +58,12 @@ class Admission:
         self._free_bytes_then = 0
 
     async def admit(self, batch: Sequence[Entry], written: Sequence[Container[BlockKey]]) -> bool:
-        """Leaves in each put what is new. `written` are the blocks of earlier batches that are not committed yet: while
-        there are any, their room is counted twice, so False, with nothing changed, means: ask again after the commit.
-        Without any, the changes that there is no room for fail."""
+        """Reduce each put to its new blocks, and take space for the batch.
+
+        `written` holds the keys of earlier batches that are not committed yet. Their space is counted twice, so if the
+        batch does not fit beside them, take nothing and return False: the caller asks again after the commit. If
+        `written` is empty, fail the changes that do not fit and return True.
+        """
         await self._choose_fresh(batch, written)
         if any(_takes_room(entry.change) for entry in batch):
             free_bytes = await self._free_bytes(is_fresh=not written)
@@ -64,15 +74,16 @@ class Admission:
         return True
 
     async def _free_bytes(self, *, is_fresh: bool) -> int:
-        """What was measured here or by a commit, whichever is less, is as good as new while a commit is at most one group
-        away: what came since is in flight."""
+        """Return the free disk space: measured now if `is_fresh`, else the lower of the last readings taken here and by
+        a commit. Later writes are counted as in flight.
+        """
         if is_fresh:
             self._free_bytes_then, _ = await self._threads.write(self._home.free_bytes)
             return self._free_bytes_then
         return min(self._free_bytes_then, self._ledger.disk_free_bytes)
 
     def settle(self, group: Sequence[Entry]) -> None:
-        """What was in flight is now used, or was not stored. May be called again."""
+        """Stop counting finished changes as in flight, and refund the reservations of failed ones. Idempotent."""
         for entry in group:
             self._ledger.in_flight_bytes -= entry.bytes_in_flight
             entry.bytes_in_flight = 0
@@ -87,10 +98,11 @@ class Admission:
             entry.reservation_bytes = 0
 
     async def _choose_fresh(self, batch: Sequence[Entry], written: Sequence[Container[BlockKey]]) -> None:
-        """Leaves in each put what is not owned yet, nor written already, nor put by another of the batch. What was
-        written when we begin is passed in, so it does not matter whether its commit comes in between.
+        """Leave in each put only the blocks that are not in a segment, in `written`, or in an earlier put of the batch.
 
-        What is owned is read and compared: the caller may delete its own copy as soon as it is answered."""
+        `written` was taken before the index is queried, so a commit in between does no harm. Blocks that are already
+        stored are read back and compared, because the caller may delete its own copy as soon as the put returns.
+        """
         puts = [entry.change for entry in batch if isinstance(entry.change, PutBlocks)]
         offered = {block.key: block for put in puts for block in put.offered}
         entries = await self._index.entries(sorted(offered))
@@ -107,12 +119,12 @@ class Admission:
                 fresh = {key: block for key, block in fresh.items() if key not in keys}
             put.blocks = list(fresh.values())
             put.linked, put.damaged = linked, damaged
-            # What is not committed yet may change them.
+            # An uncommitted change may still alter a block's `until`, so no block counts as settled then.
             put.settled = () if written else {key for key, until in own.items() if put.until(until, minute) == until}
             known |= fresh.keys()
 
     def _has_room_for_all(self, batch: Sequence[Entry], free_bytes: int) -> bool:
-        """Takes it, or nothing."""
+        """Take space for the whole batch and return True, or take none and return False."""
         for entry in batch:
             if _takes_room(entry.change) and self._take_room(entry, free_bytes) is not None:
                 for taken in batch:
@@ -123,6 +135,7 @@ class Admission:
         return True
 
     def _refuse_too_much(self, group: Sequence[Entry], free_bytes: int) -> None:
+        """Take space for each change in turn, and fail the changes that do not fit."""
         refused: set[BlockKey] = set()
         for entry in group:
             if isinstance(entry.change, PutBlocks):
@@ -134,7 +147,7 @@ class Admission:
 
     @staticmethod
     def _take_over(put: PutBlocks, refused: set[BlockKey]) -> None:
-        """Blocks that this put left to one that was then refused become its own."""
+        """Add to a put the blocks that it had left to an earlier put, which was then refused."""
         mine = {block.key for block in put.blocks}
         again = {block.key: block for block in put.offered if block.key in refused and block.key not in mine}
         put.blocks = [*put.blocks, *again.values()]

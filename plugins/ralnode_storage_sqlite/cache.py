@@ -1,12 +1,17 @@
-"""Which blocks are cache, and when they may go.
+"""The rules that say which blocks are cache and when they may be evicted, and `Cache`, which keeps the clock and totals
+for them.
 
-`until` of a block, in minutes: 0 for a copy. Above 0 it is cache, which may be evicted from that minute on, lowest first: a
-block let go has the minute in which that was, a staged one has one that is still to come. Below 0 it is a copy that an add
-relies on until then: deleted, it stays as cache for as long.
+Each block has a number `until` in the index, in minutes:
 
-The minutes are those that the store has been open in all its life. No clock of the machine can make a block immortal or end
-its day too early. They stand still while something is being staged, so that an add may take longer than a day. A start counts as a day:
-uploads that the last run has left must not keep the room from those that are sent again.
+- 0 marks a replica.
+- A positive value marks a cached block, which may be evicted from that minute on, lowest first. A released block has
+  the minute of its release, and a staged block a minute in the future.
+- A negative value marks a replica on which an unfinished add relies. If it is deleted, it stays as cache until minute
+  `-until`.
+
+The minutes count how long the store has been open in its whole life, so a wrong wall clock can neither pin a block nor
+expire it early. They stand still while blocks are being staged, so that an add may take longer than a day. Each start
+skips a day, so that uploads abandoned by the last run do not keep space from their retries.
 """
 
 from __future__ import annotations
@@ -20,29 +25,35 @@ from ralnode.api import BlockKey
 
 DAY_MINUTES: Final = 24 * 60
 STAGED_MINUTES: Final = DAY_MINUTES + 60
-"""Staged again within the first hour, nothing needs to be written."""
+"""The time for which a staged block is protected. The extra hour saves an index write if it is staged again within that
+hour.
+"""
 
 _PAUSE_SECONDS: Final = 600.0
-"""The longest between two stagings of one add: it may have to wait for room."""
+"""The time for which the clock stands still after each staging. An add may have to wait that long for space."""
 
 _READ_MAX: Final = 32_768
-"""Of one generation; two take about 8 MiB."""
+"""The most keys in one generation of recently read blocks. The two generations take about 8 MiB."""
 
 
 def staged_until(until: int, minute: int) -> int:
-    """What becomes of a block's `until` when an add relies on it from this minute on."""
+    """Return a block's new `until` when an add relies on it from `minute` on."""
     if abs(until) >= minute + DAY_MINUTES:
         return until
     return minute + STAGED_MINUTES if until > 0 else -minute - STAGED_MINUTES
 
 
 def released_until(until: int, minute: int) -> int:
-    """When the block is let go. What was let go before keeps its place in the order."""
+    """Return a block's new `until` when it is released. A block that is already evictable keeps its place in the
+    order.
+    """
     return until if 0 < until <= minute else minute
 
 
 class Cache:
-    """Only the event loop changes it, but for `take_read`."""
+    """The store's minute clock, the count of evictable bytes, and the recently read blocks. Only the event loop changes
+    it, except through `take_read`.
+    """
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
@@ -51,14 +62,14 @@ class Cache:
         self._still_seconds = 0.0
         self._first_minute = 1
         self.saved_minute = 0
-        """As the index has it."""
+        """The minute that was last written to the index."""
         self._staged_bytes: Counter[int] = Counter()
         self._bytes = 0
         self._read: set[BlockKey] = set()
         self._read_before: set[BlockKey] = set()
 
     def load(self, minute: int, cached: Iterable[tuple[int, int]]) -> None:
-        """Goes on a day after the minute that the index knows, with the bytes that are there by `until`."""
+        """Resume the clock `STAGED_MINUTES` after the index's `minute`. `cached` pairs each `until` with its bytes."""
         self._first_minute, self.saved_minute, self._opened_at = max(1, minute) + STAGED_MINUTES, minute, self._clock()
         self._staged_at, self._still_seconds = None, 0.0
         self._staged_bytes, self._bytes = Counter(dict(cached)), 0
@@ -69,7 +80,7 @@ class Cache:
         return self._first_minute + int((now - self._opened_at - self._stood_still(now)) / 60)
 
     def stages(self) -> None:
-        """Something is staged now."""
+        """Note that blocks are being staged, which stops the clock for `_PAUSE_SECONDS`."""
         now = self._clock()
         self._still_seconds, self._staged_at = self._stood_still(now), now
 
@@ -78,12 +89,12 @@ class Cache:
         return self._still_seconds + min(since, _PAUSE_SECONDS)
 
     def count(self, changes: Mapping[int, int]) -> None:
-        """More or fewer bytes, by `until`."""
+        """Apply a commit's changes to the cached bytes, which are given for each `until`."""
         self._staged_bytes.update(changes)
 
     @property
     def bytes(self) -> int:
-        """What may be evicted now."""
+        """Return how many bytes may be evicted now."""
         minute = self.minute
         for until in [until for until in self._staged_bytes if until <= minute]:
             self._bytes += self._staged_bytes.pop(until)
@@ -92,13 +103,13 @@ class Cache:
     # --- second chances
 
     def note_read(self, keys: Iterable[BlockKey]) -> None:
-        """Of cached blocks."""
+        """Remember that these cached blocks were read, so that eviction gives them a second chance."""
         self._read.update(keys)
         if len(self._read) >= _READ_MAX:
             self._read, self._read_before = set(), self._read
 
     def take_read(self, keys: Iterable[BlockKey]) -> set[BlockKey]:
-        """Those that were read since they were last asked about here. May be called in a thread."""
+        """Return the keys that were read recently, and forget those reads. This may be called from any thread."""
         found = {key for key in keys if key in self._read or key in self._read_before}
         self._read.difference_update(found)
         self._read_before.difference_update(found)

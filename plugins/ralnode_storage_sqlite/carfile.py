@@ -1,9 +1,12 @@
-"""The bytes of a segment: CARv1 framing (https://ipld.io/specs/transport/car/carv1/), written and read back.
+"""The byte format of a segment, which is CARv1 (https://ipld.io/specs/transport/car/carv1/). The segment writer frames
+records with `head`, and recovery parses them with `records`.
 
-A segment has no root of its own, but older readers refuse a header without one, so it names the customary placeholder:
-the empty identity CID. A deleted record becomes a *pad*: the same length, its data zeros, its CID that of those zeros by
-SHA-256 twice, which no block of ours has: a block of zeros that somebody stored is not taken for a pad, nor a pad for it.
-So a segment with holes is still a CAR file that every tool accepts, and every record of it verifies.
+A segment has no root, but older readers refuse a header without one, so the header names the customary placeholder, the
+empty identity CID.
+
+A deleted record becomes a *pad*: a record of the same length whose data is zeros. Its CID uses double SHA-256, which no
+stored block does, so a pad is never confused with a stored block of zeros. A segment with holes is therefore still a
+valid CAR file in which every record verifies.
 """
 
 from __future__ import annotations
@@ -22,31 +25,33 @@ HEADER: Final = car.encode_header([_NO_ROOT])
 _HEAD_BYTES_MAX: Final = 10 + cid.CID_BYTES_MAX
 _SEARCH_BYTES: Final = 1 << 20
 _SHA256_CID: Final = re.compile(rb"\x01[\x55\x70\x71][\x12\x56]\x20")
-"""How every CID that we are likely to meet begins: where to look for the next record behind damage."""
+"""The first bytes of every common CID. The search for the next record after damage looks for them."""
 _PAD_PREFIX: Final = bytes((1, cid.RAW, cid.DBL_SHA2_256, 32))
 
 RECORD_BYTES_MAX: Final = 10 + car.SECTION_BYTES_MAX
 
 Read: TypeAlias = Callable[[int, int], bytes]
-"""(offset, length) -> bytes, fewer at the end of the file."""
+"""A function from (offset, length) to bytes. It returns fewer bytes at the end of the file."""
 
 
 class Record(NamedTuple):
+    """A record that verifies: its key, and the position of its data."""
+
     key: bytes
     offset: int
-    """Of the data; the head lies before it."""
+    """The offset of the data. The length prefix and the key lie before it."""
     length: int
 
 
 class Damage(NamedTuple):
-    """Bytes that are part of no record that verifies."""
+    """A range of bytes that belongs to no record that verifies."""
 
     offset: int
     length: int
 
 
 def head(key: bytes, length: int) -> bytes:
-    """What stands before the data of a record."""
+    """Return the length prefix and key that precede a record's data."""
     return _length_prefix(len(key) + length) + key
 
 
@@ -63,12 +68,12 @@ def record_bytes(key: bytes, length: int) -> int:
 
 
 PAD_KEY_BYTES: Final = 36
-"""As long as every key that we are likely to meet, so that it fits over the old one."""
+"""The length of a pad's key. It equals that of all common keys, so that it can overwrite them in place."""
 
 
 @lru_cache(maxsize=16)
 def pad_key(length: int) -> bytes:
-    """The key of a pad of this many zeros."""
+    """Return the key of a pad with `length` zeros."""
     return _PAD_PREFIX + hashlib.sha256(hashlib.sha256(bytes(length)).digest()).digest()
 
 
@@ -77,8 +82,9 @@ def is_pad(key: bytes, length: int) -> bool:
 
 
 def records(read: Read, size_bytes: int, start: int = 0) -> Iterator[Record | Damage]:
-    """All records that verify, in their order, and what lies between them; from the beginning, or from `start` where one
-    begins. Every block is hashed."""
+    """Yield the records that verify and the damaged ranges between them, in file order. Every block is hashed. A
+    `start` other than 0 must be the beginning of a record.
+    """
     offset = start or len(HEADER)
     if not start and read(0, offset) != HEADER:
         yield Damage(0, min(offset, size_bytes))
@@ -94,7 +100,7 @@ def records(read: Read, size_bytes: int, start: int = 0) -> Iterator[Record | Da
 
 
 def _record_at(read: Read, offset: int, size_bytes: int) -> Record | None:
-    """The record that begins at `offset`, if it is whole and verifies."""
+    """Return the record that begins at `offset`, or None unless it is complete and verifies."""
     start = read(offset, _HEAD_BYTES_MAX)
     try:
         size, at = varint.decode(start, 0)
@@ -110,7 +116,7 @@ def _record_at(read: Read, offset: int, size_bytes: int) -> Record | None:
 
 
 def _next_record(read: Read, offset: int, size_bytes: int) -> int:
-    """Where the next good record begins at or behind `offset`; the size of the file if there is none."""
+    """Return the offset of the next good record at or after `offset`, or the file's size if there is none."""
     while offset < size_bytes:
         window = read(offset, _SEARCH_BYTES + _HEAD_BYTES_MAX)
         for match in _SHA256_CID.finditer(window, 0, _SEARCH_BYTES + 4):
@@ -125,7 +131,7 @@ def _next_record(read: Read, offset: int, size_bytes: int) -> int:
 
 
 def _starts_record(window: bytes, start: int, key_start: int) -> bool:
-    """Whether a varint that could be a record's size fills the bytes from `start` to `key_start` exactly."""
+    """Tell whether the bytes from `start` to `key_start` are exactly one varint that could be a record's size."""
     try:
         size, end = varint.decode(window, start)
     except ValueError:

@@ -1,7 +1,9 @@
-"""Everything that can be done to a store, as small objects that the writer carries out in groups.
+"""The operations that change a store, as command objects that the writer (writer.py) carries out in groups.
 
-`blocks` are appended before the transaction begins; `apply` then says what they mean, in a thread. In a group, puts come before links
-and both before anything that removes or moves: what a put was told about held blocks is then still true when it is applied.
+The writer first appends a change's `blocks` to a segment. The committer then calls its `apply` in a thread, inside the
+group's transaction, and the result goes to whoever submitted the change. Within a group, puts come before links, and
+both come before anything that removes or moves blocks. So what admission found out about a put's blocks is still true
+when the put is applied.
 """
 
 from __future__ import annotations
@@ -18,12 +20,15 @@ from ralnode_storage_sqlite.space_account import Reservation
 from ralnode_storage_sqlite.transaction import Transaction
 
 ROWS_PER_CHANGE: Final = 200
-"""Long lists of keys are carried out in pieces, so that others are served in between and the WAL keeps its size."""
+"""The usual size of the pieces into which long lists of keys are split, so that other callers are served in between and
+the WAL stays small.
+"""
 
 ANY_RANK: Final = -1
+"""The rank of a change that touches no blocks, and may stand anywhere in a group."""
 
 _GONE: Final = Stamp(-1, -1, -1)
-"""Of a linked file whose blocks are being dropped: no file has it."""
+"""The stamp of a linked file whose blocks are being dropped. No real file matches it."""
 
 
 class Found(NamedTuple):
@@ -35,14 +40,14 @@ class Found(NamedTuple):
 
 
 class Change:
-    """The base: something that touches rows only. An `apply` that raises StorageError has changed nothing yet."""
+    """The base class of all changes. An `apply` that raises StorageError must not have changed anything yet."""
 
     rank = 2
-    """A change may follow those of its own rank and of lower ones into a group."""
+    """The order within a batch: a change may follow only changes of the same or a lower rank."""
     blocks: Sequence[Block] = ()
-    """To append."""
+    """The blocks to append to a segment."""
     size_bytes = 0
-    """Of the content that it brings."""
+    """The size of the block data that the change brings."""
 
     @property
     def row_count(self) -> int:
@@ -53,8 +58,12 @@ class Change:
 
 
 class PutBlocks(Change):
-    """The writer sets `blocks` to those that the store has no good bytes of, `linked` to where some of them lie by reference, `damaged`
-    to those that it has bad bytes of, and `settled` to those that are what they shall be."""
+    """Stores the `offered` blocks as replicas, or as staged blocks.
+
+    Admission fills in four attributes. `blocks` are those that must be written. `linked` gives the places of those that
+    exist only in users' files. `damaged` are the keys whose stored bytes are bad. `settled` are the keys whose rows
+    need no update.
+    """
 
     rank = 0
 
@@ -84,15 +93,17 @@ class PutBlocks(Change):
 
     @property
     def is_void(self) -> bool:
-        """Whether it changes nothing."""
+        """Tell whether the put changes nothing, and so needs no transaction."""
         return not self._keys and not self._known and not self.blocks
 
     def until(self, before: int, minute: int) -> int:
-        """What becomes of the `until` of a block that is here."""
+        """Return the new `until` (see cache.py) of a block that is already stored."""
         return staged_until(before, minute) if self._is_staged else 0
 
     def let_go(self, *, has_failed: bool) -> None:
-        """The content is written, or will not be: only the keys are needed from now on."""
+        """Drop the block data and keep only the keys, once the write is over. Call the `written` callback unless the
+        put has failed.
+        """
         self._keys = [block.key for block in self.blocks]
         known = {block.key for block in self.offered}.difference(self._keys)
         self._known = [key for key in known if key not in self.settled]
@@ -101,7 +112,7 @@ class PutBlocks(Change):
             self._written()
 
     def apply(self, transaction: Transaction) -> bool:
-        """Whether it has replaced damaged blocks."""
+        """Record the blocks in the index, and return whether damaged blocks were replaced."""
         minute = transaction.minute
         linked = [self.linked[key] for key in self._keys if key in self.linked]
         bad = transaction.entries([key for key in self._keys if key in self.damaged])
@@ -117,7 +128,7 @@ class PutBlocks(Change):
 
 
 class KeepBlocks(Change):
-    """Cache becomes copies, which end the day for which an add relied on them. Answers the keys that it is not about."""
+    """Turns cached and staged blocks into plain replicas. Its result is the list of keys that are in no segment."""
 
     def __init__(self, keys: Sequence[BlockKey]) -> None:
         self._keys = keys
@@ -132,7 +143,9 @@ class KeepBlocks(Change):
 
 
 class ReleaseBlocks(Change):
-    """Copies and staged blocks become cache that may go at once; with `staged_only` only the latter."""
+    """Turns replicas and staged blocks into cache that may be evicted at once. With `staged_only`, replicas are left
+    alone.
+    """
 
     def __init__(self, keys: Sequence[BlockKey], *, staged_only: bool = False) -> None:
         self._keys = keys
@@ -150,7 +163,9 @@ class ReleaseBlocks(Change):
 
 
 class EvictCache(Change):
-    """Forgets cache of about so many bytes, the least used first. Answers how many it was, and whether it is worth going on."""
+    """Evicts about `size_bytes` of cache, oldest first; recently read blocks get a second chance. Its result is the
+    bytes evicted, and whether any candidates were found.
+    """
 
     def __init__(self, size_bytes: int, cache: Cache) -> None:
         self._wanted_bytes = size_bytes
@@ -173,7 +188,7 @@ class EvictCache(Change):
 
 
 class SaveState(Change):
-    """Small documents; they have nothing to do with blocks."""
+    """Stores or deletes small named documents, which are independent of blocks."""
 
     rank = ANY_RANK
 
@@ -182,7 +197,7 @@ class SaveState(Change):
 
     @property
     def row_count(self) -> int:
-        """In pages, since a document may be long."""
+        """Count pages instead of rows, since a document may be long."""
         return sum(2 + len(document or b"") // PAGE_BYTES for document in self._items.values())
 
     def apply(self, transaction: Transaction) -> None:
@@ -197,7 +212,7 @@ class SaveState(Change):
 
 
 class LinkFile(Change):
-    """Some slices of one file; those held already are skipped."""
+    """Records slices of a user's file as linked blocks. Blocks that the store already has are skipped."""
 
     rank = 1
 
@@ -222,7 +237,9 @@ class LinkFile(Change):
 
 
 class DropFile(Change):
-    """Forgets some blocks of a linked file that is no longer what it was. Answers (keys, whether that was all)."""
+    """Removes some blocks of a linked file from the index. Its result is their keys, and whether the file has no
+    more.
+    """
 
     def __init__(self, file_id: int, stamp: Stamp) -> None:
         self._file_id = file_id
@@ -244,7 +261,9 @@ class DropFile(Change):
 
 
 class DeleteBlocks(Change):
-    """Answers how many of the keys were held. What an add relies on stays as cache."""
+    """Deletes blocks, but keeps as cache those on which an add relies. Its result is the number of keys that
+    were held.
+    """
 
     def __init__(self, keys: Sequence[BlockKey]) -> None:
         self._keys = keys
@@ -264,8 +283,11 @@ class DeleteBlocks(Change):
 
 
 class QuarantineBlocks(Change):
-    """Holds bad blocks no longer, unless they have moved since they were read; their bytes stay until the block is stored
-    again or deleted: there may be no other copy. Answers the keys that are held no longer."""
+    """Moves bad blocks into the quarantine, unless they have moved since they were read. Its result is the list of
+    their keys.
+
+    Their bytes stay on disk until the block is stored again or deleted, because there may be no other copy.
+    """
 
     def __init__(self, found: Sequence[Found]) -> None:
         self._found = found
@@ -289,7 +311,7 @@ class RestoreBlocks(Change):
 
 
 class GiveUpDamaged(Change):
-    """The bytes of damaged blocks that are owned again."""
+    """Frees the quarantined bytes of blocks that have been stored again."""
 
     def __init__(self, keys: Sequence[BlockKey]) -> None:
         self._keys = keys
@@ -299,7 +321,7 @@ class GiveUpDamaged(Change):
 
 
 class MoveBlocks(Change):
-    """Live blocks of a segment that is mostly dead, copied to the tail."""
+    """Copies live blocks from a wasteful segment to the tail segment. `places` are their old places."""
 
     def __init__(self, blocks: Sequence[Block], places: Mapping[BlockKey, Place]) -> None:
         self.blocks = blocks
@@ -319,7 +341,9 @@ class MoveBlocks(Change):
 
 
 class ForgetDead(Change):
-    """The bytes of these records were given back, so many in each segment."""
+    """Removes dead records from the index after their holes were punched, and counts the bytes freed in each
+    segment.
+    """
 
     def __init__(self, places: Sequence[Place], punched_bytes: Mapping[int, int]) -> None:
         self._places = places
@@ -334,7 +358,7 @@ class ForgetDead(Change):
 
 
 class RetireSegment(Change):
-    """A segment without live blocks whose file has been removed."""
+    """Removes the row of an empty segment whose file has been deleted."""
 
     def __init__(self, segment: int) -> None:
         self._segment = segment
@@ -344,7 +368,7 @@ class RetireSegment(Change):
 
 
 class SealTail(Change):
-    """The next block begins a new segment, so that the one in use so far can be rewritten."""
+    """Closes the tail segment so that it can be rewritten. The next block begins a new segment."""
 
     def apply(self, transaction: Transaction) -> None:
-        """The writer knows what to do."""
+        """Change no rows. The committer closes the segment after the commit."""

@@ -1,8 +1,10 @@
-"""Lets a store with a large index serve reads before that index has been checked.
+"""The clean-shutdown mark, which lets a store with a large index serve reads before that index has been checked. The
+checks themselves are here too.
 
-A store that closes well notes how `index.db` looks (the *seal*). If it looks the same at the next start, no crash and no other
-program has touched it, and what remains is a disk that has rotted. The sums that find that are then taken beside the first
-reads (`Audit`). Until they are right, the store claims no block and changes none.
+A clean close writes the inode, size and times of `index.db` into `index.db-seal`. If they are unchanged at the next
+start, no crash and no other program has touched the index, and only decay of the disk could have damaged it. `Audit`
+then checks for that in the background. Until the audit passes, the store serves reads, but neither claims to hold a
+block nor changes one. lifecycle.py writes and reads the mark.
 """
 
 from __future__ import annotations
@@ -21,9 +23,9 @@ from ralnode_storage_sqlite.store_dir import Home
 from ralnode_storage_sqlite.threads import Threads
 
 SEALED_BYTES_MIN: Final = 16 * MIB
-"""A smaller index is checked in a fraction of a second."""
+"""The smallest index that gets a mark. A smaller index is checked in a fraction of a second."""
 _INSTRUCTIONS: Final = 2_000_000
-"""SQLite instructions between two looks whether the store is closing: some milliseconds."""
+"""The number of SQLite instructions (a few milliseconds) between two checks for whether the store is closing."""
 
 
 def seal(home: Home) -> None:
@@ -44,12 +46,13 @@ def break_seal(home: Home) -> bool:
 
 
 def _looks(home: Home) -> str:
+    """Return the index file's inode, size and times, as the text of the mark."""
     found = home.index.stat()
     return f"{found.st_ino} {found.st_size} {found.st_mtime_ns} {found.st_ctime_ns}\n"
 
 
 class Audit:
-    """Takes the sums of a sealed index while the store runs."""
+    """The background check of an index whose check at the start was skipped. It passes at once unless `is_due`."""
 
     def __init__(self, *, is_due: bool) -> None:
         self.failure = ""
@@ -59,7 +62,7 @@ class Audit:
             self._over.set()
 
     async def run(self, home: Home, threads: Threads) -> None:
-        """Set `failure` unless the index adds up. If cancelled, it ends without a verdict."""
+        """Check the index, and set `failure` if it is damaged. If cancelled, end without a verdict."""
         if self._over.is_set():
             return
         work = asyncio.ensure_future(threads.read_at_length(partial(self._check, home)))
@@ -72,13 +75,13 @@ class Audit:
         self._over.set()
 
     def end(self) -> None:
-        """Refuse those who still wait."""
+        """Fail an unfinished audit because the store is closing, so that callers of `passed` stop waiting."""
         if not self._over.is_set():
             self.failure = "it is not open"
             self._over.set()
 
     async def passed(self) -> None:
-        """Return once the index can be relied upon. Raises StorageError."""
+        """Wait for the verdict, and raise StorageError if the index cannot be relied upon."""
         await self._over.wait()
         if self.failure:
             raise StorageError(f"cannot use the store: {self.failure}. No block was deleted. See `ralnode status`.")
@@ -104,8 +107,12 @@ def damage_in(index: sqlite3.Connection, *, is_thorough: bool = False) -> str:
 
 
 def adds_up(index: sqlite3.Connection) -> bool:
-    """Whether all three tables know of the same blocks. They do not when the file and its WAL are of different times, or when
-    it was copied while it was written, or after a flipped bit in a place. Takes half a second for a million blocks."""
+    """Tell whether the blocks table, its index by place and the segments' counts agree. This takes half a second for a
+    million blocks.
+
+    They disagree if the file and its WAL date from different times, if the file was copied while being written, or if a
+    bit of a place has flipped.
+    """
     checksum = "coalesce(sum((file * 1000003 + offset) % 2147483647), 0)"
     by_place = f"SELECT count(*), {checksum} FROM blocks INDEXED BY blocks_by_place"  # noqa: S608
     sums = {0: index.execute(f"{by_place} WHERE file <= 0").fetchone()}

@@ -1,6 +1,8 @@
-"""`Committer`: makes a group of changes durable: sync what was written, one transaction, the answers, a checkpoint.
+"""`Committer` makes a group of changes durable. It syncs the segments, applies the changes in one SQLite transaction,
+answers the callers, and checkpoints the WAL when that is due.
 
-It works beside the writing of the next group, and handles no failure: the writer does, when both have come to rest.
+The writer (writer.py) runs it while the next group is being written. Errors pass through to the writer, which handles
+them once both activities have stopped.
 """
 
 from __future__ import annotations
@@ -24,9 +26,11 @@ from ralnode_storage_sqlite.table import Delta
 from ralnode_storage_sqlite.transaction import Transaction
 
 _ROOMY: Final = 16
-"""A store has room if so many WALs would fit."""
+"""A busy store keeps an oversized WAL if its free room is more than this many times the WAL's size."""
 _MANY_ROWS: Final = 1000
-"""A commit of so many has filled SQLite's cache with pages from all over the index, which the next one hardly needs."""
+"""The rows in a commit from which SQLite's cache is emptied afterwards. Such a commit fills it with pages that the next
+hardly needs.
+"""
 
 
 @dataclass(slots=True)
@@ -54,7 +58,7 @@ class Group:
 
 
 class _Sizes(NamedTuple):
-    """Of the files and the disk, after a commit."""
+    """The sizes of the index, the WAL and the disk after a commit."""
 
     index_bytes: int
     wal_bytes: int
@@ -64,7 +68,7 @@ class _Sizes(NamedTuple):
 
 
 class Committer:
-    """Used by the writer alone."""
+    """Commits groups and keeps the space account in step. Only the writer calls it."""
 
     def __init__(self, parts: Parts, admission: Admission) -> None:
         self._index = parts.index
@@ -79,7 +83,7 @@ class Committer:
         self._admission = admission
 
     async def commit(self, group: Group) -> None:
-        """Answers those that have not failed yet. Raises OSError and sqlite3.Error as they come."""
+        """Commit a group, and answer the changes that have not failed. OSError and sqlite3.Error pass through."""
         row_count = group.row_count
         entries = [entry for entry in group.entries if not entry.has_failed]
         if all(isinstance(entry.change, PutBlocks) and entry.change.is_void for entry in entries):
@@ -107,7 +111,7 @@ class Committer:
         if any(isinstance(entry.change, SealTail) for entry in entries):
             self._segments.seal()
         if all(isinstance(entry.change, PutBlocks) for entry in group.entries):
-            self._verified.add(group.places.values(), self._verified.epoch)  # who puts has hashed
+            self._verified.add(group.places.values(), self._verified.epoch)  # a put's caller has hashed its blocks
         self._count(transaction.delta, row_count, sizes)
         self._admission.settle(group.entries)
         return answers
@@ -115,7 +119,9 @@ class Committer:
     def _make_durable(
         self, group: Group, entries: Sequence[Entry], transaction: Transaction
     ) -> tuple[list[Any], _Sizes | None]:
-        """Blocking, and all in one call: a way to a thread and back costs more than a statement."""
+        """Sync the segments and run the transaction. This blocks, and is one call because a trip to a thread costs more
+        than a statement.
+        """
         self._segments.sync(group.ends, group.has_new_file)
         try:
             transaction.begin()
@@ -160,7 +166,9 @@ class Committer:
         await self._threads.sync(Transaction(self._index.writer, {}).rows, "PRAGMA shrink_memory")
 
     async def checkpoint(self, *, is_busy: bool = True) -> None:
-        """Copies the WAL into the index, so that it starts again at its beginning. A busy store with room leaves it long."""
+        """Copy the WAL into the index, so that it is reused from its beginning. Shrink an oversized WAL, unless the
+        store is busy and has room.
+        """
         ledger, limit_bytes = self._ledger, wal_bytes(self._ledger.capacity_bytes)
         room_bytes = min(ledger.room_bytes(), ledger.disk_free_bytes - ledger.disk_floor_bytes)
         is_too_long = ledger.wal_bytes > limit_bytes and not (is_busy and room_bytes > _ROOMY * ledger.wal_bytes)
@@ -174,7 +182,7 @@ class Committer:
 
 
 def _apply(entry: Entry, transaction: Transaction) -> Any:
-    """The change's answer, or its refusal: the others of the group go on."""
+    """Return the change's result, or its StorageError, so that the rest of the group goes on."""
     try:
         return entry.change.apply(transaction)
     except StorageError as error:

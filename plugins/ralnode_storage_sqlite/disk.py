@@ -1,6 +1,7 @@
-"""`Disk`: the only place that touches segment files, so that tests can put a failing disk in its stead.
+"""`Disk` wraps the system calls that the store makes on segments and linked files, so that tests can substitute a
+failing disk.
 
-All calls block and run in the store's threads. Nothing here knows of blocks, and no error is handled here.
+All calls block, and run in the store's threads. This module knows nothing of blocks, and leaves OSError to its callers.
 """
 
 from __future__ import annotations
@@ -20,9 +21,11 @@ from ralnode.api.filesystem import file_system_type
 Buffer: TypeAlias = bytes | bytearray | memoryview
 
 _VECTOR_MAX: Final = 1024
-"""IOV_MAX of Linux."""
+"""The most buffers in one `pwritev` call (Linux's IOV_MAX)."""
 _WRITE_BYTES: Final = 1 << 20
-"""Handed to the kernel at a time. From 2 MiB on ext4 takes twice the processor time per byte (Linux 6.18, large folios)."""
+"""The size at which a write is handed to the kernel. From 2 MiB on, ext4 takes twice the processor time per byte (Linux
+6.18, large folios).
+"""
 
 _UNLIMITED_BYTES: Final = 1 << 62
 _KEEP_SIZE: Final = 1
@@ -37,7 +40,7 @@ def _libc_call(name: str, *types: type) -> Callable[..., int] | None:
 
 
 _IOPRIO_SET: Final = {"x86_64": 251, "aarch64": 30, "riscv64": 30, "armv7l": 314}
-"""ioprio_set(2) has no function in libc, and a number for each kind of processor."""
+"""The system call number of ioprio_set(2) on each architecture. libc has no wrapper for it."""
 _IDLE: Final = 3 << 13
 
 
@@ -54,8 +57,11 @@ _fallocate: Final = _libc_call("fallocate64", ctypes.c_int, ctypes.c_int, ctypes
 
 
 class Stamp(NamedTuple):
-    """What tells that a user's file is still the one that was linked. Without its device, whose number may be another after a
-    restart: all that is linked there would be lost. Its content is hashed at every read."""
+    """The attributes by which a file is recognised as unchanged.
+
+    The device number is left out: it may differ after a restart, and all links to that disk would then be lost. A
+    linked file's content is hashed at every read anyway.
+    """
 
     size_bytes: int
     mtime_ns: int
@@ -66,18 +72,18 @@ class Disk:
     """Plain system calls on descriptors. Subclass it to inject faults."""
 
     def open_to_write(self, path: Path) -> int:
-        """Creates the file if it is not there."""
+        """Open a file for reading and writing, and create it if it is missing."""
         return os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
 
     def open_to_read(self, path: Path | bytes) -> int:
-        """Never waits, not even on a pipe."""
+        """Open a file for reading. The call does not hang if the path is a pipe."""
         return os.open(path, os.O_RDONLY | os.O_NONBLOCK)
 
     def close(self, descriptor: int) -> None:
         os.close(descriptor)
 
     def write(self, descriptor: int, buffers: Sequence[Buffer], offset: int) -> int:
-        """Writes all of `buffers` side by side from `offset`; returns the offset behind them."""
+        """Write all `buffers` consecutively from `offset`, and return the offset after them."""
         start = 0
         while start < len(buffers):
             stop, size_bytes = _vector(buffers, start)
@@ -94,7 +100,7 @@ class Disk:
                 written += os.pwrite(descriptor, rest[written:], offset + written)
 
     def sync(self, descriptor: int) -> None:
-        """Data and size are on the platter on return. An error here means that nothing may be trusted any more."""
+        """Make a file's data and size durable. After an error, nothing written since the last sync can be trusted."""
         getattr(os, "fdatasync", os.fsync)(descriptor)
 
     def sync_folder(self, path: Path) -> None:
@@ -112,19 +118,21 @@ class Disk:
             path.unlink()
 
     def read(self, descriptor: int, length: int, offset: int) -> bytes:
-        """Fewer than `length` bytes only at the end of the file."""
+        """Read `length` bytes, or fewer at the end of the file."""
         data = os.pread(descriptor, length, offset)
         while len(data) < length and (more := os.pread(descriptor, length - len(data), offset + len(data))):
             data += more
         return data
 
     def will_read(self, descriptor: int, offset: int, length: int) -> None:
-        """Lets the kernel fetch the range while we still ask for its first part."""
+        """Ask the kernel to read a range ahead."""
         if hasattr(os, "posix_fadvise"):
             os.posix_fadvise(descriptor, offset, length, os.POSIX_FADV_WILLNEED)
 
     def drop_cache(self, descriptor: int, offset: int, length: int) -> None:
-        """So that the next read comes from the platter, and a scrub does not push out what is in use."""
+        """Drop a range from the page cache, so that the next read reaches the disk and a scrub does not displace data
+        in use.
+        """
         if hasattr(os, "posix_fadvise"):
             os.posix_fadvise(descriptor, offset, length, os.POSIX_FADV_DONTNEED)
 
@@ -132,7 +140,7 @@ class Disk:
         return path.stat().st_size
 
     def hole_bytes(self, path: Path) -> int:
-        """How much less than its length a file takes on the disk."""
+        """Return by how much a file's allocated size falls short of its length."""
         found = path.stat()
         return max(0, found.st_size - found.st_blocks * 512)
 
@@ -145,8 +153,9 @@ class Disk:
         return Stamp(found.st_size, found.st_mtime_ns, found.st_ino)
 
     def punch(self, descriptor: int, offset: int, length: int) -> bool:
-        """Gives the whole pages of the range back to the file system; all of it reads as zeros afterwards.
-        False when this file system cannot; then nothing has changed."""
+        """Punch a hole: free the whole pages of a range, and make all of it read as zeros. Return False, with nothing
+        changed, if the file system cannot.
+        """
         if _fallocate is None:
             return False
         if _fallocate(descriptor, _PUNCH_HOLE | _KEEP_SIZE, offset, length) == 0:
@@ -171,12 +180,13 @@ class Disk:
             os.close(descriptor)
 
     def page_bytes(self, path: Path) -> int:
-        """The unit in which the file system gives out room."""
+        """Return the file system's allocation unit."""
         return max(512, os.statvfs(path).f_bsize)
 
     def free_bytes(self, path: Path) -> tuple[int, int]:
-        """(free for us, total) of the disk that `path` is on. A tmpfs without a limit tells zeros: the total is unknown then,
-        and there is room."""
+        """Return the available and the total bytes of the disk that holds `path`. A tmpfs without a limit gives a huge
+        free size and a total of 0.
+        """
         found = os.statvfs(path)
         if not found.f_blocks:
             return _UNLIMITED_BYTES, 0
@@ -184,7 +194,7 @@ class Disk:
 
 
 def _vector(buffers: Sequence[Buffer], start: int) -> tuple[int, int]:
-    """The end of the run of buffers to write at once, and its bytes."""
+    """Return the end index and the size of the run of buffers to write in one call."""
     size_bytes = len(buffers[start])
     stop = start + 1
     while stop < len(buffers) and stop - start < _VECTOR_MAX and size_bytes < _WRITE_BYTES:

@@ -1,4 +1,6 @@
-"""`Evictor`: makes room by evicting cache, when something is refused for lack of it and not before."""
+"""`Evictor` frees space by evicting cached blocks, and only when space is lacking. The store wraps puts, links and
+reservations in `make_room_for`. The writer removes the blocks from the index, and the reclaimer frees their bytes.
+"""
 
 from __future__ import annotations
 
@@ -18,11 +20,15 @@ T = TypeVar("T")
 
 _AHEAD_BYTES_MAX: Final = 32 * MIB
 _AHEAD_SHARE: Final = 256
-"""So much more goes than is lacking, as a part of the capacity: what comes next need not be refused first."""
+"""The divisor of the capacity that gives how much more is evicted than is lacking (up to `_AHEAD_BYTES_MAX`), so that
+the next write is not refused first.
+"""
 
 
 class Evictor:
-    """One at a time: who finds that another has made room meanwhile tries again before more is evicted."""
+    """Runs one eviction at a time. A caller that finds that another has evicted meanwhile retries before
+    evicting more.
+    """
 
     def __init__(self, parts: Parts, writer: Writer, reclaimer: Reclaimer) -> None:
         self._ledger = parts.ledger
@@ -32,7 +38,9 @@ class Evictor:
         self._round_count = 0
 
     async def make_room_for(self, attempt: Callable[[], Awaitable[T]]) -> T:
-        """Tries until it succeeds, or there is no cache left that would make room for it."""
+        """Run `attempt`, evicting and retrying whenever it raises `LackingError`. Re-raise that error if eviction
+        cannot help.
+        """
         while True:
             round_count = self._round_count
             try:
@@ -42,12 +50,16 @@ class Evictor:
                     raise
 
     async def restore_room(self, needed_bytes: int = 0) -> None:
-        """Evicts what is in the way of what the ledger keeps free, as far as there is cache."""
+        """Evict until the space account has `needed_bytes` of room beside what it always keeps free, or no cache is
+        left.
+        """
         if (lacking_bytes := needed_bytes - self._ledger.room_bytes()) > 0:
             await self._evict(min(lacking_bytes, self._ledger.cache.bytes), self._round_count)
 
     async def _evict(self, lacking_bytes: int, round_count: int) -> bool:
-        """Whether there may be room now. Nothing goes when all of the cache would not be enough."""
+        """Evict for `lacking_bytes`, and tell whether a retry may succeed. Nothing is evicted if all of the cache would
+        not be enough.
+        """
         async with self._lock:
             if self._round_count != round_count:
                 return True
@@ -63,7 +75,7 @@ class Evictor:
             return self._ledger.used_bytes < used_bytes
 
     async def _give_back(self) -> None:
-        """Small records come back only when their segment is rewritten."""
+        """Free the bytes of evicted blocks. Small records are freed only by rewriting their segment."""
         try:
             await self._reclaimer.give_back()
             await self._reclaimer.rewrite_wasteful()

@@ -1,4 +1,7 @@
-"""`DiskHealth` holds what is wrong with the store's disk at present, in the words that the status shows."""
+"""`DiskHealth` records what is wrong with the store's disk at present, in the words that the status shows. The writer,
+the index and `DiskMonitor` set its fields, and `SpaceAccount.usage` reports them. The errors for failed reads and
+failed fsyncs are defined here too.
+"""
 
 from __future__ import annotations
 

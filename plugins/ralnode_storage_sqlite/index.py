@@ -1,7 +1,8 @@
-"""`Index`: the connections to `index.db` and every question asked of it. It changes nothing; see transaction.py.
+"""`Index` holds the connections to `index.db`, and the read-only queries of an open store. The statements that change
+the index are in transaction.py.
 
-One connection writes and checkpoints; three only read: one for single blocks, one for long lists and scans, and one
-that the reading threads share. So a read never waits for a write or for another's hundred thousand keys.
+One connection writes and checkpoints. Three only read: one for short lookups, one for long lists and scans, and one
+that the reading threads share. So a lookup never waits for a write, or for another caller's hundred thousand keys.
 """
 
 from __future__ import annotations
@@ -28,15 +29,15 @@ from ralnode_storage_sqlite.threads import Threads
 Row: TypeAlias = tuple[Any, ...]
 
 KEYS_PER_QUERY: Final = 1000
-"""Long lists go in pieces of about a millisecond, so that other questions come in between."""
+"""The most keys in one query. Such a query takes about a millisecond, so that others can run in between."""
 
 
 RANGES_PER_QUERY: Final = 400
 FEW_KEYS: Final = 64
-"""So many are looked up in a reading thread."""
+"""The most keys that are looked up directly in a reading thread."""
 SHORT_BYTES: Final = 8
 _JOINS_BYTES: Final = sqlite3.sqlite_version_info >= (3, 40)
-"""SQLite 3.34 ends a concatenation at its first zero byte."""
+"""True if SQLite can concatenate blobs. Version 3.34 ends a concatenation at its first zero byte."""
 _KINDS: Final = ("until > 0 AND file > 0", "file < 0", "until <= 0 AND file > 0")
 """The conditions for `Entry.kind` 1, 2 and 3."""
 _AFTER: Final = (
@@ -44,7 +45,7 @@ _AFTER: Final = (
     "FROM blocks p INDEXED BY blocks_by_place LEFT JOIN blocks k ON k.key = +p.key "
     "WHERE (p.file, p.offset) > (?, ?) ORDER BY p.file, p.offset LIMIT ?"
 )
-"""SQLite's own join passes over an entry whose row it cannot find."""
+"""The scrub's query. It is an outer join, because SQLite would silently skip an index entry whose row is missing."""
 _QUARANTINED: Final = (
     "SELECT id, key, file, offset, length FROM quarantine AS bad WHERE id > ? AND key != x''"
     " AND NOT EXISTS (SELECT 1 FROM blocks WHERE key = bad.key)"
@@ -53,11 +54,11 @@ _QUARANTINED: Final = (
 
 
 class IndexDamagedError(StorageError):
-    """The index seems to be corrupt. `DiskHealth` has been told."""
+    """The index seems to be corrupt. `DiskHealth` already records that."""
 
 
 class Place(NamedTuple):
-    """Where a block's data lie: `file` is a segment's id, or the negated id of a linked file."""
+    """The location of a block's data. `file` is a segment's id, or the negated id of a linked file."""
 
     file: int
     offset: int
@@ -69,14 +70,14 @@ class Place(NamedTuple):
 
 
 class Entry(NamedTuple):
-    """A block as the index knows it; `until`: see cache.py."""
+    """A block's row in the index. cache.py explains `until`."""
 
     place: Place
     until: int
 
     @property
     def kind(self) -> int:
-        """1 for cache, 2 for a block in a linked file, 3 for a copy."""
+        """Return 1 for a cached block, 2 for a linked block, and 3 for a replica."""
         return 2 if self.place.is_linked else 1 if self.until > 0 else 3
 
 
@@ -87,6 +88,8 @@ class LinkedFile(NamedTuple):
 
 
 class SegmentRow(NamedTuple):
+    """A segment's row in the index: its length (`end`), its live records, and the bytes freed by holes."""
+
     id: int
     end: int
     live_count: int
@@ -118,12 +121,14 @@ class _Reading:
 
 
 class Index:
-    """Open it, ask, close it. All methods raise StorageError when SQLite cannot read its own file."""
+    """The queries of the index, valid between `open` and `close`. They raise StorageError if SQLite cannot read the
+    file.
+    """
 
     def __init__(self, path: Path, threads: Threads, faults: DiskHealth) -> None:
         self.path = path
         self.has_failed = False
-        """Whether SQLite has complained since the start."""
+        """True if a query has failed since the index was opened."""
         self._threads = threads
         self._faults = faults
         self._writer: sqlite3.Connection | None = None
@@ -132,13 +137,15 @@ class Index:
     # --- life
 
     async def open(self) -> None:
-        """The tables are there (recovery.py). The writer comes first: it alone may recover the WAL."""
+        """Open the connections; recovery.py has already created the tables. The writing connection opens first, because
+        only it may recover the WAL.
+        """
         self._writer = await self._threads.sync(schema.connect, self.path)
         for reading in (self._lookups, self._scans, self._shared):
             await self._threads.write(reading.open, self.path)
 
     async def close(self) -> None:
-        """Readers first, so that the last to close, which checkpoints, is the writer."""
+        """Close the connections. The writing connection closes last, because the last to close checkpoints."""
         for reading in (self._lookups, self._scans, self._shared):
             await self._threads.sync(reading.close)
         if self._writer is not None:
@@ -147,7 +154,7 @@ class Index:
 
     @property
     def writer(self) -> sqlite3.Connection:
-        """For commits alone, in their thread."""
+        """Return the writing connection. Only the committer may use it, in its thread."""
         if self._writer is None:
             raise StorageError("the store is not open. Nothing was changed.")
         return self._writer
@@ -172,19 +179,19 @@ class Index:
         run = self._threads.look_up if reading is self._lookups else self._threads.scan
         return run(partial(self._query, reading, sql, parameters))
 
-    # --- a few blocks, in a reading thread: each trip to another thread costs more than such a question
+    # --- blocking queries for the reading threads: a trip to another thread would cost more than the query
 
     def few_entries(self, keys: Sequence[BlockKey]) -> dict[BlockKey, Entry]:
-        """As `entries`, for up to FEW_KEYS. Blocking."""
+        """Return the entries of the held blocks among at most `FEW_KEYS` keys. This blocks."""
         rows = self._rows_now(_by_key_sql("file, offset, length, until", len(keys)), keys)
         return {row[0]: Entry(Place(*row[1:4]), row[4]) for row in rows}
 
     def find_few(self, ranges: Sequence[bytes]) -> list[BlockKey]:
-        """As `find`, for up to RANGES_PER_QUERY. Blocking."""
+        """Return the keys in at most `RANGES_PER_QUERY` ranges, given as for `find`. This blocks."""
         return [row[0] for row in self._rows_now(_find_sql(len(ranges) // 2), ranges)]
 
     def first_from(self, key: BlockKey) -> BlockKey | None:
-        """Blocking."""
+        """Return the smallest key that is not below `key`, or None. This blocks."""
         rows = self._rows_now("SELECT min(key) FROM blocks WHERE key >= ?", (key,))
         return cast("BlockKey | None", rows[0][0])
 
@@ -194,11 +201,11 @@ class Index:
     # --- blocks
 
     async def places(self, keys: Sequence[BlockKey]) -> dict[BlockKey, Place]:
-        """Where the blocks lie that are held; few keys, answered at once."""
+        """Return the places of those blocks that are held."""
         return {key: entry.place for key, entry in (await self.entries(keys)).items()}
 
     async def entries(self, keys: Sequence[BlockKey]) -> dict[BlockKey, Entry]:
-        """As `places`, with what they are held as."""
+        """Return the entries of those blocks that are held."""
         rows = self._by_key(self._lookups, "file, offset, length, until", keys)
         return {row[0]: Entry(Place(*row[1:4]), row[4]) async for row in rows}
 
@@ -217,7 +224,7 @@ class Index:
                 yield row
 
     async def find(self, ranges: Sequence[bytes]) -> list[BlockKey]:
-        """The blocks between each two of these: from the first on, before the second."""
+        """Return the keys in some ranges. `ranges` alternates between an inclusive start and an exclusive end."""
         found: list[BlockKey] = []
         for piece in pieces(ranges, 2 * RANGES_PER_QUERY):
             found += [row[0] for row in await self._rows(self._scans, _find_sql(len(piece) // 2), piece)]
@@ -249,7 +256,9 @@ class Index:
         return [(row[0], Place(*row[1:4])) for row in rows]
 
     async def in_file(self, file: int, limit: int, from_end: int = 0) -> list[tuple[BlockKey, Place]]:
-        """Blocks of one file, in order; with `from_end` only those that reach beyond that offset."""
+        """Return a file's blocks by ascending offset. A `limit` of -1 means all; `from_end` selects those that end
+        beyond that offset.
+        """
         sql = "SELECT key, file, offset, length FROM blocks WHERE file = ? AND offset + length > ? ORDER BY offset LIMIT ?"
         rows = await self._rows(self._scans, sql, (file, from_end or -1, limit))
         return [(row[0], Place(*row[1:])) for row in rows]
@@ -283,12 +292,12 @@ class Index:
         return [SegmentRow(*row) for row in await self._rows(self._scans, sql)]
 
     async def last_segment_id(self) -> int:
-        """The highest ever used, of segments long gone too."""
+        """Return the highest segment id ever used, including those of removed segments."""
         rows = await self._rows(self._scans, "SELECT seq FROM sqlite_sequence WHERE name = 'segments'")
         return rows[0][0] if rows else 0
 
     async def dead(self, limit: int) -> list[Place]:
-        """Records whose bytes are still to be given back."""
+        """Return deleted records whose holes are still to be punched."""
         rows = await self._rows(self._scans, "SELECT segment, offset, length FROM dead LIMIT ?", (limit,))
         return [Place(*row) for row in rows]
 
@@ -298,7 +307,7 @@ class Index:
         return {row[0] for row in await self._rows(self._scans, "SELECT DISTINCT file FROM quarantine WHERE file > 0")}
 
     async def replaced(self, limit: int) -> list[BlockKey]:
-        """Blocks that were found damaged and are owned again."""
+        """Return the keys of quarantined blocks that have since been stored in a segment again."""
         sql = "SELECT DISTINCT key FROM quarantine JOIN blocks USING (key) WHERE blocks.file > 0 LIMIT ?"
         return [row[0] for row in await self._rows(self._scans, sql, (limit,))]
 
@@ -310,7 +319,7 @@ class Index:
     # --- the rest
 
     async def cached(self) -> list[tuple[int, int]]:
-        """The bytes of cache by `until`."""
+        """Return the bytes of cached blocks for each value of `until`."""
         return [
             tuple(row)
             for row in await self._rows(
@@ -355,14 +364,16 @@ def _by_key_sql(columns: str, count: int) -> str:
 
 @lru_cache(maxsize=8)
 def _kinds_sql(count: int) -> str:
-    """One row, with the positions of the keys of each kind: every row fetched would have to wait for the interpreter's lock."""
+    """Build a query whose single row lists the positions of the keys of each kind. Each further row would have to wait
+    for the GIL.
+    """
     values = ",".join(f"({position},?)" for position in range(count))
     columns = ", ".join(f"group_concat(column1) FILTER (WHERE {kind})" for kind in _KINDS)
     return f"SELECT {columns} FROM (VALUES {values}) CROSS JOIN blocks ON key = column2"  # noqa: S608
 
 
 def _behind(prefix: bytes) -> bytes | None:
-    """The first name that no longer starts with `prefix`; None if there is none."""
+    """Return the smallest name above all that start with `prefix`, or None if there is none."""
     stem = prefix.rstrip(b"\xff")
     return stem[:-1] + bytes([stem[-1] + 1]) if stem else None
 

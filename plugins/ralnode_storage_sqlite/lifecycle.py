@@ -1,5 +1,9 @@
-"""From a locked folder to running parts (`open_store`, `start_store`); `Opened.close` is the way back. A refusal may
-come after a part of the recovery (recovery.py): the next start continues it."""
+"""Opening and closing the parts of a store, for `SqliteStorage`.
+
+`open_store` recovers a locked folder (recovery.py) and builds the shared `Parts`. `start_store` wires the workers
+together and starts their background tasks. `Opened.close` stops them all. Opening may fail midway through recovery; the
+next start then continues it.
+"""
 
 from __future__ import annotations
 
@@ -53,7 +57,7 @@ class Listeners:
 
 @dataclass(slots=True)
 class Opened:
-    """The parts of an open store."""
+    """The workers of an open store, and their background tasks."""
 
     parts: Parts
     writer: Writer
@@ -104,7 +108,9 @@ class Opened:
             self.parts.log.exception("%s has failed", what)
 
     async def close(self) -> None:
-        """Ends background work, carries out what was submitted, then closes the files."""
+        """Stop the background tasks, finish the submitted changes, and close the files. Mark the shutdown as clean if
+        nothing has failed.
+        """
         for task in self.tasks:
             task.cancel()
         await asyncio.gather(*self.tasks, return_exceptions=True)
@@ -123,7 +129,7 @@ class Opened:
 
 
 class Recovery(NamedTuple):
-    """Parts that are ready, and the blocks that the disk has lost."""
+    """The result of `open_store`: the parts, the blocks that the disk has lost, and whether the index was rebuilt."""
 
     parts: Parts
     lost: Sequence[BlockKey]
@@ -139,7 +145,9 @@ async def open_store(
     progress: Callable[[str], None],
     timeout_seconds: float,
 ) -> Recovery:
-    """Raises StorageError; no block was deleted then. `progress` is told what takes long, from threads."""
+    """Recover the store and build its parts, or raise StorageError without having deleted a block. `progress` is called
+    from threads with lines about slow steps.
+    """
 
     def say(line: str) -> None:
         log.info("%s", line)
@@ -194,7 +202,7 @@ async def open_store(
 
 
 def start_store(recovery: Recovery, listeners: Listeners, monitor: DiskMonitor) -> Opened:
-    """Sets the parts going, and reports what the disk has lost."""
+    """Start the workers, and report the blocks that recovery found lost."""
     opened = Opened.wire(recovery.parts, listeners)
     opened.start(monitor)
     opened.losses.report(recovery.lost)
@@ -202,6 +210,7 @@ def start_store(recovery: Recovery, listeners: Listeners, monitor: DiskMonitor) 
 
 
 def _check_for(faults: DiskHealth, *, is_sealed: bool) -> Check:
+    """Choose how thoroughly to check the index. `is_sealed` means that the last shutdown was marked as clean."""
     if faults.is_index_suspect:
         return Check.KNOWN_CORRUPT if faults.is_index_inconsistent else Check.THOROUGH
     return Check.LATER if is_sealed else Check.QUICK
@@ -214,6 +223,7 @@ async def _abandon(index: Index, threads: Threads) -> None:
 
 
 async def _fill(ledger: Ledger, index: Index, home: Home, table: SegmentTable, threads: Threads) -> None:
+    """Initialise the space account from the index and the disk."""
     meta, wal_bytes = await index.meta(), await threads.write(home.wal_bytes)
     ledger.segment_bytes, ledger.block_count = table.physical_bytes, table.block_count
     ledger.live_bytes = table.live_bytes

@@ -1,4 +1,7 @@
-"""Blocks that lie in users' files: recording them, and noticing when a file is no longer the same."""
+"""`Linking` manages linked blocks, whose bytes stay in users' own files. It records and removes links for
+`SqliteStorage`, and checks at each start whether the linked files have changed. `Losses` reports the blocks that are
+gone.
+"""
 
 from __future__ import annotations
 
@@ -26,10 +29,10 @@ _FILES_PER_CHECK: Final = 256
 
 
 class Linking:
-    """Files are told apart by size, modification time and inode.
+    """Records links, and recognises a linked file by its size, modification time and inode.
 
     A rewrite can keep all three, and the change time is no help, since a chmod or a hard link moves it too. So a new
-    link reads the older references that it overlaps or would rely on.
+    link first verifies the older references that it overlaps or would rely on.
     """
 
     def __init__(self, parts: Parts, writer: Writer, reader: Reader, losses: Losses, evictor: Evictor) -> None:
@@ -42,8 +45,9 @@ class Linking:
         self._evictor = evictor
 
     async def link(self, path: Path, slices: Sequence[FileSlice]) -> None:
-        """See `Storage.link`. Other files that hold the same blocks are checked, so that none is skipped for the sake of
-        a file that is gone."""
+        """Record slices of a file as linked blocks (`Storage.link`). Other files that hold the same blocks are checked
+        first, so that no block is skipped in favour of a file that is gone.
+        """
         name = _name(path)
         stamp = await self._stamp_to_link(name, slices)
         lost = defaultdict[LinkedFile, list[BlockKey]](list)
@@ -122,7 +126,7 @@ class Linking:
             last_id = files[-1].id
 
     def _inspect(self, files: Iterable[LinkedFile]) -> tuple[list[LinkedFile], dict[LinkedFile, OSError]]:
-        """Return the files that have changed, and those that cannot be reached. Blocking."""
+        """Return the files that have changed, and those that cannot be reached. This blocks."""
         changed, unreachable = [], {}
         for file in files:
             try:
@@ -138,5 +142,5 @@ def _refusal(name: bytes, reason: str) -> StorageError:
 
 
 def _name(path: Path) -> bytes:
-    """As the index keeps it, whatever the working directory will be."""
+    """Return a path as the index stores it: absolute, and in bytes."""
     return os.fsencode(path.absolute())

@@ -1,7 +1,9 @@
-"""`Losses`: what turns out to be bad or gone is forgotten durably, and only then reported.
+"""`Losses` takes bad or vanished blocks out of the index durably, and only then reports them to the node. The reader
+and `Linking` call it; `Quarantine` later retries the blocks.
 
-Some blocks are *banned* instead: they stay in the index, and only this object knows that they are not held. That happens
-when a read-only store cannot forget them, and when their linked file is out of reach and may come back.
+Some blocks are *banned* instead: they stay in the index, and only this object knows that they do not count as held.
+That happens when a read-only or full store cannot remove them, and when their linked file is out of reach and may come
+back.
 """
 
 from __future__ import annotations
@@ -19,7 +21,7 @@ from ralnode_storage_sqlite.writer import Writer
 
 
 class Losses:
-    """`on_lost` is called on the event loop, at most once for each loss."""
+    """Records and reports lost blocks. `on_lost` is called on the event loop, at most once for each loss."""
 
     def __init__(self, parts: Parts, writer: Writer, on_lost: Callable[[Sequence[BlockKey]], None]) -> None:
         self._index = parts.index
@@ -31,9 +33,11 @@ class Losses:
         self.unreachable: set[BlockKey] = set()
         """The banned blocks whose linked file cannot be read, although it is not known to have changed."""
         self.quarantined: dict[BlockKey, Place] = {}
-        """Where quarantined blocks lie, so that a read can try them without a search of the index."""
+        """The places of quarantined blocks, so that a read can try them without searching the index."""
         self.news = asyncio.Event()
-        """Wakes `Quarantine`. It is set when a block is lost, or a read finds a quarantined block intact."""
+        """The event that wakes `Quarantine`. It is set when a block is lost, or a read finds a quarantined block
+        intact.
+        """
 
     def without_banned(self, keys: Iterable[BlockKey]) -> list[BlockKey]:
         return [key for key in keys if key not in self._banned] if self._banned else list(keys)
@@ -53,10 +57,12 @@ class Losses:
         return key in self._banned
 
     async def lift_bans(self, keys: Iterable[BlockKey]) -> None:
-        """Takes the banned blocks among these out of the index, so that they can be stored again. Raises StorageError."""
+        """Move the banned blocks among `keys` into the quarantine, so that they can be stored again. Raise StorageError
+        if the index cannot be changed.
+        """
         if not (banned := self.banned_of(keys)):
             return
-        async with self._lifting:  # a second caller must not take what the first one stores for the bad block
+        async with self._lifting:  # or a second caller could quarantine what the first has just stored
             for piece in pieces(self.banned_of(banned), ROWS_PER_CHANGE):
                 places = await self._index.places(piece)
                 await self._writer.submit(
@@ -108,7 +114,7 @@ class Losses:
         return lost
 
     async def drop_file(self, file: LinkedFile) -> list[BlockKey]:
-        """Forgets all blocks of a linked file that has changed, and reports them, even if the caller is cancelled."""
+        """Remove and report all blocks of a linked file that has changed, even if the caller is cancelled."""
         return await asyncio.shield(self._drop_file(file))
 
     async def _drop_file(self, file: LinkedFile) -> list[BlockKey]:
@@ -127,7 +133,9 @@ class Losses:
         self.report(lost)
 
     async def forget_file(self, file: LinkedFile) -> list[BlockKey]:
-        """As `drop_file`, but leaves the report to the caller."""
+        """Remove all blocks of a linked file, or ban them if that fails, and return their keys. The caller reports
+        them.
+        """
         lost: list[BlockKey] = []
         is_done = False
         while not is_done:

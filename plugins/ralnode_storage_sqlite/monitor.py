@@ -28,7 +28,9 @@ _FULL_TICKS: Final = 10
 
 
 class DiskMonitor:
-    """The store passes its callers' reads and writes through `read` and `abort_on_hang`, and runs both `watch_` methods."""
+    """Watches the disk for hangs and for recovery. The store passes its callers' reads and writes through `read` and
+    `abort_on_hang`, and runs both `watch_` methods.
+    """
 
     def __init__(self, faults: DiskHealth, timeout_seconds: float) -> None:
         self.tick_seconds = min(_TICK_SECONDS_MAX, timeout_seconds / _TICKS_PER_TIMEOUT_MIN)
@@ -36,7 +38,7 @@ class DiskMonitor:
         self._timeout_seconds = timeout_seconds
         self._tick_count = 0
         self._callers: dict[asyncio.Timeout, int] = {}
-        """For each waiting caller, the tick in which it began to wait."""
+        """The tick in which each waiting caller began to wait."""
         self._failed_reads: dict[int | None, Read] = {}
         """The latest read that failed in each segment. The key None stands for the other files, such as the index."""
 

@@ -1,4 +1,6 @@
-"""What `[storage.sqlite]` in the configuration may set. The defaults were measured; see tests/bench/bench_storage.py."""
+"""`SqliteOptions` holds the settings of the configuration's `[storage.sqlite]` section. The defaults were measured with
+tests/bench/bench_storage.py.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""`Parts`: what the working parts of an open store have in common."""
+"""`Parts` bundles the objects that the workers of an open store (writer, reader, reclaimer and others) share.
+`open_store` in lifecycle.py builds it, and each worker takes the fields that it needs.
+"""
 
 from __future__ import annotations
 

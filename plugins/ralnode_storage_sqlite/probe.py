@@ -1,4 +1,7 @@
-"""Probes that tell whether a disk works as a whole. They block, and run in the store's threads."""
+"""Probes that tell a failing or missing disk from damage to a single file, and a deleted linked file from an
+unreachable one. The reader uses them before it calls a block bad, and `DiskMonitor` to see whether a fault has passed.
+They block, so they run in threads.
+"""
 
 from __future__ import annotations
 
@@ -15,11 +18,11 @@ from ralnode_storage_sqlite.segments import segment_path
 from ralnode_storage_sqlite.store_dir import Home
 
 _SEGMENTS_MAX: Final = 3
-"""One bad sector is not a bad disk."""
+"""The number of segments that a read probe tries, since one bad sector is not a bad disk."""
 _UNCACHED_BYTES: Final = 2 * MIB
-"""The page cache drops only whole folios, which can be this large."""
+"""The size of the range dropped from the page cache. The kernel drops only whole folios, which can be this large."""
 _WRITE_BYTES: Final = 4096
-"""Some file systems keep less than a page in the inode, which needs no free space."""
+"""The size of a test write. Some file systems keep less than a page in the inode, which needs no free space."""
 
 
 def probe_reads(disk: Disk, home: Home, *, from_platter: bool = False) -> str:

@@ -23,9 +23,13 @@ from ralnode_storage_sqlite.writer import Writer
 
 RETRY_SECONDS_MIN: Final = 2.0
 _RETRY_SECONDS_MAX: Final = 24 * 3600.0
-"""The pause doubles up to this, so that a lasting bad sector is rarely read and a sleeping disk rarely woken."""
+"""The limit up to which the pause between attempts doubles, so that a bad sector is rarely read and a sleeping disk
+rarely woken.
+"""
 _LINKED_RETRY_SECONDS_MAX: Final = 60.0
-"""A user's disk is often unplugged for days, and looking for its files costs little."""
+"""The longest pause while linked files are unreachable. A user's disk is often unplugged for days, and looking for its
+files costs little.
+"""
 _START_SECONDS: Final = 2.0
 _REST_FACTOR: Final = 10
 """A pause lasts at least this many times as long as the attempt before it."""
@@ -39,7 +43,9 @@ class Retried(NamedTuple):
 
 
 class Quarantine:
-    """`on_recovered` is called on the event loop with the blocks that are held again."""
+    """Retries blocks in the background and on request. `on_recovered` is called on the event loop with the blocks that
+    are held again.
+    """
 
     def __init__(
         self,

@@ -1,7 +1,9 @@
-"""`Reader`: brings blocks from segments and linked files, and lets out only what verifies, or did a short while ago.
+"""`Reader` reads blocks from segments and linked files. It returns only data that matches its hash, or did so recently
+(verified.py), and hands bad blocks to `Losses`.
 
-A block that does not verify may merely have moved while it was read (a segment was rewritten, a deleted record punched
-out): the index is asked again before it is called bad. An error of the system is damage only if `disk_errors` says so.
+A block that does not verify may merely have moved during the read, because its segment was rewritten or its record
+deleted. So the index is asked again before the block is called bad. An OSError counts as damage only if `is_damage`
+says so and the rest of the disk answers.
 """
 
 from __future__ import annotations
@@ -26,11 +28,11 @@ from ralnode_storage_sqlite.probe import is_deleted, probe_reads
 from ralnode_storage_sqlite.segments import segment_path
 
 _JOB_BYTES: Final = 4 * MIB
-"""Read by one thread at a stretch: long enough to stream, short enough to share out."""
+"""The most that one thread reads at a stretch: long enough to stream, and short enough to share among threads."""
 _SPAN_BYTES: Final = MIB
-"""Read by one call; small neighbours come together, a large block alone (and so without copying it)."""
+"""The most that one system call reads for neighbouring blocks. A larger block is read alone, which saves a copy."""
 _GAP_BYTES: Final = 16 * KIB
-"""Rather read so much for nothing than ask once more."""
+"""The largest gap between two blocks that is read through, to save a system call."""
 _ATTEMPTS: Final = 4
 
 Piece: TypeAlias = tuple[BlockKey, Place]
@@ -44,12 +46,12 @@ class Failure(NamedTuple):
     error: OSError
     linked: LinkedFile | None = None
     is_isolated: bool = False
-    """Only these pieces fail: the rest of their file can be read, or the file alone is missing."""
+    """True if only these blocks fail: the rest of their file can be read, or that file alone is missing."""
 
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """Pieces of one file, ascending. `linked` is the file's row if it is a user's."""
+    """Blocks of one file to read, by ascending offset. `linked` is the file's row if it is a linked file."""
 
     file: int
     pieces: Sequence[Piece]
@@ -58,10 +60,12 @@ class Job:
 
 @dataclass(slots=True)
 class Outcome:
+    """The result of reading some blocks: verified data, hash mismatches, changed files and read errors."""
+
     good: dict[BlockKey, bytes] = field(default_factory=dict)
     bad: list[Found] = field(default_factory=list)
     changed: list[LinkedFile] = field(default_factory=list)
-    """Files that are no longer what was linked."""
+    """The linked files that have been changed or deleted."""
     failed: list[Failure] = field(default_factory=list)
 
     def add(self, other: Outcome) -> None:
@@ -72,7 +76,9 @@ class Outcome:
 
 
 class Reader:
-    """Losses that it finds are recorded and reported before it answers."""
+    """Reads and verifies blocks. `read` and `read_at` record and report the losses that they find before they
+    return.
+    """
 
     def __init__(self, parts: Parts, losses: Losses) -> None:
         self._index = parts.index
@@ -114,8 +120,12 @@ class Reader:
         gives_way: bool = False,
         first: Outcome | None = None,
     ) -> tuple[dict[BlockKey, bytes], list[BlockKey]]:
-        """The verified bytes of blocks at known places, and the keys that turned out to be lost. With `gives_way` the disk
-        serves other readers first. `first`: the outcome, if they have just been read. Raises UnreadableError."""
+        """Read blocks at known places. Return the verified data, and the keys that turned out to be lost.
+
+        `from_platter` bypasses the page cache, and `gives_way` reads at idle priority. `first` is the outcome of a
+        first attempt, if the caller has made one. Raise UnreadableError if the fault is the disk's as a whole, or may
+        pass.
+        """
         good: dict[BlockKey, bytes] = {}
         lost: list[BlockKey] = []
         for _ in range(_ATTEMPTS):
@@ -199,7 +209,9 @@ class Reader:
     # --- in a thread
 
     def _look_up_and_read(self, keys: Sequence[BlockKey]) -> tuple[dict[BlockKey, Entry], Outcome | None]:
-        """Return the entries, and what reading them gave if they are one job's worth, all in segments."""
+        """Look blocks up, and read them too if they all lie in segments and fit one job. Otherwise the outcome
+        is None.
+        """
         entries = self._index.few_entries(keys)
         places = {key: entry.place for key, entry in entries.items()}
         if sum(place.length for place in places.values()) > _JOB_BYTES or any(
@@ -257,7 +269,9 @@ class Reader:
     def _read_span(
         self, descriptor: int, span: Sequence[Piece], epoch: int | None, linked: LinkedFile | None
     ) -> Outcome:
-        """Hashes everything if `epoch` is None."""
+        """Read and verify neighbouring blocks with one call, or singly after an error. If `epoch` is None, hash even
+        those verified recently.
+        """
         start = span[0][1].offset
         end = span[-1][1].offset + span[-1][1].length
         try:
@@ -299,7 +313,7 @@ class Reader:
 
 
 def within_bytes(pieces: Sequence[Piece], limit_bytes: int) -> Sequence[Piece]:
-    """As many of the first pieces as the limit allows, one at least."""
+    """Return as many leading pieces as fit the limit, but at least one."""
     size_bytes = 0
     for count, (_, place) in enumerate(pieces):
         size_bytes += place.length
@@ -327,7 +341,7 @@ def _together(outcomes: Iterable[Outcome]) -> Outcome:
 
 
 def _jobs(places: Mapping[BlockKey, Place]) -> list[Job]:
-    """By file and offset, in stretches of about _JOB_BYTES."""
+    """Sort blocks by file and offset, and split them into jobs of about `_JOB_BYTES`."""
     jobs: list[Job] = []
     stretch: list[Piece] = []
     size_bytes = 0
@@ -344,7 +358,7 @@ def _jobs(places: Mapping[BlockKey, Place]) -> list[Job]:
 
 
 def _spans(pieces: Sequence[Piece]) -> Iterable[Sequence[Piece]]:
-    """What to read in one call each."""
+    """Group a job's blocks into runs that are each read with one system call."""
     span: list[Piece] = []
     for piece in pieces:
         place = piece[1]

@@ -1,9 +1,10 @@
-"""Rebuilds `index.db` from the segments. Blocking and slow (every block is hashed): run in a thread, store closed.
+"""`Rebuild` makes a new `index.db` from the segments, for recovery and for `ralnode rebuild-index`. It hashes every
+block, so it is slow, and must run in a thread while the store is closed.
 
-What can be kept of the old index is kept: linked files that have not changed, state documents, the quarantine. Which blocks
-were cache is not: an old index may not know that one has become a copy since. The old
-index gives way only to a complete new one; after a crash in between the next start begins anew. One that is damaged, or
-cannot be read to its end, stays beside the new one, as `index.broken`.
+Unchanged linked files, state documents and the quarantine are taken over from the old index where they can be read.
+Cache marks are not, since an old index may not know that a block has become a replica. The old index is replaced only
+by a complete new one; after a crash in between, the next start begins anew. An old index that is damaged or cannot be
+read to its end is kept as `index.broken`.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ _ROWS: Final = 1000
 
 
 class Rebuild:
-    """One run. `progress` is called from this thread; `skips_unreadable`: see `Scan`."""
+    """One rebuild. `progress` is called from the rebuilding thread, and `skips_unreadable` is passed to `Scan`."""
 
     def __init__(
         self, home: Home, disk: Disk, log: Logger, progress: Progress, *, skips_unreadable: bool = False
@@ -43,7 +44,7 @@ class Rebuild:
         self._new = home.data_dir / "index.new"
         self._is_old_broken = False
         self.has_documents = False
-        """After `run`: whether the node's documents could be kept, the names of files among them."""
+        """True after `run` if any of the node's state documents could be taken over."""
 
     def run(self, *, is_old_damaged: bool = False) -> int:
         """Return the count of blocks. Raises StorageError, OSError or sqlite3.Error; the old index is as it was then."""
@@ -72,7 +73,9 @@ class Rebuild:
         return count
 
     def _fresh(self) -> sqlite3.Connection:
-        """Without a journal: if this run is cut short, the next one begins again."""
+        """Create the new index and begin its transaction. It has no journal, since an interrupted rebuild starts
+        over.
+        """
         schema.make_file(self._new)
         new = sqlite3.connect(self._new, isolation_level=None)
         try:
@@ -104,7 +107,9 @@ class Rebuild:
         count_links(new)
 
     def _keep(self, new: sqlite3.Connection, old: sqlite3.Connection) -> None:
-        """Table by table, so that damage to one costs only that one."""
+        """Copy the rows worth keeping from the old index, table by table, so that damage to one table costs only that
+        table.
+        """
         kept = set()
         for row in self._old_rows(old, "SELECT id, path, size, mtime_ns, inode FROM linked_files"):
             if self._may_be_unchanged(LinkedFile(row[0], row[1], Stamp(*row[2:]))):
@@ -131,7 +136,7 @@ class Rebuild:
 
     @staticmethod
     def _never_use_again(new: sqlite3.Connection, segment: int) -> None:
-        """Numbers up to this one: the file of a segment that is missing now may come back, with the disk that it is on."""
+        """Keep ids up to `segment` from being reused, because a missing segment may come back with its disk."""
         last = new.execute("SELECT max(id) FROM segments").fetchone()[0] or 0
         new.execute("DELETE FROM sqlite_sequence WHERE name = 'segments'")
         new.execute("INSERT INTO sqlite_sequence(name, seq) VALUES('segments', ?)", (max(segment, last),))
@@ -156,7 +161,9 @@ class Rebuild:
     # --- changing places
 
     def _swap(self) -> None:
-        """The old WAL must be gone before the new index is in its place, or SQLite would apply it to that."""
+        """Put the new index in place of the old one. The old WAL is removed first, or SQLite would apply it to the new
+        file.
+        """
         index, old = self._home.index, self._home.old_index
         self._sync(self._new)
         if index.exists():
@@ -183,6 +190,7 @@ class Rebuild:
 
 
 def refuse(error: OSError | sqlite3.Error, data_dir: Path) -> StorageError:
+    """Return the error that tells the user why a rebuild failed."""
     return StorageError(
         f"cannot rebuild the index of {data_dir}: {describe(error)}. The old index is as it was. "
         "Check the disk, then try again."

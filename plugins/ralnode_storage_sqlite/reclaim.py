@@ -1,9 +1,12 @@
-"""`Reclaimer`: gives the bytes of forgotten records back to the disk.
+"""`Reclaimer` returns the bytes of deleted and evicted records to the file system. It has three methods, each safe
+against a crash at any instant:
 
-Three ways, each safe at any instant of a crash: a segment without live blocks is removed; a dead record becomes a pad
-with a hole in it (see carfile.py), where the file system can; and the live blocks of a segment that is more than half
-waste all the same (small records, or no holes) are copied to the tail, in the background. On btrfs a hole may free
-nothing, so it counts as waste, and segments are rewritten earlier.
+1. A segment without live blocks is removed.
+2. A dead record is turned into a pad (carfile.py) by punching a hole, where the file system can.
+3. A segment that is still more than half waste, because its records are small or holes are unsupported, has its live
+   blocks copied to the tail segment.
+
+On btrfs a hole may free nothing, so holes count as waste there, and segments are rewritten earlier.
 """
 
 from __future__ import annotations
@@ -38,18 +41,22 @@ from ralnode_storage_sqlite.writer import Writer
 _RECORDS_PER_BATCH: Final = 256
 _MOVE_BYTES: Final = 8 * MIB
 _HOLE_COST_BYTES: Final = 64
-"""An entry in the file's list of extents, generously."""
+"""A generous estimate of what a hole adds to the file's list of extents."""
 _WASTE_BYTES_MIN: Final = 256 * KIB
-"""Less is not worth rewriting a segment."""
+"""The least waste for which a segment is rewritten."""
 _WASTE_SHARE: Final = 8
-"""Where holes free nothing, one part in so many of a segment may be waste: at most 7 bytes are copied to free one."""
+"""Where holes free nothing, a segment is rewritten when more than one part in this many is waste. So at most 7 bytes
+are copied to free one.
+"""
 _WASTE_SHARE_WHEN_FULL: Final = 64
 _SPARE_BYTES: Final = 2 * MIB
-"""Of the disk, left to the databases while a segment is rewritten."""
+"""The free disk space that is left to the databases while a segment is rewritten."""
 
 
 class Reclaimer:
-    """`give_back` at once what a delete has freed; `run` in the background."""
+    """Frees disk space. Callers await `give_back` right after a delete, and `run` rewrites segments in the
+    background.
+    """
 
     def __init__(self, parts: Parts, writer: Writer, reader: Reader) -> None:
         self._index = parts.index
@@ -65,17 +72,19 @@ class Reclaimer:
         self._writer = writer
         self._reader = reader
         self.lock = asyncio.Lock()
-        """Held from the decision which bytes can go until they are gone."""
+        """The lock that is held from the decision which bytes can go until they are gone."""
         self._rewriting = asyncio.Lock()
         self._wake = asyncio.Event()
         self._page_bytes = 4096
         self._is_behind = False
-        """Whether a full or failing disk has interrupted `give_back`."""
+        """True if a full or failing disk has interrupted `give_back`."""
         self._damaged: set[int] = set()
         """Segments that are left as they are, since the bytes of damaged blocks lie there."""
 
     async def run(self) -> None:
-        """Cleans up what an earlier life left, then waits for `give_back` to find something to rewrite."""
+        """Free what an earlier run left behind, then free space and rewrite segments whenever woken, until
+        cancelled.
+        """
         with suppress(OSError):  # only the count of freed bytes depends on it
             self._page_bytes = await self._threads.read(self._disk.page_bytes, self._home.segments)
         while True:
@@ -113,7 +122,9 @@ class Reclaimer:
             await self._writer.submit(ForgetDead(dead, punched))
 
     async def _note_generation(self) -> None:
-        """After it is decided which bytes go, and before they do."""
+        """Write the index's generation beside the segments. Call this after deciding which bytes go, and before
+        removing them.
+        """
         try:
             await self._threads.write(self._home.note, await self._index.generation())
         except OSError as error:
@@ -137,7 +148,9 @@ class Reclaimer:
             await self._writer.submit(RetireSegment(segment))
 
     def _remove(self, segments: Sequence[int]) -> None:
-        """Durable on return: a file that came back without its row would be read as new, and all of its blocks kept."""
+        """Delete segment files durably. A file that came back after a crash without its row would be read as new, and
+        all its blocks kept.
+        """
         for segment in segments:
             self._disk.unlink(segment_path(self._home.segments, segment))
         with syncing():
@@ -146,7 +159,9 @@ class Reclaimer:
     # --- holes
 
     async def _punch_durably(self, dead: Sequence[Place]) -> Mapping[int, int]:
-        """Bytes given back in each segment. A failing fsync makes the store read-only, as it does for a write."""
+        """Punch out dead records, and return the bytes freed in each segment. A failed fsync makes the store read-only,
+        as it does for a write.
+        """
         self._verified.forget(dead)
         try:
             return await self._threads.write(self._punch, dead)
@@ -175,7 +190,7 @@ class Reclaimer:
         return punched
 
     def _punch_record(self, descriptor: int, place: Place) -> int:
-        """Makes a pad of a dead record; returns the bytes of its whole pages, less what the file system needs to know."""
+        """Turn a dead record into a pad, and return the bytes freed: its whole pages, less `_HOLE_COST_BYTES`."""
         if not self._disk.punch(descriptor, place.offset, place.length):
             return 0
         key = carfile.pad_key(place.length)
@@ -204,7 +219,7 @@ class Reclaimer:
         return not row.live_bytes or row.live_bytes + _SPARE_BYTES <= self._ledger.disk_free_bytes
 
     async def rewrite_wasteful(self) -> None:
-        """The most wasteful first. Raises StorageFullError when there is no room for the copies."""
+        """Rewrite the wasteful segments, worst first. Raise StorageFullError if there is no room for the copies."""
         async with self._rewriting:
             for row in self._rewritable():
                 if not self._fits_on_disk(row):  # btrfs takes up to half a minute to free the last one
@@ -216,7 +231,9 @@ class Reclaimer:
                 await self.give_back()
 
     async def _move_some(self, segment: int) -> bool:
-        """Copies a few megabytes to the tail, then rests for as long as it took. False when nothing is left to move."""
+        """Copy a few megabytes of a segment to the tail, then rest for as long as that took. Return False if nothing
+        was left to move.
+        """
         start = time.monotonic()
         places = dict(within_bytes(await self._index.in_file(segment, _RECORDS_PER_BATCH), _MOVE_BYTES))
         good, lost = await self._reader.read_at(places, from_platter=True)

@@ -1,9 +1,9 @@
-"""What `open` does first: makes the segments and the index agree again. What verifies is data: it is taken into the index,
-never cut off.
+"""`recover` makes the index and the segments agree whenever the store is opened (lifecycle.py). A record that verifies
+is always taken into the index, never cut off.
 
-After a crash, records lie behind the end that the index knows: they are read, and the last one, if it is torn, is cut off. An
-index that is damaged, missing, older than the segments or not theirs is rebuilt from them (rebuild.py), since it may name
-bytes that are gone and lack blocks anywhere.
+After a crash, records may lie beyond the end that the index knows. They are read and indexed, and a torn last record is
+cut off. An index that is damaged, missing, older than the segments or made for other segments is rebuilt (rebuild.py),
+since it may name bytes that are gone and lack blocks anywhere.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _CHECKPOINT_PAGES: Final = 1000
 
 
 class Check(Enum):
-    """How far the pages of the index are checked before it is used."""
+    """The depth to which the index is checked before it is used."""
 
     LATER = "the caller checks them: see clean_shutdown.py"
     QUICK = "as at every start"
@@ -51,16 +51,17 @@ class Recovered(NamedTuple):
 
 
 class _Doubt(NamedTuple):
-    """Why the index has to be rebuilt."""
+    """The reason why the index must be rebuilt. An empty reason means that it can be used."""
 
     reason: str
     is_damage: bool = False
 
 
 def recover(home: Home, disk: Disk, log: Logger, say: Say, check: Check = Check.QUICK) -> Recovered:
-    """Bring the index in line with the segments. Blocking; `say` is told what takes long.
+    """Bring the index in line with the segments. This blocks; `say` is called with lines about slow steps.
 
-    Raises StorageError, OSError and sqlite3.Error; no block was deleted then. If it is interrupted, the next start goes on.
+    StorageError, OSError and sqlite3.Error may be raised, but no block has been deleted then. The next start continues
+    an interrupted recovery.
     """
     home.check_owner()
     check_version(home.index, schema.SCHEMA)
@@ -81,7 +82,7 @@ def _sizes(home: Home, disk: Disk) -> dict[int, int]:
 
 
 def _spoken(what: str, say: Say) -> Progress:
-    """Says from time to time how far it is."""
+    """Return a progress callback that passes a line to `say` at most every `_SAY_SECONDS`."""
     said_at = time.monotonic()
 
     def progress(done_bytes: int, total_bytes: int) -> None:
@@ -150,13 +151,18 @@ def _read_through(home: Home, disk: Disk) -> None:
 
 
 def _fetch(home: Home, disk: Disk) -> None:
-    """Its pages are about to be asked for in no good order. Before SQLite opens the file: closing it would end SQLite's locks."""
+    """Have the kernel read the index ahead, since the check visits its pages in random order. Call this before SQLite
+    opens the file: closing a descriptor would drop SQLite's locks.
+    """
     descriptor = disk.open_to_read(home.index)
     disk.will_read(descriptor, 0, 0)
     disk.close(descriptor)
 
 
 def _disagreement(home: Home, index: sqlite3.Connection, sizes: Mapping[int, int]) -> str:
+    """Compare the index's generation with the one noted beside the segments. Return why they do not belong together, or
+    "".
+    """
     generation, noted = schema.generation(index), home.generation()
     if noted is None or noted.lineage != generation.lineage:
         return "index.db is not the one that these segments were last used with"
@@ -176,12 +182,14 @@ def _ends(index: sqlite3.Connection) -> list[tuple[int, int]]:
 
 
 def _last_id(index: sqlite3.Connection) -> int:
-    """The highest number that a segment has ever had."""
+    """Return the highest segment id ever used."""
     return int(index.execute("SELECT total(seq) FROM sqlite_sequence WHERE name = 'segments'").fetchone()[0])
 
 
 def _live_ends(index: sqlite3.Connection) -> list[tuple[int, int]]:
-    """Without empty segments: their files are removed before their rows."""
+    """Return the id and end of each segment with live blocks. An empty segment's file is removed before its row, so it
+    may be missing.
+    """
     return index.execute("SELECT id, end FROM segments WHERE live_count > 0").fetchall()
 
 
@@ -198,6 +206,9 @@ class _Mending:
         self._say = say
 
     def run(self) -> list[BlockKey]:
+        """Forget what short or missing segments have lost, index unknown records, and return the keys that stay
+        lost.
+        """
         sizes = _sizes(self._home, self._disk)
         with closing(schema.connect(self._home.index)) as index:
             schema.prepare(index, self._home.index, say=self._say)
@@ -214,9 +225,12 @@ class _Mending:
             return [key for key in lost if not index.execute("SELECT 1 FROM blocks WHERE key = ?", (key,)).fetchall()]
 
     def _forget(self, index: sqlite3.Connection, segment: int, size_bytes: int) -> list[BlockKey]:
-        """What lay behind the present end of a segment; nothing before it is cut off, damaged bytes may be among it. If nothing
-        is left, the segment too: it may come back, with the disk that it is on, and is then read like any that the index does
-        not know."""
+        """Remove the blocks that lay beyond a segment's present size, and return their keys. The file is not shortened,
+        since it may hold quarantined bytes.
+
+        If nothing is left, remove the segment's row too. Should the file come back with its disk, it is read like any
+        unknown segment.
+        """
         sql = "SELECT key, length, offset + length FROM blocks WHERE file = ? ORDER BY offset"
         rows = index.execute(sql, (segment,)).fetchall()
         kept = [row for row in rows if row[2] <= size_bytes]
@@ -239,6 +253,7 @@ class _Mending:
         return lost
 
     def _enter_tails(self, index: sqlite3.Connection, sizes: Mapping[int, int]) -> None:
+        """Index the records that lie beyond the known end of each segment, and those of unknown segments."""
         ends = dict(_ends(index))
         tails = {segment: ends.get(segment, 0) for segment, size in sizes.items() if size > ends.get(segment, 0)}
         total_bytes = sum(sizes[segment] - start for segment, start in tails.items())
@@ -254,7 +269,7 @@ class _Mending:
             self._log.info("index.db did not name %d B: %d blocks in them verify and are kept", total_bytes, found)
 
     def _enter_tail(self, index: sqlite3.Connection, scan: Scan, segment: int, start: int) -> None:
-        """One transaction for each segment, so that a crash costs little."""
+        """Index one segment from `start` on, in a transaction of its own, so that a crash loses little work."""
         may_be_torn = start > 0 or segment > _last_id(index)  # or its disk was away, and it is older than the index
         index.execute("BEGIN IMMEDIATE")
         try:
@@ -270,7 +285,7 @@ class _Mending:
             scan.put_aside(segment, may_be_torn=may_be_torn)
 
     def _cut_off(self, segment: int, end: int) -> None:
-        """A torn last record."""
+        """Truncate a segment to `end`, which removes a torn last record."""
         path = segment_path(self._home.segments, segment)
         if self._disk.size(path) > end:
             descriptor = self._disk.open_to_write(path)

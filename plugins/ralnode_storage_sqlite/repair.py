@@ -16,7 +16,9 @@ from ralnode.api import StorageError
 from ralnode_storage_sqlite.faults import DiskHealth
 
 Reopen: TypeAlias = Callable[[Callable[[str], None]], Awaitable[bool]]
-"""Closes and opens the store, reports its progress from a thread, and returns whether the index was rebuilt."""
+"""A function that closes and opens the store, reports its progress from a thread, and returns whether the index was
+rebuilt.
+"""
 
 _RETRY_TICKS: Final = 5
 _REST_FACTOR: Final = 10

@@ -1,8 +1,8 @@
-"""The tables of `index.db`, their version, and how an older one becomes this one.
+"""The tables of `index.db`, their migrations, and `connect`, which opens the file with the store's settings.
 
-`blocks.file` is a segment's id when positive and the negated id of a linked file when negative. `offset` is where the
-data begin. `until` tells copies from cache (cache.py); 0, a copy, is what a block is that nothing else is known of. Sizes on
-disk: a block costs about 130 bytes here (its row, and its entry in the index by place), and 60 more as cache.
+In the table `blocks`, `file` is a segment's id when positive, and the negated id of a linked file when negative.
+`offset` is where the block's data begins. `until` tells replicas from cache (cache.py); its default, 0, marks a
+replica. A block takes about 130 bytes of the index, and 60 more while it is cache.
 """
 
 from __future__ import annotations
@@ -22,15 +22,16 @@ SCHEMA_VERSION: Final = 2
 
 PAGE_BYTES: Final = 4096
 FRAME_BYTES: Final = PAGE_BYTES + 24
-"""A page in the WAL."""
+"""The size of one page in the WAL, with its frame header."""
 BLOCK_ROW_BYTES: Final = 130
-"""A row of `blocks` with its entry in `blocks_by_place`, pages three quarters full."""
+"""The size of a row of `blocks` with its entry in `blocks_by_place`, when pages are three quarters full."""
 CACHE_ROW_BYTES: Final = 60
-"""An entry in `cache`."""
+"""The size of an entry in the index `cache`."""
 
 _CACHE_INDEX: Final = "CREATE INDEX cache ON blocks(until, file * 512 + (offset >> 21), key, length) WHERE until > 0"
-"""Sorted by key within each 2 MiB of a segment. So blocks that are stored together touch few pages, and so do blocks that
-become copies in the order of their keys."""
+"""The index that gives the order of eviction. It is sorted by key within each 2 MiB of a segment, so few pages are
+touched both by blocks that are stored together and by blocks that become replicas in key order.
+"""
 
 CREATE: Final = (
     "CREATE TABLE meta(name TEXT PRIMARY KEY, value) WITHOUT ROWID",
@@ -43,7 +44,7 @@ CREATE: Final = (
     " length INTEGER NOT NULL, until INTEGER NOT NULL DEFAULT 0) WITHOUT ROWID",
     "CREATE INDEX blocks_by_place ON blocks(file, offset)",
     _CACHE_INDEX,
-    # Records forgotten whose bytes are still to be punched out.
+    # Deleted records whose holes are still to be punched.
     "CREATE TABLE dead(segment INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL,"
     " PRIMARY KEY(segment, offset)) WITHOUT ROWID",
     "CREATE TABLE quarantine(id INTEGER PRIMARY KEY AUTOINCREMENT, key BLOB NOT NULL, file INTEGER NOT NULL,"
@@ -53,17 +54,20 @@ CREATE: Final = (
 
 
 class Generation(NamedTuple):
-    """Which index this is, and how old. The segments remember the last one that let bytes of theirs go (store_dir.py), so that
-    an older index, or another one, is recognised."""
+    """The identity and age of an index. It is noted beside the segments (store_dir.py) before any of their bytes are
+    freed, so that an older or foreign index is recognised.
+    """
 
     lineage: str
-    """Drawn when the index was made."""
+    """A random id, chosen when the index was created."""
     removals: int
-    """How often blocks were forgotten or moved."""
+    """A counter that grows whenever blocks are removed or moved."""
 
     @classmethod
     def of(cls, meta: Mapping[str, Any]) -> Generation:
-        """An index of an earlier build has none: one that matches no segments, which makes the next start read them all."""
+        """Read the generation from the table `meta`. An index without one gets a generation that matches no segments,
+        which forces a rebuild.
+        """
         return cls(meta.get("lineage", ""), meta.get("removals", 0))
 
 
@@ -114,7 +118,7 @@ def generation(connection: sqlite3.Connection) -> Generation:
 
 
 def owner(connection: sqlite3.Connection) -> str:
-    """Whose documents are in it."""
+    """Return the peer id of the node whose documents the index holds, or ""."""
     rows = connection.execute("SELECT value FROM meta WHERE name = 'owner'").fetchall()
     return str(rows[0][0]) if rows else ""
 
@@ -125,7 +129,7 @@ def set_owner(connection: sqlite3.Connection, text: str) -> None:
 
 
 def version(connection: sqlite3.Connection) -> int:
-    """0 for a file without tables."""
+    """Return the schema version, or 0 for a file without tables."""
     if not connection.execute("SELECT 1 FROM sqlite_schema WHERE name = 'meta'").fetchall():
         return 0
     rows = connection.execute("SELECT value FROM meta WHERE name = 'schema'").fetchall()
@@ -148,14 +152,17 @@ def prepare(connection: sqlite3.Connection, path: Path, say: Say = lambda _line:
 
 
 def make_file(path: Path) -> None:
-    """If it is not there. For its owner alone: it has the names of all files. SQLite gives its WAL the same rights."""
+    """Create the index file if it is missing, readable by its owner alone, since it holds the node's documents. SQLite
+    gives the WAL the same permissions.
+    """
     if not path.exists():
         os.close(os.open(path, os.O_WRONLY | os.O_CREAT, 0o600))
 
 
 def connect(path: Path, *, read_only: bool = False) -> sqlite3.Connection:
-    """A connection in autocommit. Only the one that may write ever checkpoints: SQLite before 3.51.3 can lose commits
-    when two connections write or checkpoint at the same instant."""
+    """Open a connection in autocommit mode, without automatic checkpoints. Only the writing connection may checkpoint:
+    SQLite before 3.51.3 can lose commits when two connections write or checkpoint at the same instant.
+    """
     make_file(path)
     connection = sqlite3.connect(
         database_uri(path), uri=True, isolation_level=None, timeout=5, check_same_thread=False, cached_statements=64

@@ -1,5 +1,7 @@
-"""`scrub`: reads and hashes everything held, in the order it lies on the disk. At a limited pace it also gives way: it reads
-little at a time, in a thread whose reads the system puts last, and waits while the store is busy with anything else.
+"""`scrub` implements `Storage.verify`: it reads and hashes every block, in the order in which they lie on disk.
+
+With a rate limit it also yields to other work. It then reads little at a time, at idle I/O priority, and waits while
+the store is busy.
 """
 
 from __future__ import annotations
@@ -21,20 +23,24 @@ from ralnode_storage_sqlite.threads import Threads
 _ROWS: Final = 256
 _BATCH_BYTES: Final = 8 * MIB
 _GENTLE_BATCH_BYTES: Final = 2 * MIB
-"""A hard disk is done with it in 15 ms: so long does a read that comes meanwhile wait."""
+"""The batch size under a rate limit. A hard disk reads it in 15 ms, which is how long another read may have to wait."""
 _FIRST: Final = Place(-(2**62), 0, 0)
 _WAIT_SECONDS: Final = 0.1
 _WAITS_MAX: Final = 50
-"""A store that is always busy is checked all the same, with 2 MiB in five seconds: a terabyte a month."""
+"""The most waits before a batch. A store that is always busy is still checked at 2 MiB in five seconds, or a terabyte a
+month.
+"""
 
 
 async def scrub(
     opened: Opened, monitor: DiskMonitor, bytes_per_second: int | None, after: bytes
 ) -> AsyncIterator[VerifyProgress]:
-    """Bad blocks are quarantined and reported as they are found. The last report says that all was checked.
+    """Check all blocks after the position `after`, and yield the progress after each batch. The last report says that
+    the scrub is complete.
 
-    What a read-only or full store could not quarantine is bad in every check. Blocks that were quarantined earlier are
-    tried first, and the last report counts them.
+    Bad blocks are quarantined and reported as they are found. Those that a read-only or full store cannot quarantine
+    are reported by every scrub. Blocks that were quarantined earlier are retried first, and the last report counts
+    them.
     """
     parts, losses = opened.parts, opened.losses
     retried = await monitor.read(opened.quarantine.retry)
@@ -67,7 +73,9 @@ async def scrub(
 
 
 def _position(after: bytes) -> tuple[Place, int, int]:
-    """Blocks that move go to the end, so that none is passed over."""
+    """Parse a saved position into the last place and the counts so far. Moved blocks go to the end of the store, so
+    resuming skips none.
+    """
     if not after:
         return _FIRST, 0, 0
     file, offset, checked_count, checked_bytes = map(int, after.split())

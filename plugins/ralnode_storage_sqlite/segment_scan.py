@@ -1,5 +1,6 @@
-"""`Scan`: reads segments and enters into an index every block that verifies. What verifies is data, whether an index names it or
-not. Blocking and slow (every block is hashed): run in a thread, store closed.
+"""`Scan` reads segments and enters every block that verifies into an index. Recovery uses it for the unindexed ends of
+segments, and a rebuild for all of them. It hashes every block, so it is slow, and must run in a thread while the store
+is closed.
 """
 
 from __future__ import annotations
@@ -21,16 +22,20 @@ from ralnode_storage_sqlite.store_dir import Home, unused
 
 _REPORT_BYTES: Final = 32 * MIB
 _BLANK_BYTES: Final = 64 * 1024
-"""What cannot be read is taken for zeros in pieces of this size."""
+"""The size of the pieces in which unreadable parts of a segment are replaced by zeros."""
 
 UNREADABLE: Final = b""
-"""Stands for a key in the notes about damage: blocks in this segment that could not be read; it is unknown which."""
+"""The key of a quarantine row which says that parts of a segment could not be read, and that their blocks are
+unknown.
+"""
 
 _ENTER: Final = (
     "INSERT INTO blocks(key, file, offset, length) VALUES(?, ?, ?, ?) ON CONFLICT(key) DO UPDATE"
     " SET file = excluded.file, offset = excluded.offset, length = excluded.length WHERE file < 0"
 )
-"""A block of our own is better than one in a user's file; of two of our own the first is as good."""
+"""The statement that enters a block. A block in a segment replaces a linked block; of two in segments, the first
+stays.
+"""
 _COUNT: Final = (
     "INSERT INTO segments(id, end, live_count, live_bytes, punched_bytes) VALUES(?, ?, ?, ?, ?)"
     " ON CONFLICT(id) DO UPDATE SET end = excluded.end, live_count = live_count + excluded.live_count,"
@@ -38,12 +43,13 @@ _COUNT: Final = (
 )
 
 Progress: TypeAlias = Callable[[int, int], None]
-"""(bytes done, bytes in all)"""
+"""A callback that takes the bytes done and the total bytes."""
 
 
 class Scan:
-    """Of `total_bytes` in all. `skips_unreadable`: a bad spot of the disk costs the blocks that it lies in; otherwise it raises
-    StorageError, since the next try may read it."""
+    """One pass over segments with `total_bytes` to read. With `skips_unreadable`, a bad spot on the disk costs only the
+    blocks in it. Otherwise it raises StorageError, since another attempt may succeed.
+    """
 
     def __init__(
         self, home: Home, disk: Disk, log: Logger, progress: Progress, total_bytes: int, *, skips_unreadable: bool
@@ -59,9 +65,12 @@ class Scan:
         self._has_unreadable = False
 
     def enter(self, index: sqlite3.Connection, segment: int, start: int = 0, *, may_be_torn: bool = False) -> int:
-        """Enters the blocks of a segment from `start` on, durable by now, in the transaction that is open. Returns how long the
-        file should be; 0, and nothing entered, when nothing in it verifies. `may_be_torn`: nothing behind `start` was known to an
-        index, so that a last record that does not verify is a write cut short, and no damaged block whose bytes are kept."""
+        """Sync a segment, and enter its blocks from `start` on in the caller's open transaction.
+
+        Return the length that the file should have, or 0 if nothing was entered because nothing verifies. `may_be_torn`
+        means that no index has known anything beyond `start`. A bad last record is then an interrupted write to cut
+        off, and not a damaged block whose bytes must be kept.
+        """
         path = segment_path(self._home.segments, segment)
         size_bytes = self._disk.size(path)
         end, live_count, live_bytes = start, 0, 0
@@ -100,7 +109,9 @@ class Scan:
                 raise
 
     def _protect(self, index: sqlite3.Connection, path: Path) -> None:
-        """What cannot be read now may be good: the note keeps the segment from being removed or rewritten as waste."""
+        """Add a quarantine row for a partly unreadable segment, so that it is not removed or rewritten. Its blocks may
+        still be good.
+        """
         index.execute(
             "INSERT INTO quarantine(key, file, offset, length, reason, found_unix_ms) VALUES(?, ?, 0, 0, ?, ?)",
             (UNREADABLE, self._segment, "cannot be read in places", time.time_ns() // 1_000_000),
@@ -112,8 +123,9 @@ class Scan:
         )
 
     def put_aside(self, segment: int, *, may_be_torn: bool = False) -> None:
-        """For one in which nothing verifies. A first record that was cut short is removed, anything else keeps its bytes under
-        another name."""
+        """Dispose of a segment in which nothing verifies. Delete it if it holds at most a header and a torn first
+        record; otherwise rename it to `.broken`.
+        """
         path = segment_path(self._home.segments, segment)
         torn_bytes_max = len(carfile.HEADER) + (carfile.RECORD_BYTES_MAX if may_be_torn else 0)
         if self._disk.size(path) <= torn_bytes_max:
@@ -163,8 +175,9 @@ class Scan:
 
 
 def forget_lost_damage(index: sqlite3.Connection) -> None:
-    """After a segment has become shorter: the place of a damaged block that lay behind its end is that of new blocks soon, and
-    must not be given back as if it were still its own."""
+    """Delete the quarantine rows that point beyond the end of a shortened segment. New blocks will take those places,
+    and must not be punched out.
+    """
     index.execute(
         "DELETE FROM quarantine WHERE file > 0"
         " AND offset + length > coalesce((SELECT end FROM segments WHERE segments.id = quarantine.file), 0)"
@@ -172,7 +185,7 @@ def forget_lost_damage(index: sqlite3.Connection) -> None:
 
 
 def count_links(index: sqlite3.Connection) -> None:
-    """After blocks in users' files have been entered, or have become ours."""
+    """Recount the linked blocks and their bytes in the table `meta`."""
     count, size_bytes = index.execute("SELECT count(*), total(length) FROM blocks WHERE file < 0").fetchone()
     index.execute("UPDATE meta SET value = ? WHERE name = 'linked_count'", (count,))
     index.execute("UPDATE meta SET value = ? WHERE name = 'linked_bytes'", (int(size_bytes),))

@@ -1,8 +1,9 @@
-"""`SegmentWriter`: appends records to the newest segment and makes them durable.
+"""`SegmentWriter` appends records to the newest segment, the *tail*, and makes them durable. The writer and the
+committer drive it.
 
-It is decided on the event loop where records go (`lay_out`), threads do the rest: one writes (`write`), another may make
-durable what was written before (`sync`). Until `commit` everything is provisional: `rollback` cuts it off again. After
-a crash the next start takes in what is whole of it (recovery.py).
+`lay_out` assigns places on the event loop. One thread then runs `write`, while another may run `sync` for earlier
+records. Everything is provisional until `commit`, and `rollback` cuts it off again. After a crash, the next start
+indexes the records that are complete (recovery.py).
 """
 
 from __future__ import annotations
@@ -27,10 +28,12 @@ from ralnode_storage_sqlite.verified import OutsideChanges
 
 SEGMENT_BYTES_MIN: Final = MIB
 _SEGMENTS_PER_CAPACITY: Final = 64
-"""Room for rewriting half a segment is kept free (see space_account.py), so one is only a small part of the capacity."""
+"""The divisor of the capacity that limits a segment's length. Room to rewrite a segment is kept free
+(space_account.py), so segments must be small.
+"""
 
 UNACKNOWLEDGED_BYTES_MAX: Final = 256 * MIB
-"""Written and not committed yet: what the next start after a crash has to read again."""
+"""The most bytes that may be written but not committed. This bounds what the start after a crash has to read."""
 
 
 def segment_path(folder: Path, segment: int) -> Path:
@@ -43,7 +46,7 @@ def segment_ids(folder: Path) -> list[int]:
 
 
 def segment_length_bytes(option_bytes: int, capacity_bytes: int) -> int:
-    """How long segments get in a store of this capacity."""
+    """Return the length at which segments are closed in a store of this capacity."""
     return min(option_bytes, max(SEGMENT_BYTES_MIN, capacity_bytes // _SEGMENTS_PER_CAPACITY))
 
 
@@ -52,11 +55,11 @@ class NoRoomError(OSError):
 
 
 Tail: TypeAlias = tuple[int, int] | None
-"""The segment that the next record goes to and where it ends; None when that will be a new one."""
+"""The id and end offset of the segment that takes the next record, or None if a new segment must be started."""
 
 
 class Run(NamedTuple):
-    """Records that lie behind each other in one segment."""
+    """Consecutive records in one segment."""
 
     segment: int
     offset: int
@@ -65,26 +68,28 @@ class Run(NamedTuple):
 
 @dataclass(slots=True)
 class Layout:
-    """Where some blocks go. `runs` are emptied once they are written, so that the content is freed."""
+    """The places assigned to a batch of blocks, with the tail before and after. `runs` is emptied after the write, to
+    free the data.
+    """
 
     before: Tail
     tail: Tail
     places: list[Place] = field(default_factory=list)
     runs: list[Run] = field(default_factory=list)
     ends: dict[int, int] = field(default_factory=dict)
-    """Of the segments that grow."""
+    """The new end of each segment that grows."""
     new_ids: list[int] = field(default_factory=list)
-    """Segments that begin here."""
+    """The ids of the segments that this batch starts."""
 
 
 class SegmentWriter:
-    """The open end of the log. `tail` is the segment to go on with (id, end), if there is one."""
+    """The open end of the store's log. `tail` is the segment to continue, and `last_id` the highest id ever used."""
 
     def __init__(self, disk: Disk, folder: Path, length_bytes: int, tail: Tail, last_id: int) -> None:
         self._disk = disk
         self._folder = folder
         self.length_bytes = length_bytes
-        """A segment is closed when the next record would make it longer. May be set at any time."""
+        """The length that a segment must not exceed, unless its first record does. It may be changed at any time."""
         self._last_id = self._committed_id = last_id
         self._committed = self._tail = tail
         self._descriptors: dict[int, int] = {}
@@ -92,17 +97,17 @@ class SegmentWriter:
 
     @property
     def tail_id(self) -> int:
-        """The segment that the next record goes to; 0 when that will be a new one."""
+        """Return the id of the segment that takes the next record, or 0 if that will be a new one."""
         return self._tail[0] if self._tail else 0
 
     def is_open(self, segment: int) -> bool:
-        """Whether records may still be written to it, or have been since the last commit."""
+        """Tell whether a segment may still get records, or has uncommitted ones."""
         return segment > self._committed_id or segment in {tail[0] for tail in (self._tail, self._committed) if tail}
 
     # --- appending
 
     def lay_out(self, blocks: Sequence[Block]) -> Layout:
-        """Decides where each block goes, behind everything that was laid out before. No IO."""
+        """Assign each block a place after everything laid out before. This does no IO."""
         layout = Layout(self._tail, self._tail)
         start = 0
         while start < len(blocks):
@@ -111,7 +116,7 @@ class SegmentWriter:
         return layout
 
     def _add_run(self, blocks: Sequence[Block], start: int, layout: Layout) -> int:
-        """Fills the tail as far as it goes; returns the index of the first block left over."""
+        """Fill the tail with blocks from index `start` on, and return the index of the first block left over."""
         segment, end, buffers = self._room_for(blocks[start], layout)
         first, stop = end - sum(map(len, buffers)), start
         for key, data in islice(blocks, start, None):
@@ -128,8 +133,9 @@ class SegmentWriter:
         return stop
 
     def _room_for(self, block: Block, layout: Layout) -> tuple[int, int, list[Buffer]]:
-        """The segment that the block goes to, where in it, and what goes before: a new one, with its header, if the block
-        would make the tail too long."""
+        """Return the segment and offset for a block, and the buffers that precede it. If the block does not fit the
+        tail, start a new segment with its header.
+        """
         tail = self._tail
         if tail and (tail[1] + _record_bytes(block) <= self.length_bytes or tail[1] <= len(carfile.HEADER)):
             return (*tail, [])
@@ -138,8 +144,12 @@ class SegmentWriter:
         return self._last_id, len(carfile.HEADER), [carfile.HEADER]
 
     def write(self, layout: Layout) -> None:
-        """Hands the records to the operating system. Blocking; in the order in which they were laid out. Raises
-        NoRoomError, with what was written cut off (then `give_up`), or OSError (then `rollback`, or never write again)."""
+        """Write a layout's records without syncing. This blocks, and layouts must be written in the order in which they
+        were made.
+
+        On a full disk, cut off the partial write and raise NoRoomError; the caller then calls `give_up`. After any
+        other OSError the caller must call `rollback` or never write again.
+        """
         try:
             for segment, offset, buffers in layout.runs:
                 descriptor = self._descriptor(segment)
@@ -154,7 +164,7 @@ class SegmentWriter:
             layout.runs.clear()
 
     def sync(self, ends: Mapping[int, int], has_new_file: bool) -> None:
-        """Make these segments durable as far as they were written. Blocking. Raises SyncError."""
+        """Make the written part of these segments durable, or raise SyncError. This blocks."""
         with syncing():
             for segment in ends:
                 descriptor = self._descriptor(segment)
@@ -171,7 +181,9 @@ class SegmentWriter:
         raise OSError(errno.ENOENT, f"{path} was deleted or replaced")
 
     def damaged(self, stored: Sequence[tuple[Place, Block]]) -> set[BlockKey]:
-        """Those of these blocks that cannot be read at their places, or are different there. Blocking."""
+        """Return the keys of the blocks whose stored bytes are unreadable or differ from the given data. This
+        blocks.
+        """
         found = {block.key for _, block in stored}
         for segment, some in groupby(sorted(stored), lambda each: each[0].file):
             with suppress(OSError):
@@ -190,10 +202,10 @@ class SegmentWriter:
             self._descriptors[segment] = self._disk.open_to_write(segment_path(self._folder, segment))
         return self._descriptors[segment]
 
-    # --- the end of it, one way or the other
+    # --- commit and rollback
 
     def commit(self, tail: Tail, ends: Mapping[int, int]) -> None:
-        """The index knows these records now."""
+        """Note that the index now covers the records up to `tail`, and close the segments before it."""
         if tail is None or not ends:
             return
         self._committed, self._committed_id = tail, max(self._committed_id, tail[0])
@@ -201,11 +213,13 @@ class SegmentWriter:
             self._close(segment)
 
     def give_up(self, layout: Layout) -> None:
-        """What was laid out last has not been written."""
+        """Undo the last `lay_out`, whose records were not written."""
         self._tail = layout.before
 
     def rollback(self) -> None:
-        """Cuts off everything since the last commit. Blocking, while nothing is written. Raises OSError."""
+        """Cut off everything written since the last commit. This blocks, may raise OSError, and must not run beside a
+        write.
+        """
         if self._tail != self._committed:
             self._cut_off(self._committed, range(self._committed_id + 1, self._last_id + 1))
         self._tail = self._committed
@@ -220,7 +234,7 @@ class SegmentWriter:
                 self._disk.truncate(descriptor, kept[1])
 
     def seal(self) -> None:
-        """The next record begins a new segment. Only between a commit and the next `lay_out`."""
+        """Make the next record start a new segment. Call this only between a commit and the next `lay_out`."""
         self._tail = self._committed = None
         self.close()
 

@@ -1,8 +1,9 @@
-"""Blocks by their short keys, the first 8 bytes of the digest.
+"""Queries by short key (the first 8 bytes of a block's digest), which implement `Storage.find` and
+`ListsHeld.held_between`.
 
-The index is sorted by whole keys, which begin with version, codec, hash and length. So short keys are looked up behind every
-such head that many blocks have. Blocks with other heads are gone through one by one: strangers may make up as many codecs as
-they like.
+The index is sorted by full keys. These begin with a *head*: the CID's version, codec, hash function and digest length.
+A short key is therefore looked up as a range behind each head that many blocks share. Blocks with rare heads are
+scanned one by one, since outsiders can invent any number of codecs.
 """
 
 from __future__ import annotations
@@ -19,13 +20,14 @@ from ralnode_storage_sqlite.index import FEW_KEYS, RANGES_PER_QUERY, SHORT_BYTES
 from ralnode_storage_sqlite.threads import Threads
 
 _MANY: Final = 200
+"""The number of blocks from which a head is queried by range. It is also the page size of the scan."""
 _FEW_HEADS: Final = RANGES_PER_QUERY // FEW_KEYS
 _KINDS: Final = np.array([1, 2, 3], np.uint8)
-"""Cached, linked, copy: see `ListsHeld`."""
+"""The codes for a cached block, a linked block and a replica, as `ListsHeld` defines them."""
 
 
 async def find(index: Index, threads: Threads, keys: Keys) -> Sequence[BlockKey]:
-    """See `Storage.find`."""
+    """Return the full keys of the blocks that have any of these short keys."""
     wanted = set(keys.tolist())
     if not wanted:
         return []
@@ -42,7 +44,9 @@ async def find(index: Index, threads: Threads, keys: Keys) -> Sequence[BlockKey]
 
 
 def _find_few(index: Index, prefixes: Sequence[bytes]) -> list[BlockKey] | None:
-    """Look behind each head in the store; None if there are many, or one with short digests. Blocking."""
+    """Look up a few short keys behind every head, blocking. Return None if the store has many heads, or one with a
+    short digest.
+    """
     edges, start = list[bytes](), b""
     for _ in range(_FEW_HEADS + 1):
         if (key := index.first_from(start)) is None:
@@ -56,13 +60,16 @@ def _find_few(index: Index, prefixes: Sequence[bytes]) -> list[BlockKey] | None:
 
 
 def _edges(head: bytes, prefixes: Sequence[bytes]) -> list[bytes]:
+    """Return the start and end of the range of full keys for each short key behind `head`."""
     return [edge for short in prefixes for edge in (head + short, _behind(head + short))]
 
 
 async def held_between(
     index: Index, first: int, last: int, banned: Sequence[BlockKey]
 ) -> tuple[Keys, npt.NDArray[np.uint8]]:
-    """See `ListsHeld.held_between`. `banned` are in the index and not held."""
+    """Return the short keys from `first` to `last`, ascending, and the kind of each. `banned` blocks are left out
+    although they are in the index.
+    """
     keys, kinds = [np.empty(0, np.uint64)], [np.empty(0, np.uint8)]
     low, high = first.to_bytes(SHORT_BYTES, "big"), last.to_bytes(SHORT_BYTES, "big")
     async for head, page in _heads(index):
@@ -80,7 +87,7 @@ async def held_between(
 
 
 def _sorted(keys: Keys, kinds: npt.NDArray[np.uint8]) -> tuple[Keys, npt.NDArray[np.uint8]]:
-    """Sort by key. Of blocks that share one, the best held stands for all."""
+    """Sort by short key. Where blocks share one, keep the highest kind."""
     order = np.argsort(keys, kind="stable")  # merges the runs, which are sorted
     keys, kinds = keys[order], kinds[order]
     is_first = np.append(True, keys[1:] != keys[:-1])[: len(keys)]
@@ -90,7 +97,7 @@ def _sorted(keys: Keys, kinds: npt.NDArray[np.uint8]) -> tuple[Keys, npt.NDArray
 
 
 async def _heads(index: Index) -> AsyncIterator[tuple[bytes, list[BlockKey]]]:
-    """Yield each head that many blocks have, with the first of them, and all other blocks in pages with an empty head."""
+    """Yield each common head with a page of its first keys, and all other keys in pages with an empty head."""
     start: BlockKey = b""
     while page := await index.keys_from(start, _MANY):
         head = cid.head(page[0])
@@ -106,6 +113,8 @@ async def _heads(index: Index) -> AsyncIterator[tuple[bytes, list[BlockKey]]]:
 
 
 def _behind(prefix: bytes) -> bytes:
-    """The first key that does not start with `prefix`. There is one: the version, 1, comes first."""
+    """Return the smallest key above all that start with `prefix`. One exists, because every key begins with the version
+    byte 1.
+    """
     stem = prefix.rstrip(b"\xff")
     return stem[:-1] + bytes([stem[-1] + 1])

@@ -1,9 +1,10 @@
-"""`Ledger`: the arithmetic of room. Pure: it is told what was measured and says what still fits.
+"""`SpaceAccount` decides whether a write fits under the store's capacity and above the disk's floor of free space. It
+does no IO: the committer and the store feed it measurements, and admission asks it.
 
-Everything on the disk counts: segments with their framing, less the holes punched into them; the index; the WAL; a few
-small files; and what else lies in the data folder. The WAL counts with the size that is set aside for it. Some room is kept
-from puts: for small documents, for the live half of a segment that is rewritten, and for the entries that blocks have in the
-index once they are cache; so a full store can still save state, release, delete, and give space back.
+Everything on disk counts: the segments less their holes, the index, the space set aside for the WAL, a few small files,
+and the other files in the data folder. Some room is withheld from puts: for small documents, for the live part of a
+segment that is being rewritten, and for the index entries that blocks get as cache. So a full store can still save
+state, release, delete and reclaim space.
 """
 
 from __future__ import annotations
@@ -22,28 +23,30 @@ _WAL_BYTES_SMALL: Final = 2 * MIB
 _WAL_BYTES_LARGE: Final = 4 * MIB
 _WAL_BYTES_MAX: Final = 32 * MIB
 _WAL_SHARE: Final = 1024
-"""Of a large capacity: then thousands of blocks change their state in one transaction, wherever their rows are."""
+"""The divisor of a large capacity that gives the WAL's size. Thousands of scattered rows then fit into one
+transaction.
+"""
 _SMALL_FILES_BYTES: Final = 64 * KIB
-"""Shared memory of the WAL (32 KiB), marker, lock and folders."""
+"""The allowance for the WAL's shared memory (32 KiB), the marker, the lock and the folders."""
 _STATE_ROOM_BYTES: Final = 512 * KIB
 _ROWS_AT_ONCE_MIN: Final = 200
 _ROWS_AT_ONCE_MAX: Final = 6_400
-"""Others wait for as long as that takes: about 50 ms."""
+"""The most rows in one change. Other changes wait about 50 ms for that many."""
 _MOVE_EXTRA_BYTES: Final = 128 * KIB
 _RESERVATION_EXTRA_BYTES: Final = 64 * KIB
 _RESERVATION_EXTRA_SHARE: Final = 64
-"""One part in so many: enough for blocks of 16 KiB and more."""
+"""The divisor that gives a reservation's overhead. It is enough for blocks of 16 KiB and more."""
 
 
 _BLOCK_BYTES: Final = 256 * KIB
-"""What blocks are reckoned with as long as there are none."""
+"""The block size that is assumed while the store has few blocks."""
 _EXPECTED_BLOCKS: Final = 16
 _RECORD_EXTRA_BYTES: Final = 39
-"""Of framing, for blocks of 16 KiB and more."""
+"""The framing of one record, for blocks of 16 KiB and more."""
 
 
 class LackingError(StorageFullError):
-    """So many bytes are lacking."""
+    """A refusal for lack of space. `lacking_bytes` tells the evictor how much to free."""
 
     def __init__(self, message: str, lacking_bytes: int) -> None:
         super().__init__(message)
@@ -52,21 +55,21 @@ class LackingError(StorageFullError):
 
 @dataclass(frozen=True, slots=True)
 class Cost:
-    """What a change may add at most."""
+    """The most record bytes and index rows that a change may add."""
 
     record_bytes: int = 0
     row_count: int = 0
 
 
 def wal_bytes(capacity_bytes: int) -> int:
-    """What is set aside for the WAL in a store of this capacity, and what it is checkpointed at."""
+    """Return the space set aside for the WAL in a store of this capacity. The WAL is checkpointed at that size."""
     if capacity_bytes < GIB:
         return _WAL_BYTES_SMALL
     return min(max(_WAL_BYTES_LARGE, capacity_bytes // _WAL_SHARE), _WAL_BYTES_MAX)
 
 
 class Reservation:
-    """See `ralnode.api.Reservation`."""
+    """Space promised to one caller's future puts. It implements `ralnode.api.Reservation`."""
 
     def __init__(self, ledger: Ledger, size_bytes: int) -> None:
         self._ledger = ledger
@@ -79,7 +82,7 @@ class Reservation:
 
     @property
     def backing_bytes(self) -> int:
-        """What the ledger keeps free for it."""
+        """Return the space that the account keeps free for this reservation, including overhead."""
         return _backing(self._remaining_bytes)
 
     async def release(self) -> None:
@@ -87,13 +90,13 @@ class Reservation:
         self._set(0)
 
     def use(self, size_bytes: int) -> int:
-        """Takes up to `size_bytes` out; returns what was taken."""
+        """Take up to `size_bytes` from the reservation, and return how much was taken."""
         taken = min(size_bytes, self._remaining_bytes)
         self._set(self._remaining_bytes - taken)
         return taken
 
     def give_back(self, size_bytes: int) -> None:
-        """Undoes a `use` whose put has failed."""
+        """Undo a `use` whose put has failed."""
         if not self._is_released:
             self._set(self._remaining_bytes + size_bytes)
 
@@ -104,7 +107,7 @@ class Reservation:
 
 
 def _backing(size_bytes: int) -> int:
-    """Framing, rows and the pages that they may split come on top of what was asked for."""
+    """Return a reserved size plus the overhead of framing, index rows and split pages."""
     return size_bytes + size_bytes // _RESERVATION_EXTRA_SHARE + _RESERVATION_EXTRA_BYTES if size_bytes else 0
 
 

@@ -1,4 +1,9 @@
-"""`SqliteStorage`: the storage role over CAR segments and an SQLite index. It only wires the parts and words refusals."""
+"""`SqliteStorage` implements the storage role with CAR segments and an SQLite index. It checks arguments and delegates
+to the parts that lifecycle.py builds.
+
+Changes (changes.py) go to the one `Writer`, reads to the `Reader`, and queries to the `Index`. The `Evictor` makes
+room, the `Reclaimer` frees deleted bytes, and the `DiskMonitor` keeps callers from waiting on a disk that hangs.
+"""
 
 from __future__ import annotations
 
@@ -58,12 +63,12 @@ from ralnode_storage_sqlite.threads import Threads
 
 _SORTED_AT_ONCE: Final = 32_768
 _RANGE_BLOCKS: Final = 40_000
-"""Listed by one query, in some 20 ms."""
+"""The number of blocks that one query lists, which takes about 20 ms."""
 _COPY: Final = 3
 
 
 class SqliteStorage:
-    """See `ralnode.api.Storage`."""
+    """The default block store. `ralnode.api.Storage` documents its methods."""
 
     def __init__(
         self,
@@ -83,7 +88,9 @@ class SqliteStorage:
         self._opened: Opened | None = None
         self._listeners = Listeners()
         self._repair: IndexRepair | None = None
-        """Set from `open` until `close`. Unlike `_opened`, it stays set while the index is rebuilt."""
+        """The task that repairs the index, set from `open` until `close`. Unlike `_opened`, it stays set during a
+        rebuild.
+        """
         self._ledger, self._monitor = self._new_state()
 
     def _new_state(self) -> tuple[room.Ledger, DiskMonitor]:
@@ -102,7 +109,7 @@ class SqliteStorage:
     # --- life
 
     def report_recovery(self, on_recovered: OnBlocks, on_rebuilt: Callable[[], None]) -> None:
-        """See `ralnode.api.roles.storage.RecoveringStorage`."""
+        """Set the callbacks for recovered blocks and for a rebuilt index (`RecoveringStorage`)."""
         self._listeners.on_recovered, self._listeners.on_rebuilt = on_recovered, on_rebuilt
 
     async def open(self, on_lost: OnBlocks) -> None:
@@ -123,7 +130,7 @@ class SqliteStorage:
         await self._open.quarantine.wait_for_first_attempt()
 
     async def _open_parts(self, progress: Callable[[str], None]) -> bool:
-        """Return whether the index had to be rebuilt."""
+        """Open and start the parts, and return whether the index had to be rebuilt."""
         timeout_seconds = self._settings.disk_timeout_seconds
         recovery = await open_store(
             self._home, self._disk, self._ledger, self._options, self._log, progress, timeout_seconds
@@ -256,7 +263,7 @@ class SqliteStorage:
         await self._monitor.abort_on_hang(self._open.linking.link(path, slices))
 
     async def unlink_folder(self, folder: Path, on_unlinked: Callable[[Sequence[BlockKey]], None]) -> None:
-        """See `ralnode.api.roles.storage.UnlinkingStorage`."""
+        """Forget the links to files in a folder (`UnlinkingStorage`)."""
         await self._monitor.abort_on_hang(self._open.linking.unlink_folder(folder, on_unlinked))
 
     async def delete(self, keys: Sequence[BlockKey]) -> int:
@@ -313,7 +320,7 @@ class SqliteStorage:
         return np.frombuffer(found, np.uint64)
 
     async def held_between(self, first: int, last: int) -> tuple[Keys, npt.NDArray[np.uint8]]:
-        """See `ralnode.api.ListsHeld`."""
+        """Return the short keys from `first` to `last`, and how each block is held (`ListsHeld`)."""
         opened = self._open
         await opened.parts.audit.passed()
         return await self._monitor.read(partial(held_between, opened.parts.index, first, last, opened.losses.banned))
@@ -328,7 +335,9 @@ class SqliteStorage:
             yield report
 
     async def rebuild_index(self, progress: Callable[[int, int], None]) -> int:
-        """Opened or not. An open store answers nothing meanwhile, and is open again afterwards."""
+        """Rebuild the index from the segments, and return the number of blocks. An open store is closed meanwhile and
+        then reopened.
+        """
         was_open = self._repair is not None
         if was_open:
             await self._stop_repair()
@@ -364,8 +373,9 @@ _HELD: Final = (Held.NO, Held.CACHED, Held.LINKED, Held.COPY)
 
 
 def _sorted_pieces(keys: Sequence[BlockKey], size: int) -> Iterator[Sequence[BlockKey]]:
-    """Neighbours in the index come together, so that a change touches few pages. A hundred thousand keys would hold up the event
-    loop while they are sorted."""
+    """Yield the keys in sorted pieces of `size`, so that each change touches few index pages. Only `_SORTED_AT_ONCE`
+    keys are sorted at a time, to keep the event loop responsive.
+    """
     for part in pieces(keys, _SORTED_AT_ONCE):
         yield from pieces(sorted(dict.fromkeys(part)), size)
 

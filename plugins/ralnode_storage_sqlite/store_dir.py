@@ -1,9 +1,11 @@
-"""`Home`: the store's folder. Its paths, the lock against a second process, and the marker that tells a missing disk
-from an empty one.
+"""`StoreDir` manages the store's folder: its paths, the lock against a second process, and two small files in
+`segments/`.
 
-The marker lies in `segments/`, the folder that may be a disk of its own: when it is not mounted, the index still says
-that there are blocks, and the store must refuse instead of letting the whole cluster repair what is merely unplugged.
-Beside it stands which index last let bytes of the segments go (`Generation`).
+The marker file names the owning node, and tells an unmounted disk from an empty one. `segments/` may be a disk of its
+own. If it is not mounted, the store must refuse to open, or the cluster would repair blocks that are merely unplugged.
+
+The generation file names the index that last freed bytes of the segments, so that recovery recognises an older or
+foreign index.
 """
 
 from __future__ import annotations
@@ -171,7 +173,7 @@ class Home:
 
 
 def unused(path: Path) -> Path:
-    """This path, or the first of `path.2`, `path.3` and so on that nothing has."""
+    """Return `path`, or the first of `path.2`, `path.3` and so on that does not exist."""
     number = 1
     found = path
     while found.exists():

@@ -1,4 +1,6 @@
-"""`SegmentTable`: what is known of every segment, in memory, and the changes to it that a transaction gathers."""
+"""`SegmentTable` keeps the size and live counts of every segment in memory, for the space account and the reclaimer. A
+`Transaction` collects its changes in a `Delta`, which the committer applies here after the commit.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +14,7 @@ from ralnode_storage_sqlite.schema import PAGE_BYTES
 
 @dataclass(slots=True)
 class SegmentDelta:
-    """By how much one segment's row changes; `end` is the new value, None to keep it."""
+    """The increments to one segment's row. `end` is instead the new value, or None if it is unchanged."""
 
     end: int | None = None
     live_count: int = 0
@@ -22,14 +24,14 @@ class SegmentDelta:
 
 @dataclass(slots=True)
 class Delta:
-    """What one transaction changes in the counts."""
+    """The changes that one transaction makes to the store's counts."""
 
     segments: dict[int, SegmentDelta] = field(default_factory=dict)
     retired: list[int] = field(default_factory=list)
     linked_count: int = 0
     linked_bytes: int = 0
     cached_bytes: Counter[int] = field(default_factory=Counter)
-    """By `until`: see cache.py."""
+    """The change in cached bytes for each value of `until` (see cache.py)."""
 
     def segment(self, segment: int) -> SegmentDelta:
         return self.segments.setdefault(segment, SegmentDelta())
@@ -43,9 +45,9 @@ class SegmentTable:
         self._rows: dict[int, SegmentRow] = {}
         self.block_count = 0
         self.physical_bytes = 0
-        """What all segments take on the disk."""
+        """The disk space of all segments."""
         self.live_bytes = 0
-        """Of records that are held."""
+        """The size of the records of all held blocks."""
         for row in rows:
             self._set(row)
 
@@ -54,7 +56,7 @@ class SegmentTable:
         return self._rows.values()
 
     def get(self, segment: int) -> SegmentRow:
-        """Zeros for one that is not there."""
+        """Return a segment's row, or a row of zeros for an unknown segment."""
         return self._rows.get(segment, SegmentRow(segment, 0, 0, 0, 0))
 
     def apply(self, delta: Delta) -> None:
@@ -68,7 +70,7 @@ class SegmentTable:
             self._rows.pop(segment)
 
     def _set(self, row: SegmentRow) -> None:
-        # A rebuild takes what compression saves for holes, but no hole lies in a live record.
+        # A rebuild mistakes space saved by compression for holes, so limit the holes to the dead records.
         holes_bytes_max = max(0, row.end - row.live_bytes) if self._holes_free_space else 0
         row = row._replace(punched_bytes=min(row.punched_bytes, holes_bytes_max))
         before = self.get(row.id)
@@ -79,6 +81,6 @@ class SegmentTable:
 
 
 def physical_bytes(row: SegmentRow) -> int:
-    """What a segment takes on the disk: its length in whole pages, less the holes, and a page to list those."""
+    """Return a segment's disk space: its length in whole pages, less its holes, plus a page for the list of holes."""
     pages = -(-row.end // PAGE_BYTES) + (row.punched_bytes > 0)
     return max(0, pages * PAGE_BYTES - row.punched_bytes)

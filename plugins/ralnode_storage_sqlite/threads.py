@@ -23,7 +23,7 @@ T = TypeVar("T")
 
 
 class Waits(NamedTuple):
-    """For how long the oldest unfinished read and the oldest unfinished write have been running."""
+    """The ages of the oldest unfinished read and of the oldest unfinished write."""
 
     read_seconds: float
     write_seconds: float
@@ -37,7 +37,7 @@ class _Pool:
         self._count = count
         self._now_seconds = 0.0
         self._began: dict[int, float] = {}
-        """When each busy thread began its call."""
+        """The time at which each busy thread began its call."""
 
     async def run(self, work: Callable[[], T]) -> T:
         try:
@@ -65,7 +65,7 @@ class _Pool:
 
 
 class Threads:
-    """After `stop`, every method that takes work raises StorageError."""
+    """The store's thread pools. After `stop`, new work is refused with StorageError."""
 
     def __init__(self, read_threads: int, log: Logger, timeout_seconds: float = DISK_TIMEOUT_SECONDS) -> None:
         self._writing = _Pool("storage-write")
@@ -80,22 +80,22 @@ class Threads:
 
     @property
     def is_busy(self) -> bool:
-        """Whether anything is under way that somebody may wait for."""
+        """Tell whether a read, write or sync is under way. Index queries and low-priority reads do not count."""
         return self._busy_count > 0
 
     async def write(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-        """Runs after everything handed to `write` before."""
+        """Run a call in the writing thread, after all calls passed to `write` before."""
         return await self._run(self._writing, function, *args, **kwargs)
 
     async def sync(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-        """For what belongs to a commit; it does not wait for what `write` is at."""
+        """Run part of a commit in its own thread, so that it does not wait for `write`."""
         return await self._run(self._syncing, function, *args, **kwargs)
 
     async def read(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         return await self._run(self._reading, function, *args, **kwargs)
 
     async def read_last(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-        """For what can wait: the system reads it when the disk is idle, where it can."""
+        """Run a read at idle I/O priority, where the system supports that."""
         return await self._reading_last.run(partial(function, *args, **kwargs))
 
     async def read_at_length(self, work: Callable[[], T]) -> T:
@@ -129,7 +129,7 @@ class Threads:
         return Waits(max(reads), max(self._writing.advance(seconds), self._syncing.advance(seconds)))
 
     def stop(self) -> None:
-        """What was handed over, and is still waited for, ends by itself."""
+        """Stop all pools. Submitted work for which somebody still waits runs to its end."""
         readers = (self._reading, self._reading_last, self._reading_linked, self._looking_up, self._scanning)
         for pool in (self._writing, self._syncing, *readers):
             pool.workers.stop()

@@ -1,4 +1,6 @@
-"""`Transaction`: every statement that changes the index, between one BEGIN and one COMMIT, and the counts they change."""
+"""`Transaction` holds the SQL that changes the index of an open store. The committer makes one for each group, and the
+changes (changes.py) call its methods. It collects the resulting changes of counts in a `Delta`.
+"""
 
 from __future__ import annotations
 
@@ -14,32 +16,32 @@ from ralnode_storage_sqlite.index import KEYS_PER_QUERY, Entry, Place, pieces
 from ralnode_storage_sqlite.table import Delta
 
 PUNCH_BYTES_MIN: Final = 8192
-"""Records with less data than this contain too few whole pages to be worth a hole."""
+"""The smallest block that is punched out. A smaller one covers too few whole pages to be worth a hole."""
 
 QUARANTINE_ROWS_MAX: Final = 10_000
 _ROWS_PER_INSERT: Final = 256
-"""Each statement gives up the interpreter's lock, and has to wait for it again."""
+"""The rows in one INSERT. Rows are batched because each statement releases the GIL and must wait for it again."""
 
 
 class Transaction:
-    """Blocking. Raises sqlite3.Error as it comes; the writer judges it."""
+    """One write transaction on the index. All methods block, and leave sqlite3.Error to the writer."""
 
     def __init__(
         self, connection: sqlite3.Connection, appended: Mapping[BlockKey, Place], unix_ms: int = 0, minute: int = 0
     ) -> None:
         self._connection = connection
         self.appended = appended
-        """Where the blocks of this group were written."""
+        """The places at which this group's blocks were written."""
         self.unix_ms = unix_ms
         self.minute = minute
-        """Of the store's life: see cache.py."""
+        """The store's current minute (see cache.py)."""
         self.delta = Delta()
 
     def begin(self) -> None:
         self._connection.execute("BEGIN IMMEDIATE")
 
     def commit(self, ends: Mapping[int, int]) -> None:
-        """Writes the counts and makes everything durable. `ends`: of the segments that were appended to."""
+        """Write the counts and commit. `ends` gives the new end of each segment that was appended to."""
         for segment, end in ends.items():
             self.delta.segment(segment).end = end
         self._write_counts()
@@ -69,7 +71,9 @@ class Transaction:
         return found
 
     def own(self, keys: Sequence[BlockKey], linked: Iterable[Place], until: int = 0) -> None:
-        """Records appended blocks. `linked`: where those of them lie that become owned by it."""
+        """Record blocks that were appended to segments. `linked` are the old places of those that were linked blocks
+        until now.
+        """
         if not keys:
             return
         for place in linked:
@@ -83,8 +87,9 @@ class Transaction:
             self.rows(sql, [value for key, place in piece for value in (key, *place)])
 
     def mark(self, keys: Sequence[BlockKey], until_of: Callable[[int], int]) -> set[BlockKey]:
-        """Makes copies of cache, or the other way round: `until_of` tells the new `until` from the old one. Answers the keys of
-        blocks of our own, which these are about."""
+        """Replace each block's `until` by `until_of(until)`, which turns cache into replicas or the reverse. Only
+        blocks in segments are affected; return their keys.
+        """
         own: set[BlockKey] = set()
         for piece in pieces(keys, KEYS_PER_QUERY):
             where = f"key IN ({','.join('?' * len(piece))}) AND +file > 0"
@@ -104,7 +109,7 @@ class Transaction:
         return own
 
     def oldest_cache(self, limit: int) -> list[tuple[BlockKey, Place]]:
-        """What may be evicted, in its order."""
+        """Return blocks that may be evicted now, in the order of eviction."""
         sql = "SELECT key, file, offset, length FROM blocks WHERE until > 0 AND until <= ? ORDER BY until LIMIT ?"
         return [(row[0], Place(*row[1:])) for row in self.rows(sql, (self.minute, limit))]
 
@@ -119,7 +124,7 @@ class Transaction:
     def remove(
         self, rows: Sequence[tuple[BlockKey, Place]], *, keeps_bytes: bool = False, may_be_cache: bool = True
     ) -> None:
-        """Forgets blocks that are held at just these places, and notes the bytes that can be given back."""
+        """Remove blocks that are held at exactly these places. Unless `keeps_bytes`, queue their bytes to be freed."""
         self._count_removal()
         self._count_all(rows, -1)
         for piece in pieces(sorted(key for key, _ in rows), KEYS_PER_QUERY):
@@ -133,7 +138,7 @@ class Transaction:
             self.forget_empty_files({place.file for _, place in rows if place.is_linked})
 
     def move(self, rows: Sequence[tuple[BlockKey, Place]]) -> None:
-        """Points owned blocks to their appended copies."""
+        """Point blocks at their newly appended copies. `rows` gives their old places."""
         self._count_removal()
         for key, old in rows:
             self._count(key, old, -1)
@@ -144,7 +149,7 @@ class Transaction:
         )
 
     def bury(self, rows: Iterable[tuple[BlockKey, Place]]) -> None:
-        """Notes records whose bytes are no longer needed, if a pad can take their place."""
+        """Queue dead records for hole punching, if they are large enough and a pad can take their place."""
         dead = [
             tuple(place)
             for key, place in rows
@@ -153,8 +158,9 @@ class Transaction:
         self.many("INSERT OR REPLACE INTO dead(segment, offset, length) VALUES(?, ?, ?)", dead)
 
     def quarantine(self, rows: Sequence[tuple[BlockKey, Place, str]]) -> None:
-        """Writes down what was found bad. In segments these notes protect the bytes; of those about users' files the oldest
-        are forgotten."""
+        """Add quarantine rows for bad blocks. Rows for segments protect the bytes and are kept; old rows for linked
+        files are dropped beyond `QUARANTINE_ROWS_MAX`.
+        """
         self.many(
             "INSERT INTO quarantine(key, file, offset, length, reason, found_unix_ms) VALUES(?, ?, ?, ?, ?, ?)",
             [(key, *place, reason, self.unix_ms) for key, place, reason in rows],
@@ -182,8 +188,11 @@ class Transaction:
         return list(restored)
 
     def give_up_damaged(self, keys: Sequence[BlockKey]) -> None:
-        """Forgets that these blocks were found damaged, and notes that the bytes can be given back; unless a block lies there:
-        after a rebuild the same one may verify, and an old index may not know what has come into its place."""
+        """Delete the quarantine rows of these blocks, and queue their bytes to be freed.
+
+        Bytes that overlap a held block are kept: after a rebuild the same block may verify, and an old index may not
+        know what has taken its place.
+        """
         if not self.rows("SELECT 1 FROM quarantine LIMIT 1"):
             return
         marks = ",".join("?" * len(keys))
@@ -201,7 +210,7 @@ class Transaction:
     # --- files
 
     def linked_file(self, path: bytes, stamp: Stamp) -> tuple[int, Stamp]:
-        """The id of the linked file at `path`, made if need be, and its stamp as recorded."""
+        """Return the id and the recorded stamp of the linked file at `path`, adding its row if there is none."""
         self.rows(
             "INSERT INTO linked_files(path, size, mtime_ns, inode) VALUES(?, ?, ?, ?) ON CONFLICT(path) DO NOTHING",
             (path, *stamp),
@@ -210,14 +219,14 @@ class Transaction:
         return row[0], Stamp(*row[1:])
 
     def forget_empty_files(self, files: Iterable[int]) -> None:
-        """Forgets those linked files (negated ids) that no block lies in any more."""
+        """Delete the rows of those linked files, given as negated ids, that have no blocks left."""
         self.many(
             "DELETE FROM linked_files WHERE id = ? AND NOT EXISTS (SELECT 1 FROM blocks WHERE file = ?)",
             [(-file, file) for file in files],
         )
 
     def retire(self, segment: int) -> None:
-        """Forgets a segment that nothing points to."""
+        """Delete the rows of a segment that has no live blocks."""
         self.rows("DELETE FROM segments WHERE id = ? AND live_count = 0", (segment,))
         self.rows("DELETE FROM dead WHERE segment = ?", (segment,))
         self.delta.retired.append(segment)
@@ -225,7 +234,7 @@ class Transaction:
     # --- counts
 
     def _count_removal(self) -> None:
-        """An index that lacks this one names bytes that may be gone."""
+        """Advance the index's generation. An index from before this removal may name bytes that are gone."""
         self.rows("UPDATE meta SET value = value + 1 WHERE name = 'removals'")
 
     def _count(self, key: BlockKey, place: Place, sign: int) -> None:
@@ -238,7 +247,7 @@ class Transaction:
             segment.live_bytes += sign * carfile.record_bytes(key, place.length)
 
     def _count_all(self, rows: Sequence[tuple[BlockKey, Place]], sign: int) -> None:
-        """As `_count` for each, but once for all records that are alike."""
+        """Apply `_count` to many records, with one call for all that have the same file and size."""
         alike = Counter((len(key), place.file, place.length) for key, place in rows)
         for (key_bytes, file, length), count in alike.items():
             self._count(bytes(key_bytes), Place(file, 0, length), sign * count)

@@ -1,10 +1,9 @@
-"""`Verified`: which records were hashed a short while ago, when they were stored or read, so that what was just added is
-passed on, and what is read over and over is read, without hashing it each time.
+"""`Verified` remembers which records were hashed recently, when they were stored or read, so that the reader need not
+hash new or popular blocks again. It lives in memory, and is bounded in time and size.
 
-Bounded in time and in number; it forgets everything with the process. Only for records in our own segments: a place never
-holds another record. It may come to hold none (reclaim.py punches holes): that is told here first, so a reader that asks
-`has` after reading was in time. Other programs should not write there; `OutsideChanges` notices when one does. Both are used
-by several threads at once.
+It covers only segments, where a place is never reused for another record. A place can become a hole, but the reclaimer
+calls `forget` first, so a reader that calls `has` after its read is safe. `OutsideChanges` notices when another program
+writes to a segment. Several threads use both classes at once.
 """
 
 from __future__ import annotations
@@ -19,12 +18,14 @@ from ralnode_storage_sqlite.disk import Disk, Stamp
 from ralnode_storage_sqlite.index import Place
 
 _COUNT_MAX: Final = 16_384
-"""Of one generation. Two of them take about 2 MiB, and stand for 32 GiB of blocks of 1 MiB."""
+"""The most places in one generation. The two generations take about 2 MiB, and cover 32 GiB of 1 MiB blocks."""
 _OFFSET_BITS: Final = 48
 
 
 class Verified:
-    """Remembers for at least half of `seconds` and at most the whole (less when much is read); 0 remembers nothing."""
+    """A set of places that expire after between half and all of `seconds`, or sooner when many are added. With 0 it
+    stays empty.
+    """
 
     def __init__(self, seconds: float, clock: Callable[[], float] = time.monotonic) -> None:
         self._half_seconds = seconds / 2
@@ -37,11 +38,13 @@ class Verified:
 
     @property
     def epoch(self) -> int:
-        """Take it before you look a place up; see `add`."""
+        """Return a counter that `forget` advances. Take it before reading a place, and pass it to `add`."""
         return self._epoch
 
     def add(self, places: Iterable[Place], epoch: int) -> None:
-        """Nothing if anything was forgotten since `epoch`: it may be one of these."""
+        """Remember places as verified. Do nothing if `forget` was called since `epoch`, as it may have concerned these
+        places.
+        """
         with self._lock:
             if epoch != self._epoch or self._half_seconds <= 0:
                 return
@@ -52,14 +55,14 @@ class Verified:
                     self._turn()
 
     def has(self, place: Place) -> bool:
-        """Ask after reading."""
+        """Tell whether a place was verified recently. Call this after reading its bytes."""
         with self._lock:
             self._turn_if_due()
             mark = _mark(place)
             return mark in self._new or mark in self._old
 
     def forget(self, places: Iterable[Place]) -> None:
-        """Before what they hold is given up."""
+        """Forget places. Call this before their bytes are freed."""
         with self._lock:
             self._epoch += 1
             for mark in map(_mark, places):
@@ -78,20 +81,22 @@ class Verified:
 
 
 class OutsideChanges:
-    """Knows the time and size that every segment had after our own last change to it. One that looks different was changed
-    by another program, and is not trusted again before the next start.
+    """Detects writes to segments by other programs, from each segment's stamp after the store's own last change. A
+    changed segment is distrusted until the next start.
 
-    Not noticed: a change during one of our own writes to the same segment, and one that puts the time back."""
+    Two cases go unnoticed: a change during one of the store's own writes to that segment, and a change that restores
+    the modification time.
+    """
 
     def __init__(self, disk: Disk) -> None:
         self._disk = disk
         self._stamps: dict[int, Stamp | None] = {}
-        """None while we are writing to it."""
+        """The expected stamp of each segment, or None while the store is writing to it."""
         self._changed: set[int] = set()
 
     @contextmanager
     def own_change(self, segment: int, descriptor: int) -> Iterator[None]:
-        """Around every change of ours. Only one thread makes them."""
+        """Enclose one of the store's own changes to a segment. Only one thread may make such changes."""
         self.found(segment, descriptor)  # or our own change would cover up the other
         self._stamps[segment] = None
         try:
@@ -100,8 +105,9 @@ class OutsideChanges:
             self._stamps[segment] = self._disk.stamp(descriptor)
 
     def found(self, segment: int, descriptor: int) -> bool:
-        """Whether anybody else has changed it since it was first asked about. Ask before the first reading, and again after
-        each whose bytes are to be trusted."""
+        """Tell whether another program has changed a segment since the first call for it. Call this before the first
+        read, and after each read whose bytes are to be trusted.
+        """
         if segment in self._changed:
             return True
         known = self._stamps.get(segment, _UNSEEN)
@@ -118,5 +124,5 @@ _UNSEEN: Final = Stamp(-1, -1, -1)
 
 
 def _mark(place: Place) -> int:
-    """A set of whole numbers takes half the memory of a set of places."""
+    """Pack a place into one integer, which halves the memory of the sets."""
     return place.file << _OFFSET_BITS | place.offset

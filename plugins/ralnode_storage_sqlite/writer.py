@@ -1,12 +1,14 @@
-"""`Writer`: the one task that changes a store. While one group of changes is made durable (committer.py), the blocks of
-the next are written already, so that the disk, the processor and the index work at the same time.
+"""`Writer` is the one task that changes a store. It takes submitted changes (changes.py) in batches, has them admitted,
+appends their blocks, and gathers them into groups for the committer. While one group is being committed, the blocks of
+the next are written, so that disk, processor and index work at the same time.
 
-Only puts and saved documents overlap like that. Before anything else all that came before is committed, and nothing is
-begun until it is: what a put was told about held blocks is then still true when it is applied.
+Only puts and saved documents overlap like that. Any other change waits until all earlier ones are committed, and holds
+up later ones until it is committed itself. So what admission found out about a put's blocks is still true when the put
+is applied.
 
-A disk without room fails the changes that need it and nothing else. Another passing condition, such as a lack
-of file descriptors, pauses writing until it is over. Any other failure of a write, and every failure of an fsync, ends
-writing until the next start: after it the state of the disk is unknown, and a retry would lie.
+A full disk fails only the changes that need space. Another passing condition, such as a lack of file descriptors,
+pauses writing until it is over. Any other failed write, and every failed fsync, makes the store read-only until the
+next start, because the state of the disk is then unknown and a retry could report false success.
 """
 
 from __future__ import annotations
@@ -29,12 +31,14 @@ from ralnode_storage_sqlite.parts import Parts
 from ralnode_storage_sqlite.segments import UNACKNOWLEDGED_BYTES_MAX, Layout, NoRoomError
 
 _WAITING_MAX: Final = 1024
-"""Changes submitted and not begun; further callers wait to submit theirs."""
+"""The most changes that may be submitted and unanswered. Further callers wait to submit theirs."""
 _WAIT_MILLISECONDS_MAX: Final = 50
 _REST_SECONDS: Final = 5.0
-"""After the last commit the WAL is copied into the index."""
+"""The idle time after which the WAL is checkpointed."""
 _BATCH_BYTES: Final = 16 * MIB
-"""Written at a stretch; a commit that has ended meanwhile waits for no more than this."""
+"""The most bytes written at a stretch, unless one change is larger. This bounds how long the next commit waits for a
+write.
+"""
 _PUT_RANK: Final = PutBlocks.rank
 
 
@@ -43,7 +47,7 @@ class ReadOnlyError(StorageError):
 
 
 class Writer:
-    """`submit` changes between `start` and `stop`."""
+    """The queue of changes and the task that works through it. Call `submit` between `start` and `stop`."""
 
     def __init__(self, parts: Parts) -> None:
         self._audit = parts.audit
@@ -57,9 +61,9 @@ class Writer:
         self._committer = Committer(parts, self._admission)
         self._waiting: deque[Entry] = deque()
         self._batch: list[Entry] = []
-        """Taken from those that wait, being written."""
+        """The changes that have left the queue and are being written."""
         self._gathered = Group()
-        """Written, to be committed next."""
+        """The changes that are written, and will be committed next."""
         self._committing = Group()
         self._commits: asyncio.Task[None] | None = None
         self._slots = asyncio.Semaphore(_WAITING_MAX)
@@ -74,7 +78,7 @@ class Writer:
         self._task = asyncio.create_task(self._run(), name="storage-writer")
 
     async def stop(self) -> None:
-        """Carries out what was submitted, then ends."""
+        """Finish the submitted changes, then end the task."""
         self._is_stopping = True
         self._wake.set()
         if self._task is not None:
@@ -82,15 +86,17 @@ class Writer:
 
     @property
     def tail_id(self) -> int:
-        """The segment that the next record goes to; 0 when that will be a new one."""
+        """Return the id of the segment that takes the next record, or 0 if that will be a new one."""
         return self._segments.tail_id
 
     def is_open(self, segment: int) -> bool:
-        """Whether records may still be written to this segment."""
+        """Tell whether a segment may still get records, or has uncommitted ones."""
         return self._segments.is_open(segment)
 
     async def submit(self, change: Change) -> Any:
-        """Durable on return, with what the change answers. Raises StorageError; cancelling the caller undoes nothing."""
+        """Carry out a change durably and return its result, or raise StorageError. Cancelling the caller does not
+        withdraw a queued change.
+        """
         self.check_writable()
         if change.rank != ANY_RANK:
             await self._audit.passed()
@@ -168,8 +174,9 @@ class Writer:
             await self._drain()
 
     async def _rest(self) -> None:
-        """Until there is something to do. What is in the WAL alone goes into the index file meanwhile: a machine that loses the WAL
-        loses seconds, and not the names of all files."""
+        """Wait for work, and checkpoint after `_REST_SECONDS` without any. A machine that loses its WAL then loses only
+        the last seconds of changes.
+        """
         has_news = self._is_idle and self._committer.can_tidy and not self._faults.read_only_reason
         try:
             async with asyncio.timeout(_REST_SECONDS if has_news else None):
@@ -178,12 +185,14 @@ class Writer:
             await self._committer.rest()
 
     async def _linger(self) -> None:
-        """Lets other callers of this moment come along."""
+        """Wait briefly, so that concurrent callers can join the same group."""
         wait_milliseconds = min(self._options.group_milliseconds, _WAIT_MILLISECONDS_MAX)
         await asyncio.sleep(0 if self._is_stopping else wait_milliseconds / 1000)
 
     def _take_batch(self) -> list[Entry]:
-        """As much as waits, in its order, and as fits into the group that is gathered; if none is, one change at least."""
+        """Take waiting changes in order, as many as fit into the group being gathered. The first change of an empty
+        group may exceed a group's limits.
+        """
         batch: list[Entry] = []
         size_bytes, row_count, rank = self._gathered.size_bytes, self._gathered.row_count, ANY_RANK
         batch_bytes = 0
@@ -203,11 +212,11 @@ class Writer:
         return batch
 
     def _fits_a_group(self, size_bytes: int, row_count: int) -> bool:
-        """Whether one fsync, one commit and the WAL are good for it."""
+        """Tell whether a group of this size stays within `group_bytes` and the space set aside for the WAL."""
         return size_bytes <= self._options.group_bytes and self._ledger.wal_growth(row_count) <= self._ledger.wal_bytes
 
     async def _gather(self) -> None:
-        """Writes what is new of the batch, and sees to it that it will be committed."""
+        """Admit the batch, write its new blocks, add it to the next group, and make sure that the commit task runs."""
         if not await self._admission.admit(self._batch, self._written()):
             await self._drain()
             await self._admission.admit(self._batch, [])
@@ -234,7 +243,7 @@ class Writer:
             self._commits.add_done_callback(lambda _: self._wake.set())
 
     def _written(self) -> list[dict[bytes, Any]]:
-        """The blocks that are written and not committed."""
+        """Return the keys and places of the blocks that are written but not committed, for each group."""
         return [dict(group.places) for group in (self._gathered, self._committing) if group.entries]
 
     def _refuse(self, error: NoRoomError) -> None:
@@ -247,7 +256,7 @@ class Writer:
     # --- commits
 
     async def _commit_all(self) -> None:
-        """As long as something has been gathered when a commit is done."""
+        """Commit one group after another, until none has been gathered."""
         while self._gathered.entries:
             if self._faults.failed_write or self._faults.is_index_suspect:
                 raise self.refusal()
@@ -257,7 +266,7 @@ class Writer:
             self._wake.set()
 
     async def _drain(self) -> None:
-        """Returns when nothing is left uncommitted but the batch."""
+        """Wait until everything before the current batch is committed."""
         if self._commits is not None:
             await asyncio.wait([self._commits])
             self._raise_what_a_commit_raised()
