@@ -1,7 +1,7 @@
 """The clean-shutdown mark, which lets a store with a large index serve reads before that index has been checked. The
 checks themselves are here too.
 
-A clean close writes the inode, size and times of `index.db` into `index.db-seal`. If they are unchanged at the next
+A clean close writes the inode, size and times of `index.db` into `index.db-mark_clean_shutdown`. If they are unchanged at the next
 start, no crash and no other program has touched the index, and only decay of the disk could have damaged it. `Audit`
 then checks for that in the background. Until the audit passes, the store serves reads, but neither claims to hold a
 block nor changes one. lifecycle.py writes and reads the mark.
@@ -19,7 +19,7 @@ from ralnode.api import StorageError
 from ralnode.api.disk_errors import is_damage
 from ralnode.api.limits import MIB
 from ralnode_storage_sqlite import schema
-from ralnode_storage_sqlite.store_dir import Home
+from ralnode_storage_sqlite.store_dir import StoreDir
 from ralnode_storage_sqlite.threads import Threads
 
 SEALED_BYTES_MIN: Final = 16 * MIB
@@ -28,14 +28,14 @@ _INSTRUCTIONS: Final = 2_000_000
 """The number of SQLite instructions (a few milliseconds) between two checks for whether the store is closing."""
 
 
-def seal(home: Home) -> None:
+def mark_clean_shutdown(home: StoreDir) -> None:
     """Note how the closed index looks. Blocking. A seal that is lost only costs a longer start."""
     with suppress(OSError):
         if home.index.stat().st_size >= SEALED_BYTES_MIN:
             home.seal.write_text(_looks(home))
 
 
-def break_seal(home: Home) -> bool:
+def take_shutdown_mark(home: StoreDir) -> bool:
     """Remove the seal, and tell whether the index is as it was closed. Blocking; before SQLite opens it."""
     try:
         noted = home.seal.read_text(errors="replace")
@@ -45,7 +45,7 @@ def break_seal(home: Home) -> bool:
         return False
 
 
-def _looks(home: Home) -> str:
+def _looks(home: StoreDir) -> str:
     """Return the index file's inode, size and times, as the text of the mark."""
     found = home.index.stat()
     return f"{found.st_ino} {found.st_size} {found.st_mtime_ns} {found.st_ctime_ns}\n"
@@ -61,7 +61,7 @@ class Audit:
         if not is_due:
             self._over.set()
 
-    async def run(self, home: Home, threads: Threads) -> None:
+    async def run(self, home: StoreDir, threads: Threads) -> None:
         """Check the index, and set `failure` if it is damaged. If cancelled, end without a verdict."""
         if self._over.is_set():
             return
@@ -86,7 +86,7 @@ class Audit:
         if self.failure:
             raise StorageError(f"cannot use the store: {self.failure}. No block was deleted. See `ralnode status`.")
 
-    def _check(self, home: Home) -> str:
+    def _check(self, home: StoreDir) -> str:
         try:
             with closing(schema.connect(home.index, read_only=True)) as index:
                 index.set_progress_handler(lambda: self._is_stopped, _INSTRUCTIONS)

@@ -20,7 +20,7 @@ from ralnode.api import BlockKey, StorageError
 from ralnode.api.database import remedy_for
 from ralnode.api.disk_errors import is_damage, is_full
 from ralnode_storage_sqlite import space_account as room
-from ralnode_storage_sqlite.clean_shutdown import Audit, break_seal, seal
+from ralnode_storage_sqlite.clean_shutdown import Audit, mark_clean_shutdown, take_shutdown_mark
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.evictor import Evictor
 from ralnode_storage_sqlite.faults import DiskHealth
@@ -36,8 +36,8 @@ from ralnode_storage_sqlite.reclaim import Reclaimer
 from ralnode_storage_sqlite.recovery import Check, recover
 from ralnode_storage_sqlite.schema import PAGE_BYTES
 from ralnode_storage_sqlite.segments import SegmentWriter
-from ralnode_storage_sqlite.space_account import Ledger
-from ralnode_storage_sqlite.store_dir import Home
+from ralnode_storage_sqlite.space_account import SpaceAccount
+from ralnode_storage_sqlite.store_dir import StoreDir
 from ralnode_storage_sqlite.table import SegmentTable
 from ralnode_storage_sqlite.threads import Threads
 from ralnode_storage_sqlite.verified import Verified
@@ -120,7 +120,7 @@ class Opened:
             await self.parts.index.close()
             faults = self.parts.ledger.faults
             if not (faults.read_only_reason or self.parts.index.has_failed):
-                await self.parts.threads.write(seal, self.parts.home)
+                await self.parts.threads.write(mark_clean_shutdown, self.parts.home)
         except sqlite3.Error as error:  # the last checkpoint: the next start does it
             self.parts.log.warning("the index could not be closed well: %s", error)
         finally:
@@ -137,9 +137,9 @@ class Recovery(NamedTuple):
 
 
 async def open_store(
-    home: Home,
+    home: StoreDir,
     disk: Disk,
-    ledger: Ledger,
+    ledger: SpaceAccount,
     options: SqliteOptions,
     log: Logger,
     progress: Callable[[str], None],
@@ -156,7 +156,7 @@ async def open_store(
     threads = Threads(options.read_threads, log, timeout_seconds)
     index = Index(home.index, threads, ledger.faults)
     try:
-        check = _check_for(ledger.faults, is_sealed=await threads.write(break_seal, home))
+        check = _check_for(ledger.faults, is_sealed=await threads.write(take_shutdown_mark, home))
         recovered = await threads.write(recover, home, disk, log, say, check)
         await index.open()
         rows = await index.segments()
@@ -222,7 +222,7 @@ async def _abandon(index: Index, threads: Threads) -> None:
     threads.stop()
 
 
-async def _fill(ledger: Ledger, index: Index, home: Home, table: SegmentTable, threads: Threads) -> None:
+async def _fill(ledger: SpaceAccount, index: Index, home: StoreDir, table: SegmentTable, threads: Threads) -> None:
     """Initialise the space account from the index and the disk."""
     meta, wal_bytes = await index.meta(), await threads.write(home.wal_bytes)
     ledger.segment_bytes, ledger.block_count = table.physical_bytes, table.block_count

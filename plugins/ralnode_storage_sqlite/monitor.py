@@ -15,7 +15,7 @@ from ralnode.api import StorageError
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.faults import CHECK_DISK, DiskHealth, UnreadableError
 from ralnode_storage_sqlite.probe import probe_reads, probe_segment, probe_writes
-from ralnode_storage_sqlite.store_dir import Home
+from ralnode_storage_sqlite.store_dir import StoreDir
 from ralnode_storage_sqlite.threads import Threads
 
 T = TypeVar("T")
@@ -83,7 +83,7 @@ class DiskMonitor:
         finally:
             self._faults.hung_read = self._faults.hung_write = ""
 
-    async def watch_for_recovery(self, threads: Threads, home: Home, disk: Disk) -> None:
+    async def watch_for_recovery(self, threads: Threads, home: StoreDir, disk: Disk) -> None:
         """Try again what has failed, and clear each fault that has passed, until cancelled."""
         faults, full_ticks = self._faults, 0
         while True:
@@ -107,7 +107,7 @@ class DiskMonitor:
         for segment in error.segments or (None,):
             self._failed_reads[segment] = attempt
 
-    async def _retry_reads(self, threads: Threads, home: Home, disk: Disk) -> None:
+    async def _retry_reads(self, threads: Threads, home: StoreDir, disk: Disk) -> None:
         """Repeat the failed reads until one fails again, and clear the fault if none is left. Raises StorageError."""
         for segment, attempt in list(self._failed_reads.items()):
             # The read alone proves nothing about the segment if its blocks have been deleted meanwhile.

@@ -12,8 +12,8 @@ from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.index import Index
 from ralnode_storage_sqlite.options import SqliteOptions
 from ralnode_storage_sqlite.segments import SegmentWriter
-from ralnode_storage_sqlite.space_account import Ledger
-from ralnode_storage_sqlite.store_dir import Home
+from ralnode_storage_sqlite.space_account import SpaceAccount
+from ralnode_storage_sqlite.store_dir import StoreDir
 from ralnode_storage_sqlite.table import SegmentTable
 from ralnode_storage_sqlite.threads import Threads
 from ralnode_storage_sqlite.verified import Verified
@@ -21,11 +21,11 @@ from ralnode_storage_sqlite.verified import Verified
 
 @dataclass(frozen=True, slots=True)
 class Parts:
-    home: Home
+    home: StoreDir
     disk: Disk
     index: Index
     table: SegmentTable
-    ledger: Ledger
+    ledger: SpaceAccount
     segments: SegmentWriter
     threads: Threads
     verified: Verified

@@ -15,7 +15,7 @@ from ralnode.api.limits import MIB
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.index import LinkedFile
 from ralnode_storage_sqlite.segments import segment_path
-from ralnode_storage_sqlite.store_dir import Home
+from ralnode_storage_sqlite.store_dir import StoreDir
 
 _SEGMENTS_MAX: Final = 3
 """The number of segments that a read probe tries, since one bad sector is not a bad disk."""
@@ -25,7 +25,7 @@ _WRITE_BYTES: Final = 4096
 """The size of a test write. Some file systems keep less than a page in the inode, which needs no free space."""
 
 
-def probe_reads(disk: Disk, home: Home, *, from_platter: bool = False) -> str:
+def probe_reads(disk: Disk, home: StoreDir, *, from_platter: bool = False) -> str:
     """Return why the disk of the segments cannot be read as a whole, or "".
 
     It reads the same cached byte each time, so a sleeping disk sleeps on. With `from_platter` it bypasses the page
@@ -52,7 +52,7 @@ def probe_reads(disk: Disk, home: Home, *, from_platter: bool = False) -> str:
     return _probe_marker(disk, home, from_platter=from_platter or bool(errors))
 
 
-def probe_segment(disk: Disk, home: Home, segment: int) -> str:
+def probe_segment(disk: Disk, home: StoreDir, segment: int) -> str:
     """Return why a segment cannot be read, or "". A damaged or removed segment passes, since the disk is not at fault."""
     path = segment_path(home.segments, segment)
     try:
@@ -63,7 +63,7 @@ def probe_segment(disk: Disk, home: Home, segment: int) -> str:
     return ""
 
 
-def probe_writes(disk: Disk, home: Home, *, needs_room: bool = False) -> str:
+def probe_writes(disk: Disk, home: StoreDir, *, needs_room: bool = False) -> str:
     """Return why no file can be written beside the segments, or "". Without `needs_room`, a full disk passes."""
     if reason := _probe_marker(disk, home):  # nothing may be created in a bare mount point
         return reason
@@ -107,7 +107,7 @@ def is_deleted(file: LinkedFile, error: OSError) -> bool:
     return False
 
 
-def _probe_marker(disk: Disk, home: Home, *, from_platter: bool = False) -> str:
+def _probe_marker(disk: Disk, home: StoreDir, *, from_platter: bool = False) -> str:
     """Return why the marker file cannot be read, or "". An empty store has that file, and a bare mount point does not."""
     try:
         _read_first_byte(disk, home.marker, from_platter=from_platter)

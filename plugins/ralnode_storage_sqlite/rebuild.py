@@ -25,7 +25,7 @@ from ralnode_storage_sqlite.index import LinkedFile
 from ralnode_storage_sqlite.probe import has_changed
 from ralnode_storage_sqlite.segment_scan import UNREADABLE, Progress, Scan, count_links, forget_lost_damage
 from ralnode_storage_sqlite.segments import segment_ids, segment_path
-from ralnode_storage_sqlite.store_dir import Home, unused
+from ralnode_storage_sqlite.store_dir import StoreDir, unused
 
 _ROWS: Final = 1000
 
@@ -34,7 +34,7 @@ class Rebuild:
     """One rebuild. `progress` is called from the rebuilding thread, and `skips_unreadable` is passed to `Scan`."""
 
     def __init__(
-        self, home: Home, disk: Disk, log: Logger, progress: Progress, *, skips_unreadable: bool = False
+        self, home: StoreDir, disk: Disk, log: Logger, progress: Progress, *, skips_unreadable: bool = False
     ) -> None:
         self._home = home
         self._disk = disk

@@ -29,7 +29,7 @@ from ralnode_storage_sqlite.rebuild import Rebuild
 from ralnode_storage_sqlite.schema import Say
 from ralnode_storage_sqlite.segment_scan import Progress, Scan, count_links, forget_lost_damage
 from ralnode_storage_sqlite.segments import segment_ids, segment_path
-from ralnode_storage_sqlite.store_dir import Home
+from ralnode_storage_sqlite.store_dir import StoreDir
 
 _SAY_SECONDS: Final = 10.0
 _CHECKPOINT_PAGES: Final = 1000
@@ -57,7 +57,7 @@ class _Doubt(NamedTuple):
     is_damage: bool = False
 
 
-def recover(home: Home, disk: Disk, log: Logger, say: Say, check: Check = Check.QUICK) -> Recovered:
+def recover(home: StoreDir, disk: Disk, log: Logger, say: Say, check: Check = Check.QUICK) -> Recovered:
     """Bring the index in line with the segments. This blocks; `say` is called with lines about slow steps.
 
     StorageError, OSError and sqlite3.Error may be raised, but no block has been deleted then. The next start continues
@@ -77,7 +77,7 @@ def recover(home: Home, disk: Disk, log: Logger, say: Say, check: Check = Check.
     return Recovered(_Mending(home, disk, log, say).run(), bool(doubt.reason))
 
 
-def _sizes(home: Home, disk: Disk) -> dict[int, int]:
+def _sizes(home: StoreDir, disk: Disk) -> dict[int, int]:
     return {segment: disk.size(segment_path(home.segments, segment)) for segment in segment_ids(home.segments)}
 
 
@@ -97,7 +97,7 @@ def _spoken(what: str, say: Say) -> Progress:
 # --- whether the index can be relied upon
 
 
-def _confirmed_doubt(home: Home, disk: Disk, say: Say, check: Check) -> _Doubt:
+def _confirmed_doubt(home: StoreDir, disk: Disk, say: Say, check: Check) -> _Doubt:
     """Believe in damage only if the whole file can be read, and a second check finds it too.
 
     SQLite reports a read that fails with EIO as corruption.
@@ -109,7 +109,7 @@ def _confirmed_doubt(home: Home, disk: Disk, say: Say, check: Check) -> _Doubt:
     return _doubt(home, disk, say, check)
 
 
-def _doubt(home: Home, disk: Disk, say: Say, check: Check) -> _Doubt:
+def _doubt(home: StoreDir, disk: Disk, say: Say, check: Check) -> _Doubt:
     """Return an empty reason if the index can be used. Raises StorageError when a disk seems not to be mounted."""
     sizes = _sizes(home, disk)
     if not home.index.exists():
@@ -134,7 +134,7 @@ def _doubt(home: Home, disk: Disk, say: Say, check: Check) -> _Doubt:
         return _Doubt(f"index.db is damaged ({error})", is_damage=True)
 
 
-def _read_through(home: Home, disk: Disk) -> None:
+def _read_through(home: StoreDir, disk: Disk) -> None:
     """Raise StorageError unless the disk gives all bytes of the index. SQLite must not have the file open."""
     try:
         descriptor = disk.open_to_read(home.index)
@@ -150,7 +150,7 @@ def _read_through(home: Home, disk: Disk) -> None:
         ) from error
 
 
-def _fetch(home: Home, disk: Disk) -> None:
+def _fetch(home: StoreDir, disk: Disk) -> None:
     """Have the kernel read the index ahead, since the check visits its pages in random order. Call this before SQLite
     opens the file: closing a descriptor would drop SQLite's locks.
     """
@@ -159,7 +159,7 @@ def _fetch(home: Home, disk: Disk) -> None:
     disk.close(descriptor)
 
 
-def _disagreement(home: Home, index: sqlite3.Connection, sizes: Mapping[int, int]) -> str:
+def _disagreement(home: StoreDir, index: sqlite3.Connection, sizes: Mapping[int, int]) -> str:
     """Compare the index's generation with the one noted beside the segments. Return why they do not belong together, or
     "".
     """
@@ -199,7 +199,7 @@ def _live_ends(index: sqlite3.Connection) -> list[tuple[int, int]]:
 class _Mending:
     """Brings a reliable index up to date with the segments."""
 
-    def __init__(self, home: Home, disk: Disk, log: Logger, say: Say) -> None:
+    def __init__(self, home: StoreDir, disk: Disk, log: Logger, say: Say) -> None:
         self._home = home
         self._disk = disk
         self._log = log

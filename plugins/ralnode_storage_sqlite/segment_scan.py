@@ -18,7 +18,7 @@ from ralnode.api.limits import MIB
 from ralnode_storage_sqlite import carfile
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.segments import segment_path
-from ralnode_storage_sqlite.store_dir import Home, unused
+from ralnode_storage_sqlite.store_dir import StoreDir, unused
 
 _REPORT_BYTES: Final = 32 * MIB
 _BLANK_BYTES: Final = 64 * 1024
@@ -52,7 +52,7 @@ class Scan:
     """
 
     def __init__(
-        self, home: Home, disk: Disk, log: Logger, progress: Progress, total_bytes: int, *, skips_unreadable: bool
+        self, home: StoreDir, disk: Disk, log: Logger, progress: Progress, total_bytes: int, *, skips_unreadable: bool
     ) -> None:
         self._home = home
         self._disk = disk

@@ -71,7 +71,7 @@ def wal_bytes(capacity_bytes: int) -> int:
 class Reservation:
     """Space promised to one caller's future puts. It implements `ralnode.api.Reservation`."""
 
-    def __init__(self, ledger: Ledger, size_bytes: int) -> None:
+    def __init__(self, ledger: SpaceAccount, size_bytes: int) -> None:
         self._ledger = ledger
         self._remaining_bytes = size_bytes
         self._is_released = False
@@ -112,7 +112,7 @@ def _backing(size_bytes: int) -> int:
 
 
 @dataclass(slots=True)
-class Ledger:
+class SpaceAccount:
     """One per open store; only the event loop touches it."""
 
     capacity_bytes: int

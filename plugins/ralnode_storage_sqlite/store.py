@@ -58,7 +58,7 @@ from ralnode_storage_sqlite.repair import IndexRepair
 from ralnode_storage_sqlite.scrub import scrub
 from ralnode_storage_sqlite.segments import UNACKNOWLEDGED_BYTES_MAX, segment_length_bytes
 from ralnode_storage_sqlite.short_keys import find, held_between
-from ralnode_storage_sqlite.store_dir import Home
+from ralnode_storage_sqlite.store_dir import StoreDir
 from ralnode_storage_sqlite.threads import Threads
 
 _SORTED_AT_ONCE: Final = 32_768
@@ -83,7 +83,7 @@ class SqliteStorage:
         self._progress = context.progress
         self._disk = disk or Disk()
         self._clock = clock
-        self._home = Home(context.settings.data_dir, context.identity.id, self._disk)
+        self._home = StoreDir(context.settings.data_dir, context.identity.id, self._disk)
         self._capacity_bytes = context.settings.capacity_bytes
         self._opened: Opened | None = None
         self._listeners = Listeners()
@@ -93,9 +93,9 @@ class SqliteStorage:
         """
         self._ledger, self._monitor = self._new_state()
 
-    def _new_state(self) -> tuple[room.Ledger, DiskMonitor]:
+    def _new_state(self) -> tuple[room.SpaceAccount, DiskMonitor]:
         length = segment_length_bytes(self._options.segment_bytes, self._capacity_bytes)
-        ledger = room.Ledger(self._capacity_bytes, self._settings.disk_floor_bytes, length, Cache(self._clock))
+        ledger = room.SpaceAccount(self._capacity_bytes, self._settings.disk_floor_bytes, length, Cache(self._clock))
         return ledger, DiskMonitor(ledger.faults, self._settings.disk_timeout_seconds)
 
     @property

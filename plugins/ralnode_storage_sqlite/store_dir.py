@@ -29,7 +29,7 @@ _WAL_HEADER_BYTES: Final = 32
 _MARKER_TEXT: Final = re.compile(r"this is a ralnode store of node \w+\n")
 
 
-class Home:
+class StoreDir:
     """Paths never change; `lock` and `unlock` bracket every use."""
 
     def __init__(self, data_dir: Path, node: NodeId, disk: Disk) -> None:

@@ -11,7 +11,7 @@ from ralnode.api import Held, StorageError
 from ralnode.dag import cid
 from ralnode.testing.store_under_test import keys_of, make_blocks
 from ralnode_storage_sqlite import clean_shutdown
-from ralnode_storage_sqlite.store_dir import Home
+from ralnode_storage_sqlite.store_dir import StoreDir
 
 BLOCKS = make_blocks(3, 20_000)
 
@@ -57,7 +57,7 @@ async def test_an_index_that_was_touched_is_checked_before_the_start(folder, ope
 
 async def test_an_index_that_rotted_under_its_seal_claims_and_deletes_nothing(folder, open_store):
     forget_a_block(folder)
-    clean_shutdown.seal(Home(folder, bytes(32), None))
+    clean_shutdown.mark_clean_shutdown(StoreDir(folder, bytes(32), None))
     store = await open_store()
     for refused in (store.held(keys_of(BLOCKS)), store.copies(), store.delete(keys_of(BLOCKS))):
         with pytest.raises(StorageError, match=r"index\.db"):
@@ -88,7 +88,7 @@ async def test_a_page_that_no_sum_covers_is_checked_under_the_seal_too(folder, o
     with (folder / "index.db").open("r+b") as file:
         file.seek((page - 1) * page_bytes)
         file.write(bytes(page_bytes))
-    clean_shutdown.seal(Home(folder, bytes(32), None))
+    clean_shutdown.mark_clean_shutdown(StoreDir(folder, bytes(32), None))
     store = await open_store()
     with pytest.raises(StorageError, match=r"index\.db"):
         await store.held(keys_of(BLOCKS))
