@@ -50,8 +50,8 @@ class Admission:
 
     def __init__(self, parts: Parts) -> None:
         self._index = parts.index
-        self._ledger = parts.ledger
-        self._home = parts.home
+        self._account = parts.account
+        self._dir = parts.store_dir
         self._segments = parts.segments
         self._log = parts.log
         self._threads = parts.threads
@@ -78,14 +78,14 @@ class Admission:
         a commit. Later writes are counted as in flight.
         """
         if is_fresh:
-            self._free_bytes_then, _ = await self._threads.write(self._home.free_bytes)
+            self._free_bytes_then, _ = await self._threads.write(self._dir.free_bytes)
             return self._free_bytes_then
-        return min(self._free_bytes_then, self._ledger.disk_free_bytes)
+        return min(self._free_bytes_then, self._account.disk_free_bytes)
 
     def settle(self, group: Sequence[Entry]) -> None:
         """Stop counting finished changes as in flight, and refund the reservations of failed ones. Idempotent."""
         for entry in group:
-            self._ledger.in_flight_bytes -= entry.bytes_in_flight
+            self._account.in_flight_bytes -= entry.bytes_in_flight
             entry.bytes_in_flight = 0
             if entry.has_failed:
                 self._give_back(entry)
@@ -112,7 +112,7 @@ class Admission:
         if damaged:
             self._log.warning("damaged blocks that have come again and are stored anew: %d", len(damaged))
         own = {key: entry.until for key, entry in entries.items() if key not in linked and key not in damaged}
-        known, minute = set(own), self._ledger.cache.minute
+        known, minute = set(own), self._account.cache.minute
         for put in puts:
             fresh = {block.key: block for block in put.offered if block.key not in known}
             for keys in written:
@@ -128,7 +128,7 @@ class Admission:
         for entry in batch:
             if _takes_room(entry.change) and self._take_room(entry, free_bytes) is not None:
                 for taken in batch:
-                    self._ledger.in_flight_bytes -= taken.bytes_in_flight
+                    self._account.in_flight_bytes -= taken.bytes_in_flight
                     taken.bytes_in_flight = 0
                     self._give_back(taken)
                 return False
@@ -160,10 +160,10 @@ class Admission:
         record_bytes = sum(carfile.record_bytes(key, len(data)) for key, data in change.blocks)
         cost = Cost(record_bytes, change.row_count)
         if isinstance(change, MoveBlocks):
-            entry.bytes_in_flight = self._ledger.admit_move(cost)
+            entry.bytes_in_flight = self._account.admit_move(cost)
             return None
         try:
-            entry.bytes_in_flight = self._ledger.admit(cost, free_bytes, own_bytes)
+            entry.bytes_in_flight = self._account.admit(cost, free_bytes, own_bytes)
         except StorageFullError as error:
             return error
         if reservation is not None:

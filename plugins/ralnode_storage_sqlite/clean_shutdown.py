@@ -28,26 +28,26 @@ _INSTRUCTIONS: Final = 2_000_000
 """The number of SQLite instructions (a few milliseconds) between two checks for whether the store is closing."""
 
 
-def mark_clean_shutdown(home: StoreDir) -> None:
+def mark_clean_shutdown(store_dir: StoreDir) -> None:
     """Note how the closed index looks. Blocking. A seal that is lost only costs a longer start."""
     with suppress(OSError):
-        if home.index.stat().st_size >= SEALED_BYTES_MIN:
-            home.seal.write_text(_looks(home))
+        if store_dir.index.stat().st_size >= SEALED_BYTES_MIN:
+            store_dir.seal.write_text(_looks(store_dir))
 
 
-def take_shutdown_mark(home: StoreDir) -> bool:
+def take_shutdown_mark(store_dir: StoreDir) -> bool:
     """Remove the seal, and tell whether the index is as it was closed. Blocking; before SQLite opens it."""
     try:
-        noted = home.seal.read_text(errors="replace")
-        home.seal.unlink()
-        return noted == _looks(home) and not home.wal_bytes()
+        noted = store_dir.seal.read_text(errors="replace")
+        store_dir.seal.unlink()
+        return noted == _looks(store_dir) and not store_dir.wal_bytes()
     except OSError:
         return False
 
 
-def _looks(home: StoreDir) -> str:
+def _looks(store_dir: StoreDir) -> str:
     """Return the index file's inode, size and times, as the text of the mark."""
-    found = home.index.stat()
+    found = store_dir.index.stat()
     return f"{found.st_ino} {found.st_size} {found.st_mtime_ns} {found.st_ctime_ns}\n"
 
 
@@ -61,11 +61,11 @@ class Audit:
         if not is_due:
             self._over.set()
 
-    async def run(self, home: StoreDir, threads: Threads) -> None:
+    async def run(self, store_dir: StoreDir, threads: Threads) -> None:
         """Check the index, and set `failure` if it is damaged. If cancelled, end without a verdict."""
         if self._over.is_set():
             return
-        work = asyncio.ensure_future(threads.read_at_length(partial(self._check, home)))
+        work = asyncio.ensure_future(threads.read_at_length(partial(self._check, store_dir)))
         try:
             self.failure = await asyncio.shield(work)
         except asyncio.CancelledError:
@@ -86,9 +86,9 @@ class Audit:
         if self.failure:
             raise StorageError(f"cannot use the store: {self.failure}. No block was deleted. See `ralnode status`.")
 
-    def _check(self, home: StoreDir) -> str:
+    def _check(self, store_dir: StoreDir) -> str:
         try:
-            with closing(schema.connect(home.index, read_only=True)) as index:
+            with closing(schema.connect(store_dir.index, read_only=True)) as index:
                 index.set_progress_handler(lambda: self._is_stopped, _INSTRUCTIONS)
                 index.execute("BEGIN")
                 return damage_in(index)

@@ -74,8 +74,8 @@ class Committer:
         self._index = parts.index
         self._segments = parts.segments
         self._table = parts.table
-        self._ledger = parts.ledger
-        self._home = parts.home
+        self._account = parts.account
+        self._dir = parts.store_dir
         self._disk = parts.disk
         self._threads = parts.threads
         self._verified = parts.verified
@@ -93,13 +93,13 @@ class Committer:
             answers = await self._transact(group, entries, row_count)
         for entry, answer in zip(entries, answers, strict=True):
             entry.succeed(answer)
-        if self._ledger.wal_is_full(row_count):
+        if self._account.wal_is_full(row_count):
             await self.checkpoint()
 
     async def _transact(self, group: Group, entries: Sequence[Entry], row_count: int) -> list[Any]:
-        if self._ledger.wal_is_full(row_count):
+        if self._account.wal_is_full(row_count):
             await self.checkpoint()
-        cache = self._ledger.cache
+        cache = self._account.cache
         minute = cache.minute
         transaction = Transaction(self._index.writer, group.places, time.time_ns() // 1_000_000, minute)
         answers, sizes = await self._threads.sync(self._make_durable, group, entries, transaction)
@@ -126,7 +126,7 @@ class Committer:
         try:
             transaction.begin()
             answers = [_apply(entry, transaction) for entry in entries]
-            if transaction.minute != self._ledger.cache.saved_minute:
+            if transaction.minute != self._account.cache.saved_minute:
                 transaction.rows("UPDATE meta SET value = ? WHERE name = 'minutes'", (transaction.minute,))
             transaction.commit(group.ends)
         except BaseException:
@@ -135,30 +135,30 @@ class Committer:
         try:
             if group.row_count >= _MANY_ROWS:
                 transaction.rows("PRAGMA shrink_memory")
-            return answers, _Sizes(transaction.rows("PRAGMA page_count")[0][0] * PAGE_BYTES, *self._home.measure())
+            return answers, _Sizes(transaction.rows("PRAGMA page_count")[0][0] * PAGE_BYTES, *self._dir.measure())
         except (OSError, sqlite3.Error) as error:  # failing to measure a commit does not undo it
             self._log.warning("cannot measure the store: %s", describe(error))
             return answers, None
 
     def _count(self, delta: Delta, row_count: int, sizes: _Sizes | None) -> None:
-        ledger = self._ledger
+        account = self._account
         self._table.apply(delta)
-        ledger.wal_filled_bytes += ledger.wal_growth(row_count)
-        ledger.segment_bytes = self._table.physical_bytes
-        ledger.block_count = self._table.block_count
-        ledger.live_bytes = self._table.live_bytes
-        ledger.cache.count(delta.cached_bytes)
-        ledger.linked_count += delta.linked_count
-        ledger.linked_bytes += delta.linked_bytes
+        account.wal_filled_bytes += account.wal_growth(row_count)
+        account.segment_bytes = self._table.physical_bytes
+        account.block_count = self._table.block_count
+        account.live_bytes = self._table.live_bytes
+        account.cache.count(delta.cached_bytes)
+        account.linked_count += delta.linked_count
+        account.linked_bytes += delta.linked_bytes
         if sizes is not None:
-            ledger.index_bytes, ledger.wal_bytes = sizes.index_bytes, max(ledger.wal_bytes, sizes.wal_bytes)
-            ledger.disk_free_bytes, ledger.disk_total_bytes = sizes.disk_free_bytes, sizes.disk_total_bytes
-            ledger.wal_filled_bytes = sizes.wal_filled_bytes
+            account.index_bytes, account.wal_bytes = sizes.index_bytes, max(account.wal_bytes, sizes.wal_bytes)
+            account.disk_free_bytes, account.disk_total_bytes = sizes.disk_free_bytes, sizes.disk_total_bytes
+            account.wal_filled_bytes = sizes.wal_filled_bytes
 
     @property
     def can_tidy(self) -> bool:
         """Tell whether `rest` has something to do."""
-        return self._ledger.wal_filled_bytes > 0 or self._ledger.wal_bytes > wal_bytes(self._ledger.capacity_bytes)
+        return self._account.wal_filled_bytes > 0 or self._account.wal_bytes > wal_bytes(self._account.capacity_bytes)
 
     async def rest(self) -> None:
         """Empty the WAL, and give back the disk and the memory that large transactions have taken."""
@@ -169,16 +169,16 @@ class Committer:
         """Copy the WAL into the index, so that it is reused from its beginning. Shrink an oversized WAL, unless the
         store is busy and has room.
         """
-        ledger, limit_bytes = self._ledger, wal_bytes(self._ledger.capacity_bytes)
-        room_bytes = min(ledger.room_bytes(), ledger.disk_free_bytes - ledger.disk_floor_bytes)
-        is_too_long = ledger.wal_bytes > limit_bytes and not (is_busy and room_bytes > _ROOMY * ledger.wal_bytes)
+        account, limit_bytes = self._account, wal_bytes(self._account.capacity_bytes)
+        room_bytes = min(account.room_bytes(), account.disk_free_bytes - account.disk_floor_bytes)
+        is_too_long = account.wal_bytes > limit_bytes and not (is_busy and room_bytes > _ROOMY * account.wal_bytes)
         sql = f"PRAGMA wal_checkpoint({'TRUNCATE' if is_too_long else 'RESTART'})"
         rows = await self._threads.sync(Transaction(self._index.writer, {}).rows, sql)
         if rows and not rows[0][0]:
-            self._ledger.wal_filled_bytes = 0
+            self._account.wal_filled_bytes = 0
             if is_too_long:
-                await self._threads.sync(self._disk.set_aside, self._home.wal, limit_bytes)
-                self._ledger.wal_bytes = limit_bytes
+                await self._threads.sync(self._disk.set_aside, self._dir.wal, limit_bytes)
+                self._account.wal_bytes = limit_bytes
 
 
 def _apply(entry: Entry, transaction: Transaction) -> Any:

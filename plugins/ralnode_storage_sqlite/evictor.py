@@ -31,7 +31,7 @@ class Evictor:
     """
 
     def __init__(self, parts: Parts, writer: Writer, reclaimer: Reclaimer) -> None:
-        self._ledger = parts.ledger
+        self._account = parts.account
         self._writer = writer
         self._reclaimer = reclaimer
         self._lock = asyncio.Lock()
@@ -53,8 +53,8 @@ class Evictor:
         """Evict until the space account has `needed_bytes` of room beside what it always keeps free, or no cache is
         left.
         """
-        if (lacking_bytes := needed_bytes - self._ledger.room_bytes()) > 0:
-            await self._evict(min(lacking_bytes, self._ledger.cache.bytes), self._round_count)
+        if (lacking_bytes := needed_bytes - self._account.room_bytes()) > 0:
+            await self._evict(min(lacking_bytes, self._account.cache.bytes), self._round_count)
 
     async def _evict(self, lacking_bytes: int, round_count: int) -> bool:
         """Evict for `lacking_bytes`, and tell whether a retry may succeed. Nothing is evicted if all of the cache would
@@ -63,16 +63,16 @@ class Evictor:
         async with self._lock:
             if self._round_count != round_count:
                 return True
-            if not 0 < lacking_bytes <= self._ledger.cache.bytes:
+            if not 0 < lacking_bytes <= self._account.cache.bytes:
                 return False
-            used_bytes = self._ledger.used_bytes
-            aim_bytes = lacking_bytes + min(_AHEAD_BYTES_MAX, self._ledger.capacity_bytes // _AHEAD_SHARE)
+            used_bytes = self._account.used_bytes
+            aim_bytes = lacking_bytes + min(_AHEAD_BYTES_MAX, self._account.capacity_bytes // _AHEAD_SHARE)
             has_more = True
-            while has_more and (left_bytes := aim_bytes - used_bytes + self._ledger.used_bytes) > 0:
-                _, has_more = await self._writer.submit(EvictCache(left_bytes, self._ledger.cache))
+            while has_more and (left_bytes := aim_bytes - used_bytes + self._account.used_bytes) > 0:
+                _, has_more = await self._writer.submit(EvictCache(left_bytes, self._account.cache))
                 await self._give_back()
             self._round_count += 1
-            return self._ledger.used_bytes < used_bytes
+            return self._account.used_bytes < used_bytes
 
     async def _give_back(self) -> None:
         """Free the bytes of evicted blocks. Small records are freed only by rewriting their segment."""

@@ -89,15 +89,15 @@ class Opened:
             "checking linked files": self.linking.check_all,
             "trying quarantined blocks": self.quarantine.run,
             "watching for hangs": partial(monitor.watch_for_hangs, parts.threads),
-            "watching for recovery": partial(monitor.watch_for_recovery, parts.threads, parts.home, parts.disk),
+            "watching for recovery": partial(monitor.watch_for_recovery, parts.threads, parts.store_dir, parts.disk),
         }
         self.tasks = [asyncio.create_task(self._in_background(*each)) for each in work.items()]
 
     async def _audit(self) -> None:
         parts = self.parts
-        await parts.audit.run(parts.home, parts.threads)
+        await parts.audit.run(parts.store_dir, parts.threads)
         if parts.audit.failure:
-            parts.ledger.faults.is_index_suspect = True
+            parts.account.faults.is_index_suspect = True
 
     async def _in_background(self, what: str, work: Callable[[], Awaitable[None]]) -> None:
         try:
@@ -118,9 +118,9 @@ class Opened:
         try:
             await self.writer.stop()
             await self.parts.index.close()
-            faults = self.parts.ledger.faults
+            faults = self.parts.account.faults
             if not (faults.read_only_reason or self.parts.index.has_failed):
-                await self.parts.threads.write(mark_clean_shutdown, self.parts.home)
+                await self.parts.threads.write(mark_clean_shutdown, self.parts.store_dir)
         except sqlite3.Error as error:  # the last checkpoint: the next start does it
             self.parts.log.warning("the index could not be closed well: %s", error)
         finally:
@@ -137,9 +137,9 @@ class Recovery(NamedTuple):
 
 
 async def open_store(
-    home: StoreDir,
+    store_dir: StoreDir,
     disk: Disk,
-    ledger: SpaceAccount,
+    account: SpaceAccount,
     options: SqliteOptions,
     log: Logger,
     progress: Callable[[str], None],
@@ -154,25 +154,27 @@ async def open_store(
         progress(line)
 
     threads = Threads(options.read_threads, log, timeout_seconds)
-    index = Index(home.index, threads, ledger.faults)
+    index = Index(store_dir.index, threads, account.faults)
     try:
-        check = _check_for(ledger.faults, is_sealed=await threads.write(take_shutdown_mark, home))
-        recovered = await threads.write(recover, home, disk, log, say, check)
+        check = _check_for(account.faults, is_sealed=await threads.write(take_shutdown_mark, store_dir))
+        recovered = await threads.write(recover, store_dir, disk, log, say, check)
         await index.open()
         rows = await index.segments()
-        await threads.write(disk.set_aside, home.wal, room.wal_bytes(ledger.capacity_bytes))
-        ledger.holes_free_space = await threads.write(disk.holes_free_space, home.segments)
-        table = SegmentTable(rows, holes_free_space=ledger.holes_free_space)
-        await _fill(ledger, index, home, table, threads)
+        await threads.write(disk.set_aside, store_dir.wal, room.wal_bytes(account.capacity_bytes))
+        account.holes_free_space = await threads.write(disk.holes_free_space, store_dir.segments)
+        table = SegmentTable(rows, holes_free_space=account.holes_free_space)
+        await _fill(account, index, store_dir, table, threads)
         tail = (rows[-1].id, rows[-1].end) if rows else None
-        segments = SegmentWriter(disk, home.segments, ledger.segment_length_bytes, tail, await index.last_segment_id())
+        segments = SegmentWriter(
+            disk, store_dir.segments, account.segment_length_bytes, tail, await index.last_segment_id()
+        )
         verified = Verified(options.verified_seconds)
         parts = Parts(
-            home,
+            store_dir,
             disk,
             index,
             table,
-            ledger,
+            account,
             segments,
             threads,
             verified,
@@ -189,12 +191,14 @@ async def open_store(
                 "corruption or a disk I/O error",
                 "Check the disk, and start again, which checks the index anew",
             )
-        raise StorageError(f"cannot open storage {home.index}: {reason}. No block was deleted. {remedy}.") from error
+        raise StorageError(
+            f"cannot open storage {store_dir.index}: {reason}. No block was deleted. {remedy}."
+        ) from error
     except OSError as error:
         await _abandon(index, threads)
         remedy = "Make room on the disk" if is_full(error) else "Check the disk and its permissions"
         raise StorageError(
-            f"cannot open storage {home.data_dir}: {error.strerror or error}. No block was deleted. {remedy}."
+            f"cannot open storage {store_dir.data_dir}: {error.strerror or error}. No block was deleted. {remedy}."
         ) from error
     except BaseException:
         await _abandon(index, threads)
@@ -222,14 +226,16 @@ async def _abandon(index: Index, threads: Threads) -> None:
     threads.stop()
 
 
-async def _fill(ledger: SpaceAccount, index: Index, home: StoreDir, table: SegmentTable, threads: Threads) -> None:
+async def _fill(
+    account: SpaceAccount, index: Index, store_dir: StoreDir, table: SegmentTable, threads: Threads
+) -> None:
     """Initialise the space account from the index and the disk."""
-    meta, wal_bytes = await index.meta(), await threads.write(home.wal_bytes)
-    ledger.segment_bytes, ledger.block_count = table.physical_bytes, table.block_count
-    ledger.live_bytes = table.live_bytes
-    ledger.cache.load(meta["minutes"], await index.cached())
-    ledger.linked_count, ledger.linked_bytes = meta["linked_count"], meta["linked_bytes"]
-    ledger.index_bytes = await index.page_count() * PAGE_BYTES
-    ledger.wal_bytes = max(room.wal_bytes(ledger.capacity_bytes), wal_bytes)
-    ledger.wal_filled_bytes = wal_bytes
-    ledger.disk_free_bytes, ledger.disk_total_bytes = await threads.write(home.free_bytes)
+    meta, wal_bytes = await index.meta(), await threads.write(store_dir.wal_bytes)
+    account.segment_bytes, account.block_count = table.physical_bytes, table.block_count
+    account.live_bytes = table.live_bytes
+    account.cache.load(meta["minutes"], await index.cached())
+    account.linked_count, account.linked_bytes = meta["linked_count"], meta["linked_bytes"]
+    account.index_bytes = await index.page_count() * PAGE_BYTES
+    account.wal_bytes = max(room.wal_bytes(account.capacity_bytes), wal_bytes)
+    account.wal_filled_bytes = wal_bytes
+    account.disk_free_bytes, account.disk_total_bytes = await threads.write(store_dir.free_bytes)

@@ -83,20 +83,20 @@ class DiskMonitor:
         finally:
             self._faults.hung_read = self._faults.hung_write = ""
 
-    async def watch_for_recovery(self, threads: Threads, home: StoreDir, disk: Disk) -> None:
+    async def watch_for_recovery(self, threads: Threads, store_dir: StoreDir, disk: Disk) -> None:
         """Try again what has failed, and clear each fault that has passed, until cancelled."""
         faults, full_ticks = self._faults, 0
         while True:
             await asyncio.sleep(self.tick_seconds)
             if faults.failed_probe:
-                faults.failed_probe = await threads.read(probe_reads, disk, home)
+                faults.failed_probe = await threads.read(probe_reads, disk, store_dir)
             if faults.refused_write:
-                faults.refused_write = await threads.write(probe_writes, disk, home)
+                faults.refused_write = await threads.write(probe_writes, disk, store_dir)
             full_ticks = full_ticks + 1 if faults.full_write else 0
             if full_ticks >= _FULL_TICKS:
-                full_ticks, faults.full_write = 0, await threads.write(probe_writes, disk, home, needs_room=True)
+                full_ticks, faults.full_write = 0, await threads.write(probe_writes, disk, store_dir, needs_room=True)
             with suppress(StorageError):
-                await self._retry_reads(threads, home, disk)
+                await self._retry_reads(threads, store_dir, disk)
 
     def forget_failed_reads(self) -> None:
         self._faults.failed_read = ""
@@ -107,11 +107,11 @@ class DiskMonitor:
         for segment in error.segments or (None,):
             self._failed_reads[segment] = attempt
 
-    async def _retry_reads(self, threads: Threads, home: StoreDir, disk: Disk) -> None:
+    async def _retry_reads(self, threads: Threads, store_dir: StoreDir, disk: Disk) -> None:
         """Repeat the failed reads until one fails again, and clear the fault if none is left. Raises StorageError."""
         for segment, attempt in list(self._failed_reads.items()):
             # The read alone proves nothing about the segment if its blocks have been deleted meanwhile.
-            if segment is not None and (reason := await threads.read(probe_segment, disk, home, segment)):
+            if segment is not None and (reason := await threads.read(probe_segment, disk, store_dir, segment)):
                 self._faults.failed_read = reason
                 return
             try:

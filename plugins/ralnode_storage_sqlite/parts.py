@@ -21,11 +21,11 @@ from ralnode_storage_sqlite.verified import Verified
 
 @dataclass(frozen=True, slots=True)
 class Parts:
-    home: StoreDir
+    store_dir: StoreDir
     disk: Disk
     index: Index
     table: SegmentTable
-    ledger: SpaceAccount
+    account: SpaceAccount
     segments: SegmentWriter
     threads: Threads
     verified: Verified

@@ -25,14 +25,14 @@ _WRITE_BYTES: Final = 4096
 """The size of a test write. Some file systems keep less than a page in the inode, which needs no free space."""
 
 
-def probe_reads(disk: Disk, home: StoreDir, *, from_platter: bool = False) -> str:
+def probe_reads(disk: Disk, store_dir: StoreDir, *, from_platter: bool = False) -> str:
     """Return why the disk of the segments cannot be read as a whole, or "".
 
     It reads the same cached byte each time, so a sleeping disk sleeps on. With `from_platter` it bypasses the page
     cache, which still answers for a disk that has died.
     """
     try:
-        with os.scandir(home.segments) as found:
+        with os.scandir(store_dir.segments) as found:
             paths = list(islice((Path(each.path) for each in found if each.name.endswith(".car")), _SEGMENTS_MAX))
     except OSError as error:
         return f"segments: {describe(error)}"
@@ -49,31 +49,31 @@ def probe_reads(disk: Disk, home: StoreDir, *, from_platter: bool = False) -> st
     if len(errors) == _SEGMENTS_MAX or not all(is_damage(error, disk_answers=True) for error in errors):
         return f"segments: {describe(errors[-1])}"
     # A small store has too few segments to tell their damage from a failing disk, so the marker decides.
-    return _probe_marker(disk, home, from_platter=from_platter or bool(errors))
+    return _probe_marker(disk, store_dir, from_platter=from_platter or bool(errors))
 
 
-def probe_segment(disk: Disk, home: StoreDir, segment: int) -> str:
+def probe_segment(disk: Disk, store_dir: StoreDir, segment: int) -> str:
     """Return why a segment cannot be read, or "". A damaged or removed segment passes, since the disk is not at fault."""
-    path = segment_path(home.segments, segment)
+    path = segment_path(store_dir.segments, segment)
     try:
         _read_first_byte(disk, path)
     except OSError as error:
-        if not is_damage(error, disk_answers=not probe_reads(disk, home)):
+        if not is_damage(error, disk_answers=not probe_reads(disk, store_dir)):
             return f"{path.name}: {describe(error)}"
     return ""
 
 
-def probe_writes(disk: Disk, home: StoreDir, *, needs_room: bool = False) -> str:
+def probe_writes(disk: Disk, store_dir: StoreDir, *, needs_room: bool = False) -> str:
     """Return why no file can be written beside the segments, or "". Without `needs_room`, a full disk passes."""
-    if reason := _probe_marker(disk, home):  # nothing may be created in a bare mount point
+    if reason := _probe_marker(disk, store_dir):  # nothing may be created in a bare mount point
         return reason
     try:
-        descriptor = disk.open_to_write(home.probe)
+        descriptor = disk.open_to_write(store_dir.probe)
         try:
             disk.write(descriptor, [bytes(_WRITE_BYTES)], 0)
         finally:
             disk.close(descriptor)
-            disk.unlink(home.probe)
+            disk.unlink(store_dir.probe)
     except OSError as error:
         return "" if is_full(error) and not needs_room else describe(error)
     return ""
@@ -107,10 +107,10 @@ def is_deleted(file: LinkedFile, error: OSError) -> bool:
     return False
 
 
-def _probe_marker(disk: Disk, home: StoreDir, *, from_platter: bool = False) -> str:
+def _probe_marker(disk: Disk, store_dir: StoreDir, *, from_platter: bool = False) -> str:
     """Return why the marker file cannot be read, or "". An empty store has that file, and a bare mount point does not."""
     try:
-        _read_first_byte(disk, home.marker, from_platter=from_platter)
+        _read_first_byte(disk, store_dir.marker, from_platter=from_platter)
     except FileNotFoundError:
         return "segments: the disk is missing, or is not mounted"
     except OSError as error:

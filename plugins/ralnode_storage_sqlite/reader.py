@@ -83,11 +83,11 @@ class Reader:
     def __init__(self, parts: Parts, losses: Losses) -> None:
         self._index = parts.index
         self._disk = parts.disk
-        self._home = parts.home
+        self._dir = parts.store_dir
         self._threads = parts.threads
         self._losses = losses
         self._verified = parts.verified
-        self._cache = parts.ledger.cache
+        self._cache = parts.account.cache
         self._outside = parts.segments.outside
 
     async def read(self, keys: Collection[BlockKey]) -> dict[BlockKey, bytes]:
@@ -148,14 +148,14 @@ class Reader:
     async def _damage_in(self, outcome: Outcome) -> list[Found]:
         """Return the blocks to quarantine. Raise UnreadableError if the fault is the disk's as a whole, or may pass."""
         segments = {failure.pieces[0][1].file for failure in outcome.failed if failure.linked is None}
-        if reason := await self._threads.read(probe_reads, self._disk, self._home, from_platter=bool(segments)):
+        if reason := await self._threads.read(probe_reads, self._disk, self._dir, from_platter=bool(segments)):
             raise UnreadableError(reason, segments=segments)
         damaged = list(outcome.bad)
         for pieces, error, linked, _ in outcome.failed:
             if linked is not None:
                 continue
             if not is_damage(error, disk_answers=True):
-                name = segment_path(self._home.segments, pieces[0][1].file).name
+                name = segment_path(self._dir.segments, pieces[0][1].file).name
                 raise UnreadableError(
                     f"{name}: {describe(error)}", "Remove the cause, and try again", segments=segments
                 )
@@ -239,7 +239,7 @@ class Reader:
         return self._open_and_read(job, from_platter)
 
     def _open_and_read(self, job: Job, from_platter: bool) -> Outcome:
-        path = job.linked.path if job.linked else segment_path(self._home.segments, job.file)
+        path = job.linked.path if job.linked else segment_path(self._dir.segments, job.file)
         descriptor = self._disk.open_to_read(path)
         try:
             if job.linked and self._disk.stamp(descriptor) != job.linked.stamp:

@@ -34,14 +34,14 @@ class Rebuild:
     """One rebuild. `progress` is called from the rebuilding thread, and `skips_unreadable` is passed to `Scan`."""
 
     def __init__(
-        self, home: StoreDir, disk: Disk, log: Logger, progress: Progress, *, skips_unreadable: bool = False
+        self, store_dir: StoreDir, disk: Disk, log: Logger, progress: Progress, *, skips_unreadable: bool = False
     ) -> None:
-        self._home = home
+        self._dir = store_dir
         self._disk = disk
         self._progress = progress
         self._log = log
         self._skips_unreadable = skips_unreadable
-        self._new = home.data_dir / "index.new"
+        self._new = store_dir.data_dir / "index.new"
         self._is_old_broken = False
         self.has_documents = False
         """True after `run` if any of the node's state documents could be taken over."""
@@ -49,12 +49,12 @@ class Rebuild:
     def run(self, *, is_old_damaged: bool = False) -> int:
         """Return the count of blocks. Raises StorageError, OSError or sqlite3.Error; the old index is as it was then."""
         self._is_old_broken = is_old_damaged
-        for path in (self._home.index, self._home.old_index):
+        for path in (self._dir.index, self._dir.old_index):
             check_version(path, schema.SCHEMA)
-        segments = segment_ids(self._home.segments)
-        total_bytes = sum(self._disk.size(segment_path(self._home.segments, segment)) for segment in segments)
+        segments = segment_ids(self._dir.segments)
+        total_bytes = sum(self._disk.size(segment_path(self._dir.segments, segment)) for segment in segments)
         scan = Scan(
-            self._home, self._disk, self._log, self._progress, total_bytes, skips_unreadable=self._skips_unreadable
+            self._dir, self._disk, self._log, self._progress, total_bytes, skips_unreadable=self._skips_unreadable
         )
         self._remove(self._new)
         with contextlib.closing(self._fresh()) as new:
@@ -67,8 +67,8 @@ class Rebuild:
             self.has_documents = bool(new.execute("SELECT 1 FROM state LIMIT 1").fetchall())
             generation = schema.generation(new)
         self._swap()
-        self._home.mark()
-        self._home.note(generation)
+        self._dir.mark()
+        self._dir.note(generation)
         self._progress(total_bytes, total_bytes)
         return count
 
@@ -92,12 +92,12 @@ class Rebuild:
     # --- what the old index knew
 
     def _keep_old(self, new: sqlite3.Connection) -> None:
-        path = self._home.index if self._home.index.exists() else self._home.old_index
+        path = self._dir.index if self._dir.index.exists() else self._dir.old_index
         if not path.exists() or not path.stat().st_size:
             return
         try:
             with contextlib.closing(schema.connect(path)) as old:
-                if schema.version(old) and schema.owner(old) in ("", self._home.owner):
+                if schema.version(old) and schema.owner(old) in ("", self._dir.owner):
                     self._keep(new, old)
                 elif schema.version(old):
                     self._is_old_broken = True
@@ -164,17 +164,17 @@ class Rebuild:
         """Put the new index in place of the old one. The old WAL is removed first, or SQLite would apply it to the new
         file.
         """
-        index, old = self._home.index, self._home.old_index
+        index, old = self._dir.index, self._dir.old_index
         self._sync(self._new)
         if index.exists():
             index.replace(old)
         for suffix in ("-wal", "-shm"):
             self._disk.unlink(index.with_name(index.name + suffix))
-        self._disk.sync_folder(self._home.data_dir)
+        self._disk.sync_folder(self._dir.data_dir)
         self._new.replace(index)
-        self._disk.sync_folder(self._home.data_dir)
+        self._disk.sync_folder(self._dir.data_dir)
         if self._is_old_broken:
-            old.replace(unused(self._home.data_dir / "index.broken"))
+            old.replace(unused(self._dir.data_dir / "index.broken"))
         self._remove(old)
 
     def _sync(self, path: Path) -> None:

@@ -62,9 +62,9 @@ class Reclaimer:
         self._index = parts.index
         self._audit = parts.audit
         self._table = parts.table
-        self._ledger = parts.ledger
+        self._account = parts.account
         self._disk = parts.disk
-        self._home = parts.home
+        self._dir = parts.store_dir
         self._verified = parts.verified
         self._outside = parts.segments.outside
         self._threads = parts.threads
@@ -86,7 +86,7 @@ class Reclaimer:
         cancelled.
         """
         with suppress(OSError):  # only the count of freed bytes depends on it
-            self._page_bytes = await self._threads.read(self._disk.page_bytes, self._home.segments)
+            self._page_bytes = await self._threads.read(self._disk.page_bytes, self._dir.segments)
         while True:
             try:
                 await self.give_back()
@@ -99,8 +99,8 @@ class Reclaimer:
 
     def wake_if_due(self) -> None:
         """Wake `run` if it has work, and the disk has room for that."""
-        can_catch_up = self._is_behind and self._ledger.disk_free_bytes > _SPARE_BYTES
-        if not self._ledger.faults.read_only_reason and (can_catch_up or self._rewritable()):
+        can_catch_up = self._is_behind and self._account.disk_free_bytes > _SPARE_BYTES
+        if not self._account.faults.read_only_reason and (can_catch_up or self._rewritable()):
             self._wake.set()
 
     async def give_back(self) -> None:
@@ -108,7 +108,7 @@ class Reclaimer:
         await self._audit.passed()
         async with self.lock:
             self._is_behind = True
-            await self._home.ballast.retry_when_full(self._give_back)
+            await self._dir.ballast.retry_when_full(self._give_back)
             self._is_behind = False
         self.wake_if_due()
 
@@ -126,7 +126,7 @@ class Reclaimer:
         removing them.
         """
         try:
-            await self._threads.write(self._home.note, await self._index.generation())
+            await self._threads.write(self._dir.note, await self._index.generation())
         except OSError as error:
             raise self._failed(error) from error
 
@@ -152,9 +152,9 @@ class Reclaimer:
         all its blocks kept.
         """
         for segment in segments:
-            self._disk.unlink(segment_path(self._home.segments, segment))
+            self._disk.unlink(segment_path(self._dir.segments, segment))
         with syncing():
-            self._disk.sync_folder(self._home.segments)
+            self._disk.sync_folder(self._dir.segments)
 
     # --- holes
 
@@ -178,7 +178,7 @@ class Reclaimer:
     def _punch(self, dead: Sequence[Place]) -> dict[int, int]:
         punched: dict[int, int] = {}
         for segment in sorted({place.file for place in dead}):
-            descriptor = self._disk.open_to_write(segment_path(self._home.segments, segment))
+            descriptor = self._disk.open_to_write(segment_path(self._dir.segments, segment))
             try:
                 records = [place for place in dead if place.file == segment]
                 with self._outside.own_change(segment, descriptor):
@@ -203,10 +203,12 @@ class Reclaimer:
 
     def _rewritable(self) -> list[SegmentRow]:
         """List the segments that are worth rewriting and can be, the most wasteful first."""
-        ledger, share = self._ledger, 2
-        if not ledger.holes_free_space:
-            room_bytes = min(ledger.room_bytes(), ledger.disk_free_bytes - ledger.disk_floor_bytes) + ledger.cache.bytes
-            share = _WASTE_SHARE_WHEN_FULL if room_bytes < ledger.segment_length_bytes else _WASTE_SHARE
+        account, share = self._account, 2
+        if not account.holes_free_space:
+            room_bytes = (
+                min(account.room_bytes(), account.disk_free_bytes - account.disk_floor_bytes) + account.cache.bytes
+            )
+            share = _WASTE_SHARE_WHEN_FULL if room_bytes < account.segment_length_bytes else _WASTE_SHARE
         rows = [row for row in self._table.rows if self._is_wasteful(row, share) and self._fits_on_disk(row)]
         return sorted(rows, key=lambda row: row.live_bytes - physical_bytes(row))
 
@@ -216,7 +218,7 @@ class Reclaimer:
         return is_worth_it and row.id not in self._damaged
 
     def _fits_on_disk(self, row: SegmentRow) -> bool:
-        return not row.live_bytes or row.live_bytes + _SPARE_BYTES <= self._ledger.disk_free_bytes
+        return not row.live_bytes or row.live_bytes + _SPARE_BYTES <= self._account.disk_free_bytes
 
     async def rewrite_wasteful(self) -> None:
         """Rewrite the wasteful segments, worst first. Raise StorageFullError if there is no room for the copies."""
@@ -225,7 +227,7 @@ class Reclaimer:
                 if not self._fits_on_disk(row):  # btrfs takes up to half a minute to free the last one
                     continue
                 if row.id == self._writer.tail_id:
-                    await self._home.ballast.retry_when_full(partial(self._writer.submit, SealTail()))
+                    await self._dir.ballast.retry_when_full(partial(self._writer.submit, SealTail()))
                 while await self._move_some(row.id):
                     pass
                 await self.give_back()

@@ -57,28 +57,30 @@ class _Doubt(NamedTuple):
     is_damage: bool = False
 
 
-def recover(home: StoreDir, disk: Disk, log: Logger, say: Say, check: Check = Check.QUICK) -> Recovered:
+def recover(store_dir: StoreDir, disk: Disk, log: Logger, say: Say, check: Check = Check.QUICK) -> Recovered:
     """Bring the index in line with the segments. This blocks; `say` is called with lines about slow steps.
 
     StorageError, OSError and sqlite3.Error may be raised, but no block has been deleted then. The next start continues
     an interrupted recovery.
     """
-    home.check_owner()
-    check_version(home.index, schema.SCHEMA)
-    doubt = _confirmed_doubt(home, disk, say, check)
+    store_dir.check_owner()
+    check_version(store_dir.index, schema.SCHEMA)
+    doubt = _confirmed_doubt(store_dir, disk, say, check)
     if doubt.reason:
         log.warning("%s: all segments are read again, every block that verifies is kept", doubt.reason)
         say(f"{doubt.reason}: reading all blocks again; you can interrupt it; the next start begins again")
-        rebuild = Rebuild(home, disk, log, _spoken("reading all blocks again", say))
+        rebuild = Rebuild(store_dir, disk, log, _spoken("reading all blocks again", say))
         count = rebuild.run(is_old_damaged=doubt.is_damage)
         say(f"the index is new, with {count} blocks")
         if count and not rebuild.has_documents:
             log.warning("the names of files were in the old index: they come from the other nodes, or from a backup")
-    return Recovered(_Mending(home, disk, log, say).run(), bool(doubt.reason))
+    return Recovered(_Mending(store_dir, disk, log, say).run(), bool(doubt.reason))
 
 
-def _sizes(home: StoreDir, disk: Disk) -> dict[int, int]:
-    return {segment: disk.size(segment_path(home.segments, segment)) for segment in segment_ids(home.segments)}
+def _sizes(store_dir: StoreDir, disk: Disk) -> dict[int, int]:
+    return {
+        segment: disk.size(segment_path(store_dir.segments, segment)) for segment in segment_ids(store_dir.segments)
+    }
 
 
 def _spoken(what: str, say: Say) -> Progress:
@@ -97,32 +99,32 @@ def _spoken(what: str, say: Say) -> Progress:
 # --- whether the index can be relied upon
 
 
-def _confirmed_doubt(home: StoreDir, disk: Disk, say: Say, check: Check) -> _Doubt:
+def _confirmed_doubt(store_dir: StoreDir, disk: Disk, say: Say, check: Check) -> _Doubt:
     """Believe in damage only if the whole file can be read, and a second check finds it too.
 
     SQLite reports a read that fails with EIO as corruption.
     """
-    doubt = _doubt(home, disk, say, check)
+    doubt = _doubt(store_dir, disk, say, check)
     if not doubt.is_damage:
         return doubt
-    _read_through(home, disk)
-    return _doubt(home, disk, say, check)
+    _read_through(store_dir, disk)
+    return _doubt(store_dir, disk, say, check)
 
 
-def _doubt(home: StoreDir, disk: Disk, say: Say, check: Check) -> _Doubt:
+def _doubt(store_dir: StoreDir, disk: Disk, say: Say, check: Check) -> _Doubt:
     """Return an empty reason if the index can be used. Raises StorageError when a disk seems not to be mounted."""
-    sizes = _sizes(home, disk)
-    if not home.index.exists():
-        return _Doubt("there is no index.db" if sizes or home.old_index.exists() else "")
-    _fetch(home, disk)
+    sizes = _sizes(store_dir, disk)
+    if not store_dir.index.exists():
+        return _Doubt("there is no index.db" if sizes or store_dir.old_index.exists() else "")
+    _fetch(store_dir, disk)
     try:
-        with closing(schema.connect(home.index)) as index:
-            schema.prepare(index, home.index, say=say)
-            if sizes and schema.has_first_generation(index) and home.generation() is None:
-                home.note(schema.generation(index))  # or an upgrade would hash every block again
+        with closing(schema.connect(store_dir.index)) as index:
+            schema.prepare(index, store_dir.index, say=say)
+            if sizes and schema.has_first_generation(index) and store_dir.generation() is None:
+                store_dir.note(schema.generation(index))  # or an upgrade would hash every block again
             if not sizes:
-                home.check_disk_is_there(_live_count(index))
-            elif disagreement := _disagreement(home, index, sizes):
+                store_dir.check_disk_is_there(_live_count(index))
+            elif disagreement := _disagreement(store_dir, index, sizes):
                 return _Doubt(disagreement)
             if check is Check.KNOWN_CORRUPT:
                 return _Doubt("index.db contradicts itself", is_damage=True)
@@ -134,36 +136,36 @@ def _doubt(home: StoreDir, disk: Disk, say: Say, check: Check) -> _Doubt:
         return _Doubt(f"index.db is damaged ({error})", is_damage=True)
 
 
-def _read_through(home: StoreDir, disk: Disk) -> None:
+def _read_through(store_dir: StoreDir, disk: Disk) -> None:
     """Raise StorageError unless the disk gives all bytes of the index. SQLite must not have the file open."""
     try:
-        descriptor = disk.open_to_read(home.index)
+        descriptor = disk.open_to_read(store_dir.index)
         try:
-            for offset in range(0, disk.size(home.index), MIB):
+            for offset in range(0, disk.size(store_dir.index), MIB):
                 disk.read(descriptor, MIB, offset)
         finally:
             disk.close(descriptor)
     except OSError as error:
         raise StorageError(
-            f"cannot read {home.index}: {describe(error)}. No block was deleted. {CHECK_DISK}; to go on without "
+            f"cannot read {store_dir.index}: {describe(error)}. No block was deleted. {CHECK_DISK}; to go on without "
             "what cannot be read: ralnode rebuild-index"
         ) from error
 
 
-def _fetch(home: StoreDir, disk: Disk) -> None:
+def _fetch(store_dir: StoreDir, disk: Disk) -> None:
     """Have the kernel read the index ahead, since the check visits its pages in random order. Call this before SQLite
     opens the file: closing a descriptor would drop SQLite's locks.
     """
-    descriptor = disk.open_to_read(home.index)
+    descriptor = disk.open_to_read(store_dir.index)
     disk.will_read(descriptor, 0, 0)
     disk.close(descriptor)
 
 
-def _disagreement(home: StoreDir, index: sqlite3.Connection, sizes: Mapping[int, int]) -> str:
+def _disagreement(store_dir: StoreDir, index: sqlite3.Connection, sizes: Mapping[int, int]) -> str:
     """Compare the index's generation with the one noted beside the segments. Return why they do not belong together, or
     "".
     """
-    generation, noted = schema.generation(index), home.generation()
+    generation, noted = schema.generation(index), store_dir.generation()
     if noted is None or noted.lineage != generation.lineage:
         return "index.db is not the one that these segments were last used with"
     if noted.removals > generation.removals:
@@ -199,8 +201,8 @@ def _live_ends(index: sqlite3.Connection) -> list[tuple[int, int]]:
 class _Mending:
     """Brings a reliable index up to date with the segments."""
 
-    def __init__(self, home: StoreDir, disk: Disk, log: Logger, say: Say) -> None:
-        self._home = home
+    def __init__(self, store_dir: StoreDir, disk: Disk, log: Logger, say: Say) -> None:
+        self._dir = store_dir
         self._disk = disk
         self._log = log
         self._say = say
@@ -209,17 +211,17 @@ class _Mending:
         """Forget what short or missing segments have lost, index unknown records, and return the keys that stay
         lost.
         """
-        sizes = _sizes(self._home, self._disk)
-        with closing(schema.connect(self._home.index)) as index:
-            schema.prepare(index, self._home.index, say=self._say)
+        sizes = _sizes(self._dir, self._disk)
+        with closing(schema.connect(self._dir.index)) as index:
+            schema.prepare(index, self._dir.index, say=self._say)
             index.execute(f"PRAGMA wal_autocheckpoint = {_CHECKPOINT_PAGES}")
             checkpoint_old_wal(index)
-            schema.set_owner(index, self._home.owner)
-            self._home.mark()
+            schema.set_owner(index, self._dir.owner)
+            self._dir.mark()
             short = [segment for segment, end in _ends(index) if sizes.get(segment, 0) < end]
             lost = [key for segment in short for key in self._forget(index, segment, sizes.get(segment, 0))]
             self._enter_tails(index, sizes)
-            self._home.note(schema.generation(index))
+            self._dir.note(schema.generation(index))
             schema.end_first_generation(index)
             schema.reorder_cache(index)
             return [key for key in lost if not index.execute("SELECT 1 FROM blocks WHERE key = ?", (key,)).fetchall()]
@@ -247,7 +249,7 @@ class _Mending:
         forget_lost_damage(index)
         index.execute("COMMIT")
         if lost:
-            name = segment_path(self._home.segments, segment).name
+            name = segment_path(self._dir.segments, segment).name
             how = "cut short" if size_bytes else "missing"
             self._log.warning("%s is %s: %d blocks are lost here", name, how, len(lost))
         return lost
@@ -258,10 +260,10 @@ class _Mending:
         tails = {segment: ends.get(segment, 0) for segment, size in sizes.items() if size > ends.get(segment, 0)}
         total_bytes = sum(sizes[segment] - start for segment, start in tails.items())
         progress = _spoken("reading blocks that index.db does not name", self._say)
-        scan = Scan(self._home, self._disk, self._log, progress, total_bytes, skips_unreadable=False)
+        scan = Scan(self._dir, self._disk, self._log, progress, total_bytes, skips_unreadable=False)
         count = _live_count(index)
         if tails:
-            self._disk.sync_folder(self._home.segments)
+            self._disk.sync_folder(self._dir.segments)
         for segment, start in tails.items():
             self._enter_tail(index, scan, segment, start)
         if tails:
@@ -286,7 +288,7 @@ class _Mending:
 
     def _cut_off(self, segment: int, end: int) -> None:
         """Truncate a segment to `end`, which removes a torn last record."""
-        path = segment_path(self._home.segments, segment)
+        path = segment_path(self._dir.segments, segment)
         if self._disk.size(path) > end:
             descriptor = self._disk.open_to_write(path)
             self._disk.truncate(descriptor, end)

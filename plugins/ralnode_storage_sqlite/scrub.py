@@ -58,7 +58,7 @@ async def scrub(
         batch_bytes = sum(place.length for _, place in batch)
         checked_count += len(batch)
         checked_bytes += batch_bytes
-        total_count = max(checked_count, parts.ledger.usage().block_count)
+        total_count = max(checked_count, parts.account.usage().block_count)
         position = b"%d %d %d %d" % (last.file, last.offset, checked_count, checked_bytes)
         yield VerifyProgress(checked_count, total_count, checked_bytes, bad, position)
         if bytes_per_second:

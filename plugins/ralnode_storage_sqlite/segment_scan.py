@@ -52,9 +52,16 @@ class Scan:
     """
 
     def __init__(
-        self, home: StoreDir, disk: Disk, log: Logger, progress: Progress, total_bytes: int, *, skips_unreadable: bool
+        self,
+        store_dir: StoreDir,
+        disk: Disk,
+        log: Logger,
+        progress: Progress,
+        total_bytes: int,
+        *,
+        skips_unreadable: bool,
     ) -> None:
-        self._home = home
+        self._dir = store_dir
         self._disk = disk
         self._log = log
         self._progress = progress
@@ -71,7 +78,7 @@ class Scan:
         means that no index has known anything beyond `start`. A bad last record is then an interrupted write to cut
         off, and not a damaged block whose bytes must be kept.
         """
-        path = segment_path(self._home.segments, segment)
+        path = segment_path(self._dir.segments, segment)
         size_bytes = self._disk.size(path)
         end, live_count, live_bytes = start, 0, 0
         self._segment, self._has_unreadable = segment, False
@@ -126,7 +133,7 @@ class Scan:
         """Dispose of a segment in which nothing verifies. Delete it if it holds at most a header and a torn first
         record; otherwise rename it to `.broken`.
         """
-        path = segment_path(self._home.segments, segment)
+        path = segment_path(self._dir.segments, segment)
         torn_bytes_max = len(carfile.HEADER) + (carfile.RECORD_BYTES_MAX if may_be_torn else 0)
         if self._disk.size(path) <= torn_bytes_max:
             self._disk.unlink(path)
@@ -156,7 +163,7 @@ class Scan:
         except OSError as error:
             if not (self._skips_unreadable and is_damage(error, disk_answers=True)):
                 raise StorageError(
-                    f"cannot open storage {self._home.data_dir}: segment {self._segment:06} cannot be read at {offset} "
+                    f"cannot open storage {self._dir.data_dir}: segment {self._segment:06} cannot be read at {offset} "
                     f"({error.strerror}). No block was deleted. Check the disk and its cables, then start again; to go on "
                     "without what cannot be read: ralnode rebuild-index"
                 ) from error

@@ -71,8 +71,8 @@ def wal_bytes(capacity_bytes: int) -> int:
 class Reservation:
     """Space promised to one caller's future puts. It implements `ralnode.api.Reservation`."""
 
-    def __init__(self, ledger: SpaceAccount, size_bytes: int) -> None:
-        self._ledger = ledger
+    def __init__(self, account: SpaceAccount, size_bytes: int) -> None:
+        self._account = account
         self._remaining_bytes = size_bytes
         self._is_released = False
 
@@ -103,7 +103,7 @@ class Reservation:
     def _set(self, remaining_bytes: int) -> None:
         before = self.backing_bytes
         self._remaining_bytes = remaining_bytes
-        self._ledger.reserved_bytes += self.backing_bytes - before
+        self._account.reserved_bytes += self.backing_bytes - before
 
 
 def _backing(size_bytes: int) -> int:

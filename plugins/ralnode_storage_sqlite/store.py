@@ -83,7 +83,7 @@ class SqliteStorage:
         self._progress = context.progress
         self._disk = disk or Disk()
         self._clock = clock
-        self._home = StoreDir(context.settings.data_dir, context.identity.id, self._disk)
+        self._dir = StoreDir(context.settings.data_dir, context.identity.id, self._disk)
         self._capacity_bytes = context.settings.capacity_bytes
         self._opened: Opened | None = None
         self._listeners = Listeners()
@@ -91,19 +91,19 @@ class SqliteStorage:
         """The task that repairs the index, set from `open` until `close`. Unlike `_opened`, it stays set during a
         rebuild.
         """
-        self._ledger, self._monitor = self._new_state()
+        self._account, self._monitor = self._new_state()
 
     def _new_state(self) -> tuple[room.SpaceAccount, DiskMonitor]:
         length = segment_length_bytes(self._options.segment_bytes, self._capacity_bytes)
-        ledger = room.SpaceAccount(self._capacity_bytes, self._settings.disk_floor_bytes, length, Cache(self._clock))
-        return ledger, DiskMonitor(ledger.faults, self._settings.disk_timeout_seconds)
+        account = room.SpaceAccount(self._capacity_bytes, self._settings.disk_floor_bytes, length, Cache(self._clock))
+        return account, DiskMonitor(account.faults, self._settings.disk_timeout_seconds)
 
     @property
     def _open(self) -> Opened:
         if self._opened is None:
             if self._repair is not None:
-                raise StorageError(f"cannot use the store: {self._ledger.faults.reopening}. Try again later.")
-            raise StorageError(f"the storage {self._home.data_dir} is not open. Nothing was changed.")
+                raise StorageError(f"cannot use the store: {self._account.faults.reopening}. Try again later.")
+            raise StorageError(f"the storage {self._dir.data_dir} is not open. Nothing was changed.")
         return self._opened
 
     # --- life
@@ -114,9 +114,9 @@ class SqliteStorage:
 
     async def open(self, on_lost: OnBlocks) -> None:
         if self._repair is not None:
-            raise StorageError(f"cannot open storage {self._home.data_dir}: it is open already. Nothing was changed.")
+            raise StorageError(f"cannot open storage {self._dir.data_dir}: it is open already. Nothing was changed.")
         self._listeners.on_lost = on_lost
-        self._home.lock()
+        self._dir.lock()
         try:
             await self._start()
         except BaseException:
@@ -124,16 +124,16 @@ class SqliteStorage:
             raise
 
     async def _start(self) -> None:
-        self._ledger, self._monitor = self._new_state()
+        self._account, self._monitor = self._new_state()
         await self._open_parts(self._progress)
-        self._repair = IndexRepair(self._ledger.faults, self._reopen, self._monitor.tick_seconds, self._log)
+        self._repair = IndexRepair(self._account.faults, self._reopen, self._monitor.tick_seconds, self._log)
         await self._open.quarantine.wait_for_first_attempt()
 
     async def _open_parts(self, progress: Callable[[str], None]) -> bool:
         """Open and start the parts, and return whether the index had to be rebuilt."""
         timeout_seconds = self._settings.disk_timeout_seconds
         recovery = await open_store(
-            self._home, self._disk, self._ledger, self._options, self._log, progress, timeout_seconds
+            self._dir, self._disk, self._account, self._options, self._log, progress, timeout_seconds
         )
         self._opened = start_store(recovery, self._listeners, self._monitor)
         return recovery.is_rebuilt
@@ -142,7 +142,7 @@ class SqliteStorage:
         """Close the parts and open them as at a start, but keep the lock and the reservations."""
         await self._close_parts()
         self._monitor.forget_failed_reads()
-        if reason := await asyncio.to_thread(probe_reads, self._disk, self._home):  # create nothing on a wrong disk
+        if reason := await asyncio.to_thread(probe_reads, self._disk, self._dir):  # create nothing on a wrong disk
             raise UnreadableError(reason)
         is_rebuilt = await self._open_parts(progress)
         if is_rebuilt:
@@ -154,7 +154,7 @@ class SqliteStorage:
         try:
             await self._close_parts()
         finally:
-            self._home.unlock()
+            self._dir.unlock()
 
     async def _stop_repair(self) -> None:
         if self._repair is not None:
@@ -174,15 +174,15 @@ class SqliteStorage:
 
         async def attempt() -> Reservation:
             try:
-                free_bytes, _ = await opened.parts.threads.read(self._home.free_bytes)
+                free_bytes, _ = await opened.parts.threads.read(self._dir.free_bytes)
             except OSError as error:
                 raise UnreadableError(describe(error)) from error
-            return opened.parts.ledger.reserve(size_bytes, free_bytes)
+            return opened.parts.account.reserve(size_bytes, free_bytes)
 
         return await self._monitor.abort_on_hang(opened.evictor.make_room_for(attempt))
 
     def usage(self) -> Usage:
-        return (self._ledger if self._repair is not None else self._open.parts.ledger).usage()
+        return (self._account if self._repair is not None else self._open.parts.account).usage()
 
     async def measure(self) -> Usage:
         with contextlib.suppress(StorageError):  # the disk hangs or the index is being rebuilt, and the usage says so
@@ -190,20 +190,20 @@ class SqliteStorage:
         return self.usage()
 
     async def _measure(self, opened: Opened) -> None:
-        ledger, threads = self._ledger, opened.parts.threads
+        account, threads = self._account, opened.parts.threads
         try:
-            ledger.disk_free_bytes, ledger.disk_total_bytes = await threads.read(self._home.free_bytes)
-            ledger.beside_bytes = await threads.read(self._home.beside_bytes)
+            account.disk_free_bytes, account.disk_total_bytes = await threads.read(self._dir.free_bytes)
+            account.beside_bytes = await threads.read(self._dir.beside_bytes)
         except OSError as error:  # what was known before stays; writes will say what is wrong
             self._log.warning("cannot measure the disk: %s", error)
-        ledger.faults.failed_probe = await threads.read(probe_reads, self._disk, self._home)
+        account.faults.failed_probe = await threads.read(probe_reads, self._disk, self._dir)
         opened.reclaimer.wake_if_due()
 
     async def set_capacity(self, capacity_bytes: int) -> None:
         opened = self._open
-        self._capacity_bytes = opened.parts.ledger.capacity_bytes = capacity_bytes
+        self._capacity_bytes = opened.parts.account.capacity_bytes = capacity_bytes
         length = segment_length_bytes(self._options.segment_bytes, capacity_bytes)
-        opened.parts.ledger.segment_length_bytes = opened.parts.segments.length_bytes = length
+        opened.parts.account.segment_length_bytes = opened.parts.segments.length_bytes = length
         await opened.evictor.restore_room()
 
     # --- writing
@@ -235,7 +235,7 @@ class SqliteStorage:
         opened = self._open
         await opened.losses.lift_bans(block.key for block in blocks)
         if staged:
-            opened.parts.ledger.cache.stages()
+            opened.parts.account.cache.stages()
         has_replaced = await opened.evictor.make_room_for(
             lambda: opened.writer.submit(PutBlocks(blocks, reservation, written, staged=staged))
         )
@@ -247,14 +247,14 @@ class SqliteStorage:
         opened = self._open
         missing = opened.losses.banned_of(keys)
         for piece in _sorted_pieces(
-            opened.losses.without_banned(keys) if missing else keys, opened.parts.ledger.rows_at_once
+            opened.losses.without_banned(keys) if missing else keys, opened.parts.account.rows_at_once
         ):
             missing += await self._monitor.abort_on_hang(opened.writer.submit(KeepBlocks(piece)))
         return missing
 
     async def release(self, keys: Sequence[BlockKey], *, staged_only: bool = False) -> None:
         opened = self._open
-        for piece in _sorted_pieces(keys, opened.parts.ledger.rows_at_once):
+        for piece in _sorted_pieces(keys, opened.parts.account.rows_at_once):
             await opened.writer.submit(ReleaseBlocks(piece, staged_only=staged_only))
         await opened.evictor.restore_room()
 
@@ -269,8 +269,8 @@ class SqliteStorage:
     async def delete(self, keys: Sequence[BlockKey]) -> int:
         opened = self._open
         count = 0
-        for piece in _sorted_pieces(keys, opened.parts.ledger.rows_at_once):
-            count += await self._home.ballast.retry_when_full(partial(opened.writer.submit, DeleteBlocks(piece)))
+        for piece in _sorted_pieces(keys, opened.parts.account.rows_at_once):
+            count += await self._dir.ballast.retry_when_full(partial(opened.writer.submit, DeleteBlocks(piece)))
             opened.losses.forget_quarantined(piece)
         # The blocks are gone; without room to note it, their bytes follow later.
         with contextlib.suppress(StorageFullError):
@@ -281,7 +281,7 @@ class SqliteStorage:
         if items:
             opened, change = self._open, SaveState(dict(items))
             await self._monitor.abort_on_hang(
-                opened.evictor.restore_room(opened.parts.ledger.state_bytes(change.row_count))
+                opened.evictor.restore_room(opened.parts.account.state_bytes(change.row_count))
             )
             await self._monitor.abort_on_hang(opened.writer.submit(change))
 
@@ -343,7 +343,7 @@ class SqliteStorage:
             await self._stop_repair()
             await self._close_parts()
         else:
-            self._home.lock()
+            self._dir.lock()
         try:
             try:
                 return await self._rebuild(progress)
@@ -352,19 +352,19 @@ class SqliteStorage:
                     await self._start()
         finally:
             if self._opened is None:
-                self._home.unlock()
+                self._dir.unlock()
 
     async def _rebuild(self, progress: Callable[[int, int], None]) -> int:
-        self._home.check_owner()
+        self._dir.check_owner()
         loop = asyncio.get_running_loop()
         rebuild = Rebuild(
-            self._home, self._disk, self._log, lambda *done: _call(loop, progress, done), skips_unreadable=True
+            self._dir, self._disk, self._log, lambda *done: _call(loop, progress, done), skips_unreadable=True
         )
         threads = Threads(1, self._log)
         try:
             return await threads.write(rebuild.run)
         except (OSError, sqlite3.Error) as error:
-            raise refuse(error, self._home.data_dir) from error
+            raise refuse(error, self._dir.data_dir) from error
         finally:
             threads.stop()
 

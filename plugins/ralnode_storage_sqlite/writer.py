@@ -52,8 +52,8 @@ class Writer:
     def __init__(self, parts: Parts) -> None:
         self._audit = parts.audit
         self._segments = parts.segments
-        self._ledger = parts.ledger
-        self._faults = parts.ledger.faults
+        self._account = parts.account
+        self._faults = parts.account.faults
         self._threads = parts.threads
         self._options = parts.options
         self._log = parts.log
@@ -213,7 +213,9 @@ class Writer:
 
     def _fits_a_group(self, size_bytes: int, row_count: int) -> bool:
         """Tell whether a group of this size stays within `group_bytes` and the space set aside for the WAL."""
-        return size_bytes <= self._options.group_bytes and self._ledger.wal_growth(row_count) <= self._ledger.wal_bytes
+        return (
+            size_bytes <= self._options.group_bytes and self._account.wal_growth(row_count) <= self._account.wal_bytes
+        )
 
     async def _gather(self) -> None:
         """Admit the batch, write its new blocks, add it to the next group, and make sure that the commit task runs."""

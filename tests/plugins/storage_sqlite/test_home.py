@@ -93,7 +93,7 @@ async def test_a_newer_schema_is_not_rebuilt_over(make_store: Any, open_store: O
 
 async def test_two_stores_cannot_share_a_folder(open_store: Open, make_store: Any) -> None:
     store = await open_store()
-    second = make_store(store._home.data_dir)
+    second = make_store(store._dir.data_dir)
     with pytest.raises(StorageError, match="another process has it open"):
         await second.open(lambda keys: None)
     with pytest.raises(StorageError, match="another process has it open"):

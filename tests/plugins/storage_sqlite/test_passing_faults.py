@@ -272,7 +272,7 @@ async def test_an_index_that_only_seemed_corrupt_is_not_rebuilt(open_store, tmp_
     store = await open_store()
     await store.put(BLOCKS)
     await store.release(KEYS)
-    store._open.parts.ledger.faults.is_index_suspect = True  # as after a read that SQLite could not finish
+    store._open.parts.account.faults.is_index_suspect = True  # as after a read that SQLite could not finish
     await until(lambda: works(store))
     assert await store.held(KEYS) == [Held.CACHED] * 3
     assert (store.usage().cache_bytes, list(tmp_path.glob("store/index.broken*"))) == (60_000, [])
