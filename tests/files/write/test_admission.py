@@ -130,7 +130,7 @@ async def test_a_disk_that_another_program_has_filled_refuses_at_once_and_is_nam
     async with home.node("ann") as ann, home.node("bob") as bob:
         await until(lambda: know_each_other(ann, bob) and len(ann.engine.made.holders) == 2)
         with monkeypatch.context() as patch:
-            patch.setattr(ann.store._home, "free_bytes", lambda: (0, 10**12))
+            patch.setattr(ann.store._dir, "free_bytes", lambda: (0, 10**12))
             await ann.store.measure()
             with pytest.raises(StorageFullError, match=r"The disk of ann is full.*make room on that disk"):
                 await asyncio.wait_for(put(ann, "film", 5, **options), 40)
