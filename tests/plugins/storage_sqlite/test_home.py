@@ -107,8 +107,8 @@ async def test_two_stores_cannot_share_a_folder(open_store: Open, make_store: An
 
 def test_the_lock_holds_against_another_process_and_dies_with_it(tmp_path: Path) -> None:
     script = (
-        "import sys, pathlib\nfrom ralnode_storage_sqlite.store_dir import Home\nfrom ralnode_storage_sqlite.disk import Disk\n"
-        "Home(pathlib.Path(sys.argv[1]), bytes(32), Disk()).lock()\nprint('locked', flush=True)\nsys.stdin.read()\n"
+        "import sys, pathlib\nfrom ralnode_storage_sqlite.store_dir import StoreDir\nfrom ralnode_storage_sqlite.disk import Disk\n"
+        "StoreDir(pathlib.Path(sys.argv[1]), bytes(32), Disk()).lock()\nprint('locked', flush=True)\nsys.stdin.read()\n"
     )
     run = [sys.executable, "-c", script, str(tmp_path)]
     with subprocess.Popen(run, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as first:
