@@ -12,9 +12,10 @@ from typing import Final
 
 from zeroconf import ServiceBrowser, ServiceStateChange, Zeroconf
 
+from ralnode.api.checks import Finding
 from ralnode.cli.text import clean, count
 from ralnode.identity.identity import NodeIdentity
-from ralnode_doctor.finding import Finding, Target, ok, warning
+from ralnode_doctor.finding import Target, ok, warning
 from ralnode_doctor.peers import identity_of
 
 SERVICE_TYPE: Final = "_ralnode._tcp.local."

@@ -11,13 +11,14 @@ from time import strftime, time
 from typing import Final
 
 from ralnode.api import Liveness, NotFoundError, RalnodeError
+from ralnode.api.checks import Finding
 from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
 from ralnode.api.quantities import format_duration
 from ralnode.cli import system
 from ralnode.cli.text import clean
 from ralnode.control.protocol.clock_answers import ClockAnswer
 from ralnode.engine.cluster.peer_clocks import EARLIEST_MS
-from ralnode_doctor.finding import Finding, Target, bad, ok, warning
+from ralnode_doctor.finding import Target, bad, ok, warning
 
 SKEW_SECONDS_WARN: Final = 30.0
 PEERS_ASKED_MAX: Final = 4

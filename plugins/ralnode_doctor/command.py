@@ -1,19 +1,20 @@
-"""The command `ralnode doctor`. It runs the check modules of this package in parallel threads, and prints the effective
-configuration and their findings.
+"""The command `ralnode doctor`. It runs the check modules of this package in parallel threads, and then the checks that
+other plugins provide. It prints the effective configuration and all findings.
 """
 
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from typing import Annotated, Final
+from typing import Annotated, Any, Final
 
 import typer
 from rich.console import Group, RenderableType
 from rich.text import Text
 
 from ralnode.api import ClusterStatus, ConfigError, PluginError, RalnodeError, UnavailableError
+from ralnode.api.checks import Finding, Level
 from ralnode.api.problems import FILE_FAILING, READ_ONLY, UNREADABLE
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import load_config, node_client
@@ -25,7 +26,7 @@ from ralnode.core.plugins.finder import Where
 from ralnode.core.plugins.host import load as load_plugins
 from ralnode.core.plugins.selection import choose, effective
 from ralnode_doctor import announcements, clock, disk, peers, ports, problems, service, software, wording
-from ralnode_doctor.finding import Diagnosis, Finding, Level, Target, bad, ok, warning
+from ralnode_doctor.finding import Diagnosis, Target, bad, ok, warning
 
 CHECK_MODULES: Final = (software, disk, service, ports, peers, announcements, clock, problems)
 """The modules that have a function `check(target)`, in the order of the report."""
@@ -71,6 +72,7 @@ def _examine(ctx: typer.Context) -> Diagnosis:
     with ThreadPoolExecutor(len(parts)) as pool:  # several of them wait for the network
         for found in pool.map(lambda part: _run_check(part.check, target), parts):
             findings += found
+    findings += _plugin_findings(status)
     rows = running.rows if running else _local_rows(config)
     return Diagnosis(tuple(findings), rows, is_running=status is not None)
 
@@ -89,6 +91,19 @@ def _run_check(check: Callable[[Target], Iterable[Finding]], target: Target) -> 
         return [bad("rights", f"cannot check {error.filename or 'this'}: {error.strerror or error}", remedy)]
     except RalnodeError as error:  # the node has ended meanwhile, or the configuration is not for this part
         return [warning("node", str(error), "fix it, then run ralnode doctor again")]
+
+
+def _plugin_findings(status: ClusterStatus | None) -> Iterator[Finding]:
+    """Run the checks that plugins offer through `provide_checks`. A failure ends only that plugin's checks."""
+    for hook in load_plugins(Where(os.environ)).check_hooks():
+        provide_checks: Any = hook.function
+        try:
+            for check in provide_checks() or ():
+                for each in check(status):  # a malformed finding must fail here, not while the report is printed
+                    yield Finding(Level(each.level), str(each.about), str(each.found), str(each.remedy))
+        except (Exception, SystemExit) as error:
+            failure = f"the checks of {hook.plugin_name} failed: {type(error).__name__}: {error}"
+            yield warning("plugins", failure, "fix it, or remove it")
 
 
 def _local_rows(config: Config) -> tuple[ConfigRow, ...]:
@@ -131,7 +146,7 @@ def _format(diagnosis: Diagnosis) -> RenderableType:
         parts += [made, Text()]
     for each in diagnosis.findings:
         sign, style = _LEVEL_STYLES[each.level]
-        parts.append(Text.assemble((sign, style), f" {wording.topic(each.about)}: {clean(each.found)}"))
+        parts.append(Text.assemble((sign, style), f" {clean(wording.topic(each.about))}: {clean(each.found)}"))
         if each.remedy:
             parts.append(Text(f"  → {clean(each.remedy)}", style="dim"))
     return Group(*parts, Text(), _summary(diagnosis))

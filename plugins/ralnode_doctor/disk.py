@@ -11,13 +11,14 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from ralnode.api import RalnodeError
+from ralnode.api.checks import Finding
 from ralnode.api.quantities import format_size
 from ralnode.identity import secret_file
 from ralnode.identity.data_dir import NODE_FILE
 from ralnode.identity.identity import KEY_FILE, SECRET_BYTES, SECRET_FILE
 from ralnode.identity.last_start import check_data_dir
 from ralnode.identity.suitability import find_flaw
-from ralnode_doctor.finding import Finding, Target, bad, ok, warning
+from ralnode_doctor.finding import Target, bad, ok, warning
 
 
 def check(target: Target) -> Iterator[Finding]:

@@ -1,38 +1,16 @@
-"""The input of the doctor's checks (`Target`) and their results (`Finding`), which command.py collects into a
-`Diagnosis`.
+"""The input of the doctor's checks (`Target`), one function for each level of `Finding`, and the `Diagnosis` into which
+command.py collects the findings.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from enum import StrEnum
 
 from ralnode.api import ClusterStatus
+from ralnode.api.checks import Finding, Level
 from ralnode.cli.client import NodeClient
 from ralnode.control.protocol.answers import ConfigRow
 from ralnode.core.config.effective import Config
-
-
-class Level(StrEnum):
-    """The severity of a finding. BAD means that the node does not work or data is in danger. WARNING means that
-    something will not work as users expect.
-    """
-
-    OK = "ok"
-    WARNING = "warning"
-    BAD = "bad"
-
-
-@dataclass(frozen=True, slots=True)
-class Finding:
-    """One result of a check."""
-
-    level: Level
-    about: str
-    """The topic, in a word or two."""
-    found: str
-    remedy: str = ""
-    """The advice for the user, or an empty string if no action is needed."""
 
 
 @dataclass(frozen=True, slots=True)

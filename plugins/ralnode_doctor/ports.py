@@ -7,7 +7,8 @@ from __future__ import annotations
 import socket
 from collections.abc import Iterator
 
-from ralnode_doctor.finding import Finding, Target, bad, ok, warning
+from ralnode.api.checks import Finding
+from ralnode_doctor.finding import Target, bad, ok, warning
 
 
 def check(target: Target) -> Iterator[Finding]:

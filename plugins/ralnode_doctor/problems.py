@@ -8,8 +8,9 @@ from collections.abc import Iterator
 from typing import Final
 
 from ralnode.api import Health, Liveness
+from ralnode.api.checks import Finding
 from ralnode.api.problems import DISK_KINDS
-from ralnode_doctor.finding import Finding, Target, bad, ok, warning
+from ralnode_doctor.finding import Target, bad, ok, warning
 
 _REMEDIES: Final = {
     Health.TOO_FEW_MACHINES: "switch on or add a machine, or ask for fewer copies: ralnode set PATH --copies N",

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from ipaddress import ip_network
 
+from ralnode.api.checks import Finding
 from ralnode.api.lan import Ip, own_addresses
 from ralnode.core.process.address_filter import lift_command
 from ralnode.internal import units
 from ralnode.internal.layout import Layout
-from ralnode_doctor.finding import Finding, Target, ok, warning
+from ralnode_doctor.finding import Target, ok, warning
 
 
 def check(target: Target) -> Iterator[Finding]:

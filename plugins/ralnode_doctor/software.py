@@ -9,10 +9,11 @@ from collections.abc import Iterator
 
 from ralnode import __version__
 from ralnode.api import ConfigError
+from ralnode.api.checks import Finding
 from ralnode.api.database import check_sqlite_version
 from ralnode.cli.commands.plugins import local_plugins
 from ralnode.core.plugins.roles import EXCLUSIVE, MISSING_ROLE_EFFECT
-from ralnode_doctor.finding import Finding, Target, bad, ok, warning
+from ralnode_doctor.finding import Target, bad, ok, warning
 
 
 def check(target: Target) -> Iterator[Finding]:

@@ -1,4 +1,4 @@
-"""Every hook there is. A hook is called once, at load; that of a role returns a `Provider`, or None (not on this platform).
+"""Every hook there is. All but `provide_checks` are called once, at load; that of a role returns a `Provider`, or None (not on this platform).
 
 None of them is `firstresult`: a file name must not decide. Implementations are called one by one, so a broken plugin
 is refused by name and the others live. docs/plugins.md has the author's guide; a test compares it with this file.
@@ -6,14 +6,16 @@ is refused by name and the others live. docs/plugins.md has the author's guide; 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Generic, TypeVar
 
 import pluggy
 
+from ralnode.api.checks import Finding
 from ralnode.api.problems import ProblemKind
 from ralnode.api.roles import Context, Discovery, Gateway, Gossip, Planner, Service, Storage, Transport, Ui
+from ralnode.api.status import ClusterStatus
 
 PROJECT: Final = "ralnode"
 ENTRY_POINT_GROUP: Final = "ralnode.plugins"
@@ -112,6 +114,14 @@ def provide_service() -> Provider[Service] | None:
 @hookspec
 def provide_node_commands() -> Sequence[NodeCommand] | None:
     """Control commands that run inside the node."""
+
+
+@hookspec
+def provide_checks() -> Sequence[Callable[[ClusterStatus | None], Iterable[Finding]]] | None:
+    """Return checks for `ralnode doctor`. Each check gets the running node's status, or None if no node runs.
+
+    Only `ralnode doctor` calls this hook, in its own process. It reports an exception as a warning.
+    """
 
 
 @hookspec

@@ -151,6 +151,10 @@ class PluginSet:
         """Return the glob patterns for the names that the loaded providers create in the data folder."""
         return [pattern for offer in self.offers for pattern in offer.provider.data_files]
 
+    def check_hooks(self) -> list[pluggy.HookImpl]:
+        """Return the implementations of `provide_checks`, which `ralnode doctor` calls."""
+        return self._manager.hook.provide_checks.get_hookimpls()
+
     def _add_cli_command(self, candidate: Candidate, command: object) -> None:
         if not isinstance(command, CommandPlugin):
             raise _RefusedError(f"its entry point is {_article(command)}, not a CommandPlugin")

@@ -13,13 +13,14 @@ from types import ModuleType
 import pytest
 
 from ralnode.api import Address, ClusterStatus, Health, Liveness, NodeStatus
+from ralnode.api.checks import Finding, Level
 from ralnode.cli.client import NodeClient
 from ralnode.core.config.effective import load
 from ralnode.dag import cid
 from ralnode.identity.identity import KEY_FILE, SECRET_FILE, NodeIdentity, open_identity
 from ralnode_discovery_mdns import service
 from ralnode_doctor import announcements, clock, disk, peers, ports, problems, software
-from ralnode_doctor.finding import Diagnosis, Finding, Level, Target, bad, ok, warning
+from ralnode_doctor.finding import Diagnosis, Target, bad, ok, warning
 
 OK, WARNING, BAD = Level.OK, Level.WARNING, Level.BAD
 PATIENCE = 5.0

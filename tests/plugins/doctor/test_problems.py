@@ -5,12 +5,13 @@ from dataclasses import replace
 import pytest
 from page_status import node, status
 
+from ralnode.api.checks import Level
 from ralnode.api.problems import DISK_KINDS, FILE_FAILING, READ_ONLY, UNREADABLE, Problem
 from ralnode.cli.client import NodeClient
 from ralnode.core.config.effective import load
 from ralnode.identity import secret_file
 from ralnode_doctor import command, disk, peers, problems
-from ralnode_doctor.finding import Level, Target
+from ralnode_doctor.finding import Target
 
 
 @pytest.mark.parametrize("kind", DISK_KINDS)
