@@ -37,10 +37,14 @@ def without_a_node(tmp_path, monkeypatch):
         ("drain --undo --state", "--state"),
         ("stop --wait --node attic", "--wait"),
         ("plugins --plugins-dir . --node attic", "--node"),
-        ("backup --data . --node attic", "--node"),
-        ("install --dry-run --root . --config other.toml", "--config"),
-        ("uninstall --dry-run --root . --node attic", "--node"),
-        ("uninstall --dry-run --root . --confirm attic", "--confirm"),
+        pytest.param("backup --data . --node attic", "--node", marks=pytest.mark.needs_plugin("backup")),
+        pytest.param(
+            "install --dry-run --root . --config other.toml", "--config", marks=pytest.mark.needs_plugin("install")
+        ),
+        pytest.param("uninstall --dry-run --root . --node attic", "--node", marks=pytest.mark.needs_plugin("install")),
+        pytest.param(
+            "uninstall --dry-run --root . --confirm attic", "--confirm", marks=pytest.mark.needs_plugin("install")
+        ),
         *(
             (f"{words} --node attic", "--node")
             for words in ("version", "cid .", "rebuild-index", "join code", "sources generate", "demo --size x")

@@ -104,6 +104,7 @@ def test_a_node_on_a_full_disk_stays_up_restarts_and_deletes(kind: str, disks: D
 @pytest.mark.parametrize(
     ("kind", "name", "remedy"), [("exfat-fuse", "exFAT", "mkfs.ext4 pool.img"), ("ntfs-3g", "NTFS", "umask=077")]
 )
+@pytest.mark.needs_plugin("backup", "doctor", "install")
 def test_every_entrance_names_an_unsuitable_file_system(
     kind: str, name: str, remedy: str, disks: Disks, node_on: Any, cli: Any
 ) -> None:

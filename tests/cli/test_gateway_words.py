@@ -45,6 +45,7 @@ def test_the_status_shows_where_a_gateway_listens() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.needs_plugin("doctor")
 def test_a_gateway_whose_port_is_taken_says_so_and_opens_when_it_is_free(
     new_node: Callable[..., Any], tmp_path: Path
 ) -> None:

@@ -72,6 +72,7 @@ def test_the_journal_gets_priorities_and_a_terminal_the_time(cli, tmp_path: Path
     assert re.match(r"\d\d:\d\d:\d\d ", terminal[0]), "later lines may be a traceback's"
 
 
+@pytest.mark.needs_plugin("backup")
 def test_no_secret_is_ever_logged(new_node: Callable[..., object], tmp_path: Path) -> None:
     node = new_node("--name", "talker", "--log-level", "debug", "--capacity", "60MB")
     code = json.loads(node.cli.ok("invite", "--json").out)["code"]

@@ -18,9 +18,9 @@ def test_run_refuses_a_path_that_names_no_folder(flag: str, text: str, message: 
 
 
 FOLDER_LINES = [
-    "backup --data",
-    "restore x --data",
-    "move-data x",
+    pytest.param("backup --data", marks=pytest.mark.needs_plugin("backup")),
+    pytest.param("restore x --data", marks=pytest.mark.needs_plugin("backup")),
+    pytest.param("move-data x", marks=pytest.mark.needs_plugin("install")),
     pytest.param("watch add", marks=pytest.mark.needs_plugin("watch")),
 ]
 

@@ -35,7 +35,10 @@ def plugin(monkeypatch, tmp_path):
     sys.modules.pop("ralnode_old_words", None)
 
 
-@pytest.mark.parametrize("line", ["key", "du", "find", "offsite", "notify", "link up"])
+@pytest.mark.parametrize(
+    "line",
+    ["key", "du", "find", pytest.param("offsite", marks=pytest.mark.needs_plugin("offsite")), "notify", "link up"],
+)
 def test_the_plugin_keeps_a_word_that_was_free_in_the_releases(line, capsys):
     assert main(line.split()) == 0
     assert capsys.readouterr() == ("theirs\n", "")

@@ -9,6 +9,7 @@ from cli_process import NodeProcess
 
 
 @pytest.mark.slow
+@pytest.mark.needs_plugin("backup")
 def test_verify_ends_with_1_until_the_loss_of_a_name_is_accepted(new_node: Callable[..., NodeProcess]) -> None:
     node = new_node("--name", "shed", "--capacity", "200MB")
     for name in ("kept", "lost"):

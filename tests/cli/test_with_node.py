@@ -376,6 +376,7 @@ def test_plugins_and_the_join_code_come_from_the_node(here: Cli) -> None:
     assert here.ok("join", here.ok("invite").out.strip()).out.startswith("this machine is already a member")
 
 
+@pytest.mark.needs_plugin("doctor")
 def test_doctor_looks_at_the_running_node(here: Cli) -> None:
     result = here("doctor", "--json")
     assert result.json["is_running"] is True

@@ -225,6 +225,7 @@ def free_port() -> int:
         return int(server.getsockname()[1])
 
 
+@pytest.mark.needs_plugin("doctor")
 def test_doctor_shows_what_is_set_and_where_it_came_from(cli: Cli) -> None:
     config(cli, f'[node]\ndata_dir = "{cli.home}/d"\ntransport_port = 0\ngossip_port = 0\npage_port = 0\n')
     cli.env["RALNODE_ZONE"] = "cellar"
@@ -239,6 +240,7 @@ def test_doctor_shows_what_is_set_and_where_it_came_from(cli: Cli) -> None:
     assert not (cli.home / "d").exists()
 
 
+@pytest.mark.needs_plugin("doctor")
 def test_doctor_finds_what_is_bad_and_ends_with_1(cli: Cli) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
@@ -254,6 +256,7 @@ def test_doctor_finds_what_is_bad_and_ends_with_1(cli: Cli) -> None:
     assert "→" in cli("doctor").out
 
 
+@pytest.mark.needs_plugin("doctor")
 def test_doctor_tells_a_broken_configuration(cli: Cli) -> None:
     config(cli, "[node]\ncapacty = '1GB'\n")
     result = cli("doctor")
@@ -296,6 +299,7 @@ def test_completion_is_offered(cli: Cli, shell: str) -> None:
     assert "status" in cli("sta").out
 
 
+@pytest.mark.needs_plugin("doctor")
 def test_doctor_names_settings_as_the_manual_does(cli: Cli) -> None:
     config(cli, f'[node]\ndata_dir = "{cli.home}/d"\ncapacity = "5 GB"\nrepair_grace_last_copy = "90s"\n')
     text = " ".join(cli("doctor").out.split())

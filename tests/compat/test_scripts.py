@@ -59,14 +59,14 @@ def recording():
     return done
 
 
-@pytest.mark.needs_plugin("watch", "import")
+@pytest.mark.needs_plugin("watch", "install", "import", "backup", "doctor", "offsite")
 @pytest.mark.parametrize("snapshot", sorted((HERE / "scripts").glob("*.txt")), ids=lambda path: path.stem)
 def test_nothing_that_a_release_offered_is_gone(recording, snapshot):
     losses = list(find_losses(parse(snapshot.read_text()), parse(recording.stdout)))
     assert not losses, "\n".join(losses)
 
 
-@pytest.mark.needs_plugin("watch", "import")
+@pytest.mark.needs_plugin("watch", "install", "import", "backup", "doctor", "offsite")
 def test_only_the_listed_steps_are_refused_and_each_names_its_replacement(recording):
     refusals = dict(re.findall(r"^refused: (.*?)\t(.*)$", recording.stderr, re.MULTILINE))
     assert refusals.keys() == REFUSED.keys(), refusals

@@ -38,6 +38,7 @@ def start(home: Path, data_dir: str = "", file: str = USUAL, flag: str | None = 
 
 @pytest.mark.parametrize("file", [USUAL, "named.toml"])
 @pytest.mark.parametrize(("before", "after"), [("", "disk 1"), ("disk 1", "disk 2"), ("disk 1", "")])
+@pytest.mark.needs_plugin("install")
 def test_a_changed_folder_is_refused_with_a_command_that_works(home: Path, file: str, before: str, after: str) -> None:
     me = start(home, before, file)
     with pytest.raises(ConfigError) as caught:
@@ -77,6 +78,7 @@ def test_a_folder_may_be_renamed_or_deleted_by_hand(home: Path) -> None:
     assert start(home, "c") != me
 
 
+@pytest.mark.needs_plugin("install")
 def test_a_disk_that_is_missing_after_a_move_founds_no_pool(home: Path) -> None:
     start(home, "a")
     assert main(["move-data", str(home / "a"), str(home / "b")]) == 0

@@ -85,6 +85,7 @@ def test_a_watched_folder_resumes_with_its_excludes_and_adds_nothing_twice(upgra
     assert len(machine.client.command("log", {"path": "phone/1.jpg"})["versions"]) == 1
 
 
+@pytest.mark.needs_plugin("offsite")
 def test_the_record_of_the_off_site_copy_stays(upgraded):
     machine, recorded = upgraded
     assert machine.client.command("offsite", {}).items() >= recorded["offsite"].items()

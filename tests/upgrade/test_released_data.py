@@ -109,6 +109,7 @@ async def test_an_upgrade_may_be_killed_before_any_commit(pool, commit):
 @pytest.mark.slow
 @pytest.mark.parametrize("commit", RELEASES)
 @pytest.mark.parametrize("arguments", [("backup.tar",), ("backup.sealed", "--passphrase-file", "passphrase")])
+@pytest.mark.needs_plugin("backup")
 async def test_a_released_backup_is_restored(pool, commit, arguments):
     machine = pool.machine("attic", gateway="pinning", joins=False)
     secrets = unpack(commit, machine)
@@ -119,7 +120,13 @@ async def test_a_released_backup_is_restored(pool, commit, arguments):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("arguments", [("rebuild-index",), ("backup", "--data", "data", "-o", "new.tar")])
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        ("rebuild-index",),
+        pytest.param(("backup", "--data", "data", "-o", "new.tar"), marks=pytest.mark.needs_plugin("backup")),
+    ],
+)
 async def test_an_offline_command_may_come_before_the_first_start(pool, arguments):
     machine = pool.machine("attic", gateway="pinning", joins=False)
     secrets = unpack(FORMAT_1, machine)

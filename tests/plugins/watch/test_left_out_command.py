@@ -15,6 +15,7 @@ from ralnode_watch.left_out_command import Machine, _lines
 
 
 @pytest.mark.slow
+@pytest.mark.needs_plugin("doctor")
 def test_what_is_left_out_shows_on_every_machine(new_node: Callable[..., NodeProcess], tmp_path: Path) -> None:
     folder = tmp_path / "photos"
     folder.mkdir()

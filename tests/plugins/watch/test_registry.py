@@ -119,6 +119,7 @@ def test_another_user_of_the_socket_can_neither_add_nor_redirect_a_folder(machin
     assert machine.names() == []
 
 
+@pytest.mark.needs_plugin("backup")
 def test_several_sources_outlast_a_restore_but_are_new_only_before_it(machine):
     def saved_state():
         index = FileIndex(machine.data)
