@@ -1,6 +1,9 @@
-"""What plugins import, beside `ralnode.dag` for IPFS data and `ralnode.cliapi` for commands. Versioned by `API_VERSION`.
+"""The public interface for plugins, versioned by `API_VERSION`. Plugins may also import `ralnode.dag` for IPFS data and
+`ralnode.cliapi` for commands.
 
-Roles and hooks are imported when one of their names is first used: a short command needs none of them.
+This module re-exports the errors, data types, roles and hooks of the package. Roles and hooks are imported when one of
+their names is first used, because a short command needs none of them. `restore` adds the names that earlier releases
+exported here.
 """
 
 from importlib import import_module

@@ -1,7 +1,9 @@
-"""`Ballast`: files without content in the data folder, deleted when a full disk keeps a node from deleting or starting.
+"""Reserve files ("ballast") in the data folder, which are deleted when a full disk keeps a node from deleting or
+starting.
 
-Deleting a user's file takes a few database commits, which need space before any comes back. There are several files
-because whatever has filled the disk may take the freed space as well, and btrfs frees nothing of a shortened extent.
+Deleting a user's file takes a few database commits, which need space before any space comes back. There are several
+reserve files because the program that filled the disk may take the freed space as well, and because btrfs frees nothing
+of a shortened extent.
 """
 
 from __future__ import annotations
@@ -28,16 +30,17 @@ _PAGE_BYTES: Final = 4 * KIB
 
 
 class Ballast:
-    """The ballast of one data folder. All state is on the disk, so every part of a node may have its own instance."""
+    """The reserve files of one data folder. All state is on disk, so each part of a node may have its own instance."""
 
     def __init__(self, data_dir: Path) -> None:
         self._data_dir = data_dir
         self._paths = [data_dir / name for name in BALLAST_FILES]
 
     def refill(self, capacity_bytes: int, *, leaves_room: bool = True) -> None:
-        """Make or resize the files for a node of this capacity, as far as the disk allows. Blocking.
+        """Create or resize the files for a node of this capacity, as far as the disk allows. This call blocks.
 
-        With `leaves_room`, space that was just released is not taken back from the write that needs it.
+        With `leaves_room`, stop when the disk is nearly full, so that a write keeps the space that was just released
+        for it.
         """
         total_bytes = min(_TOTAL_BYTES_MAX, capacity_bytes // _CAPACITY_SHARE)
         size_bytes = max(1, total_bytes // len(self._paths) // _PAGE_BYTES) * _PAGE_BYTES
@@ -50,7 +53,7 @@ class Ballast:
                 _allocate(path, size_bytes)
 
     def release(self, kept_count: int = 0) -> bool:
-        """Delete one file, but none of the first `kept_count`; return whether there was one. Blocking."""
+        """Delete one file, sparing the first `kept_count`, and return whether a file was deleted. This call blocks."""
         for path in reversed(self._paths[kept_count:]):
             with suppress(OSError):
                 path.unlink()
@@ -58,7 +61,7 @@ class Ballast:
         return False
 
     def make_room(self, size_bytes: int) -> None:
-        """Release files until so many bytes can be written, or none is left. Blocking."""
+        """Delete reserve files until `size_bytes` can be written or none is left. This call blocks."""
         while self._lacks_room(size_bytes) and self.release():
             pass
 
@@ -72,7 +75,7 @@ class Ballast:
                     raise
 
     def _lacks_room(self, size_bytes: int) -> bool:
-        """Try a write: the free space that btrfs reports lags behind, and quotas do not show in it."""
+        """Tell by a trial write whether the disk is full. Reported free space lags on btrfs and ignores quotas."""
         try:
             with tempfile.TemporaryFile(dir=self._data_dir, prefix=".ralnode-") as file:
                 file.write(os.urandom(size_bytes))

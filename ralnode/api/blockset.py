@@ -1,4 +1,8 @@
-"""Kept for planners of release 5bd0c8b. New ones use the arrays of `View.blocks`."""
+"""Re-exports `BlockSet` and `Range`, the sets of block numbers that planner plugins of release 5bd0c8b import from
+here.
+
+New planners use the arrays of `View.blocks` instead.
+"""
 
 from ralnode.compat.api.blockset import BlockSet, Range
 

@@ -1,4 +1,7 @@
-"""Token buckets: how much somebody may cost us before anything expensive is done for them. No IO; time is an argument."""
+"""A token-bucket rate limiter with one bucket for each client.
+
+Listeners ask it before they do expensive work for a client. It does no IO, and the time is an argument.
+"""
 
 from __future__ import annotations
 
@@ -13,12 +16,12 @@ class Buckets:
     per_second: float
     burst: float
     keys_max: int = 4096
-    """Of this many the last use is remembered; who is forgotten begins with a full bucket."""
+    """The most buckets to remember. The least recently used is dropped, and its key starts again with a full bucket."""
     _levels: OrderedDict[str, tuple[float, float]] = field(default_factory=OrderedDict)
-    """Key -> (tokens left, at which second)."""
+    """For each key, the tokens left and the time of that count in seconds."""
 
     def take(self, key: str, now_seconds: float, count: int = 1) -> bool:
-        """Whether there were so many tokens left; there are as many fewer now."""
+        """Take `count` tokens from a key's bucket if it has that many, and return whether it had."""
         tokens, since = self._levels.pop(key, (self.burst, now_seconds))
         tokens = min(self.burst, tokens + (now_seconds - since) * self.per_second)
         allowed = tokens >= count

@@ -1,4 +1,7 @@
-"""The owner's certificate for a listener: read from its files, and again when they change, so that a renewal needs no restart."""
+"""Loads the TLS certificate that the owner has configured for a listener, such as a gateway or the page.
+
+The files are read again when they change, so that a renewal needs no restart.
+"""
 
 from __future__ import annotations
 
@@ -14,17 +17,17 @@ from cryptography import x509
 from ralnode.api.serve import load_tls
 
 LOOK_SECONDS: Final = 1.0
-"""Between two looks at the files."""
+"""The interval between checks for changed certificate files."""
 _HOST_NAME: Final = re.compile(r"(\*\.)?[a-z0-9_.-]{1,253}")
 
 
 class Certificate:
-    """`open` once, then `refresh` from time to time, or `follow`."""
+    """A certificate that reloads itself. Call `open` once, then either run `follow` or call `refresh` regularly."""
 
     def __init__(self, certificate: str | Path, key: str | Path | None, listener: str, log: logging.Logger) -> None:
-        """`key`: empty if it is in the certificate's file. `listener` names it in the log, as in `the s3 gateway`."""
+        """Leave `key` empty if the certificate's file holds it. `listener` is a name for the log: `the s3 gateway`."""
         self.names: tuple[str, ...] = ()
-        """The host names, such as `nas.lan` or `*.lan`, and IP addresses that the one read last is for."""
+        """The host names, such as `nas.lan` or `*.lan`, and the IP addresses that the current certificate covers."""
         self._paths = [Path(path) for path in (certificate, key) if path]
         self._listener = listener
         self._log = log
@@ -39,7 +42,7 @@ class Certificate:
         return context
 
     async def refresh(self) -> None:
-        """Read the files again if they have changed. Trouble is told once; what worked before stays."""
+        """Reload the files if they have changed. On an error keep the old certificate, and log the error once."""
         try:
             if self._read_stamp() != self._stamp:
                 await self._read()
@@ -62,9 +65,10 @@ class Certificate:
         return self._latest
 
     def _read_stamp(self) -> tuple[int, ...]:
+        """Return the modification times of the files, or an empty tuple if a file is inaccessible."""
         try:
             return tuple(path.stat().st_mtime_ns for path in self._paths)
-        except OSError:  # reading them says what is wrong
+        except OSError:  # loading the files reports the error
             return ()
 
     def _present_latest(self, connection: Any, _host: str | None, _context: Any) -> None:
@@ -72,7 +76,10 @@ class Certificate:
 
 
 def _names_in(path: Path) -> tuple[str, ...]:
-    """Return the alternative names, the only ones that browsers read. OpenSSL also serves files that cannot be parsed here."""
+    """Return a certificate's subject alternative names, which are the only names that browsers read.
+
+    A file that cannot be parsed here gives no names instead of an error, because OpenSSL may still serve it.
+    """
     try:
         extensions = x509.load_pem_x509_certificate(path.read_bytes()).extensions
         found = extensions.get_extension_for_class(x509.SubjectAlternativeName).value

@@ -1,4 +1,7 @@
-"""Credentials in the URL of a Kubo's RPC: `http://USER:PASSWORD@host`, or `http://TOKEN@host` for a bearer token."""
+"""Extracts and hides the credentials in the URL of a Kubo node's RPC interface, from which ralnode can pull content.
+
+A URL is `http://USER:PASSWORD@host` for basic authentication, or `http://TOKEN@host` for a bearer token.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,8 @@ from urllib.parse import unquote_to_bytes
 from ralnode.api import RefusedError, UsageError
 
 DENIED: Final = (401, 403)
-# Up to the last "@", since people do not escape "/" or "#" in a password.
+"""The HTTP statuses with which Kubo refuses access."""
+# The match runs to the last "@", because people do not escape "/" or "#" in a password.
 _USER_INFO: Final = re.compile(r"\A([A-Za-z+]+://|)(.*)@", re.DOTALL)
 
 

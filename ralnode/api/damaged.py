@@ -1,4 +1,7 @@
-"""The answer of the command `damaged`: a page of the files that cannot be read now, and the words for what each needs."""
+"""The result of the control command `damaged`: one page of the files that cannot be read now.
+
+The command line and the page share the two functions that describe such files to the user.
+"""
 
 from __future__ import annotations
 
@@ -10,17 +13,19 @@ PAGE_FILES_MAX: Final = 1000
 
 @dataclass(frozen=True, slots=True)
 class DamagedFile:
+    """A file with blocks that no online machine has."""
+
     path: str
-    """Whole, from the top."""
+    """The full path from the top of the pool."""
     size_bytes: int
     machines: tuple[str, ...] = ()
-    """Offline machines that have, or may have, the missing blocks. Empty: no known machine has them."""
+    """The offline machines that have, or may have, the missing blocks. Empty if no known machine has them."""
     needs_all: bool = False
-    """One of these machines is not enough."""
+    """Whether one of `machines` is not enough to make the file readable."""
     is_certain: bool = True
-    """False: it is not known what these machines have, so all that are offline are named."""
+    """False if the blocks of the offline machines are unknown, so that `machines` names all of them."""
     is_folder: bool = False
-    """A folder that came by its CID. It stands for all files in it, of which some may be readable."""
+    """Whether this is a folder that was added by its CID. Some of the files in it may be readable."""
     last_whole: str = ""
     """PATH@TIME of the latest earlier version that can be read, if there is one."""
     last_whole_unix_ms: int = 0
@@ -28,10 +33,12 @@ class DamagedFile:
 
 @dataclass(frozen=True, slots=True)
 class DamagedPage:
+    """One page of the damaged files at or below a path."""
+
     path: str
     """The file or folder that was asked about; empty is the top."""
     count: int
-    """On all pages."""
+    """The number of damaged files on all pages."""
     files: tuple[DamagedFile, ...] = ()
     next: str = ""
     """The `start` of the following page; empty on the last."""
@@ -49,7 +56,7 @@ def format_need(file: DamagedFile) -> str:
 
 
 def format_unreadable(count: int, *, is_folder: bool) -> str:
-    """Word the mark of an entry in a listing; empty if all of it can be read."""
+    """Return the label for a listing entry with `count` unreadable files, or an empty string if it has none."""
     if not count:
         return ""
     return f"{count:,} damaged" if is_folder else "cannot be opened"

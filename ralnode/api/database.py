@@ -1,4 +1,7 @@
-"""What all SQLite databases of a node share: the oldest library, how a file is opened, and what an error means."""
+"""Helpers that all SQLite databases of a node share.
+
+They check the library's version, choose how a file is opened, and translate SQLite's errors into messages for users.
+"""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ class ErrorClass(Enum):
     DAMAGE = "damage"
     """The stored bytes are wrong or unreadable. Another copy has to replace them."""
     PASSING = "passing"
-    """Something was lacking, such as file descriptors, memory, room or permission. The stored bytes are unharmed."""
+    """A transient lack of file descriptors, memory, space or permission. The stored bytes are unharmed."""
     DISK_MISSING = "disk missing"
     """The disk has gone or fails as a whole. The stored bytes may come back with it, and nothing may be created."""
 

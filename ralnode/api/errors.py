@@ -1,7 +1,8 @@
-"""The one error tree. Each class carries the exit code that the systemd unit knows (sysexits.h).
+"""The tree of exceptions that ralnode and its plugins raise. Each class carries an exit code from sysexits.h, on which
+the systemd unit relies.
 
-A message says what was being done, to which thing, what was found, what to do, and whether anything
-was changed. `PeerError` is somebody else's fault and never ends the node; `LocalError` is ours.
+A message says what was being done, to which thing, what was found, what to do, and whether anything was changed. A
+`PeerError` is another machine's fault and never ends the node. A `LocalError` is this machine's fault.
 """
 
 
@@ -18,7 +19,7 @@ class UsageError(RalnodeError):
 
 
 class BadNameError(UsageError):
-    """No file or folder can be called this."""
+    """A name is not allowed for a file or folder."""
 
 
 class NotFoundError(RalnodeError):
@@ -34,7 +35,7 @@ class UnavailableError(RalnodeError):
 
 
 class LocalError(RalnodeError):
-    """This machine's disk or network failed us."""
+    """This machine's disk or network has failed."""
 
     exit_code = 74
 
@@ -44,11 +45,13 @@ class StorageError(LocalError):
 
 
 class StorageFullError(StorageError):
-    """The quota or the free-disk floor forbids it. Nothing was stored. A state, not a crash."""
+    """A write would exceed a quota or use the disk space that must stay free. Nothing was stored, and the node
+    runs on.
+    """
 
 
 class RefusedError(RalnodeError):
-    """Understood, but not allowed (rights, safety rule); nothing was changed."""
+    """A valid request is forbidden by access rights or a safety rule; nothing was changed."""
 
     exit_code = 77
 
@@ -58,11 +61,11 @@ class OccupiedError(RefusedError):
 
 
 class NotEmptyError(RefusedError):
-    """Something is in the folder."""
+    """A folder that has to be empty is not."""
 
 
 class ChangedError(RefusedError):
-    """Something else is there than the caller expects."""
+    """A precondition failed: the path does not hold what the caller expects."""
 
 
 class ConfigError(RalnodeError):
@@ -76,10 +79,10 @@ class PluginError(ConfigError):
 
 
 class PeerError(RalnodeError):
-    """A peer sent bad bytes, broke the protocol or went away. Closes the request, is counted."""
+    """A peer sent bad bytes, broke the protocol or went away. The request ends, and the failure is counted."""
 
     exit_code = 69
 
 
 class BadBlockError(PeerError):
-    """Bytes do not hash to the CID they were sent as. Never stored, never served."""
+    """A block's bytes do not hash to its CID. Such a block is never stored or served."""

@@ -1,4 +1,7 @@
-"""Small files that must survive a crash: written whole or not at all. Nothing here knows what is in them."""
+"""Atomic, durable writes and permission-checked reads of small files, such as keys and settings.
+
+All functions block, and none interprets a file's content.
+"""
 
 from __future__ import annotations
 
@@ -13,9 +16,9 @@ from ralnode.api.errors import ConfigError, LocalError
 
 
 def atomic_write(path: Path, data: bytes, mode: int = 0o600, *, may_replace: bool = True) -> None:
-    """Durable on return; at any instant readers see the old file, the new one, or none. Makes no folder.
+    """Write a file atomically and durably: readers never see part of it. The folder must exist.
 
-    Raises OSError: FileExistsError when there is a file that it may not replace.
+    Raises OSError, which is FileExistsError if the file exists and `may_replace` is false.
     """
     descriptor, name = tempfile.mkstemp(prefix=".ralnode-", dir=path.parent)  # mkstemp makes it 0600
     temporary = Path(name)
@@ -36,7 +39,7 @@ def atomic_write(path: Path, data: bytes, mode: int = 0o600, *, may_replace: boo
 
 
 def sync_folder(folder: Path) -> None:
-    """What was made, renamed or removed in it is durable on return, where the file system can do that for folders."""
+    """Make the creations, renames and removals in a folder durable, if its file system can fsync folders."""
     descriptor = os.open(folder, os.O_RDONLY)
     try:
         os.fsync(descriptor)
@@ -48,9 +51,9 @@ def sync_folder(folder: Path) -> None:
 
 
 def read_private(path: Path, bytes_max: int) -> bytes | None:
-    """At most so many bytes of a file that only its owner may read; None if there is no such file.
+    """Return up to `bytes_max` bytes of a file that only its owner may access, or None if the file does not exist.
 
-    Raises ConfigError when others may read it, LocalError when it cannot be read.
+    Raises ConfigError if other users have access, and LocalError if the file cannot be read.
     """
     try:
         with path.open("rb") as file:

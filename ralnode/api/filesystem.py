@@ -1,4 +1,7 @@
-"""Which file system a path is on. What follows from that is up to the caller."""
+"""Finds the type of the file system that holds a path, from Linux's mount table.
+
+Callers use it to adapt to a file system: `database.py`, for example, decides whether memory mapping is safe.
+"""
 
 from __future__ import annotations
 

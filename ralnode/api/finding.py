@@ -1,4 +1,7 @@
-"""What `PoolTree` is asked and answers about names at any depth: searches, and the sizes of folders."""
+"""The requests and results of `PoolTree.find` and `PoolTree.usage`, which search and measure folders recursively.
+
+Both work in short steps, so each result is a page with a cursor for the next step.
+"""
 
 from __future__ import annotations
 
@@ -8,24 +11,23 @@ from typing import Final
 from ralnode.api.tree_answers import ListingLine
 
 PATTERN_CHARS_MAX: Final = 1024
-"""Four times the longest name."""
+"""The longest search pattern: four times the longest file name."""
 
 
 @dataclass(frozen=True, slots=True)
 class Search:
-    """Which names are wanted. Each must meet all conditions."""
+    """The conditions of a search. A match meets all of them, and a condition on size or time excludes folders."""
 
     pattern: str = ""
-    """Words that the name contains, or a shell pattern for all of it."""
+    """Words that the name contains, or a shell pattern for the whole name."""
     kind: str = ""
-    """file, directory or symlink."""
+    """One of file, directory or symlink; empty for any kind."""
     larger_bytes: int | None = None
     smaller_bytes: int | None = None
     newer_unix_ms: int | None = None
     older_unix_ms: int | None = None
-    """Sizes and times leave out folders."""
     depth: int | None = None
-    """1: only what is in the folder itself."""
+    """How many levels to search. 1 means only the folder's own entries."""
 
     def __post_init__(self) -> None:
         if len(self.pattern) > PATTERN_CHARS_MAX:
@@ -39,27 +41,28 @@ class Search:
 
     @property
     def has_bounds(self) -> bool:
+        """Whether the search has a condition on size or time."""
         return {self.larger_bytes, self.smaller_bytes, self.newer_unix_ms, self.older_unix_ms} != {None}
 
 
 @dataclass(frozen=True, slots=True)
 class FoundPage:
-    """What one step of a search found. It may be empty although more follows."""
+    """The matches of one step of a search. A page may be empty although more pages follow."""
 
     path: str
     time_unix_ms: int | None = None
-    """The time after `@`."""
+    """The time given as `PATH@TIME`; None for the present."""
     entries: tuple[ListingLine, ...] = ()
-    """With whole paths."""
+    """The matches, with their full paths."""
     unopened: tuple[str, ...] = ()
-    """Folders that came by their CID. The pool does not list the names in them, so these were not searched."""
+    """Folders that were not searched because they were added by CID, so the namespace lacks their entries."""
     next: str = ""
-    """Where the next step starts; empty after the last."""
+    """The `start` of the next step; empty after the last."""
 
 
 @dataclass(frozen=True, slots=True)
 class FolderSize:
-    """The files in a folder at any depth, each at its full size and without its copies."""
+    """The number and total size of the files in a folder at any depth. Replicas are not counted."""
 
     path: str
     file_count: int = 0
@@ -78,13 +81,13 @@ class UnfinishedUpload:
 
 @dataclass(frozen=True, slots=True)
 class UsagePage:
-    """What one step of counting found. A folder's size is the sum over all steps."""
+    """The sizes that one step of counting found. A folder's size is the sum over all steps."""
 
     path: str
     time_unix_ms: int | None = None
     folders: tuple[FolderSize, ...] = ()
     trash_bytes: int = 0
-    """What is kept there for old versions and deleted files alone."""
+    """The bytes below `path` that are kept only for old versions and deleted files."""
     next: str = ""
     uploads: tuple[UnfinishedUpload, ...] = ()
-    """The unfinished uploads there. The command `usage` gives them with its first step."""
+    """The unfinished uploads below `path`. The command `usage` returns them with its first step."""

@@ -1,4 +1,7 @@
-"""Where a trustless gateway is: a URL, taken apart and checked once. Opens nothing."""
+"""Parses and validates the URL of a trustless IPFS gateway, or of a document, that a node is to fetch from.
+
+It also checks redirects. It opens no connection.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,11 @@ _PORTS: Final = {"http": 80, "https": 443}
 
 @dataclass(frozen=True, slots=True)
 class GatewayAddress:
-    """`path` is what stands before `/ipfs/`; of an address that was redirected to, all of it with the query."""
+    """A validated HTTP or HTTPS URL without credentials.
+
+    For a gateway, `path` is the prefix before `/ipfs/`. For a document or a redirect it is the whole path with the
+    query.
+    """
 
     scheme: str
     host: str
@@ -24,7 +31,7 @@ class GatewayAddress:
 
     @classmethod
     def parse(cls, url: str) -> GatewayAddress:
-        """Of the gateway as such. Raises UsageError."""
+        """Parse a gateway's base URL, dropping a trailing `/ipfs`. Raises UsageError."""
         found = cls._read(url)
         if found is None or "?" in url or "#" in url or "@" in url:
             raise UsageError(
@@ -35,7 +42,7 @@ class GatewayAddress:
 
     @classmethod
     def of_document(cls, url: str) -> GatewayAddress:
-        """All of the path and the query. Raises UsageError."""
+        """Parse a document's URL, keeping its whole path and query. Raises UsageError."""
         found = cls._read(url)
         if found is None:
             raise UsageError(
@@ -44,7 +51,10 @@ class GatewayAddress:
         return found
 
     def redirected(self, asked: str, location: str) -> GatewayAddress:
-        """Where `location` leads from the path `asked`. Raises PeerError: nowhere, or away from TLS."""
+        """Return the target of a redirect from the path `asked` to `location`.
+
+        Raises PeerError if the target is invalid or leads from HTTPS to HTTP.
+        """
         url = urljoin(f"{self.origin}{asked}", location)
         found = self._read(url)
         if found is None:
@@ -59,7 +69,7 @@ class GatewayAddress:
         try:
             parts = urlsplit(url)
             port = parts.port
-            (parts.hostname or "").encode("idna")  # as the look-up will: labels that are empty or too long end here
+            (parts.hostname or "").encode("idna")  # refuses empty or overlong labels, as the DNS lookup would
         except ValueError:
             return None
         if not is_plain or parts.scheme not in _PORTS or not parts.hostname or port == 0 or parts.username is not None:

@@ -1,6 +1,7 @@
-"""The body of a request to an ASGI app: bounded in time, and never taken for whole when the client has gone.
+"""Reads or discards the body of a request to an ASGI app, for gateways and pages that accept uploads.
 
-Not imported by `ralnode.api` itself: only who takes uploads needs it.
+Every wait has a time limit, and a body that the client broke off is never taken for complete. `ralnode.api` does not
+import this module, so that only its users pay for loading it.
 """
 
 from __future__ import annotations
@@ -17,13 +18,17 @@ from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
 PIECE_SECONDS_MAX: Final = 60.0
-"""A client that sends nothing for so long has gone."""
+"""A client that sends nothing for this long counts as gone."""
 DISCARDED_BYTES_MAX: Final = 64 * 1024 * 1024
-"""Of a body that nobody wants; what backup programs send at a time is smaller. Beyond it the connection is closed, and some clients then miss the answer."""
+"""The most bytes of an unwanted body to read, which is more than backup programs send at a time. Beyond it the
+connection is closed, and some clients then miss the response.
+"""
 DISCARDING_SECONDS_MAX: Final = 10.0
-"""For all of a body that nobody wants. Whoever has no key must not hold a connection by sending a byte now and then."""
+"""The time limit for discarding a body, so that a client without a key cannot hold a connection by sending slowly."""
 _REFUSED_SECONDS_MAX: Final = 300.0
-"""For the rest of an upload that ran out of room. A client that is cut off sees no reason, and sends it all again."""
+"""The time limit for discarding the rest of an upload that ran out of space. It is long because a client that is cut
+off sees no reason, and sends everything again.
+"""
 
 
 class BrokenOffError(Exception):
@@ -31,7 +36,7 @@ class BrokenOffError(Exception):
 
 
 class Body:
-    """Read it once, in one of the three ways."""
+    """The body of one request. Consume it once, with `pieces`, `whole` or `discard`."""
 
     def __init__(self, receive: Receive, headers: Headers) -> None:
         self._receive = receive
@@ -39,11 +44,11 @@ class Body:
         self._has_begun = False
         length = headers.get("content-length", "")
         self.size_bytes = int(length) if length.isascii() and length.isdigit() else None
-        """None: the client did not say."""
+        """The `Content-Length`, or None if the client gave none."""
         self.is_read = not self.size_bytes and "transfer-encoding" not in headers
 
     async def pieces(self) -> AsyncIterator[bytes]:
-        """Raises BrokenOffError."""
+        """Yield the body's bytes as they arrive. Raises BrokenOffError."""
         while not self.is_read:
             self._waits_for_us, self._has_begun = False, True
             try:
@@ -58,7 +63,7 @@ class Body:
                 yield piece
 
     async def whole(self, bytes_max: int) -> bytes | None:
-        """None: it is larger. Raises BrokenOffError."""
+        """Return the whole body, or None if it exceeds `bytes_max`. Raises BrokenOffError."""
         data = bytearray()
         async for piece in self.pieces():
             data += piece
@@ -67,8 +72,10 @@ class Body:
         return bytes(data)
 
     async def discard(self) -> bool:
-        """Before an answer that does without it. False: not all of it has come, so the answer must say `connection: close`; else the
-        server takes the rest for the next request. Raises BrokenOffError."""
+        """Drop the rest of the body within the limits, and return whether its end was reached. Raises BrokenOffError.
+
+        After False the response must say `connection: close`, or the server would take the rest for the next request.
+        """
         if not self.is_read and not self._waits_for_us and (self.size_bytes or 0) <= DISCARDED_BYTES_MAX:
             await self._drop_rest()
         return self.is_read

@@ -1,4 +1,7 @@
-"""HTTP conditions (RFC 9110 section 13): whether a request still holds for what is there now. Pure."""
+"""Evaluates conditional HTTP requests (RFC 9110 section 13), such as `If-Match`, for the gateways and the page.
+
+The functions do no IO: the caller passes the resource's current ETag and time of modification.
+"""
 
 from __future__ import annotations
 
@@ -13,9 +16,11 @@ from ralnode.api.roles.tree import Condition
 def status_of(
     headers: Mapping[str, str], etag: str | None, mtime_seconds: float | None = None, *, is_read: bool = True
 ) -> Literal[200, 304, 412]:
-    """200: go on. `etag`, in quotes or not, is that of what is there now; None: there is nothing. Header names in lower case.
+    """Return 200 if the request's conditions hold, or else the status to answer with.
 
-    Who writes must check again at the moment of the change: others write too."""
+    `etag` is the resource's current ETag, quoted or not, or None if it does not exist. Header names are in lower case.
+    A writer must check again at the moment of the change, with `condition_of`, because others write too.
+    """
     match, none_match = headers.get("if-match"), headers.get("if-none-match")
     if match is not None:
         if etag is None or _strong_etags_of(match).isdisjoint({"*", etag.strip('"')}):
@@ -30,28 +35,28 @@ def status_of(
 
 
 def names(value: str, etag: str | None) -> bool:
-    """Whether this `If-None-Match` names what is there, also by a weak tag."""
+    """Tell whether an `If-None-Match` value matches an ETag. Weak tags match too."""
     return etag is not None and not etags_of(value).isdisjoint({"*", *etags_of(etag)})
 
 
 def etags_of(value: str) -> frozenset[str]:
-    """Without quotes: S3 clients leave them out. `*` stays."""
+    """Return the tags of a header without `W/` and without quotes, which S3 clients leave out. `*` stays."""
     return frozenset(tag.strip().removeprefix("W/").strip('"') for tag in value.split(","))
 
 
 def _strong_etags_of(value: str) -> frozenset[str]:
-    """For `If-Match`: a weak tag keeps its `W/`, so that it matches nothing."""
+    """Return the tags of an `If-Match` header. A weak tag keeps its `W/`, so that it matches nothing."""
     return frozenset(tag.strip().strip('"') for tag in value.split(",") if tag.strip())
 
 
 @lru_cache(maxsize=64)
 def http_date(unix_seconds: int) -> str:
-    """For `Date` and `Last-Modified`."""
+    """Format a time for the headers `Date` and `Last-Modified`."""
     return formatdate(unix_seconds, usegmt=True)
 
 
 def _is_newer(mtime_seconds: float | None, date: str | None) -> bool | None:
-    """None where a date is missing or malformed: then there is no condition."""
+    """Tell whether the resource changed after an HTTP date. Return None if either time is missing or malformed."""
     if mtime_seconds is None or date is None:
         return None
     try:
@@ -61,8 +66,10 @@ def _is_newer(mtime_seconds: float | None, date: str | None) -> bool | None:
 
 
 def condition_of(headers: Mapping[str, str]) -> Condition:
-    """For changes through a `Tree`: what it looks at in the moment of the change. Dates, and tags in `If-None-Match`, are left to
-    `status_of`."""
+    """Return the `Condition` that a `Tree` checks at the moment of a change.
+
+    Dates, and tags in `If-None-Match`, are left to `status_of`.
+    """
     match = headers.get("if-match")
     is_absent = headers.get("if-none-match", "").strip() == "*"
     return Condition(is_absent, frozenset() if match is None else _strong_etags_of(match) or frozenset({""}))

@@ -1,4 +1,4 @@
-"""HTTP ranges (RFC 9110 section 14): which bytes of an answer are wanted. Pure."""
+"""Parses HTTP range requests (RFC 9110 section 14) into byte spans, for servers that send files. It does no IO."""
 
 from __future__ import annotations
 
@@ -9,12 +9,13 @@ _RANGES_MAX: Final = 16
 
 
 class Span(NamedTuple):
-    """Bytes `start` to `stop - 1`."""
+    """The bytes from `start` to `stop - 1`."""
 
     start: int
     stop: int
 
     def text(self, size_bytes: int) -> str:
+        """Return the `Content-Range` value for this span of a resource of `size_bytes`."""
         return f"bytes {self.start}-{self.stop - 1}/{size_bytes}"
 
 
@@ -27,8 +28,11 @@ class UnsatisfiableError(Exception):
 
 
 def wanted_spans(headers: Mapping[str, str], size_bytes: int, etag: str) -> list[Span]:
-    """Empty: all of it. What is malformed, too many, or overlaps to more than the whole is ignored, as the RFC allows.
-    Raises UnsatisfiableError."""
+    """Return the spans that a request asks for, or an empty list if the whole resource is to be sent.
+
+    As the RFC allows, the header is ignored if it is malformed, has too many ranges, or its ranges add up to more than
+    the whole. Raises UnsatisfiableError if every range lies outside the resource.
+    """
     value = headers.get("range", "")
     condition = headers.get("if-range")
     if not value.startswith("bytes=") or (condition is not None and condition != etag):
@@ -47,7 +51,7 @@ def wanted_spans(headers: Mapping[str, str], size_bytes: int, etag: str) -> list
 
 
 def _span(text: str, size_bytes: int) -> Span:
-    """Cut to the size; empty when it lies outside. Raises ValueError."""
+    """Parse one range and clip it to the resource. A range outside it gives an empty span. Raises ValueError."""
     first, separator, last = text.partition("-")
     if not separator or not (first or last):
         raise ValueError(text)

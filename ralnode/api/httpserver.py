@@ -1,4 +1,7 @@
-"""Kept for gateways and pages of release 5bd0c8b. New ones use `ralnode.api.serve`."""
+"""Re-exports the HTTP server classes and limits that gateway and page plugins of release 5bd0c8b import from here.
+
+New plugins use `ralnode.api.serve` instead.
+"""
 
 from ralnode.compat.api.httpserver import (
     HEAD_BYTES_MAX,

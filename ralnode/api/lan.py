@@ -1,6 +1,7 @@
-"""This machine on its network: where to speak and what to announce by multicast DNS, and who else counts as being on the LAN.
+"""Inspects this machine's network interfaces.
 
-Not imported by `ralnode.api` itself: only who needs the network pays for zeroconf.
+Listeners use it to decide whether a client is on the LAN, and users of multicast DNS to choose the interfaces and the
+addresses to announce. `ralnode.api` does not import this module, because zeroconf is slow to load.
 """
 
 from __future__ import annotations
@@ -16,18 +17,21 @@ from zeroconf import InterfaceChoice, IPVersion
 Ip: TypeAlias = IPv4Address | IPv6Address
 
 ANY: Final = ("", "0.0.0.0", "::")
+"""The listen hosts that mean "all interfaces"."""
 _INNER: Final = ("docker", "br-", "veth", "virbr", "cni", "flannel", "podman", "lxc", "lxd")
-"""Bridges to containers have the same address on every machine: a node that dials it meets itself."""
+"""Name prefixes of container bridges. These have the same address on every machine, so dialling it reaches oneself."""
 _MDNS_GROUP: Final = "224.0.0.251"
 _AT_HOME: Final = tuple(
     map(ip_network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "169.254.0.0/16", "fc00::/7", "fe80::/10"))
 )
-"""Not routed on the internet: private, unique-local and link-local."""
+"""The networks that are not routed on the internet: private, unique-local and link-local."""
 
 
 def is_lan(host: str) -> bool:
-    """Whether this address is this machine's own, one that only home networks have, or in a subnet of one of our interfaces. False for
-    names. Reads the interfaces only for public addresses."""
+    """Tell whether an IP address is loopback, private, or in the subnet of a local interface. A host name gives False.
+
+    The interfaces are read only for a public address.
+    """
     try:
         ip = ip_address(host.partition("%")[0])
     except ValueError:
@@ -41,8 +45,7 @@ def is_lan(host: str) -> bool:
 
 
 def is_neighbour(host: str) -> bool:
-    """Whether this address is in a subnet of one of our interfaces; not this machine's own, which everybody can name. Reads the
-    interfaces."""
+    """Tell whether an IP address is in the subnet of a local interface. Loopback is not, as anyone can name it."""
     try:
         ip = ip_address(host.partition("%")[0])
     except ValueError:
@@ -51,7 +54,7 @@ def is_neighbour(host: str) -> bool:
 
 
 def own_addresses(*, with_v6: bool = True, with_inner: bool = True) -> list[Ip]:
-    """Of all interfaces at this moment, loopback too, IPv4 first. `with_inner`: also of bridges to containers."""
+    """Return the addresses of all interfaces, loopback included, IPv4 first. `with_inner` adds container bridges."""
     found = {own.ip for own in _interfaces(with_inner=with_inner) if with_v6 or own.version == 4}
     return sorted(found, key=lambda ip: (ip.version, int(ip)))
 
@@ -69,18 +72,19 @@ def _interfaces(*, with_inner: bool) -> list[IPv4Interface | IPv6Interface]:
 
 
 class Interfaces(NamedTuple):
-    """What python-zeroconf wants to know, and what to announce."""
+    """The interfaces and IP version for python-zeroconf to use, and the addresses to announce."""
 
     spoken_on: list[str] | InterfaceChoice
     ip_version: IPVersion
     announced: list[str]
-    """At least one. Loopback only when there is nothing else: then all peers are on this machine."""
+    """At least one address. Loopback appears only if there is no other, when all peers are on this machine."""
 
 
 def usable(listen_host: str) -> Interfaces:
-    """Every interface, or the one of the address that the node is bound to. Raises OSError when none carries multicast.
+    """Choose the interfaces for multicast DNS: all of them, or the one that has `listen_host`.
 
-    Not InterfaceChoice.Default, which fails without a default route; and zeroconf itself leaves a socket open when it fails.
+    Raises OSError if none carries multicast. That is tested here because zeroconf leaves a socket open when it fails.
+    `InterfaceChoice.Default` is avoided because it fails without a default route.
     """
     if listen_host == "::1":
         raise OSError("multicast does not work on ::1; bind 127.0.0.1 for nodes on one machine")
@@ -99,7 +103,7 @@ def _useful(ips: Iterable[Ip]) -> list[str]:
 
 
 def _joinable(hosts: Sequence[str]) -> list[str]:
-    """The IPv4 addresses whose interface can join the mDNS group. Raises OSError when there is none."""
+    """Return the IPv4 addresses whose interface can join the mDNS group. Raises OSError if there is none."""
     joined, reasons = [], []
     for host in hosts:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as trial:

@@ -1,6 +1,7 @@
-"""A web service for other devices: at one port, with the owner's certificate at a second one, for clients on the LAN alone.
+"""`LanServer` runs the listeners of a gateway, such as S3 or WebDAV, that serves only clients on the LAN.
 
-Not imported by `ralnode.api` itself: only who listens pays for it.
+It opens a plain port and, if the owner has configured a certificate, a second port for TLS. It hands the accepted
+connections to an `AsgiServer`. `ralnode.api` does not import this module, so that only its users pay for loading it.
 """
 
 from __future__ import annotations
@@ -21,47 +22,52 @@ from ralnode.api.status import GatewayStatus
 
 HANDSHAKE_SECONDS: Final = 10.0
 LOOK_SECONDS: Final = 0.5
-"""Between two looks at where to listen, and at the files of the certificate."""
+"""The interval between checks of the listen address and of the certificate's files."""
 _AGAIN_SECONDS: Final = 0.1
-"""After the system could not accept a connection, mostly since too many files are open."""
+"""The pause after a failed accept, which mostly means that too many files are open."""
 _LOOPBACK: Final = "127.0.0.1"
 _PORT_MAX: Final = 65_535
 
 
 class LanOptions(Protocol):
-    """What the options of such a gateway have among others."""
+    """The options that a gateway must have to use `LanServer`."""
 
     @property
     def port(self) -> int:
-        """0 picks a free one."""
+        """The port for plain HTTP; 0 picks a free one."""
         ...
 
     @property
     def tls_port(self) -> int:
-        """0 picks a free one."""
+        """The port for HTTPS; 0 picks a free one."""
         ...
 
     @property
     def tls_certificate(self) -> str:
-        """PEM file with the owner's certificate, the chain behind it. Empty: no TLS."""
+        """The PEM file with the owner's certificate, followed by its chain. Empty turns TLS off."""
         ...
 
     @property
     def tls_key(self) -> str:
-        """PEM file with the key for it, if that is not in the same file."""
+        """The PEM file with the private key, unless the certificate's file holds it."""
         ...
 
 
 class LanServer:
-    """The `start`, `wait`, `stop` and `url` of a `Gateway`.
+    """An implementation of the `start`, `wait`, `stop` and `url` of a `Gateway`.
 
-    A port that is taken is reported by `wait`, not by `start`: the node comes up without this service, and the supervision tries again
-    until the port is free. Without its second port, for TLS, the service goes on with the first, and tries again by itself."""
+    A port that is taken is reported by `wait`, not by `start`. So the node comes up without this gateway, and the
+    supervisor retries until the port is free. If only the TLS port fails, the server runs on the plain port and retries
+    by itself.
+    """
 
     def __init__(
         self, name: str, options: LanOptions, server: AsgiServer, host: Callable[[], str], log: logging.Logger
     ) -> None:
-        """`name`: in `[gateway.NAME]`. `host`: the address to listen at now, empty for none; asked twice a second. Raises ConfigError."""
+        """Check the options of `[gateway.NAME]`, where `name` is NAME. Raises ConfigError.
+
+        `host` is called twice a second, and returns the address to listen at, or an empty string for none.
+        """
         _check(name, options)
         self._name = name
         self._options = options
@@ -82,12 +88,12 @@ class LanServer:
 
     @property
     def url(self) -> str:
-        """Empty while it is closed on purpose."""
+        """The URL of the plain port; empty while `host` gives no address."""
         host = _LOOPBACK if self._host in ANY else self._host
         return f"http://{f'[{host}]' if ':' in host else host}:{self._port}" if self._host else ""
 
     def listening(self) -> GatewayStatus:
-        """Now; no ports while it cannot or shall not listen."""
+        """Return the current host and ports. A port is 0 while it is closed."""
         plain, tls = self._plain, self._tls
         return GatewayStatus(self._host, plain.port if plain else 0, tls.port if tls else 0)
 
@@ -106,7 +112,10 @@ class LanServer:
         await self._look_after_tls()
 
     async def wait(self) -> None:
-        """When it moves, all its connections end; players and download tools go on where they were."""
+        """Follow changes of the address and the certificate until the port cannot be bound; then raise LocalError.
+
+        A change of address ends all connections. Players and download tools resume by themselves.
+        """
         while self._trouble is None:
             await asyncio.sleep(LOOK_SECONDS)
             if self._wanted_host() != self._host:
@@ -124,7 +133,7 @@ class LanServer:
         await self._server.close()
 
     async def _look_after_tls(self) -> None:
-        """Opens the port, and reads the certificate again when its files have changed. Trouble is told once; what worked before stays."""
+        """Open the TLS port, or refresh its certificate if it is open. Each error is logged once."""
         if self._certificate is None:
             return
         if self._tls is not None:
@@ -152,13 +161,15 @@ def _check(name: str, options: LanOptions) -> None:
 
 
 class _Listener:
-    """Clients that are not on the LAN are closed before anything is read from them, even a TLS handshake. Connections belong to
-    `server` and stay."""
+    """The accept loop of one port. Accepted connections belong to `server` and outlive the listener.
+
+    A client outside the LAN is disconnected before anything is read from it, even a TLS handshake.
+    """
 
     def __init__(
         self, listener: socket.socket, server: AsgiServer, log: logging.Logger, tls: ssl.SSLContext | None = None
     ) -> None:
-        """`listener`: a bound socket, ours from now on."""
+        """Take ownership of the bound socket `listener`, and start accepting."""
         listener.listen(BACKLOG)
         self.port: int = listener.getsockname()[1]
         self._tls = tls
@@ -166,7 +177,7 @@ class _Listener:
         self._server = server
         self._log = log
         self._greeting: dict[asyncio.Task[None], str] = {}
-        """Connections that are being set up, and whose they are."""
+        """The tasks that are setting up a connection, each with its client as `client_of` names it."""
         self._accepting = asyncio.create_task(self._accept(), name=f"accept at port {self.port}")
 
     async def close(self) -> None:
@@ -197,6 +208,7 @@ class _Listener:
             task.add_done_callback(self._greeting.pop)
 
     async def _greet(self, client: socket.socket) -> None:
+        """Complete the TLS handshake, if there is one, and hand the connection to the server."""
         seconds = HANDSHAKE_SECONDS if self._tls else None
         try:
             await asyncio.get_running_loop().connect_accepted_socket(

@@ -1,4 +1,7 @@
-"""The answer of the command `left_out`: one machine's watched folders, and a page of what they leave out."""
+"""The result of the control command `left_out`, which the command line and the page show.
+
+It lists one machine's watched folders, and a page of the files in them that are not stored in the pool.
+"""
 
 from __future__ import annotations
 
@@ -9,22 +12,24 @@ from ralnode.api.errors import NotFoundError, RalnodeError
 
 @dataclass(frozen=True, slots=True)
 class FolderSummary:
+    """One watched folder and its state."""
+
     path: str
     to: str
-    """Its folder in the pool; empty is the top."""
+    """The folder in the pool that receives its files; empty is the top."""
     state: str
-    """In words."""
+    """The state, in words for the user."""
     is_up_to_date: bool
     skipped_count: int
-    """Excluded and hidden entries. A directory counts once."""
+    """The number of excluded and hidden entries. A directory counts once."""
 
 
 @dataclass(frozen=True, slots=True)
 class LeftOutFile:
-    """A file, or a directory with all that is in it."""
+    """A file, or a whole directory, that is not stored, with the reason."""
 
     path: str
-    """Absolute, on its machine."""
+    """The absolute path on the watching machine."""
     reason: str
     detail: str
     is_problem: bool

@@ -1,4 +1,7 @@
-"""Every bound of the node in one place: value, unit in the name, and the reason. Every module may import this."""
+"""The size, count and time limits that several parts of ralnode share, each with its reason.
+
+A name ends in its unit. Every module may import this one. `restore` adds the names that earlier releases had here.
+"""
 
 import re
 from typing import Final
@@ -10,96 +13,102 @@ MIB: Final = 1024 * KIB
 GIB: Final = 1024 * MIB
 
 CAPACITY_BYTES_MIN: Final = 10_000_000
-"""The store's own files and what it keeps free for state take 3.5 MB; with less than this hardly a block fits beside them."""
+"""The smallest capacity of a node. The store's own files and its reserve for state take 3.5 MB of it."""
 
 BLOCK_BYTES_MAX: Final = 2 * MIB
-"""UnixFS readers must decode blocks up to 2 MiB, and Kubo refuses larger ones."""
+"""The largest block. UnixFS readers must decode blocks up to 2 MiB, and Kubo refuses larger ones."""
 
 DATAGRAM_BYTES_MAX: Final = 1200
-"""Fits every path MTU in use (IPv6 minimum 1280 less headers), so gossip is never fragmented."""
+"""The largest gossip packet. It fits IPv6's minimum MTU of 1280 with headers, so it is never fragmented."""
 
 SYNC_BYTES_MAX: Final = 16 * MIB
-"""A first sync of 10,000 source records (244 B each) is 2.4 MB; more is sent in further rounds."""
+"""The largest anti-entropy message. Further data is sent in later rounds."""
 
 RECORD_BYTES_MAX: Final = 4 * KIB
-"""A source record is about 250 B; a name may be 1,024 B."""
+"""The largest signed record. A record with a name of 1,024 bytes fits easily."""
 
 FORBIDDEN_IN_NAMES: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff\u2028-\u202e\u2066-\u2069]")
-"""Control characters, lone surrogates, line separators and direction overrides: they would let a name disguise itself on a terminal or page."""
+"""Characters with which a name could disguise itself on a terminal or page: control characters, lone surrogates, line
+separators and direction overrides.
+"""
 RESERVED_PREFIX: Final = ".ralnode "
-"""No path that begins with this can be written, since such names belong to ralnode itself."""
+"""The prefix of ralnode's hidden rows. Users cannot write a path that begins with it."""
 FILE_NAME_BYTES_MAX: Final = 255
-"""Of one file or folder, without those above it: what disks take."""
+"""The longest name of one file or folder, as on common file systems."""
 NAME_BYTES_MAX: Final = 1024
-"""A file system allows 255 B per component; a source may be named by a short path."""
+"""The longest name of a source, which may be a short path of several components."""
 
 NAME_ROWS_MAX: Final = 5_000_000
-"""Files, old versions and former names in a pool; about 2 GB of `names.db` on every node. Beyond it a node refuses writes of
-its own, but still removes files and takes in what others have written."""
+"""The most rows in the namespace, which take about 2 GB of `names.db` on every node. Beyond it a node refuses its own
+writes, but still removes files and merges the writes of others.
+"""
 
 BLANK_DELETIONS_MAX: Final = 10_000
-"""Deletions of files that were not there, beyond which a node records no more; no quota counts their rows. About 4 MB."""
+"""The most recorded deletions of files that did not exist, about 4 MB. No quota counts their rows."""
 
 POOL_BLOCKS_MAX: Final = 40_000_000
-"""Distinct blocks in a pool, 40 TB of the usual ones; 800 MiB of memory on every node. Beyond it a node begins no write."""
+"""The most distinct blocks in a pool; beyond it a node begins no write. That is 40 TB of 1 MiB blocks, and 800 MiB of
+memory on every node.
+"""
 
 AUTHORS_MAX: Final = 10_000
 
 COPIES_MAX: Final = 16
-"""Copies of a block that may be asked for: planners tell no more apart, and more is a mirror, not redundancy."""
+"""The most replicas of a block that may be asked for. Planners distinguish no more, and more would be a mirror."""
 
 PRIORITY_MAX: Final = 100
-"""And as much below zero."""
+"""The highest priority. Its negative is the lowest."""
 
 LEAVES_PER_SOURCE_MAX: Final = 50_000_000
-"""50 TB of 1 MiB blocks; a record that claims more is refused. Which of them a node has, in its store and by reference, must
-fit into one exchange of state: two bits each."""
+"""The most leaves in one content, which is 50 TB of 1 MiB blocks. A record that claims more is refused."""
 
 KEYS_MAX: Final = 65_536
-"""Short keys in one question or request: half a MiB, answered in about 10 ms."""
+"""The most short keys in one request. They take half a MiB, and are answered in about 10 ms."""
 
 DAG_DEPTH_MAX: Final = 256
-"""HAMT of 256 levels at most by its hash; a file of 1,024 links per node is 4 deep at 1 TiB."""
+"""The deepest DAG. A HAMT's hash allows at most 256 levels, and a file of 1 TiB needs about 4."""
 
 READ_DEPTH_MAX: Final = 1024
 """The deepest level that a download or an export follows. A stored path may have 512 components, with a DAG below it."""
 
 LINKS_PER_NODE_MAX: Final = 200_000
-"""A 2 MiB dag-pb block holds fewer than 50,000 real links; bounds a hostile one."""
+"""The most links in one block, against hostile input. A 2 MiB dag-pb block holds fewer than 50,000 real links."""
 
 CLOCK_AHEAD_MS_MAX: Final = 10 * 60 * 1000
 """Records dated further ahead than this are refused (iroh-docs and Garage use the same 10 min)."""
 
 ABSENCE_DAYS_MAX: Final = 7
-"""A node may say that it comes back (`ralnode stop --away`), and nothing is copied meanwhile. Longer promises are ignored."""
+"""The longest announced absence (`ralnode stop --away`), during which no repair starts. A longer one is ignored."""
 
 EVENT_QUEUE_MAX: Final = 4096
-"""Inputs waiting for the engine. Beyond it datagrams are dropped (UDP may) and requests wait."""
+"""The most events that wait for the engine. Beyond it datagrams are dropped, as UDP allows, and requests wait."""
 
 FETCH_BYTES_PER_TASK: Final = 64 * MIB
-"""One request to one holder: long enough to amortise a round trip, short enough to spread over holders."""
+"""The size of one fetch from one peer: large enough to amortise a round trip, small enough to spread over peers."""
 
 FETCH_BLOCKS_PER_TASK: Final = 4096
 FETCH_TASKS_MAX: Final = 4
-"""Streams at once, one per holder: 2 to 4 saturate a gigabit link or a core of TLS; each buffers at most PUT_BATCH_BYTES."""
+"""The most concurrent fetches, one for each peer. Two to four saturate a gigabit link or a core that does TLS. Each
+buffers at most PUT_BATCH_BYTES.
+"""
 
 PUT_BATCH_BYTES: Final = 8 * MIB
-"""Blocks stored in one durable group. Times FETCH_TASKS_MAX it stays within the 64 MiB a fetch may use."""
+"""The most bytes in one durable write. Times FETCH_TASKS_MAX, it stays within the 64 MiB that fetching may use."""
 
 PUT_BATCH_BLOCKS: Final = 1024
 
 EVENT_LOG_MAX: Final = 1000
-"""Lines kept for the page."""
+"""The most lines of the event log that are kept for the page."""
 
 STOP_SECONDS: Final = 8.0
-"""To close everything after SIGTERM; then the process exits regardless."""
+"""The time allowed for closing everything after SIGTERM. Then the process exits regardless."""
 
 
 restore(__name__)
 
 GRACE_SECONDS: Final = 600.0
 GRACE_LAST_COPY_SECONDS: Final = 60.0
-"""Defaults of [node] repair_grace and repair_grace_last_copy."""
+"""The defaults of [node] repair_grace and repair_grace_last_copy: how long a node may be offline before repair."""
 
 DISK_TIMEOUT_SECONDS: Final = 45.0
 """The default of [node] disk_timeout: longer than a disk takes to spin up (30 s), and shorter than the last-copy grace."""

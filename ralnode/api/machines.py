@@ -11,8 +11,10 @@ from ralnode.api.status import NodeStatus
 
 @dataclass(frozen=True, slots=True)
 class Machine:
+    """The nodes that run on one host."""
+
     nodes: tuple[NodeStatus, ...]
-    """By name, so the main node comes before the disks that are named after it."""
+    """The nodes sorted by name, so that the main node comes before the disks that are named after it."""
 
     @property
     def main_name(self) -> str:
@@ -52,12 +54,14 @@ def by_host(nodes: Iterable[NodeStatus]) -> list[Machine]:
 
 
 def listed(nodes: Sequence[NodeStatus]) -> list[Machine]:
-    """As `by_host`, but a pool of unrelated nodes on one host, such as a demo, gets no heading that names them all."""
+    """Group nodes for display by host, but list unrelated nodes singly if the whole pool is on one host, as a
+    demo is.
+    """
     return [Machine((node,)) for node in nodes] if unit_of_copies(nodes) == "node" else by_host(nodes)
 
 
 def unit_of_copies(nodes: Sequence[NodeStatus]) -> str:
-    """Name what each copy needs for itself: a `machine`, or in a pool on one host a `disk` or a `node`."""
+    """Return the unit that holds one replica: `machine`, or `disk` or `node` in a pool on a single host."""
     machines = by_host(nodes)
     if len(machines) != 1 or len(nodes) == 1:
         return "machine"

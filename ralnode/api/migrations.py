@@ -21,9 +21,9 @@ from ralnode.api.quantities import format_size
 
 _REPORT_SECONDS: Final = 10.0
 _INSTRUCTIONS: Final = 1_000_000
-"""SQLite instructions between two looks at the clock: a few milliseconds."""
+"""The number of SQLite instructions between two checks of the clock, which take a few milliseconds."""
 _SPARE_BYTES: Final = 256 * 1024
-"""What even the smallest migration needs, for schema pages and their WAL frames."""
+"""The space that even the smallest migration needs, for schema pages and their WAL frames."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,11 +49,11 @@ class Schema:
     """The current version of a database, and how to get there from nothing or from any released version."""
 
     title: str
-    """What messages call the database."""
+    """The database's name in messages."""
     version: int
     create: Callable[[sqlite3.Connection], None]
     migrations: Mapping[int, Migration] = field(default_factory=dict)
-    """By the version that each starts from."""
+    """The migrations, keyed by the version that each starts from."""
     read_version: Callable[[sqlite3.Connection], int] = read_user_version
     write_version: Callable[[sqlite3.Connection, int], None] = _write_user_version
 

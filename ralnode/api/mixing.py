@@ -1,9 +1,11 @@
-"""The hashing that planners share, so that every node and every planner ranks blocks and nodes in the same way.
+"""Weighted rendezvous hashing for planners, so that every node and every planner ranks blocks and nodes in the same
+way.
 
-A block comes with its short key, a node with a salt made from its id; mixed they give a uniform 64-bit `draw`, and divided by
-the node's weight a `distance`: the block goes to the nearest nodes, and each gets a share in proportion to its weight
-(weighted rendezvous hashing). Only integers and IEEE + × ÷ are used, no logarithm of a mathematics library, so
-results are equal to the last bit on every machine; golden vectors in the tests pin them. Pure, no state.
+Mixing a block's short key with a node's salt gives a uniform 64-bit `draw`. Scaling the draw by the node's weight gives
+a `distance`. A block goes to the nearest nodes, so each node gets a share in proportion to its weight.
+
+The functions are pure. They use only integers and IEEE + × ÷, and no library's logarithm, so their results are equal to
+the last bit on every machine. Golden vectors in the tests pin them.
 """
 
 from __future__ import annotations
@@ -31,16 +33,16 @@ _DRAW_2: Final = 0xC4CEB9FE1A85EC53
 
 _LIFT_BITS: Final = 12
 _FIXED: Final = 1 << 100
-"""One, in the fixed-point arithmetic of the table below."""
+"""The number 1 in the fixed-point arithmetic of `_lift`."""
 
 
 def hash64(data: bytes) -> int:
-    """64 bits of BLAKE2b: how a node id becomes a number."""
+    """Return a 64-bit BLAKE2b hash as an integer."""
     return int.from_bytes(hashlib.blake2b(data, digest_size=8).digest(), "little")
 
 
 def mix64(value: int) -> int:
-    """SplitMix64's finaliser: a bijection of 64-bit numbers in which every bit depends on every bit."""
+    """Apply SplitMix64's finaliser, a bijection of 64-bit numbers in which every bit depends on every bit."""
     value &= _MASK
     value = (value ^ value >> 30) * _MIX_1 & _MASK
     value = (value ^ value >> 27) * _MIX_2 & _MASK
@@ -48,7 +50,7 @@ def mix64(value: int) -> int:
 
 
 def mixed(keys: Keys) -> Keys:
-    """`mix64` of each, in a new array. Keys come from digests, which people can choose; these are spread evenly all the same."""
+    """Return `mix64` of each key, in a new array. This spreads the keys evenly even if somebody chose their digests."""
     made = keys ^ keys >> np.uint64(30)
     made *= np.uint64(_MIX_1)
     made ^= made >> np.uint64(27)
@@ -58,18 +60,18 @@ def mixed(keys: Keys) -> Keys:
 
 
 def node_salt(node_id: bytes) -> int:
-    """What a node is mixed in as."""
+    """Return the number that stands for a node in `draw`."""
     return hash64(node_id)
 
 
 def draw(key: int, salt: int) -> int:
-    """A uniform 64-bit number for one block and one node (its upper bits are the good ones)."""
+    """Return a uniform 64-bit number for one block and one node. Its upper bits are the best mixed."""
     value = (mix64(key) ^ salt) * _DRAW_1 & _MASK
     return (value ^ value >> 32) * _DRAW_2 & _MASK
 
 
 def draws(keys: Keys, salts: Keys | np.uint64) -> Keys:
-    """`draw` for many: one row per salt, or a flat array when `salts` is a single number."""
+    """Return `draw` of many keys: one row for each salt, or a flat array if `salts` is a single number."""
     drawn = np.bitwise_xor(mixed(keys), salts[:, np.newaxis] if isinstance(salts, np.ndarray) else salts)
     drawn *= np.uint64(_DRAW_1)
     drawn ^= drawn >> np.uint64(32)
@@ -78,22 +80,24 @@ def draws(keys: Keys, salts: Keys | np.uint64) -> Keys:
 
 
 def distance(key: int, salt: int, weight: int) -> float:
-    """How far a block is from a node of this weight (> 0): about -ln(1 - u) / weight with u the draw over 2^64.
+    """Return the distance of a block from a node of positive weight: about -ln(1 - u) / weight, where u is draw / 2^64.
 
-    It grows with the draw, so one node orders blocks by draw and by distance alike.
+    The distance grows with the draw, so both give the same order of blocks for one node.
     """
     drawn = draw(key, salt)
     return float(drawn >> 11) * (2.0**-53 / weight) * float(_lift()[drawn >> 64 - _LIFT_BITS])
 
 
 def scales(weights: Iterable[int]) -> Distances:
-    """The weights (each > 0) in the form that `distances` takes."""
+    """Convert positive weights to the form that `distances` takes."""
     return np.array([2.0**-53 / weight for weight in weights], dtype=np.float64)
 
 
 def distances(keys: Keys, salts: Keys, node_scales: Distances) -> Distances:
-    """`distance` for many: row n holds those from node n, column b those of block b. Takes 24 bytes per pair while it
-    runs, so hand in a few thousand blocks at a time."""
+    """Return `distance` for many pairs, with a row for each node and a column for each block.
+
+    This takes 24 bytes of memory for each pair, so pass a few thousand blocks at a time.
+    """
     drawn = draws(keys, salts)
     lift = _lift().take((drawn >> np.uint64(64 - _LIFT_BITS)).view(np.int64))
     drawn >>= np.uint64(11)
@@ -104,11 +108,11 @@ def distances(keys: Keys, salts: Keys, node_scales: Distances) -> Distances:
 
 @functools.cache
 def _lift() -> Distances:
-    """-ln(1 - u) / u in the middle of each of 4,096 steps of u: 1.0001 at the first, 9.0 at the last.
+    """Return a table of -ln(1 - u) / u at the middle of 4,096 steps of u. It rises from 1.0001 to 9.0.
 
-    Multiplying u by its step's entry keeps the order of all u (the entries grow) and is within 0.04 % of the logarithm
-    for u < 0.9 and 0.3 % for u < 0.99; larger draws are hardly ever the nearest. ln is summed up in fixed point from
-    ln((j + 1) / j) = 2 artanh(1 / (2j + 1)).
+    Multiplying u by its step's entry keeps the order of all u. The product is within 0.04 % of -ln(1 - u) for u < 0.9,
+    and 0.3 % for u < 0.99; larger draws are hardly ever the nearest. The logarithm is summed in fixed point from ln((j
+    + 1) / j) = 2 artanh(1 / (2j + 1)).
     """
     steps = 1 << _LIFT_BITS
     logarithms = [0]
@@ -124,7 +128,7 @@ def _lift() -> Distances:
 
 
 def _artanh_of_inverse(odd: int) -> int:
-    """artanh(1 / odd) = Σ 1 / (k · odd^k) over odd k, in units of 1 / _FIXED."""
+    """Return artanh(1 / odd) = Σ 1 / (k · odd^k) over odd k, in units of 1 / _FIXED."""
     power, total, k = _FIXED // odd, 0, 1
     while power:
         total += power // k

@@ -1,4 +1,8 @@
-"""The values that travel between the parts: frozen, small, no behaviour beyond simple arithmetic."""
+"""The immutable values that the engine, the node and the plugins pass to each other.
+
+They describe blocks, peers, contents, node records, a planner's input and output, and a store's usage. `restore` adds
+the names that earlier releases had here.
+"""
 
 from __future__ import annotations
 
@@ -12,22 +16,25 @@ from ralnode.api.problems import Problem
 from ralnode.compat.api import restore
 
 NodeId: TypeAlias = bytes
-"""32 bytes: the node's Ed25519 public key."""
+"""A node's Ed25519 public key, of 32 bytes."""
 
 BlockKey: TypeAlias = bytes
-"""Binary CIDv1 of a block (a CIDv0 is lifted to v1 dag-pb): what the store and the wire know a block by."""
+"""A block's binary CIDv1, which identifies it in the store and on the wire. A CIDv0 is converted to v1 dag-pb."""
 
 if TYPE_CHECKING:
     import numpy as np
     import numpy.typing as npt
 
     Keys: TypeAlias = npt.NDArray[np.uint64]
-    """Short keys: the first 8 bytes of each block's digest as a number (`ralnode.dag.cid.short_keys`). Plans, and what nodes ask
-    each other about blocks, are made of these. Two blocks with one short key are treated alike, and hardly ever exist."""
+    """An array of short keys: the first 8 bytes of each block's digest as a number (`ralnode.dag.cid.short_keys`).
+    Plans and requests between nodes use them. Two blocks with the same short key are treated alike, which is very rare.
+    """
 else:
 
     class _LateModule:
-        """Imports on first use, as by `get_type_hints`: numpy would take a quarter of the time of a short command."""
+        """A module that is imported on first use, as by `get_type_hints`. numpy would take a quarter of a short
+        command's time.
+        """
 
         def __init__(self, name: str) -> None:
             self._name = name
@@ -38,7 +45,7 @@ else:
     np, npt = _LateModule("numpy"), _LateModule("numpy.typing")
 
 Root: TypeAlias = bytes
-"""Binary CID of a source's root, in the version (0 or 1) that it was made with."""
+"""The binary CID of a content's root, in the version (0 or 1) that it was made with."""
 
 
 class Block(NamedTuple):
@@ -49,7 +56,7 @@ class Block(NamedTuple):
 
 
 class FileSlice(NamedTuple):
-    """A block that lies in a file of the user's: `length` bytes at `offset`."""
+    """The place of a linked block in a user's file: `length` bytes at `offset`."""
 
     key: BlockKey
     offset: int
@@ -57,23 +64,23 @@ class FileSlice(NamedTuple):
 
 
 class Instant(NamedTuple):
-    """The time, handed in: `seconds` is monotonic, `unix_ms` is the wall clock."""
+    """A reading of both clocks: `seconds` is monotonic, and `unix_ms` is the wall clock."""
 
     seconds: float
     unix_ms: int
 
 
 class Address(NamedTuple):
-    """Where something listens: IP literal or host name, and port."""
+    """A network address: an IP literal or host name, and a port."""
 
     host: str
     port: int
 
     def check_host(self) -> None:
-        """Raises ValueError for a host that cannot be looked up: `getaddrinfo` would raise UnicodeError, no OSError."""
+        """Raise ValueError for a host on which `getaddrinfo` would raise UnicodeError instead of OSError."""
         host = self.host
         if len(host) < 64 and host.isascii() and ".." not in host and not host.startswith("."):
-            return  # nearly all; the codec takes ten times as long, and a table has thousands
+            return  # the usual case; the codec is ten times slower, and addresses come by the thousand
         try:
             host.encode("idna")
         except UnicodeError:
@@ -86,7 +93,7 @@ class Address(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> Address:
-        """From `host:port` or `[v6]:port`. Raises ValueError."""
+        """Parse `host:port` or `[v6]:port`. Raises ValueError."""
         host, separator, port = text.rpartition(":")
         host = host.removeprefix("[").removesuffix("]")
         if not separator or not host or not port.isascii() or not port.isdigit() or not 0 < int(port) < 65536:
@@ -98,14 +105,14 @@ class Address(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Peer:
-    """Whom to talk to. `id` is None only before the first handshake; the transport checks it otherwise."""
+    """A node to connect to. The transport verifies `id`, which is None only before the first handshake."""
 
     id: NodeId | None
     addresses: tuple[Address, ...]
 
 
 class Liveness(StrEnum):
-    """What membership believes of a node, in seconds. Not the same as being in the placement view (minutes)."""
+    """A node's state in the membership. It changes within seconds, whereas plans follow only after minutes."""
 
     ALIVE = "alive"
     SUSPECT = "suspect"
@@ -115,35 +122,38 @@ class Liveness(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """The content of a file, or of a folder that came by its CID: a DAG that the cluster keeps, once for all files and versions that
-    have it. Leaves are numbered depth first, repeats counted each time."""
+    """One content: the DAG of a file, or of a folder that was added by its CID.
+
+    The cluster stores it once for all files and versions that refer to it. Leaves are numbered depth first, and a
+    repeated leaf counts each time.
+    """
 
     root: Root
     name: str
-    """The path of one of these files."""
+    """The path of one of the files that have this content."""
     size_bytes: int
-    """Bytes of content: the sum of the file sizes."""
+    """The sum of the sizes of the files in the DAG."""
     leaf_count: int
     leaf_bytes: int
-    """Bytes of all leaf blocks as stored (equals size_bytes for raw leaves)."""
+    """The stored size of all leaf blocks, which equals `size_bytes` for raw leaves."""
     interior_count: int
     interior_bytes: int
-    """Interior nodes, kept by every node of the cluster."""
+    """The size of the DAG's interior nodes, which every node of the cluster keeps."""
     copies: int = 2
     priority: int = 0
-    """Higher is kept first when space is short."""
+    """Content with a higher priority is kept first when space is short."""
     is_directory: bool = False
     author: NodeId = b""
-    """The node that has added it last, and has the blocks that others do not have yet."""
+    """The node that added it last, which has the blocks that others still lack."""
     added_unix_ms: int = 0
     entries: tuple[str, ...] = ()
-    """Names at the top of the pool under which it can be found now; none when it is only in the trash."""
+    """The top-level names under which it can be found now; empty if it is only in the trash."""
     file_count: int = field(default=1, compare=False)
-    """How many files have this content now."""
+    """The number of live files with this content."""
 
     @property
     def block_bytes(self) -> int:
-        """Mean bytes of a leaf, rounded up; 1 for empty ones."""
+        """The mean size of a leaf, rounded up, and at least 1."""
         return max(1, -(-self.leaf_bytes // max(1, self.leaf_count)))
 
 
@@ -158,37 +168,38 @@ class Entry:
     changed_unix_ms: int
     is_folder: bool
     root: Root = b""
-    """Of a single file, or of a folder that came by its CID; a CID for others is made when somebody asks."""
+    """The CID of a single file, or of a folder that was added by its CID. Other folders get a CID only on request."""
     priority: int = 0
     other_copies: tuple[int, ...] = ()
-    """Other numbers of copies that files or folders in it ask for."""
+    """The replica counts other than `copies` that files or folders in it ask for."""
 
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """How far a node is from the plan that it has made: all that others hear of its blocks."""
+    """A node's progress towards its plan. This summary is all that its record tells peers about its blocks."""
 
     digest: bytes = b""
-    """16 bytes of what the plan was made from; equal on nodes that agree. Empty while there is no plan."""
+    """A 16-byte hash of the plan's inputs, which is equal on nodes that agree. Empty while there is no plan."""
     planned_count: int = 0
     planned_bytes: int = 0
     missing_count: int = 0
-    """Of the planned blocks."""
+    """The number of planned blocks that the node lacks."""
     missing_bytes: int = 0
     nowhere_count: int = 0
-    """Of the missing ones, those that nobody has who can be reached."""
+    """The number of missing blocks that no reachable node has."""
     sums: tuple[int, ...] = ()
-    """For first copies, second ones and so on: a sum over the keys planned here. When the sums of all nodes come to that of all
-    blocks, each copy is planned somewhere, whatever the planner. Empty if the planner does not tell them apart."""
+    """For first replicas, second replicas and so on, a sum over the keys planned here. If the sums of all nodes add up
+    to the sum over all blocks, every replica is planned somewhere. Empty if the planner does not number the replicas.
+    """
     missing_files: tuple[Root, ...] = ()
-    """Some of the files that have missing blocks, those that nobody has first."""
+    """A sample of the contents with missing blocks. Contents with blocks that no node has come first."""
     nowhere_files: int = 0
-    """So many of `missing_files`, from the first on, have blocks that nobody has."""
+    """The number of leading `missing_files` with blocks that no node has."""
 
 
 @dataclass(frozen=True, slots=True)
 class NodeInfo:
-    """What a node says of itself in its signed record."""
+    """The content of a node record: what a node states about itself and signs."""
 
     id: NodeId
     name: str
@@ -196,40 +207,46 @@ class NodeInfo:
     used_bytes: int = 0
     zone: str = ""
     addresses: tuple[Address, ...] = ()
-    """Where its transport listens."""
+    """The addresses at which its transport listens."""
     gossip_port: int = 0
     page_url: str = ""
     version: str = ""
     planner: str = ""
-    """Name and version, as `rendezvous/1`."""
+    """The planner's name and version, such as `rendezvous/1`."""
     activity: str = ""
     """One of checking files, looking for others, fetching metadata, picking blocks, downloading, online, full, disk full, draining, drained."""
     draining: bool = False
     away_until_ms: int = 0
-    """Wall clock up to which an announced absence (a reboot) moves nothing."""
+    """The wall-clock time until which an announced absence, such as a reboot, starts no repair."""
     room_bytes: int = 0
-    """For planned blocks: what plans reckon with."""
+    """Its space offer: the bytes that plans may assign to it."""
     copy_bytes: int = 0
     cache_bytes: int = 0
-    """Of `used_bytes`; the rest is what every node keeps, and the index."""
+    """The cached part of `used_bytes`. Besides this and `copy_bytes`, that holds the index and data that all nodes
+    keep.
+    """
     replaces: NodeId = b""
     """The old or dead node whose share it has taken over."""
     report: Report = Report()
     disk_total_bytes: int = 0
-    """Of the disk that the store lies on; 0 from a node that does not say."""
+    """The size of the store's disk; 0 if the node does not report it."""
     disk_free_bytes: int = 0
-    """What it may still take of that disk; followed in coarse steps, since others write there too."""
+    """The bytes that it may still take of that disk. It changes in coarse steps, since other programs write
+    there too.
+    """
     started_unix_ms: int = 0
-    """By that node's clock."""
+    """The time of the node's start, by its own clock."""
     copied_unix_ms: int = 0
-    """When it last met another machine that runs with a copy of its key; 0 if it has not since its start."""
+    """The time when it last met a clone of itself; 0 if it has met none since its start."""
     gateway_port: int = 0
-    """Where its addresses serve IPFS tools over plain HTTP; 0 if they do not, or for that machine alone."""
+    """The port of its plain HTTP gateway for IPFS tools; 0 if there is none, or it serves only its own machine."""
     problems: tuple[Problem, ...] = ()
     host: str = ""
-    """Equal for the nodes of one machine. Empty from release 0.1.0: such a node is a machine of its own."""
+    """An identifier that the nodes of one machine share. Release 0.1.0 leaves it empty, and counts as its own
+    machine.
+    """
     boot_id: str = ""
-    """Equal for nodes on one running kernel. Empty if the owner has chosen `host`."""
+    """An identifier that the nodes on one running kernel share. Empty if the owner has configured `host`."""
     upload_bytes: int = 0
     """The size of its unfinished uploads whose programs have paused; 0 from a release before 0.3.0."""
     unreachable: tuple[NodeId, ...] = ()
@@ -242,21 +259,24 @@ class PlanNode:
 
     id: NodeId
     room_bytes: int
-    """For the blocks of the view, and nothing else: a plan may use all of it."""
+    """The node's space offer. It is only for the view's blocks, so a plan may use all of it."""
     zone: str = ""
     host: str = ""
-    """Equal for nodes on one machine, whose copies of a block count as one. Empty: it counts as a machine of its own."""
+    """An identifier that the nodes of one machine share; their replicas count as one. Empty means a machine of
+    its own.
+    """
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Blocks:
-    """Every distinct block that is planned, ascending by key: element i of each array belongs to block i. Read-only.
+    """All distinct blocks to be placed, as read-only parallel arrays in ascending order of short key.
 
-    A block that is in several files is here once, with the largest number of copies and priority that one of them asks for."""
+    A block of several files appears once, with the highest replica count and priority that any of them asks for.
+    """
 
     keys: npt.NDArray[np.uint64]
     sizes: npt.NDArray[np.uint32]
-    """Bytes, each at least 1."""
+    """The sizes in bytes, each at least 1."""
     copies: npt.NDArray[np.uint8]
     priority: npt.NDArray[np.int8]
 
@@ -266,14 +286,14 @@ class Blocks:
 
 @dataclass(frozen=True, slots=True)
 class Demand:
-    """What the blocks of a pool ask for, summed up."""
+    """A summary of the space that a pool's blocks need."""
 
     block_count: int = 0
     size_bytes: Mapping[tuple[int, int], int] = field(default_factory=dict)
-    """Of the distinct blocks, by copies and priority."""
+    """The total size of the distinct blocks, keyed by replica count and priority."""
 
     def wanted_bytes(self, machine_count: int) -> int:
-        """Return what all copies take, as far as there are machines for them."""
+        """Return the size of all wanted replicas, counting at most `machine_count` of each block."""
         return sum(min(copies, machine_count) * size_bytes for (copies, _), size_bytes in self.size_bytes.items())
 
 
@@ -290,54 +310,62 @@ class View:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Plan:
-    """A planner's answer for `view.me`. The core fetches what is lacking, and lets go of the rest once others have it."""
+    """A planner's result for `view.me`. The node fetches the blocks it lacks, and releases the rest once peers have
+    them.
+    """
 
     mine: npt.NDArray[np.uint8]
-    """Element i, of block i: 0 this node does not keep it; 1 it keeps its first copy, 2 its second, …; 255 it keeps a copy, no
-    matter which. First copies are fetched first."""
+    """For each block, which replica this node keeps: 0 for none, 1 for the first, 2 for the second and so on, and 255
+    for an unnumbered one. First replicas are fetched first.
+    """
     owners: npt.NDArray[np.int16] | None = None
-    """From planners that know it: row c, element i is the position in `view.nodes` of the node that keeps copy c of block i, -1
-    for nobody. With it reads go straight to who has a block; without it everybody is asked first."""
+    """Optionally, `owners[c][i]` is the index in `view.nodes` of the node that keeps replica c of block i, or -1 for
+    none. With it, a read goes straight to a holder. Without it, all peers are asked first.
+    """
 
 
 class Held(StrEnum):
-    """How a store has a block."""
+    """The way in which a store holds a block."""
 
     NO = "no"
     CACHED = "cached"
-    """It may go at any time, when there is no room otherwise; counts as no copy."""
+    """The block may be evicted whenever space is needed, and does not count as a replica."""
     LINKED = "linked"
-    """In a file of the user's; counts as no copy, since the file may change or vanish."""
+    """The block is in a user's file. It does not count as a replica, since the file may change or vanish."""
     COPY = "copy"
 
 
 @dataclass(frozen=True, slots=True)
 class Usage:
-    """Bytes on this node's disk. `used_bytes + reserved_bytes <= capacity_bytes` at every instant, but after the capacity was set
-    to less than the copies take: then nothing new is stored, and it shrinks as they are let go."""
+    """The space that a store uses on this node's disk.
+
+    `used_bytes + reserved_bytes <= capacity_bytes` always holds, unless the capacity was set below the size of the
+    replicas. Then nothing new is stored, and the usage shrinks as replicas are released.
+    """
 
     capacity_bytes: int
     used_bytes: int
-    """Segments, index, WAL and metadata together, copies and cache."""
+    """The size of the segments, index, WAL and metadata, for replicas and cache alike."""
     reserved_bytes: int = 0
     cache_bytes: int = 0
-    """Of `used_bytes`: content of blocks that go when room is needed."""
+    """The part of `used_bytes` that is the content of cached blocks."""
     room_bytes: int = 0
-    """How much content of blocks fits under the capacity in all, what is here included. It holds as the store fills up: what the
-    index and the framing will take by then is taken off."""
+    """The total block content that fits the capacity, including the blocks already here. It stays valid as the store
+    fills, because the future index and framing are already subtracted.
+    """
     linked_bytes: int = 0
     """Bytes served from users' files by reference; not part of `used_bytes`."""
     block_count: int = 0
     disk_free_bytes: int = 0
-    """What this node may still take of the disk: free now, less what always stays free ([node] disk_floor)."""
+    """The disk's free space, less the space that must stay free ([node] disk_floor)."""
     disk_total_bytes: int = 0
-    """0 when it is not known; then the free bytes are not, either."""
+    """The disk's size, or 0 if that and the free space are unknown."""
     read_only_reason: str = ""
-    """Not empty when the store refuses writes (an fsync failed); it still serves."""
+    """The reason why the store refuses writes (an fsync failed), or empty. It still serves reads."""
     unreadable_reason: str = ""
-    """Not empty while the disk refuses reads."""
+    """The reason why the disk refuses reads, or empty."""
     full_reason: str = ""
-    """Not empty while writes fail because the disk, or a quota on it, has no space. Deleting still works."""
+    """The reason why the disk, or a quota on it, has no space for writes, or empty. Deleting still works."""
 
 
 restore(__name__)

@@ -1,4 +1,7 @@
-"""What a pool knows of its copy outside the house, and the words for it."""
+"""The status of the pool's off-site copy, which is a copy of its files on storage outside the pool.
+
+It is part of `ClusterStatus`, and tells the command line and the page whether that copy is overdue.
+"""
 
 from __future__ import annotations
 
@@ -13,16 +16,18 @@ _AHEAD_MS_MAX: Final = 10 * 60 * 1000
 
 @dataclass(frozen=True, slots=True)
 class OffsiteStatus:
+    """The expected age, the last success and the last failure of the off-site copy."""
+
     within_seconds: int = 0
-    """How old the last complete copy may be; 0 when none is expected."""
+    """The greatest allowed age of the last complete copy; 0 if no copy is expected."""
     expected_unix_ms: int = 0
-    """Since when a copy is expected."""
+    """The time since which a copy is expected."""
     success_unix_ms: int = 0
-    """When the last complete copy began; 0 is never."""
+    """The time when the last complete copy began; 0 if there has been none."""
     machine: str = ""
-    """That made it."""
+    """The name of the machine that made that copy."""
     failure: str = ""
-    """Why the last run failed, if none has succeeded since."""
+    """The reason why the last run failed; empty if it succeeded."""
 
     def is_overdue(self, now_ms: int) -> bool:
         age_ms = now_ms - (self.success_unix_ms or self.expected_unix_ms)

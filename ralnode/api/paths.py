@@ -1,4 +1,7 @@
-"""Which paths the pool accepts."""
+"""Validates the paths of files in the pool, and quotes them for the commands that messages suggest.
+
+A path is a series of names separated by `/`, without a leading or trailing slash.
+"""
 
 import shlex
 from typing import Final

@@ -1,4 +1,7 @@
-"""Addresses of peers as people write them: without a port, several in one text, or copied from the browser."""
+"""Parses the addresses of peers as people write them in settings and commands.
+
+An address may lack its port, stand in a list, or be the URL of a page that was copied from the browser.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from ralnode.api.typed_text import tidy
 TRANSPORT_PORT: Final = 10090
 GOSSIP_PORT: Final = 9090
 PAGE_PORT: Final = 9080
-"""The proof of concept's ports."""
+"""The default ports of the transport, the gossip and the page."""
 
 _NODES_PER_HOST: Final = 10
 """Several nodes on one machine count up from the usual ports."""

@@ -1,5 +1,8 @@
-"""What planners share: a node's room, and choosing the blocks that fit. All of it is pure and exact (integers), and none of it
-decides where a block belongs: that is the planner's business."""
+"""Helpers for planner plugins: they find a node's space offer, and choose the blocks that fit into it.
+
+The functions are pure and exact, so every machine gets the same result. A "draw" is the pseudo-random rank that
+`mixing.draws` gives a block on a node.
+"""
 
 from __future__ import annotations
 
@@ -13,19 +16,23 @@ from ralnode.api.model import View
 from ralnode.compat.api import restore
 
 BATCH_BLOCKS: Final = 1 << 16
-"""Blocks handled at once: 0.5 MiB per array of 64-bit numbers, which stays in the processor's cache."""
+"""The number of blocks to process at once. An array of 64-bit numbers then takes 0.5 MiB, and stays in the CPU
+cache.
+"""
 
 _BUCKET_BITS: Final = 16
 
 
 def my_room_bytes(view: View) -> int:
-    """0 when `view.me` is not among the nodes: it drains, or has not joined yet."""
+    """Return the space offer of `view.me`, or 0 if it is not in the view because it drains or has not joined yet."""
     return max(0, next((node.room_bytes for node in view.nodes if node.id == view.me), 0))
 
 
 def filling(view: View) -> npt.NDArray[np.bool_]:
-    """Which blocks `view.me` keeps if it fills itself without regard to others: higher priorities first, within one priority
-    the lowest draws with its id."""
+    """Return a mask of the blocks that `view.me` keeps if it fills its space without regard to other nodes.
+
+    Higher priorities come first, and within a priority the blocks with the lowest draws for this node.
+    """
     chosen = np.zeros(len(view.blocks), dtype=bool)
     left_bytes, salt = my_room_bytes(view), node_salt(view.me)
     for priority in np.unique(view.blocks.priority)[::-1]:
@@ -37,7 +44,10 @@ def filling(view: View) -> npt.NDArray[np.bool_]:
 
 
 def lowest(drawn: npt.NDArray[np.uint64], sizes: npt.NDArray[np.uint32], room_bytes: int) -> npt.NDArray[np.bool_]:
-    """Those with the lowest draws, up to the first that exceeds the room. Sorts only the blocks around the last one."""
+    """Return a mask of the blocks with the lowest draws, stopping before the first block that exceeds `room_bytes`.
+
+    A histogram finds the cut-off, so only the blocks near it are sorted.
+    """
     buckets = (drawn >> np.uint64(64 - _BUCKET_BITS)).view(np.int64)
     full = np.bincount(buckets, sizes, 1 << _BUCKET_BITS).cumsum()  # whole numbers below 2^53: exact
     last = int(np.searchsorted(full, room_bytes, side="right"))

@@ -1,4 +1,7 @@
-"""`Policy`: how the pool keeps the files at a path. Each setting is inherited from the nearest folder that sets it."""
+"""`Policy` holds the settings by which the pool keeps the files at a path, as `ralnode set` changes them.
+
+Each setting is inherited from the nearest folder that sets it. This module also validates changes of settings.
+"""
 
 from __future__ import annotations
 
@@ -30,13 +33,13 @@ class Policy:
     copies: int = 2
     priority: int = 0
     keep_seconds: int = KEEP_SECONDS
-    """How long deleted files and replaced versions are kept."""
+    """The time for which deleted files and replaced versions are kept."""
     quota_bytes: int = 0
     """The limit for the files and the trash of the folder that sets it; 0 if there is none. Quotas above it hold too."""
     sync: bool = False
     """Whether a write is answered only once it has all its copies."""
     set_at: Mapping[str, str] = field(default_factory=dict)
-    """For each setting that a user chose, the path that it was set on."""
+    """The path on which each setting was made, for the settings that a user chose."""
 
 
 class QuotaError(StorageFullError):

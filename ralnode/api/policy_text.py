@@ -1,4 +1,7 @@
-"""The settings of a path as people type and read them, alike on the command line and the page."""
+"""Parses and formats the settings of a path (its `Policy`), so that the command line and the page use the same words.
+
+A `word` is the users' name for a setting, such as `keep` or `quota`.
+"""
 
 from __future__ import annotations
 
@@ -24,6 +27,8 @@ _TRUTH: Final = {"no": 0, "false": 0, "off": 0, "yes": 1, "true": 1, "on": 1}
 
 
 class SettingLine(NamedTuple):
+    """One setting for display: its name, its value, and where that value comes from."""
+
     word: str
     value: str
     origin: str
@@ -98,13 +103,14 @@ def format_quota_use(use: QuotaUse) -> str:
 
 
 def format_loss(preview: PolicyPreview) -> str:
+    """Describe the trash that a change of settings would destroy."""
     count = preview.version_count
     what = "1 removed file or old version" if count == 1 else f"{count:,} removed files and old versions"
     return f"{what} ({format_size(preview.size_bytes)})"
 
 
 def undo_sentence(keep_seconds: Collection[int]) -> str:
-    """Say for how long something can be brought back whose files have these values of `keep`."""
+    """Return a sentence on how long deleted files can be restored, given their values of `keep`."""
     shortest, longest = min(keep_seconds), max(keep_seconds)
     if not longest:
         return "It cannot be brought back: keep is 0 there."

@@ -1,4 +1,7 @@
-"""Sizes and durations as people read and write them: `500 GB`, `1.5 TiB`, `10 min`, `1h 30min`; and rates. Nothing else lives here."""
+"""Parses and formats sizes, rates and durations as people write them: `500 GB`, `1.5 TiB`, `10MB/s`, `1h 30min`.
+
+Settings, commands and messages all use these functions. A text with two readings is refused instead of guessed.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,7 @@ _PART: Final = re.compile(r"(\.?\d+(?:[.,'_ ]\d+)*) ?([a-z]+)(?:,? (?:and )?)?",
 _GROUPED: Final = re.compile(r"([1-9]\d{0,2}([.,'_ ])\d{3}(?:\2\d{3})*)(?:(?!\2)[.,](\d+))?")
 _RATE: Final = re.compile(r"(.*?)([bB]|(?i:bits?|bytes?))(?i: ?/ ?s(?:ec)?|ps)")
 _TEXT_MAX: Final = 40
-"""Longer than any quantity; keeps a hostile text from costing time."""
+"""The longest text to parse. No real quantity is longer, and the limit keeps hostile input cheap."""
 
 
 class AmbiguousError(ValueError):
@@ -42,7 +45,7 @@ class AmbiguousError(ValueError):
 
 
 def format_size(size_bytes: float) -> str:
-    """1,234,567 -> `1.2 MB`; decimal units, as disks are sold."""
+    """Format a size in decimal units, as disks are sold: 1,234,567 becomes `1.2 MB`."""
     for unit in _UNITS:
         if abs(size_bytes) < 999.5 or unit == _UNITS[-1]:
             break
@@ -51,7 +54,7 @@ def format_size(size_bytes: float) -> str:
 
 
 def format_duration(seconds: float) -> str:
-    """`3 s`, `4 min`, `2 h 5 min`, `3 d 4 h`, `3 d`."""
+    """Format a duration in at most two units: `3 s`, `4 min`, `2 h 5 min`, `3 d 4 h`."""
     if seconds < 59.5:
         return f"{max(0, seconds):.0f} s"
     hours, minutes = divmod(round(seconds / 60), 60)
@@ -70,7 +73,7 @@ def parse_size(text: str) -> int:
     if more or unit not in _BYTES:
         raise ValueError(refusal)
     size_bytes = int(number * _BYTES[unit])
-    if size_bytes >= 2**63:  # what the numbers of a record can hold
+    if size_bytes >= 2**63:  # a node record holds no larger number
         raise ValueError(f"{text!r} is more than any disk has")
     return size_bytes
 

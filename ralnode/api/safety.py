@@ -1,4 +1,4 @@
-"""The yes-or-no answer to "are my files safe?", the same for `status --check`, /safez and notifications."""
+"""Reduces the pool's `Health` to a yes or no, so that `status --check`, /safez and notifications agree on "safe"."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""One way to serve an ASGI app: at a unix socket or a port, with TLS or without. What one client can hold is bounded: the head
-of a request, the time in which it takes nothing, its connections.
+"""Serves an ASGI app on a Unix socket or a TCP port, with or without TLS, using uvicorn's HTTP protocol.
 
-Not imported by `ralnode.api` itself: only who listens pays for uvicorn.
+Each client is limited in the size of its request head, in how long it may stall, and in its number of connections.
+`ralnode.api` does not import this module, so that only listeners pay for loading uvicorn.
 """
 
 from __future__ import annotations
@@ -25,18 +25,20 @@ from ralnode.api.httpconditions import http_date
 HEAD_BYTES_MAX: Final = 16 * 1024
 HEAD_SECONDS_MAX: Final = 10.0
 CONNECTIONS_PER_CLIENT_MAX: Final = 40
-"""A browser opens 6."""
+"""The most connections from one client. A browser opens 6."""
 BACKLOG: Final = 2048
-"""Clients that wait to be accepted while the node is busy; they take memory of the kernel alone."""
+"""The most clients that wait to be accepted while the node is busy. They take only kernel memory."""
 _TOO_LARGE: Final = b"HTTP/1.1 431 Request Header Fields Too Large\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
 _JOINED_BYTES_MAX: Final = 64 * 1024
-"""Copying more takes longer than another write."""
+"""The largest body to send in one write with its head. Copying more takes longer than a second write."""
 _CLOSING_SECONDS: Final = 0.01
-"""Between two looks at what is still open while a server closes."""
+"""The interval between checks for open connections while a server closes."""
 
 
 class TakingWatch:
-    """Cuts a connection off whose client takes nothing of what waits for it, within one to two times `seconds`."""
+    """A write timeout. It aborts a connection whose client reads none of its pending data for one to two times
+    `seconds`.
+    """
 
     def __init__(self, transport: asyncio.Transport, seconds: float) -> None:
         self._transport = transport
@@ -46,7 +48,7 @@ class TakingWatch:
         self._look()
 
     def paused(self) -> None:
-        """The transport has told its protocol to pause writing. Until it goes on only the client changes what waits."""
+        """Record that writing was paused, so that a buffer that drained and refilled to the same size is no stall."""
         self._pause_count += 1
 
     def end(self) -> None:
@@ -61,7 +63,9 @@ class TakingWatch:
 
 
 class _HeadJoiner:
-    """The transport as one answer sees it: the head waits for a body that follows at once, which saves a packet."""
+    """A transport wrapper for one response. It holds back the head for a body that follows at once, to save a
+    packet.
+    """
 
     def __init__(self, transport: asyncio.Transport) -> None:
         self._transport = transport
@@ -91,12 +95,18 @@ class _HeadJoiner:
 
 
 class BoundedProtocol(HttpToolsProtocol):
-    """A connection that sends nothing, or its head too slowly, is closed, and one that takes nothing; one whose head is too
-    large is told so first. One client has so many connections."""
+    """An HTTP connection with limits against slow and greedy clients.
+
+    It closes if the client sends nothing, sends a request head too slowly, stops reading, or has too many connections.
+    A head that is too large gets status 431 first.
+    """
 
     takes_bodies: ClassVar[bool] = False
-    """A body may come in one piece with its head: then what stands behind the head does not count as head."""
+    """Whether requests may have bodies. If so, bytes that arrive together with a head do not count towards its
+    limit.
+    """
     taking_seconds: ClassVar[float] = 10.0
+    """The time for which a client may read nothing of a pending response."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -160,7 +170,10 @@ class BoundedProtocol(HttpToolsProtocol):
 
 
 class BoundedBodyProtocol(BoundedProtocol):
-    """For listeners that take bodies, and for people: a browser takes nothing while somebody chooses where to save a file."""
+    """The protocol for listeners that accept request bodies or serve people.
+
+    Its write timeout is longer, because a browser reads nothing while its user chooses where to save a file.
+    """
 
     takes_bodies = True
     taking_seconds = 60.0
@@ -181,21 +194,21 @@ class BoundedBodyProtocol(BoundedProtocol):
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """Of all connections of a server together; what one may hold is up to their protocol."""
+    """The limits of a whole server. The limits for one client belong to the protocol class."""
 
     connections_max: int
-    """Beyond it a client is answered 503."""
+    """The most connections. Further clients get status 503."""
     close_seconds: float
-    """For answers under way when the server closes."""
+    """The time that running responses get to finish when the server closes."""
     idle_seconds: int = 30
-    """For the next request of a connection."""
+    """The time for which a connection waits for its next request."""
 
 
 class AsgiServer:
-    """`listen`, any number of times, and `close`.
+    """A server for one ASGI app. Call `listen` any number of times, and then `close`.
 
-    uvicorn's own `Server` is not used: it installs signal handlers, makes sockets readable by all, wakes ten times a second, and
-    cannot move to another address.
+    uvicorn's own `Server` is not used because it installs signal handlers, makes sockets readable by all, wakes ten
+    times a second, and cannot move to another address.
     """
 
     def __init__(self, app: Any, limits: Limits, protocol: type[HttpToolsProtocol] = BoundedProtocol) -> None:
@@ -204,31 +217,31 @@ class AsgiServer:
         self._config = uvicorn.Config(
             app, http=protocol, ws="none", lifespan="off", log_config=None, access_log=False, server_header=False,
             proxy_headers=False, limit_concurrency=limits.connections_max, timeout_keep_alive=limits.idle_seconds,
-            log_level="critical",  # an answer cut short on purpose is not an error to shout about; ours log themselves
+            log_level="critical",  # a response that is aborted on purpose is no error, and apps log their own
         )  # fmt: skip
         self._config.load()
         self._state = ServerState()
         self._listening: asyncio.AbstractServer | None = None
 
     async def listen(self, listener: socket.socket, tls: ssl.SSLContext | None = None) -> None:
-        """At a bound socket, which is the server's from now on. Connections that are open stay."""
+        """Take ownership of a bound socket and listen there instead of at the previous one. Open connections stay."""
         self.leave()
         loop = asyncio.get_running_loop()
         listen: Any = loop.create_unix_server if listener.family == socket.AF_UNIX else loop.create_server
         self._listening = await listen(self.connection, sock=listener, ssl=tls, backlog=BACKLOG)
 
     def leave(self) -> None:
-        """Frees its address."""
+        """Stop listening and free the address. Open connections stay."""
         if self._listening is not None:
             self._listening.close()
             self._listening = None
 
     def connection(self) -> HttpToolsProtocol:
-        """For one client that was accepted elsewhere."""
+        """Return a new protocol object, also for a connection that was accepted elsewhere."""
         return self._protocol(config=self._config, server_state=self._state, app_state={})
 
     async def close(self) -> None:
-        """Answers under way may end, then they are cut. May be called twice."""
+        """Stop listening, give running responses `close_seconds` to finish, and then abort them. Idempotent."""
         self.leave()
         connections, tasks = self._state.connections, self._state.tasks
         for connection in list(connections):
@@ -247,7 +260,9 @@ class AsgiServer:
 
 
 def bind_port(host: str, port: int, what: str, cure: str) -> socket.socket:
-    """For `AsgiServer.listen`. Raises LocalError, in which `what` is to be opened and `cure` tells what to do."""
+    """Bind a TCP socket for `AsgiServer.listen`. Raises LocalError, naming the listener `what` and the remedy
+    `cure`.
+    """
     listener = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     try:
@@ -260,7 +275,7 @@ def bind_port(host: str, port: int, what: str, cure: str) -> socket.socket:
 
 
 def load_tls(certificate: Path, key: Path | None = None) -> ssl.SSLContext:
-    """For `AsgiServer.listen`, from PEM files; `key` may be in the same one. Raises OSError (SSLError is one)."""
+    """Make a server's TLS context from PEM files. The certificate's file may hold the key too. Raises OSError."""
     made = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     made.minimum_version = ssl.TLSVersion.TLSv1_2
     for path in filter(None, (certificate, key)):
@@ -286,19 +301,21 @@ def load_tls(certificate: Path, key: Path | None = None) -> ssl.SSLContext:
 
 
 def peer_of(transport: asyncio.Transport) -> str:
-    """See `client_of`."""
+    """Return `client_of` for the remote address of a connection."""
     name = transport.get_extra_info("peername")
     return client_of(str(name[0]) if name else "")
 
 
 def client_of(address: str) -> str:
-    """Who counts as one where each may have only so much: an IPv4 address, an IPv6 network. Empty for this machine, behind which
-    are many: its users, or a proxy."""
+    """Return the key under which an address counts for per-client limits; see `group_of`.
+
+    Loopback gives an empty key and so has no limit, because many users or a proxy may be behind it.
+    """
     return "" if address in ("", "127.0.0.1", "::1") else group_of(address)
 
 
 def group_of(address: str) -> str:
-    """An IPv6 host has 2^64 addresses of its own: its network counts."""
+    """Return an IPv4 address as it is, and the /64 network of an IPv6 address, since one host may use all of that."""
     try:
         ip = ipaddress.ip_address(address.partition("%")[0])
     except ValueError:

@@ -1,4 +1,4 @@
-"""Accepts connections in a way that is safe to cancel."""
+"""A replacement for `loop.sock_accept` that is safe to cancel, for listeners that run their own accept loop."""
 
 from __future__ import annotations
 

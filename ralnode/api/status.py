@@ -1,4 +1,7 @@
-"""What the page, `ralnode status`, `--json` and /api/v1/status all show: one model, made in engine/health/pool_status.py."""
+"""The data model of the pool's status, with `ClusterStatus` at the top.
+
+engine/health/pool_status.py builds it. The page, `ralnode status`, `--json` and /api/v1/status all show it.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,7 @@ from ralnode.api.problems import OFFSITE_OVERDUE, Problem
 from ralnode.compat.api import restore
 
 Readers: TypeAlias = Literal["members", "lan"]
-"""Who may read files without a password: only machines of the cluster, or every machine on the LAN that knows a CID."""
+"""The audience that may read files without a password: the cluster's machines, or any LAN device that knows a CID."""
 
 READERS_SHORT: Final[Mapping[str, str]] = {
     "members": "Only your pool can read files here without a password.",
@@ -27,13 +30,13 @@ READERS_SENTENCES: Final[Mapping[str, str]] = {
 
 
 class Health(StrEnum):
-    """From best to worst."""
+    """The state of the pool or of one entry, from best to worst."""
 
     HEALTHY = "healthy"
     FULL = "full"
     """Healthy, without room for more."""
     MOVING = "moving"
-    """Healthy, and some copies are on their way to other machines. None goes before others have it."""
+    """Healthy, and some copies are moving to other machines. None is released before its new holder has it."""
     TOO_FEW_MACHINES = "too few machines"
     """Every machine that is online has its copy, and files should have more."""
     NO_ROOM = "no room"
@@ -41,9 +44,9 @@ class Health(StrEnum):
     UNCOPIED = "copying"
     """New files have fewer copies than they should; nothing was lost."""
     REPAIRING = "repairing"
-    """Copies went with a machine."""
+    """Copies were lost with a machine, and are being replaced."""
     CHECKING = "checking"
-    """Not known yet: a node that has just started counts what it has."""
+    """The state is not known yet, because a node has just started and is counting its blocks."""
     AT_RISK = "at risk"
     """A node has a problem that needs its owner: a wrong clock, or watched files that are not stored."""
     UNAVAILABLE = "data unavailable"
@@ -51,18 +54,20 @@ class Health(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Activity:
-    """Something that takes a while, and how far it is."""
+    """A long-running task and its progress."""
 
     text: str
-    """`Checking this node's files`"""
+    """A description such as `Checking this node's files`."""
     done_count: int
     total_count: int
 
 
 @dataclass(frozen=True, slots=True)
 class NodeStatus:
+    """One node, as the reporting node sees it."""
+
     id: str
-    """Shown as a libp2p peer id, 12D3KooW…"""
+    """The node id, written as a libp2p peer id: 12D3KooW…"""
     name: str
     is_me: bool
     liveness: Liveness
@@ -74,40 +79,41 @@ class NodeStatus:
     address: str
     page_url: str
     copy_bytes: int
-    """What it keeps for the pool."""
+    """The size of the replicas that it keeps for the pool."""
     cache_bytes: int
-    """What goes as soon as room is needed."""
+    """The size of its cache, which is evicted when space is needed."""
     planned_count: int
-    """Blocks that the plan gives it, …"""
+    """The number of blocks that the plan assigns to it."""
     missing_count: int
-    """… and those of them that it still lacks."""
+    """The number of planned blocks that it still lacks."""
     missing_bytes: int
     last_seen_seconds: float
-    """Since it was last heard of; 0 for this node."""
+    """The time since it was last heard of; 0 for this node."""
     repair_in_seconds: float | None
-    """For a dead node: when the others start replacing its copies; 0 once they do. None when nothing can be, or need be,
-    copied."""
+    """The time until others start to replace a dead node's replicas; 0 once they have started. None if nothing can be,
+    or need be, copied.
+    """
     receive_bytes_per_second: float = 0.0
     send_bytes_per_second: float = 0.0
     draining: bool = False
     disk_total_bytes: int = 0
-    """Of the disk that its store lies on; 0 when it does not say."""
+    """The size of its store's disk; 0 if it does not report that."""
     disk_free_bytes: int = 0
     started_unix_ms: int = 0
-    """By its own clock; 0 when it does not say."""
+    """The time of its start, by its own clock; 0 if it does not report that."""
     away_until_ms: int = 0
-    """Wall clock up to which an announced absence moves nothing."""
+    """The wall-clock time until which an announced absence starts no repair."""
     planner: str = ""
     read_only_reason: str = ""
-    """Of this node only: why its store refuses writes."""
+    """The reason why the store refuses writes. It is set only for the reporting node."""
     planned_bytes: int = 0
-    """Of the blocks that the plan gives it."""
+    """The size of the blocks that the plan assigns to it."""
     warning: str = ""
-    """What its owner should mend, as this node sees it: `its clock is 2 h behind`."""
+    """A fault that its owner should fix, as this node sees it, such as `its clock is 2 h behind`."""
     problems: tuple[Problem, ...] = ()
-    """As it last reported them. Those of this node that need help also end its `warning`."""
+    """The problems that it last reported. For this node, those that need help are also appended to `warning`."""
     host: str = ""
-    """Equal for the nodes of one machine; empty if it does not say."""
+    """An identifier that the nodes of one machine share; empty if it reports none."""
 
     @property
     def problem_warning(self) -> str:
@@ -122,7 +128,7 @@ class NodeStatus:
 
     @property
     def free_bytes(self) -> int:
-        """What it can still store: what its capacity leaves, or its disk where that is less. Cache goes for it."""
+        """The bytes that it can still store within its capacity and its disk. Cache counts as free."""
         left = self.capacity_bytes - self.used_bytes
         return max(0, (min(left, self.disk_free_bytes) if self.disk_total_bytes else left) + self.cache_bytes)
 
@@ -135,9 +141,9 @@ class EntryStatus:
     size_bytes: int
     file_count: int
     copies: int
-    """Wanted."""
+    """The wanted number of replicas."""
     health: Health
-    """Of the file in it that is worst off."""
+    """The health of the file in it that is worst off."""
     is_folder: bool
     changed_unix_ms: int
     root: str = ""
@@ -151,13 +157,13 @@ class EntryStatus:
 
     @property
     def needs_attention(self) -> bool:
-        """By itself; what concerns all files alike is said once, in the sentence."""
+        """Whether this entry has a fault of its own. A state that affects all files is shown once, in the headline."""
         return self.health in (Health.NO_ROOM, Health.REPAIRING, Health.AT_RISK, Health.UNAVAILABLE)
 
 
 @dataclass(frozen=True, slots=True)
 class GatewayStatus:
-    """Where a gateway of this node listens for IPFS tools; a port is 0 where it does not."""
+    """The address at which a gateway of this node listens. A port is 0 if it is closed."""
 
     host: str
     """The address that it has bound: 0.0.0.0 or :: is all of this machine's. In a `ClusterStatus` it is one that clients can use."""
@@ -169,7 +175,7 @@ class GatewayStatus:
 
 @dataclass(frozen=True, slots=True)
 class CheckStatus:
-    """How far this node is with reading every block of its disk and comparing it with its hash (`ralnode verify`)."""
+    """The progress of this node's scrub (`ralnode verify`), which checks every stored block against its hash."""
 
     state: str = "idle"
     """idle, running, paused, done, stopped or failed."""
@@ -178,13 +184,15 @@ class CheckStatus:
     bad_count: int = 0
     """Damaged blocks found by this check or, when none runs, by the last one."""
     ended_unix_ms: int = 0
-    """When all blocks had been checked last; 0 is never."""
+    """The time when the last complete check ended; 0 if there has been none."""
     due_unix_ms: int = 0
-    """When the next check begins by itself."""
+    """The time when the next check begins by itself."""
 
 
 @dataclass(frozen=True, slots=True)
 class EventLine:
+    """One line of the event log."""
+
     unix_ms: int
     level: str
     """info, warning or error."""
@@ -193,24 +201,26 @@ class EventLine:
 
 @dataclass(frozen=True, slots=True)
 class PlanChange:
-    """One plan that this node took over: what it moves here, and what in the cluster made it necessary."""
+    """A plan that this node adopted, with its causes and the blocks that it brings here."""
 
     unix_ms: int
     planner: str
     digest: str
     reasons: tuple[str, ...]
-    """`node attic came`, `film was added`; at most a few, the rest counted in the last."""
+    """A few causes, such as `node attic came` or `film was added`. The last one counts any further causes."""
     planned_count: int
-    """Blocks that this node should have from now on, …"""
+    """The number of blocks that this node should have from now on."""
     missing_count: int
-    """… and those of them that it has yet to get."""
+    """The number of those blocks that it has yet to fetch."""
     missing_bytes: int
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterStatus:
+    """The status of the whole pool, as one node sees it."""
+
     sentence: str
-    """The one sentence of truth."""
+    """The headline: the status in one sentence."""
     health: Health
     me: str
     group: str
@@ -223,40 +233,40 @@ class ClusterStatus:
     deficit_bytes: int
     """Bytes to copy until every block has its copies, including those that no machine has room for."""
     storable_bytes: int
-    """How much more fits with the default number of copies, over the live nodes, once those copies are made."""
+    """The further content that fits on the live nodes with the default number of copies, once the deficit is copied."""
     seconds_left: float | None
     events: tuple[EventLine, ...]
     unix_ms: int
     version: str
     gateways: tuple[GatewayStatus, ...] = ()
-    """Of this node."""
+    """The gateways of this node."""
     default_copies: int = 2
-    """What `storable_bytes` reckons with, and new files get."""
+    """The number of replicas that new files get, and that `storable_bytes` assumes."""
     plan_changes: tuple[PlanChange, ...] = ()
-    """The newest last."""
+    """The recent changes of plan, the newest last."""
     activities: tuple[Activity, ...] = ()
-    """Of this node."""
+    """The long-running tasks of this node."""
     check: CheckStatus = CheckStatus()
     trash_bytes: int = 0
-    """Of deleted files and old versions, each once."""
+    """The size of the deleted files and old versions, without their replicas."""
     awaited: tuple[str, ...] = ()
     """Names of the machines without whose answer it is not known how many copies there are."""
     readers: str = "members"
-    """In force on this node; see `Readers`."""
+    """The value of `Readers` that is in force on this node."""
     health_without_problems: Health | None = None
-    """What `health` would be if no node reported a problem; None when none does."""
+    """The value that `health` would have if no node reported a problem; None if none does."""
     unreadable_count: int = 0
     """Files that cannot be read now; `ralnode ls --damaged` lists them."""
     is_unreadable_count_exact: bool = True
-    """False while the machines are still being asked: there are at least so many."""
+    """False while the machines are still being asked, so that `unreadable_count` is a lower bound."""
     offsite: OffsiteStatus | None = None
-    """The copy outside the house; None in a pool that has none and expects none."""
+    """The status of the off-site copy; None in a pool that has none and expects none."""
     upload_bytes: int = 0
     """The size of the unfinished uploads on the machines that are online; `ralnode du` lists them."""
 
     @property
     def stored_health(self) -> Health:
-        """Return the health of what is in the pool already."""
+        """The health of the content that is already in the pool, regardless of the nodes' problems."""
         return self.health_without_problems or self.health
 
 

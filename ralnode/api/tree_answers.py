@@ -1,4 +1,7 @@
-"""What `PoolTree` answers. The fields are also the JSON of the commands about files."""
+"""The results of the methods of `PoolTree`: listings, file details, settings, history and trash.
+
+The control commands about files return the same fields as JSON, so the field names are a released interface.
+"""
 
 from __future__ import annotations
 
@@ -10,13 +13,15 @@ from ralnode.api.policy import KEEP_SECONDS, Policy
 
 @dataclass(frozen=True, slots=True)
 class QuotaUse:
+    """A folder's quota, and how much of it is used."""
+
     folder: str
     quota_bytes: int
     used_bytes: int
-    """Files, trash and names together. Copies and equal contents count once."""
+    """The size of the files, trash and names together. Replicas and equal contents count once."""
     trash_bytes: int
     name_bytes: int = 0
-    """What the names count, former ones included."""
+    """The space charged for the namespace's rows, including those of former names."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +47,7 @@ class PolicyPreview:
 
 @dataclass(frozen=True, slots=True)
 class ListingLine:
-    """An entry of a folder. `kind` is empty where only its own block would tell."""
+    """An entry of a folder. `kind` is empty if it cannot be known without reading the entry's block."""
 
     path: str
     cid: str
@@ -54,39 +59,39 @@ class ListingLine:
     """Files at or below it that cannot be read now."""
     file_count: int | None = None
     total_bytes: int | None = None
-    """Of the files in a folder at any depth; None where they were not counted."""
+    """The size of the files in a folder at any depth; None if they were not counted."""
 
 
 @dataclass(frozen=True, slots=True)
 class FolderAnswer:
-    """A page of a folder; of a file only that it is one."""
+    """One page of a folder's listing. For a file it says only that the path is no folder."""
 
     path: str
     is_folder: bool
     entries: tuple[ListingLine, ...] = ()
     next: str = ""
-    """Where the next page starts; empty after the last."""
+    """The `start` of the next page; empty after the last."""
     is_fixed: bool = False
-    """It is part of a folder that came by its CID, and can be changed only with the whole."""
+    """Whether it is part of a folder that was added by its CID, which can be changed only as a whole."""
     unreadable_count: int = 0
     """Files in it, at any depth, that cannot be read now."""
 
 
 @dataclass(frozen=True, slots=True)
 class HolderLine:
-    """How much one node has of a file, by a sample of its blocks."""
+    """The parts of a file that one node has, estimated from a sample of its blocks."""
 
     node: str
     name: str
     copies: str
-    """Copies as a string of '0' to '9', one digit for each stretch of the file (tenths full, 9 = all)."""
+    """One digit for each stretch of the file: the tenths of it that the node has as replicas, where 9 means all."""
     there: str
-    """Likewise all that it can send: also cache, and what lies in users' files."""
+    """The same digits for all blocks that the node can send, including cached and linked ones."""
 
 
 @dataclass(frozen=True, slots=True)
 class FileAnswer:
-    """One file or folder in full."""
+    """The details of one file or folder."""
 
     path: str
     is_folder: bool
@@ -101,13 +106,15 @@ class FileAnswer:
     changed_unix_ms: int
     holders: tuple[HolderLine, ...]
     settings: PolicyAnswer | None = None
-    """None from a machine with an earlier release."""
+    """The path's settings; None from a machine with an earlier release."""
     warning: str = ""
-    """If the current version is not whole: the machines that it needs, and the last whole version."""
+    """A note, if the current version is incomplete, on the machines that it needs and the last whole version."""
 
 
 @dataclass(frozen=True, slots=True)
 class RemovedAnswer:
+    """The result of removing a path or of emptying the trash."""
+
     path: str
     file_count: int
     size_bytes: int
@@ -115,7 +122,7 @@ class RemovedAnswer:
     keep_seconds: tuple[int, ...] = (KEEP_SECONDS,)
     """The different times for which its files stay in the trash."""
     name_count: int = 0
-    """How many former names were freed before their time."""
+    """The number of former names that were freed before their expiry."""
     name_bytes: int = 0
     """The room that these names took, as a quota counts it."""
 
@@ -136,9 +143,9 @@ class BroughtBackAnswer:
     """Files whose version of that time is known to be gone."""
     lost_paths: tuple[str, ...] = ()
     may_be_incomplete: bool = False
-    """The time is further back than versions are kept."""
+    """Whether the requested time is further back than versions are kept."""
     notes: tuple[str, ...] = ()
-    """All of this in sentences."""
+    """The other fields, as sentences for the user."""
     taken_count: int = 0
     """Names that did not come back, since a file is where a folder was, or the reverse."""
     taken_paths: tuple[str, ...] = ()
@@ -146,44 +153,52 @@ class BroughtBackAnswer:
 
 @dataclass(frozen=True, slots=True)
 class MovedAnswer:
+    """The result of a move."""
+
     old: str
     new: str
     warning: str = ""
-    """Says how many files get fewer copies at the new path, if any do."""
+    """A sentence on how many files get fewer copies at the new path, if any do."""
 
 
 @dataclass(frozen=True, slots=True)
 class VersionLine:
+    """One version in the history of a file or folder."""
+
     path: str
     born_unix_ms: int
     ended_unix_ms: int
-    """0: it is there now."""
+    """The time when it was replaced or deleted; 0 while it is live."""
     kept_until_unix_ms: int
-    """0: as long as it is there."""
+    """The time when it expires from the trash; 0 while it is live."""
     what: str
-    """added, changed, renamed or deleted."""
+    """One of added, changed, renamed or deleted."""
     size_bytes: int
     machine: str
-    """Where it was written; empty when it went."""
+    """The machine on which it was written; empty for a removal."""
     root: str
     other: str = ""
-    """Of what was renamed, the name before or after."""
+    """The path before or after a rename."""
     is_held: bool = False
-    """It stays, even past its time, until a later version has its copies."""
+    """Whether it stays beyond its expiry until a later version has its replicas."""
     is_mode_change: bool = False
-    """It has the content of the version before, and other permissions."""
+    """Whether it differs from the previous version in its permissions and not in its content."""
 
 
 @dataclass(frozen=True, slots=True)
 class LogAnswer:
+    """The history of a path, newest first."""
+
     path: str
     versions: tuple[VersionLine, ...]
     until_unix_ms: int = 0
-    """Of `PATH@TIME`, the time: later changes are left out. 0: none was given."""
+    """The time given as `PATH@TIME`, after which changes are left out; 0 if none was given."""
 
 
 @dataclass(frozen=True, slots=True)
 class DeletedLine:
+    """A deleted file or folder that can still be restored."""
+
     path: str
     is_folder: bool
     file_count: int
@@ -194,10 +209,12 @@ class DeletedLine:
 
 @dataclass(frozen=True, slots=True)
 class TrashAnswer:
+    """The trash of one folder."""
+
     path: str
     """The folder that was asked about; empty is the top."""
     deleted: tuple[DeletedLine, ...]
     size_bytes: int
-    """What deleted files and old versions take, over the whole pool, each copy counted once."""
+    """The size of the deleted files and old versions of the whole pool, without their replicas."""
     folder_bytes: int | None = None
     """The same for this folder alone; None from a machine with an earlier release."""

@@ -1,4 +1,4 @@
-"""The certificate authorities that this machine trusts, for TLS to servers outside the pool."""
+"""Finds the certificate authorities that this machine trusts, for TLS connections to servers outside the pool."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Undoes what editors, mail programs and web pages do to text: encodings, invisible characters, quotes."""
+"""Cleans up text that people have typed or pasted, before settings and commands parse it.
+
+Editors, mail programs and web pages change encodings, and add invisible characters and quotes.
+"""
 
 from __future__ import annotations
 

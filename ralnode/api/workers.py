@@ -1,6 +1,7 @@
-"""Threads for short blocking calls that come by the thousand, such as a look into an index.
+"""A light thread pool for short blocking calls that come by the thousand, such as index lookups.
 
-`run_in_executor` costs more than such a call: it chains two futures, and wakes the thread while the event loop still needs the interpreter.
+`run_in_executor` costs more than such a call: it chains two futures, and wakes the thread while the event loop still
+needs the GIL. This pool collects the calls of one loop iteration and hands them over together.
 """
 
 from __future__ import annotations
@@ -17,7 +18,10 @@ _Call: TypeAlias = "tuple[Callable[[], Any], asyncio.Future[Any]]"
 
 
 class Workers:
-    """Calls begin in the order in which they came. `prepare` runs first in each thread. For the event loop, but for `join`."""
+    """A pool of threads that start calls in the order of their submission. Each thread runs `prepare` first.
+
+    Call all methods except `join` on the event loop.
+    """
 
     def __init__(self, name: str, count: int = 1, prepare: Callable[[], None] = lambda: None) -> None:
         self._calls: SimpleQueue[_Call | None] = SimpleQueue()
@@ -30,7 +34,9 @@ class Workers:
             thread.start()
 
     def run(self, work: Callable[[], T]) -> asyncio.Future[T]:
-        """Cancelled before it has begun, it never does. Raises RuntimeError after `stop`."""
+        """Submit a call and return its future. A call cancelled in time never starts. Raises RuntimeError after
+        `stop`.
+        """
         if self._is_stopped:
             raise RuntimeError("these threads were stopped")
         loop = asyncio.get_running_loop()
@@ -41,14 +47,14 @@ class Workers:
         return done
 
     def stop(self) -> None:
-        """The threads end after the calls that have come so far."""
+        """Let the threads end after the calls that were submitted so far."""
         self._is_stopped = True
         self._hand_over()
         for _ in self._threads:
             self._calls.put(None)
 
     def join(self) -> None:
-        """After `stop`. Blocking."""
+        """Block until the threads have ended. Call `stop` first."""
         for thread in self._threads:
             thread.join()
 
@@ -68,7 +74,7 @@ def _carry_out(work: Callable[[], T], done: asyncio.Future[T]) -> None:
     if not done.cancelled():
         try:
             _answer(done, done.set_result, work())
-        except StopIteration as error:  # which no future takes
+        except StopIteration as error:  # a future refuses this exception
             _answer(done, done.set_exception, RuntimeError(error))
         except BaseException as error:
             _answer(done, done.set_exception, error)

@@ -1,5 +1,6 @@
-"""IPFS formats, PURE: CIDs, dag-pb, UnixFS, CAR; building and walking DAGs. No IO, no clock, no random numbers.
+"""The IPFS data formats (CIDs, dag-pb, UnixFS, CAR), and the code that builds and walks DAGs.
 
-Everything that reads takes bytes that a stranger may have written: sizes, counts and depths are bounded and every
-fault is a `DagError`. Code that needs blocks is a generator that its caller drives (see walk.py), so nothing here waits.
+The package is pure: it uses no IO, clock or random numbers. All decoders take untrusted bytes, so they bound sizes,
+counts and depths, and report every fault as a `DagError`. Code that needs blocks is a *walk*: a generator that asks its
+caller for them (see walk.py).
 """

@@ -1,4 +1,7 @@
-"""base58btc, for CIDv0 and peer ids. Quadratic in the length, so decoding is bounded."""
+"""The base58btc encoding, in which `cid.py` writes CIDv0 and libp2p peer ids.
+
+Conversion takes quadratic time, so the length of a text to decode is limited.
+"""
 
 from __future__ import annotations
 
@@ -7,11 +10,11 @@ from typing import Final
 _ALPHABET: Final = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
 _VALUES: Final = {char: value for value, char in enumerate(_ALPHABET)}
 TEXT_CHARS_MAX: Final = 256
-"""A 128-byte digest with its prefix is 182 characters long."""
+"""The longest text to decode. A 128-byte digest with its prefix takes 182 characters."""
 
 
 def encode(data: bytes) -> str:
-    """Without a multibase prefix."""
+    """Encode bytes as base58btc, without a multibase prefix."""
     number, out = int.from_bytes(data, "big"), ""
     while number:
         number, digit = divmod(number, 58)
@@ -21,7 +24,7 @@ def encode(data: bytes) -> str:
 
 
 def decode(text: str) -> bytes:
-    """Inverse of `encode`. Raises ValueError."""
+    """Decode base58btc text without a multibase prefix. Raises ValueError."""
     if len(text) > TEXT_CHARS_MAX:
         raise ValueError(f"more than {TEXT_CHARS_MAX} characters of base58")
     number = 0

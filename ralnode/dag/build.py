@@ -1,7 +1,8 @@
-"""`FileBuilder`: the balanced DAG of one file from its leaves, fed in order; interior blocks come out as they complete.
+"""Builds the balanced UnixFS DAG of one file, for ingest.
 
-Memory: at most `max_links` links for each level. Hashing the content is the caller's work (it needs threads), so leaves
-arrive as `Leaf`; `make_leaf` cuts one from a chunk.
+The caller cuts the content into chunks and turns each into a `Leaf` with `make_leaf`, so that it can hash in threads.
+`FileBuilder` takes the leaves in order, and returns interior blocks as they fill up. It holds at most `max_links` links
+for each level.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from ralnode.dag.profile import Profile
 
 
 class Leaf(NamedTuple):
-    """`cid` in the version that links use; `stored_bytes` of the block, `content_bytes` of the file in it."""
+    """A leaf's CID in the version that links use, the size of its block, and the size of the file content in it."""
 
     cid: bytes
     stored_bytes: int
@@ -30,22 +31,22 @@ class Built(NamedTuple):
 
     cid: bytes
     tsize: int
-    """Bytes of its blocks, repeats counted."""
+    """The total size of its blocks, with repeated blocks counted each time."""
     content_bytes: int
 
 
 def encode_chunk(profile: Profile, chunk: bytes) -> bytes:
-    """The leaf block for a chunk of content (the whole content of a file that fits into one)."""
+    """Return the leaf block for a chunk of content."""
     return chunk if profile.raw_leaves else pb.encode((), unixfs.encode_leaf(chunk))
 
 
 def leaf_cid(profile: Profile, block: bytes) -> bytes:
-    """CID of a leaf block. Raw leaves are CIDv1 whatever the profile: CIDv0 has no codec."""
+    """Return a leaf block's CID. A raw leaf has a CIDv1 in every profile, because a CIDv0 cannot name a codec."""
     return cids.raw_key(hashlib.sha256(block).digest()) if profile.raw_leaves else node_cid(profile, block)
 
 
 def node_cid(profile: Profile, block: bytes) -> bytes:
-    """CID of a dag-pb block."""
+    """Return the CID of a dag-pb block, in the profile's version."""
     return cids.make_v0(block) if profile.cid_version == 0 else cids.make(cids.DAG_PB, block)
 
 
@@ -59,7 +60,7 @@ def make_leaf(profile: Profile, chunk: bytes) -> tuple[Leaf, Block]:
 
 
 def make_node(profile: Profile, links: Iterable[Link], data: bytes, content_bytes: int) -> tuple[Built, Block]:
-    """A dag-pb block over `links`."""
+    """Encode a dag-pb node, and return its description for a parent together with its block."""
     listed = list(links)
     block = pb.encode(listed, data)
     cid = node_cid(profile, block)
@@ -72,29 +73,31 @@ def make_symlink(profile: Profile, target: bytes) -> tuple[Built, Block]:
 
 
 class FileBuilder:
-    """Feed every leaf in order with `add`, then `finish`. An empty file has one empty leaf."""
+    """The builder of one file's DAG. `add` every leaf in order, then `finish`. An empty file has one empty leaf."""
 
     def __init__(self, profile: Profile) -> None:
         self._profile = profile
         self._levels: list[list[Built | Leaf]] = [[]]
-        """Per level what has no parent yet; level 0 are leaves."""
+        """For each level, the nodes that have no parent yet. Level 0 holds leaves."""
 
     def add(self, leaf: Leaf) -> list[Block]:
-        """Takes the next leaf; returns interior blocks that this completed, children before parents."""
+        """Add the next leaf, and return the interior blocks that it completes, children before parents."""
         blocks: list[Block] = []
         self._push(0, leaf, blocks)
         return blocks
 
     def add_all(self, leaves: Sequence[Leaf]) -> list[Block]:
-        """As `add` for each."""
+        """Add several leaves in order, and return the interior blocks that they complete."""
         if len(self._levels[0]) + len(leaves) < self._profile.max_links:
             self._levels[0] += leaves
             return []
         return [block for leaf in leaves for block in self.add(leaf)]
 
     def finish(self) -> tuple[Built, list[Block]]:
-        """The file and its last interior blocks. A trailing group is wrapped even if it is a single child, so that all
-        leaves are equally deep. Raises ValueError without a leaf."""
+        """Return the file's root and the remaining interior blocks. Raises ValueError if no leaf was added.
+
+        A trailing group gets a parent even if it is a single child, so that all leaves are equally deep.
+        """
         if not any(self._levels):
             raise ValueError("a file has at least one leaf")
         blocks: list[Block] = []
@@ -114,6 +117,7 @@ class FileBuilder:
             self._wrap(level, blocks)
 
     def _wrap(self, level: int, blocks: list[Block]) -> None:
+        """Make a parent for the waiting nodes of a level, and add it to the level above."""
         children = self._levels[level]
         self._levels[level] = []
         sizes = [child.content_bytes for child in children]

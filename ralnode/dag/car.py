@@ -1,6 +1,7 @@
-"""CAR files: version 1 written, 1 and 2 read, as a stream with bounded memory; every block is checked against its CID.
+"""Writes CARv1 and reads CARv1 and CARv2, IPFS's archives of blocks: https://ipld.io/specs/transport/car/.
 
-Formats: https://ipld.io/specs/transport/car/. A reader is fed bytes as they come and hands out whole blocks.
+`CarReader` is a streaming parser with bounded memory. It takes bytes as they arrive, and yields whole blocks that it
+has checked against their CIDs.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from ralnode.dag.errors import DagError
 from ralnode.dag.ipld import Link
 
 HEADER_BYTES_MAX: Final = MIB
-"""Thousands of roots; a header is usually 60 bytes."""
+"""The largest header, which has room for thousands of roots. A header is usually 60 bytes."""
 SECTION_BYTES_MAX: Final = BLOCK_BYTES_MAX + cids.CID_BYTES_MAX
 ROOTS_MAX: Final = 10_000
 _V2_PRAGMA: Final = bytes.fromhex("0aa16776657273696f6e02")
@@ -25,13 +26,13 @@ _VARINT_BYTES_MAX: Final = 10
 
 
 def encode_header(roots: Sequence[bytes]) -> bytes:
-    """The beginning of a CARv1 with these root CIDs."""
+    """Return the header of a CARv1 with these root CIDs."""
     body = dagcbor.encode({"roots": [Link(root) for root in roots], "version": 1})
     return varint.encode(len(body)) + body
 
 
 def section_prefix(cid: bytes, size_bytes: int) -> bytes:
-    """What stands before a block's bytes."""
+    """Return the length and CID that precede a block's bytes in a CAR."""
     return varint.encode(len(cid) + size_bytes) + cid
 
 
@@ -40,9 +41,10 @@ def encode_section(cid: bytes, data: bytes) -> bytes:
 
 
 class CarReader:
-    """Feed bytes with `feed`, take the blocks, then call `finish`. `roots` is set as soon as the header has been read.
+    """A streaming parser. Call `feed` with each piece and consume its blocks, then call `finish`.
 
-    `verify=False` is for a caller that checks the blocks itself. Identity blocks are left out: they are inside their CIDs.
+    `roots` is set as soon as the header has been read. `verify=False` is for a caller that checks the blocks itself.
+    Identity blocks are skipped, because their CIDs contain them.
     """
 
     def __init__(self, *, verify: bool = True) -> None:
@@ -53,10 +55,10 @@ class CarReader:
         self._started = False
         self._skip_bytes = 0
         self._data_bytes_left: int | None = None
-        """Of the inner CARv1 of a CARv2; what follows is an index that we do not need."""
+        """The unread bytes of the CARv1 inside a CARv2; None for a plain CARv1. The index after them is ignored."""
 
     def feed(self, data: bytes | bytearray | memoryview) -> Iterator[Block]:
-        """The blocks that are complete with `data`; consume them before feeding on. Raises DagError."""
+        """Yield the blocks that `data` completes. Consume them all before the next call. Raises DagError."""
         self._buffer += data
         if self._version_known():
             self._drop_skipped()
@@ -70,7 +72,7 @@ class CarReader:
             self._at = 0
 
     def finish(self) -> None:
-        """Raises DagError when the file ends in the middle."""
+        """Raise DagError if the input was truncated."""
         if self.roots is None:
             raise DagError("this is no CAR file, or it is cut off near its beginning")
         if self._skip_bytes or (self._buffer and self._data_bytes_left is None):
@@ -79,7 +81,7 @@ class CarReader:
             raise DagError("the CAR file is cut off")
 
     def _next_section(self) -> tuple[int, int] | None:
-        """(start, end) of the next section's body if it is all there; moves behind it."""
+        """Consume the next section and return the start and end of its body, or return None if it is incomplete."""
         if self._data_bytes_left == 0:
             self._at = len(self._buffer)
         if self._skip_bytes or not self._is_varint_whole():
@@ -106,7 +108,7 @@ class CarReader:
                 raise DagError("a CAR section goes beyond the data of its CARv2")
 
     def _version_known(self) -> bool:
-        """Looks for the pragma and header of a CARv2 at the very beginning."""
+        """Tell whether enough bytes have come to know the version, and consume the header of a CARv2."""
         if not self._started and self._buffer.startswith(_V2_PRAGMA):
             self._started = len(self._buffer) >= len(_V2_PRAGMA) + _V2_HEADER_BYTES
             if self._started:
@@ -142,7 +144,7 @@ class CarReader:
 
 
 def decode_header(body: bytes) -> tuple[bytes, ...]:
-    """The roots. A header without roots is allowed: some writers leave them out."""
+    """Return the roots in a CARv1 header. It may have none, since some writers leave them out. Raises DagError."""
     try:
         header = dagcbor.decode(body)
     except DagError as error:

@@ -1,7 +1,8 @@
-"""Which blocks go into a CAR that answers a Trustless Gateway request, and in which order: depth first, as a walk.
+"""Selects the blocks of the CAR that answers a Trustless Gateway request (see trustless.py), in depth-first order.
 
-Every block that proves the path comes first, then the scope asked for. A block that is missing ends the walk with
-MissingBlockError: the reader notices the incomplete CAR. Identity CIDs are walked through and never emitted.
+`plan_car` is a walk (see walk.py). The blocks that prove the path come first, then those of the requested scope. A
+missing block ends the walk with MissingBlockError, and the client notices the incomplete CAR. Identity CIDs are
+followed but never emitted.
 """
 
 from __future__ import annotations
@@ -22,9 +23,9 @@ from ralnode.dag.unixfs import Kind
 from ralnode.dag.walk import Blocks, Need
 
 DISTINCT_BLOCKS_MAX: Final = 1_000_000
-"""What `dups=n` can be kept for: 1 TiB of 1 MiB blocks, in 60 MiB of memory. Beyond, ask for dups=y."""
+"""The most blocks in a CAR with `dups=n`. Remembering them takes 60 MiB. Larger DAGs need `dups=y`."""
 _AHEAD_COUNT: Final = 4
-"""Leaves asked for in one step: 8 MiB at most."""
+"""The number of leaves to ask for in one step, which take at most 8 MiB."""
 
 
 class Emit(NamedTuple):
@@ -39,8 +40,11 @@ _Links: TypeAlias = Iterator[bytes]
 
 
 def plan_car(request: GatewayRequest) -> CarWalk:
-    """Yields `Need` (send the blocks) and `Emit` (send anything). Raises MissingBlockError, DagError; a path that does
-    not exist just ends after the blocks that prove it, as the specification asks."""
+    """Walk the DAG for a request. Answer each `Need` with its blocks, and each `Emit` with anything.
+
+    If the path does not exist, the walk ends after the blocks that prove so, as the specification asks. Raises
+    MissingBlockError or DagError.
+    """
     plan = _Plan(request.allows_duplicates)
     try:
         cid, block = yield from plan.follow(request.cid, request.path)
@@ -54,11 +58,13 @@ def plan_car(request: GatewayRequest) -> CarWalk:
 
 @dataclass(slots=True)
 class _Plan:
+    """The state of one CAR's walk. `seen` holds hashes of the keys that were emitted."""
+
     allows_duplicates: bool
     seen: set[int] = field(default_factory=set)
 
     def follow(self, cid: bytes, path: list[bytes]) -> Generator[Need | Emit, Blocks, tuple[bytes, bytes]]:
-        """(CID, block) at the end of the path; emits what lies on the way, ends included."""
+        """Emit the blocks along a path, both ends included, and return the CID and block at its end."""
         block = yield from self.read(cid)
         names = deque(path)
         while names:
@@ -84,6 +90,7 @@ class _Plan:
         return cid, block
 
     def look_up(self, shard: FsNode, name: bytes) -> Generator[Need | Emit, Blocks, bytes]:
+        """Return the CID of an entry of a HAMT directory, emitting the shards on the way."""
         value, depth = hamt.name_hash(name), 0
         while True:
             slot = f"{hamt.slot(value, depth, shard.fanout):0{hamt.prefix_chars(shard.fanout)}X}".encode()
@@ -98,11 +105,11 @@ class _Plan:
                 raise DagError("a shard of a HAMT directory is none")
 
     def everything(self, cid: bytes, block: bytes) -> CarWalk:
-        """All below a block that has been emitted."""
+        """Emit all blocks below a block that has been emitted."""
         yield from self.descend(_links(cid, block), every_link=True)
 
     def entity(self, cid: bytes, block: bytes, byte_range: ByteRange | None) -> CarWalk:
-        """The whole file, or the part of it asked for; of a directory its own shards; of anything else nothing more."""
+        """Emit the scope `entity`: a file or its requested range, or the shards of a HAMT directory."""
         if cids.codec_of(cid) != cids.DAG_PB:
             return
         try:
@@ -117,7 +124,7 @@ class _Plan:
             yield from self.file_range(node, *_resolve(byte_range, node.size_bytes))
 
     def file_range(self, file: FsNode, start: int, stop: int) -> CarWalk:
-        """Blocks with bytes of [start, stop)."""
+        """Emit the blocks that hold the file's bytes in [start, stop)."""
         stack = [_children(file, 0, start, stop)]
         while stack:
             child = next(stack[-1], None)
@@ -130,7 +137,7 @@ class _Plan:
             _check_depth(len(stack))
 
     def descend(self, links: _Links, *, every_link: bool) -> CarWalk:
-        """Depth first with a stack of its own; leaves are asked for several at once."""
+        """Emit the blocks below `links` depth first, without recursion. Without `every_link`, follow only shards."""
         stack = [links]
         while stack:
             batch, branch = self.next_links(stack[-1])
@@ -145,7 +152,9 @@ class _Plan:
                 stack.pop()
 
     def next_links(self, links: _Links) -> tuple[list[bytes], bytes | None]:
-        """Up to four raw leaves, and the CID after them if that is one to go into; nothing at the end."""
+        """Take up to four raw leaves from `links`. Return them with the CID of the next branch, if that ended the
+        batch.
+        """
         batch: list[bytes] = []
         for cid in links:
             is_inline = cids.identity_data(cid) is not None
@@ -159,7 +168,7 @@ class _Plan:
         return batch, None
 
     def read(self, cid: bytes) -> _Read:
-        """The block, emitted unless it is inside its CID or has been."""
+        """Return a block, and emit it unless it is an identity block or an unwanted duplicate."""
         inline = cids.identity_data(cid)
         if inline is not None:
             return inline
@@ -169,7 +178,7 @@ class _Plan:
         return block
 
     def is_new(self, cid: bytes) -> bool:
-        """Notes that it is emitted now, unless duplicates are wanted."""
+        """Tell whether a block is to be emitted, and remember it unless duplicates are allowed."""
         if self.allows_duplicates:
             return True
         size = len(self.seen)
@@ -179,7 +188,7 @@ class _Plan:
         return len(self.seen) > size
 
     def was_emitted(self, cid: bytes) -> bool:
-        """Then all below it was, too."""
+        """Tell whether a block can be skipped as a duplicate. If so, all blocks below it were emitted too."""
         return not self.allows_duplicates and hash(cids.to_key(cid)) in self.seen
 
 
@@ -211,13 +220,13 @@ def _links(cid: bytes, block: bytes) -> _Links:
 
 
 def _shards(shard: FsNode) -> _Links:
-    """The links of a HAMT node to shards below it: their names are nothing but a slot."""
+    """Yield the CIDs of a HAMT node's sub-shards, whose link names are only a slot number."""
     chars = hamt.prefix_chars(shard.fanout)
     return (link.cid for link in shard.links() if len(link.name) == chars)
 
 
 def _children(file: FsNode, at: int, start: int, stop: int) -> Iterator[tuple[bytes, int]]:
-    """(CID, offset in the file) of the children with bytes of [start, stop)."""
+    """Yield the CID and file offset of each child that has bytes in [start, stop). `file` begins at offset `at`."""
     at += len(file.data)
     for position in range(file.link_count):
         begin, at = at, at + file.blocksizes[position]
@@ -226,7 +235,7 @@ def _children(file: FsNode, at: int, start: int, stop: int) -> Iterator[tuple[by
 
 
 def _resolve(byte_range: ByteRange, size_bytes: int) -> tuple[int, int]:
-    """Half open and inside the file; empty when the range lies outside."""
+    """Convert `entity-bytes` to a half-open range within the file, which is empty if it lies outside."""
     first, last = byte_range
     start = max(0, first + size_bytes) if first < 0 else first
     end = size_bytes - 1 if last is None else last + size_bytes if last < 0 else last

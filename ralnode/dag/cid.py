@@ -1,6 +1,9 @@
-"""CIDs as bytes: make, parse, show, verify. No CID objects: a `multiformats.CID` costs 114 µs to build.
+"""Makes, parses, formats and verifies CIDs and libp2p peer ids.
 
-A *key* is a binary CIDv1 (a CIDv0 is lifted to v1 dag-pb): what stores and wires know a block by. Text is for the edge.
+CIDs are plain bytes here, because a `multiformats.CID` object costs 114 µs to build. A *key* is the binary CIDv1 by
+which stores and peers know a block; a CIDv0 is converted to v1 dag-pb for that. Text is used only towards users and
+other programs.
+
 Formats: https://github.com/multiformats/cid, https://github.com/libp2p/specs/blob/master/peer-ids/peer-ids.md.
 """
 
@@ -34,10 +37,10 @@ DBL_SHA2_256: Final = 0x56
 _BLAKE2B_256: Final = 0xB220
 
 DIGEST_BYTES_MAX: Final = 128
-"""Identity CIDs may carry this much (IPIP-512); every hash is shorter."""
+"""The most data in an identity CID (IPIP-512). Every real hash is shorter."""
 CID_BYTES_MAX: Final = DIGEST_BYTES_MAX + 32
 TEXT_CHARS_MAX: Final = 8 * CID_BYTES_MAX + 1
-"""base2 is the longest multibase."""
+"""The length of the longest CID in base2, which is the longest multibase."""
 
 _V0_PREFIX: Final = b"\x12\x20"
 _V0_BYTES: Final = 34
@@ -45,7 +48,7 @@ _RAW_PREFIX: Final = bytes((1, RAW, SHA2_256, 32))
 _DAG_PB_PREFIX: Final = bytes((1, DAG_PB, SHA2_256, 32))
 _LIFT: Final = bytes((1, DAG_PB))
 _PEER_PREFIX: Final = bytes.fromhex("002408011220")
-"""Identity multihash of a libp2p PublicKey message: type Ed25519, 32 bytes."""
+"""The start of a peer id: an identity multihash of a libp2p PublicKey message with a 32-byte Ed25519 key."""
 
 _HASHES: Final[Mapping[int, tuple[int, Callable[[bytes], bytes]]]] = {
     SHA2_256: (32, lambda data: hashlib.sha256(data).digest()),
@@ -56,22 +59,24 @@ _HASHES: Final[Mapping[int, tuple[int, Callable[[bytes], bytes]]]] = {
 
 
 def make(codec: int, data: bytes) -> bytes:
-    """CIDv1 sha2-256 of `data`: 36 bytes for the codecs in this module."""
+    """Return the sha2-256 CIDv1 of `data`, which has 36 bytes for a one-byte codec."""
     return b"\x01" + varint.encode(codec) + _V0_PREFIX + hashlib.sha256(data).digest()
 
 
 def make_v0(data: bytes) -> bytes:
-    """CIDv0 of a dag-pb block: 34 bytes."""
+    """Return the 34-byte CIDv0 of a dag-pb block."""
     return _V0_PREFIX + hashlib.sha256(data).digest()
 
 
 def raw_key(digest: bytes) -> bytes:
-    """Key of the raw block with this sha2-256 digest."""
+    """Return the key of the raw block with this sha2-256 digest."""
     return _RAW_PREFIX + digest
 
 
 def make_like(prefix: bytes, data: bytes) -> bytes:
-    """Key of `data` by the codec and hash of a prefix: a CID without its digest, as Bitswap sends it. Raises DagError."""
+    """Return the key of `data` under a prefix, which is a CID without its digest as Bitswap sends it. Raises
+    DagError.
+    """
     if prefix == _V0_PREFIX or prefix == b"\0" + _LIFT[1:] + _V0_PREFIX:
         prefix = _DAG_PB_PREFIX
     _, code, start, length = _header(prefix, 0)
@@ -82,7 +87,7 @@ def make_like(prefix: bytes, data: bytes) -> bytes:
 
 
 def read(buffer: bytes | bytearray | memoryview, offset: int = 0) -> tuple[bytes, int]:
-    """(binary CID, offset behind it). Raises DagError (a ValueError) on anything that is no CID."""
+    """Read a binary CID at `offset`, and return it with the offset after it. Raises DagError, a ValueError."""
     if bytes(buffer[offset : offset + 2]) == _V0_PREFIX:
         end = offset + _V0_BYTES
     else:
@@ -94,7 +99,7 @@ def read(buffer: bytes | bytearray | memoryview, offset: int = 0) -> tuple[bytes
 
 
 def parse(text: str) -> bytes:
-    """Binary CID of any multibase text or of a CIDv0 (`Qm…`). Raises ValueError."""
+    """Parse a CID in any multibase, or a CIDv0 (`Qm…`), to its binary form. Raises ValueError."""
     if len(text) > TEXT_CHARS_MAX:
         raise DagError(f"a CID has at most {TEXT_CHARS_MAX} characters, this has {len(text)}")
     try:
@@ -108,12 +113,15 @@ def parse(text: str) -> bytes:
 
 
 def from_address(text: str) -> str:
-    """`CID/path` of `/ipfs/CID/path` or `ipfs://CID/path`; anything else as it is. A `pathlib.Path` has taken one slash away."""
+    """Strip `/ipfs/` or `ipfs://` from the start of an address, and a trailing slash.
+
+    `ipfs:/` is accepted too, because `pathlib.Path` collapses the two slashes.
+    """
     return re.sub("^(ipfs:/+|/ipfs/)", "", text).removesuffix("/")
 
 
 def to_text(cid: bytes) -> str:
-    """v0 as base58btc `Qm…`, v1 as base32 `baf…`."""
+    """Format a CIDv0 as base58btc (`Qm…`), and a CIDv1 as base32 (`baf…`)."""
     if is_v0(cid):
         return base58.encode(cid)
     return "b" + base64.b32encode(cid).decode("ascii").rstrip("=").lower()
@@ -124,19 +132,19 @@ def is_v0(cid: bytes) -> bool:
 
 
 def to_key(cid: bytes) -> bytes:
-    """The CIDv1 that a block is known by: a CIDv0 is lifted to v1 dag-pb."""
+    """Return the CIDv1 that a block is known by. A CIDv0 becomes v1 dag-pb."""
     return _LIFT + cid if is_v0(cid) else cid
 
 
 def to_v0(cid: bytes) -> bytes | None:
-    """The CIDv0 of the same block; None where there is none."""
+    """Return the CIDv0 of the same block, or None if it has none."""
     if is_v0(cid):
         return cid
     return cid[2:] if cid.startswith(_DAG_PB_PREFIX) and len(cid) == _V0_BYTES + 2 else None
 
 
 def codec_of(cid: bytes) -> int:
-    """RAW, DAG_PB, DAG_CBOR or any other number. Raises ValueError."""
+    """Return a CID's codec, such as RAW or DAG_PB. Raises ValueError."""
     if cid.startswith(_RAW_PREFIX):
         return RAW
     if cid.startswith((_DAG_PB_PREFIX, _V0_PREFIX)):
@@ -145,7 +153,7 @@ def codec_of(cid: bytes) -> int:
 
 
 def short_key(key: bytes) -> int:
-    """The first 8 bytes of the digest of a key: by that number nodes plan blocks and ask each other about them."""
+    """Return the first 8 bytes of a key's digest as an integer. Plans and requests between nodes use this number."""
     if key.startswith((_RAW_PREFIX, _DAG_PB_PREFIX)):
         return int.from_bytes(key[4:12], "big")
     start = len(head(key))
@@ -153,24 +161,24 @@ def short_key(key: bytes) -> int:
 
 
 def multihash(cid: bytes) -> bytes:
-    """Hash and digest without version and codec: how DHTs know a block."""
+    """Return a CID without its version and codec, which is how DHTs identify a block."""
     _, at = varint.decode(to_key(cid), 0)
     _, at = varint.decode(to_key(cid), at)
     return to_key(cid)[at:]
 
 
 def head(key: bytes) -> bytes:
-    """What stands before the digest of a key: version, codec, hash and length."""
+    """Return the bytes of a key before its digest: version, codec, hash function and length."""
     return to_key(key)[: _header(to_key(key), 0)[2]]
 
 
 def short_keys(keys: Iterable[bytes]) -> Keys:
-    """`short_key` of each, in their order."""
+    """Return an array with the `short_key` of each key, in order."""
     return np.fromiter(map(short_key, keys), dtype=np.uint64)
 
 
 def identity_data(cid: bytes) -> bytes | None:
-    """The bytes inside an identity CID, or None for every other CID. Such blocks exist nowhere but in their CID."""
+    """Return the block inside an identity CID, or None for any other CID. Such blocks are never stored."""
     if cid.startswith((_RAW_PREFIX, _DAG_PB_PREFIX, _V0_PREFIX)):
         return None
     _, code, start, length = _header(cid, 0)
@@ -178,7 +186,7 @@ def identity_data(cid: bytes) -> bytes | None:
 
 
 def is_hash(cid: bytes) -> bool:
-    """Whether it is a whole CID, of a block that can be stored and checked: by a hash that we know, not by its bytes."""
+    """Tell whether `cid` is a complete CID with a known hash function, so that its block can be stored and checked."""
     if len(cid) == _V0_BYTES + 2 and cid.startswith((_RAW_PREFIX, _DAG_PB_PREFIX)):
         return True
     try:
@@ -189,7 +197,7 @@ def is_hash(cid: bytes) -> bool:
 
 
 def verify(key: bytes, data: bytes) -> bool:
-    """Whether `data` hashes to `key`. False for a hash that we do not know, or a truncated one; never raises."""
+    """Tell whether `data` hashes to `key`. An unknown or truncated hash gives False; this never raises."""
     if key.startswith((_RAW_PREFIX, _DAG_PB_PREFIX)):
         return hashlib.sha256(data).digest() == key[4:]
     try:
@@ -204,12 +212,12 @@ def verify(key: bytes, data: bytes) -> bool:
 
 
 def peer_id(node_id: bytes) -> str:
-    """The libp2p peer id of an Ed25519 public key: `12D3KooW…`."""
+    """Return the libp2p peer id (`12D3KooW…`) of an Ed25519 public key."""
     return base58.encode(_PEER_PREFIX + node_id)
 
 
 def parse_peer_id(text: str) -> bytes:
-    """The 32-byte Ed25519 key in a peer id, written as base58btc or as a CID. Raises ValueError."""
+    """Return the 32-byte Ed25519 key in a peer id that is written in base58btc or as a CID. Raises ValueError."""
     try:
         binary = base58.decode(text) if text.startswith("1") else _peer_multihash(parse(text))
     except ValueError as error:
@@ -220,7 +228,7 @@ def parse_peer_id(text: str) -> bytes:
 
 
 def _header(buffer: bytes | bytearray | memoryview, offset: int) -> tuple[int, int, int, int]:
-    """Of a CIDv1: (codec, hash code, offset of the digest, length of the digest)."""
+    """Return a CIDv1's codec, hash code, digest offset and digest length."""
     version, at = varint.decode_shortest(buffer, offset)
     if version != 1:
         raise DagError(f"CID version {version} is not known")

@@ -1,9 +1,9 @@
-"""DAG-CBOR documents: read a stranger's, write our own. https://ipld.io/specs/codecs/dag-cbor/spec/
+"""Decodes untrusted DAG-CBOR documents and encodes our own: https://ipld.io/specs/codecs/dag-cbor/spec/.
 
-The reader is our own because a general one turns a stranger's tags into dates, regular expressions and shared references,
-which grow without end when they are written out. Wide numbers and unsorted keys, which older writers made, are read; what
-could be understood in two ways (a key that comes twice, lengths left open) or is no IPLD is refused. What nodes write for each
-other is a stricter subset, see `decode_plain`.
+A general CBOR library is not used, because it turns tags into dates, regular expressions and shared references, which
+can grow without bound when written out. Over-wide numbers and unsorted keys from older writers are accepted. Ambiguous
+input (duplicate keys, indefinite lengths) and values outside IPLD are refused. Messages between nodes use a stricter
+subset; see `decode_plain`.
 """
 
 from __future__ import annotations
@@ -25,17 +25,17 @@ _SMALLEST: Final = {24: 24, 25: 1 << 8, 26: 1 << 16, 27: 1 << 32}
 
 
 def decode(block: bytes) -> Value:
-    """Raises DagError."""
+    """Decode a DAG-CBOR block. Raises DagError."""
     return _decode(block, _Reader(block, VALUES_MAX - 1, is_plain=False), DEPTH_MAX)
 
 
 def decode_plain(data: bytes, depth_max: int, values_max: int) -> Any:
-    """Of integers, bytes, text, lists, bool and null alone, in the one encoding that each value has. Raises DagError."""
+    """Decode only integers, bytes, text, lists, booleans and null, each in its canonical form. Raises DagError."""
     return _decode(data, _Reader(data, values_max, is_plain=True), depth_max)
 
 
 def links(block: bytes) -> Iterator[bytes]:
-    """The CIDs in a document of any size, in their order, in little memory. Raises DagError where it cannot be read on."""
+    """Yield the CIDs in a document of any size, in order and in little memory. Raises DagError at malformed data."""
     at, due = 0, 1
     while due:
         major, low, number, at = _head(block, at)
@@ -56,7 +56,7 @@ def links(block: bytes) -> Iterator[bytes]:
 
 
 def encode(value: Value, depth: int = 0) -> bytes:
-    """The one form of it: shortest heads, floats of 64 bits, keys by length and then by bytes."""
+    """Encode a value canonically: shortest heads, 64-bit floats, and keys sorted by length and then by bytes."""
     check_depth(depth)
     if isinstance(value, bool) or value is None:
         return {False: b"\xf4", True: b"\xf5", None: b"\xf6"}[value]
@@ -88,7 +88,9 @@ def _decode(block: bytes, reader: _Reader, depth_max: int) -> Value:
 
 
 class _Reader:
-    """Sync bodies have thousands of small values: for them `value` calls nothing but itself where it can."""
+    """A recursive decoder. `value` inlines the common cases, since anti-entropy messages have thousands of small
+    values.
+    """
 
     __slots__ = ("at", "data", "is_plain", "values_left")
 
@@ -99,11 +101,11 @@ class _Reader:
         self.is_plain = is_plain
 
     def value(self, depth: int) -> Value:
-        """The next one, which may be nested so deep."""
+        """Decode the next value, which may be nested `depth` levels deep."""
         data, at = self.data, self.at
         if at >= len(data):
             raise DagError("the document is cut off")
-        major, number = data[at] >> 5, data[at] & 31  # names of the module would cost a tenth here
+        major, number = data[at] >> 5, data[at] & 31  # literals, since named constants are a tenth slower here
         self.at = at + 1
         if major == 7:
             return _SIMPLE[number] if number in _SIMPLE else self._float(number)
@@ -160,7 +162,7 @@ class _Reader:
 
 
 def _head(block: bytes, at: int) -> tuple[int, int, int, int]:
-    """(major type, the five bits behind it, the number that they or the next bytes make, offset behind that)."""
+    """Decode an item's head. Return its major type, its low five bits, its argument and the offset after it."""
     if at >= len(block):
         raise DagError("the document is cut off")
     major, low = block[at] >> 5, block[at] & 31

@@ -1,6 +1,6 @@
-"""DAG-JSON documents: read a stranger's, write our own. https://ipld.io/specs/codecs/dag-json/spec/
+"""Decodes untrusted DAG-JSON documents and encodes our own: https://ipld.io/specs/codecs/dag-json/spec/.
 
-Plain JSON is read here as well: then `{"/": …}` is a map like any other, and there are no links and no bytes.
+`document.py` also decodes plain JSON with this module. There `{"/": …}` is an ordinary map, not a link or bytes.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _STRINGS: Final = re.compile(rb'"(?:[^"\\]++|\\.)*+"', re.DOTALL)
 
 
 def decode(block: bytes, *, is_plain: bool = False) -> Value:
-    """Raises DagError."""
+    """Decode a DAG-JSON block, or with `is_plain` a plain JSON block. Raises DagError."""
     _check_size(block)
     try:
         found = json.loads(block.decode("utf-8"), parse_constant=_refuse_constant, object_pairs_hook=_map)
@@ -33,7 +33,7 @@ def decode(block: bytes, *, is_plain: bool = False) -> Value:
 
 
 def encode(value: Value) -> bytes:
-    """Without spaces, keys by their characters. Raises DagError for a map that would be read as a link."""
+    """Encode a value without spaces and with sorted keys. Raises DagError for a map that would be read as a link."""
     plain = _to_json(value, 0)
     return json.dumps(plain, ensure_ascii=False, separators=(",", ":"), sort_keys=True, allow_nan=False).encode("utf-8")
 
@@ -58,7 +58,7 @@ def _value(value: Any, depth: int, budget: Budget, is_plain: bool) -> Value:
 
 
 def _special(value: Any) -> Value:
-    """`{"/": "CID"}` is a link, `{"/": {"bytes": "…"}}` are bytes."""
+    """Decode the value of a lone "/" key: `{"/": "CID"}` is a link, and `{"/": {"bytes": "…"}}` is bytes."""
     if isinstance(value, str):
         return Link(cids.parse(value))
     if isinstance(value, dict) and set(value) == {"bytes"} and isinstance(value["bytes"], str):
@@ -71,7 +71,10 @@ def _special(value: Any) -> Value:
 
 
 def _check_size(block: bytes) -> None:
-    """Before 2 MiB of brackets take 50 in memory: there are at most as many commas, and as many brackets, as values."""
+    """Refuse a document with too many values before parsing it, since 2 MiB of brackets would take 50 MiB of memory.
+
+    A document has at most one comma and one opening bracket for each value.
+    """
     if len(block) > 2 * VALUES_MAX:
         rest = _STRINGS.sub(b"", block)
         if rest.count(b",") + rest.count(b"[") + rest.count(b"{") > 2 * VALUES_MAX:
@@ -86,7 +89,7 @@ def _map(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 
 
 def _text(value: str) -> str:
-    r"""Half of a pair of surrogates can be written in JSON (`"\ud800"`) and is no text."""
+    """Return a string unless it has a lone surrogate, which JSON can express but Unicode forbids."""
     try:
         value.encode("utf-8")
     except UnicodeEncodeError:

@@ -1,4 +1,7 @@
-"""Building one directory from its entries: a single block, or a HAMT above the profile's threshold."""
+"""Builds the UnixFS blocks of one directory from its entries.
+
+A small directory is a single block. Above the profile's threshold it is sharded as a HAMT by `hamt.py`.
+"""
 
 from __future__ import annotations
 
@@ -13,12 +16,14 @@ from ralnode.dag.pb import Link
 from ralnode.dag.profile import HamtRule, Profile
 
 NAME_BYTES_MAX: Final = 1024
-"""File systems allow 255; bounds what a hostile upload may put into one link."""
+"""The longest entry name, as a bound on hostile uploads. File systems allow only 255 bytes."""
 
 
 def build_directory(profile: Profile, entries: Iterable[Link], content_bytes: int) -> tuple[Built, list[Block]]:
-    """A directory of `entries` in any order; its blocks, children before parents. Raises DagError for names that no
-    directory may have: empty, `.`, `..`, with a slash or NUL, doubled, too long."""
+    """Build a directory from entries in any order. Return its root and its blocks, children before parents.
+
+    Raises DagError for a duplicate name, or a name that `check_name` refuses.
+    """
     links = sorted(entries, key=lambda link: link.name)
     for index, link in enumerate(links):
         check_name(link.name)
@@ -33,7 +38,7 @@ def build_directory(profile: Profile, entries: Iterable[Link], content_bytes: in
 
 
 def check_name(name: bytes) -> None:
-    """Raises DagError for a name that cannot be an entry's."""
+    """Raise DagError for an entry name that is empty, `.`, `..` or too long, or that has a slash or NUL."""
     if name in (b"", b".", b"..") or b"/" in name or b"\0" in name or len(name) > NAME_BYTES_MAX:
         raise DagError(f"{name[:80]!r} cannot be the name of an entry")
 

@@ -1,4 +1,7 @@
-"""Blocks that are documents, not files: read by their codec, their links, and the way of a path through them."""
+"""Handles blocks that are IPLD documents (CBOR or JSON) instead of files.
+
+It decodes them by codec, lists their links, and follows a path through them, for `path.py` and `carplan.py`.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ _INDEX_CHARS_MAX: Final = 9
 
 
 def decode(codec: int, block: bytes) -> Value:
-    """Of DAG-CBOR, DAG-JSON, or plain CBOR and JSON as far as they have nothing that IPLD has not. Raises DagError."""
+    """Decode DAG-CBOR, DAG-JSON, or plain CBOR or JSON that stays within IPLD's data model. Raises DagError."""
     if codec in (cids.DAG_CBOR, cids.CBOR):
         return dagcbor.decode(block)
     if codec in (cids.DAG_JSON, cids.JSON):
@@ -26,15 +29,17 @@ def decode(codec: int, block: bytes) -> Value:
 
 
 def links(codec: int, block: bytes) -> Iterator[bytes]:
-    """CIDs in the order in which they stand there, repeats as well; `codec` is one of LINKED. Raises DagError."""
+    """Yield a document's CIDs in order, including repeats. `codec` is one of LINKED. Raises DagError."""
     if codec == cids.DAG_CBOR:
         return dagcbor.links(block)
     return _links(decode(codec, block))
 
 
 def enter(value: Value, names: deque[bytes]) -> bytes | None:
-    """The first link on the path, or None when the path ends inside of the document. Takes the names that led there.
-    Raises PathError."""
+    """Follow a path into a document, and return the CID of the first link, or None if the path ends before any link.
+
+    The names that were followed are removed from `names`. Raises PathError.
+    """
     while not isinstance(value, Link):
         if not names:
             return None

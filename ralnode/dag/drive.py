@@ -1,7 +1,6 @@
-"""Drives walks with blocks that have to be waited for, and reads files with them.
+"""Runs walks (see walk.py) under asyncio, and streams the bytes of files with them.
 
-The only module of this package that knows asyncio: decoding is done in threads. It does no IO either; blocks come from the
-caller's `Get`.
+Blocks come from the caller's asynchronous `Get`, so this module does no IO itself. It decodes large blocks in threads.
 """
 
 from __future__ import annotations
@@ -20,16 +19,16 @@ from ralnode.dag.walk import Blocks, Need, Walk
 
 T = TypeVar("T")
 Get: TypeAlias = Callable[[Sequence[bytes]], Awaitable[Sequence[bytes | None]]]
-"""Keys to verified blocks in the same order, None for one that is not available."""
+"""A function that returns the verified blocks for some keys, in order, with None for each unavailable block."""
 
 _INLINE_BYTES: Final = 4096
-"""Blocks that are decoded on the event loop: a thread would take longer than the 0.1 ms that they need."""
+"""The most bytes to decode on the event loop. They need 0.1 ms, which is less than a switch to a thread."""
 _PIECE_BYTES_MIN: Final = 64 * KIB
-"""What a small leaf counts for in a window, so that one of 8 MiB has at most 128 of them."""
+"""The least size that a leaf counts for in a window, so that a window of 8 MiB has at most 128 leaves."""
 
 
 async def drive(walk: Walk[T], get: Get) -> T:
-    """Runs a walk to its end. Raises what the walk or `get` raises."""
+    """Run a walk to its end and return its result. Errors of the walk and of `get` propagate."""
     blocks: Blocks | None = None
     while True:
         done, value = await _step(walk, blocks)
@@ -39,7 +38,7 @@ async def drive(walk: Walk[T], get: Get) -> T:
 
 
 async def stream(walk: Generator[Need | T, Blocks, None], get: Get) -> AsyncGenerator[T, None]:
-    """Runs a walk that yields results between its needs."""
+    """Run a walk that yields results as well as `Need`s, and yield those results."""
     blocks: Blocks | None = None
     while True:
         done, value = await _step(walk, blocks)
@@ -55,8 +54,11 @@ async def stream(walk: Generator[Need | T, Blocks, None], get: Get) -> AsyncGene
 async def read_file(
     found: Resolved, offset: int, length: int, get: Get, window_bytes: int
 ) -> AsyncGenerator[bytes, None]:
-    """The bytes of an opened file in order. One window is fetched while the one before it is handed out, so two are in
-    memory. Close it (`aclosing`) to end a fetch that is under way. Raises DagError, and what `get` raises."""
+    """Yield a range of an opened file's bytes in order. Raises DagError, and errors of `get`.
+
+    The next window of leaves is fetched while the current one is yielded, so two are in memory. Close the generator
+    (`aclosing`) to cancel a running fetch.
+    """
     under_way: asyncio.Task[list[bytes]] | None = None
     try:
         async for window in _windows(stream(read_range(found.cid, found.node, offset, length), get), window_bytes):
@@ -72,7 +74,7 @@ async def read_file(
 
 
 async def _windows(batches: AsyncIterator[Pieces], window_bytes: int) -> AsyncIterator[list[Piece]]:
-    """Pieces gathered to what is fetched at one time."""
+    """Group pieces into windows of about `window_bytes`, each of which is fetched in one call."""
     window: list[Piece] = []
     size = 0
     async for batch in batches:
@@ -97,7 +99,7 @@ async def _contents(window: Sequence[Piece], get: Get) -> list[bytes]:
 
 
 def _cut(piece: Piece, key: bytes, block: bytes | None) -> bytes:
-    """The part of the leaf's content. Raises DagError when a parent has lied about its size."""
+    """Return a piece's part of its leaf's content. Raises DagError if the leaf's parent states a wrong size."""
     if block is None:
         raise MissingBlockError(key)
     content = leaf_content(key, block)
@@ -113,7 +115,7 @@ async def _step(walk: Generator[Any, Blocks, Any], blocks: Blocks | None) -> tup
 
 
 def _advance(walk: Generator[Any, Blocks, Any], blocks: Blocks | None) -> tuple[bool, Any]:
-    """(whether it has ended, what it yields or returns). A StopIteration must not leave a thread."""
+    """Resume a walk. Return whether it has ended, and its value, because a StopIteration must not leave a thread."""
     try:
         return False, next(walk) if blocks is None else walk.send(blocks)
     except StopIteration as end:

@@ -1,12 +1,12 @@
-"""What can be wrong with the bytes of a DAG. All of it is a ValueError: the bytes are at fault."""
+"""The errors that the package `ralnode.dag` raises for malformed or incomplete data. All of them are ValueErrors."""
 
 
 class DagError(ValueError):
-    """The bytes are not what their format, or the node that links to them, says."""
+    """Bytes violate their format, or contradict the node that links to them."""
 
 
 class MissingBlockError(DagError):
-    """The walk cannot go on without the block `key`, and it was not handed in."""
+    """A walk needs the block `key`, and its caller could not supply it."""
 
     def __init__(self, key: bytes) -> None:
         super().__init__(f"block {key.hex()} is missing")

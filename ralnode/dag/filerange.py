@@ -1,5 +1,8 @@
-"""Reading a byte range of a file in order: which leaves, and which bytes of their content. Only the nodes on the way to
-the range are asked for. Leaves themselves are not: the reader fetches those, several at once."""
+"""Maps a byte range of a UnixFS file to the leaves that hold it, in order.
+
+`read_range` is a walk (see walk.py) that asks only for the interior nodes on the way to the range. It yields the leaves
+as `Piece`s, which `drive.read_file` then fetches several at a time.
+"""
 
 from __future__ import annotations
 
@@ -17,8 +20,11 @@ _BATCH_COUNT: Final = 256
 
 
 class Piece(NamedTuple):
-    """Bytes `start` to `stop - 1` of the content of the leaf `key`, or of `data` when there is no key.
-    `content_bytes`: all that the leaf must contain (check it: a parent may lie); `block_bytes`: about its stored size."""
+    """The bytes from `start` to `stop - 1` of the content of the leaf `key`, or of `data` if there is no key.
+
+    `content_bytes` is the size of the leaf's whole content according to its parent, which the reader must check.
+    `block_bytes` estimates the size of the leaf's block.
+    """
 
     key: bytes | None
     start: int
@@ -29,18 +35,20 @@ class Piece(NamedTuple):
 
 
 class Pieces(NamedTuple):
-    """At most 256 of them, in the order of the file."""
+    """A batch of about 256 pieces at most, in the order of the file."""
 
     pieces: list[Piece]
 
 
 Reading: TypeAlias = Generator[Need | Pieces, Blocks, None]
-"""Yields `Need` (send the blocks) and `Pieces` (send anything) in turn."""
+"""A walk that yields `Need`s, to be answered with blocks, and `Pieces`, to be answered with anything."""
 
 
 def read_range(cid: bytes, node: FsNode, offset: int, length: int) -> Reading:
-    """The pieces of [offset, offset + length) of the opened file, cut off at its end. Raises PathError if it is no file,
-    MissingBlockError, DagError."""
+    """Yield the pieces of [offset, offset + length) of an opened file, clipped to its end.
+
+    Raises PathError if the node is no file, MissingBlockError or DagError.
+    """
     if not node.is_file:
         raise PathError(f"a {node.kind.name.lower()} has no bytes to read")
     stop = min(node.size_bytes, offset + length)
@@ -64,7 +72,7 @@ def read_range(cid: bytes, node: FsNode, offset: int, length: int) -> Reading:
 
 
 class _Open:
-    """A file node whose content begins at `at` of the whole file; its links from `position` on are still to be read."""
+    """A cursor in one node of a file: the position of its next link, and the file offset at which that begins."""
 
     __slots__ = ("_at", "_node", "_position")
 
@@ -74,7 +82,7 @@ class _Open:
         self._position = -1
 
     def advance(self, offset: int, stop: int, batch: list[Piece]) -> Generator[Need | Pieces, Blocks, _Open | None]:
-        """Appends pieces to `batch` up to the next node that has to be opened, which is returned; None at the end."""
+        """Append pieces to `batch` until a child is an interior node, and return that child, or None at the end."""
         if self._position < 0:
             self._position = 0
             data = self._node.data
@@ -106,7 +114,7 @@ class _Open:
 def _append(
     batch: list[Piece], key: bytes | None, begin: int, size: int, offset: int, stop: int, block_bytes: int, data: bytes
 ) -> None:
-    """The part of a leaf at `begin` that lies in [offset, stop), if any."""
+    """Append the part of a leaf at file offset `begin` that lies in [offset, stop), if there is any."""
     first, last = max(offset - begin, 0), min(stop - begin, size)
     if first < last:
         batch.append(Piece(key, first, last, size, block_bytes, data))

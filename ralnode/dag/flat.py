@@ -1,4 +1,8 @@
-"""The leaves of the commonest kind of file, read from its root without a walk."""
+"""A fast path that lists the leaves of the commonest kind of file: one root block that links to raw leaves.
+
+It slices the keys out of the root at fixed offsets, and proves them right by encoding the block again. Other files need
+the general walk in walk.py.
+"""
 
 from __future__ import annotations
 
@@ -12,13 +16,14 @@ from ralnode.dag import pb, varint
 _CID_BYTES: Final = 36
 _RAW_PREFIX: Final = cids.raw_key(bytes(32))[:4]
 _FIRST_TSIZE_AT: Final = 4 + _CID_BYTES + 3
-"""Behind the tags and lengths of the link and its CID, the CID, the empty name, and the tag of the size."""
+"""The offset of the first link's size. Before it come two tags with lengths, the CID, the empty name and a tag."""
 
 
 def flat_leaves(block: bytes, leaf_count: int, size_bytes: int) -> tuple[list[bytes], int] | None:
-    """Return the keys of a file's leaves, and the size of all but the last, which may be smaller.
+    """Return the keys of a file's leaves, and the size of each leaf but the last, which may be smaller.
 
-    None unless the block is, byte for byte, what `FileBuilder` makes of so many raw SHA-256 leaves of this total size.
+    Return None unless the block is exactly what `FileBuilder` makes of `leaf_count` raw SHA-256 leaves of this total
+    size.
     """
     if leaf_count < 2 or len(block) < leaf_count * _FIRST_TSIZE_AT + leaf_count:
         return None

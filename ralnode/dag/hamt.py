@@ -1,7 +1,7 @@
-"""HAMT directories: where a name lies, and building the shards of a directory that is too large for one block.
+"""Hashes names to slots and builds the shards of a HAMT, the hash trie in which UnixFS stores a large directory.
 
-Hash: murmur3-x64-128, its first 64 bits big-endian, log2(fanout) bits a level from the top. (The specification's words
-about "least significant bits first" mean the same; the IPIP-499 vectors settle it.)
+The hash is the first 64 bits of murmur3-x64-128, big-endian. Each level uses log2(fanout) bits from the top. The
+specification's "least significant bits first" means the same, as the test vectors of IPIP-499 show.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ _HASH_BITS: Final = 64
 
 
 def name_hash(name: bytes) -> int:
-    """64 bits; the top ones choose the slot in the root shard."""
+    """Return the 64-bit hash of a name. Its top bits choose the slot in the root shard."""
     return int.from_bytes(mmh3.hash_bytes(name, 0, True)[:8], "little")
 
 
 def slot(name_hash_value: int, depth: int, fanout: int) -> int:
-    """Number of the slot at `depth` (root 0). Raises DagError below the last bit of the hash."""
+    """Return a hash's slot at `depth`, where the root is 0. Raises DagError if the hash has no bits left."""
     bits = fanout.bit_length() - 1
     shift = _HASH_BITS - bits * (depth + 1)
     if shift < 0:
@@ -37,12 +37,12 @@ def slot(name_hash_value: int, depth: int, fanout: int) -> int:
 
 
 def prefix_chars(fanout: int) -> int:
-    """Hexadecimal digits in front of every link name."""
+    """Return the number of hexadecimal digits of the slot number that begins each link name."""
     return len(f"{fanout - 1:X}")
 
 
 def build_shards(profile: Profile, entries: Sequence[Link], blocks: list[Block]) -> Built:
-    """The HAMT of all `entries` (names distinct); appends its blocks, children before parents."""
+    """Build the HAMT of entries with distinct names. Append its blocks to `blocks`, children before parents."""
     hashed = [(name_hash(entry.name), entry) for entry in entries]
     return _build_shard(profile, hashed, 0, blocks)
 

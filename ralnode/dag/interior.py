@@ -1,7 +1,8 @@
-"""`InteriorVerifier`: checks a stream of a source's interior nodes, depth first, each once, as a peer sends it.
+"""Verifies the interior nodes of a content's DAG as a peer streams them, depth first and each once.
 
-Every block must hash to its key, have links, and be linked from one that came before. Memory: the nodes between the root
-and the present one. A peer can make us keep nothing that does not belong to the source.
+Every block must hash to its key, have links, and be linked from an earlier block. So a peer cannot make this node store
+a block that does not belong to the content. Only the nodes between the root and the current block stay decoded in
+memory.
 """
 
 from __future__ import annotations
@@ -14,7 +15,9 @@ from ralnode.dag.node import FsNode, open_node
 
 
 class InteriorVerifier:
-    """Feed with `add`; afterwards `count` and `size_bytes` are compared with the source's record by the caller."""
+    """The verifier of one stream. `add` each block, then compare `count` and `size_bytes` with the content's
+    `Source`.
+    """
 
     def __init__(self, root: bytes, interior_count: int) -> None:
         self.count = 0
@@ -22,11 +25,11 @@ class InteriorVerifier:
         self._expected = cids.to_key(root)
         self._count_max = interior_count
         self._stack: list[tuple[FsNode, int]] = []
-        """Open nodes with the position of the first link that has not been passed."""
+        """The open nodes, each with the position of its next link."""
         self._seen: set[bytes] = set()
 
     def add(self, block: Block) -> None:
-        """Raises DagError when the block is not the next that may come; it must not be stored then."""
+        """Accept the next block, or raise DagError if it may not come next. A refused block must not be stored."""
         key, data = block
         if not cids.verify(key, data):
             raise DagError(f"an interior node does not hash to its CID {cids.to_text(key)}")
@@ -42,7 +45,7 @@ class InteriorVerifier:
         self.size_bytes += len(data)
 
     def _follow(self, key: bytes) -> None:
-        """Moves on to the link to `key`, closing the nodes that have none."""
+        """Advance to the next link to `key`, closing the nodes that have no such link."""
         if not self.count:
             if key != self._expected:
                 raise DagError("the first interior node is not the root")
@@ -62,6 +65,7 @@ class InteriorVerifier:
         raise DagError(f"interior node {cids.to_text(key)} is not linked from one before it, or is out of order")
 
     def _push(self, node: FsNode) -> None:
+        """Open a node, unless its packed links show that it has only raw leaves below it."""
         if len(self._stack) >= DAG_DEPTH_MAX:
             raise DagError(f"interior nodes are more than {DAG_DEPTH_MAX} deep")
         if node.packed is None or cids.codec_of(node.packed.cids[: node.packed.width]) != cids.RAW:

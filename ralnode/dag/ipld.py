@@ -1,6 +1,7 @@
-"""The values of IPLD documents, whatever their codec: null, booleans, numbers, text, bytes, lists, maps and links.
+"""The IPLD data model (https://ipld.io/docs/data-model/): null, booleans, numbers, text, bytes, lists, maps and links.
 
-https://ipld.io/docs/data-model/. How they are written says dagcbor.py and dagjson.py; what is done with them, document.py.
+dagcbor.py and dagjson.py encode and decode these values within the limits set here. document.py follows paths through
+them.
 """
 
 from __future__ import annotations
@@ -12,9 +13,11 @@ from ralnode.dag import cid as cids
 from ralnode.dag.errors import DagError
 
 DEPTH_MAX: Final = 128
-"""Deep enough for people, and far from Python's own bound."""
+"""The deepest nesting: enough for real documents, and far below Python's recursion limit."""
 VALUES_MAX: Final = 1 << 18
-"""Of one document. A block of 2 MiB may have a million, in a hundred times its memory; nothing made for people has."""
+"""The most values in a document. A hostile 2 MiB block could hold a million, and take a hundred times its size in
+memory.
+"""
 INTEGER_MAX: Final = (1 << 64) - 1
 
 
@@ -27,7 +30,7 @@ Value: TypeAlias = Union[bool, int, float, str, bytes, Link, list["Value"], dict
 
 
 def read_link(data: bytes) -> Link:
-    """From bytes that are one CID and nothing else. Raises DagError."""
+    """Parse bytes that are exactly one CID. Raises DagError."""
     cid, end = cids.read(data)
     if end != len(data):
         raise DagError("a link has bytes behind its CID")
@@ -40,7 +43,7 @@ def check_depth(depth: int) -> None:
 
 
 class Budget:
-    """How many values a document may still have."""
+    """A count of the values that a document may still have. `take` raises DagError when it runs out."""
 
     __slots__ = ("_left",)
 

@@ -1,6 +1,7 @@
-"""`KeyList`: millions of block keys packed into one bytearray; `LeafKeys`: the leaves of a source, with their sizes.
+"""Compact lists for the millions of block keys that a walk over a large DAG collects.
 
-A list of `bytes` would take about 80 bytes for each 36-byte key, this takes 36 (and 4 for the size).
+`KeyList` packs keys into one bytearray, at 36 bytes a key where a list of `bytes` would take about 80. `LeafKeys` adds
+4 bytes for each leaf's size.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ _UNKNOWN: Final = 0xFFFFFFFF
 
 
 class KeyList(Sequence[bytes]):
-    """Append-only. Keys of other hashes than sha2-256 are longer; the first such key brings in an array of offsets."""
+    """An append-only list of keys. The first key that is not 36 bytes long makes it keep an array of offsets too."""
 
     __slots__ = ("_ends", "_packed")
 
@@ -69,18 +70,18 @@ class KeyList(Sequence[bytes]):
             self.append(key)
 
     def packed(self) -> bytes:
-        """Return all keys behind each other."""
+        """Return all keys, concatenated."""
         return bytes(self._packed)
 
     def extend_packed(self, packed: bytes | bytearray) -> None:
-        """Appends keys of 36 bytes that lie behind each other."""
+        """Append concatenated keys of 36 bytes each."""
         if self._ends is not None:
             first = len(self._packed) + KEY_BYTES
             self._ends.extend(range(first, first + len(packed), KEY_BYTES))
         self._packed += packed
 
     def short_keys(self, start: int = 0, stop: int | None = None) -> Keys:
-        """`cid.short_keys` of this part of the list, worked out at once."""
+        """Return the short keys of a slice of the list, computed in bulk."""
         stop = len(self) if stop is None else min(stop, len(self))
         if self._ends is not None:
             return cid.short_keys(self[start:stop])
@@ -98,14 +99,14 @@ class KeyList(Sequence[bytes]):
 
 
 class LeafKeys(Sequence[bytes]):
-    """Keys of a source's leaves in depth-first order, repeats counted, so that `leaves[i]` is leaf i of the source."""
+    """The keys and sizes of a DAG's leaves in depth-first order, with repeats, so that `leaves[i]` is leaf i."""
 
     __slots__ = ("_sizes", "keys", "total_bytes")
 
     def __init__(self) -> None:
         self.keys = KeyList()
         self.total_bytes = 0
-        """Sum of the known sizes."""
+        """The sum of the known sizes."""
         self._sizes = array("I")
 
     def __len__(self) -> int:
@@ -124,34 +125,34 @@ class LeafKeys(Sequence[bytes]):
         return iter(self.keys)
 
     def size(self, index: int) -> int | None:
-        """Bytes of the block as stored, as the nodes above it say; None when they do not."""
+        """Return the size of a leaf's block as its parent states it, or None if it is unknown."""
         value = self._sizes[index]
         return None if value == _UNKNOWN else value
 
     def sizes(self) -> npt.NDArray[np.uint32]:
-        """Of all of them; BLOCK_BYTES_MAX for one that is unknown."""
+        """Return the sizes of all leaves, with BLOCK_BYTES_MAX for each unknown size."""
         sizes = np.array(self._sizes, dtype=np.uint32)
         return np.minimum(sizes, BLOCK_BYTES_MAX)
 
     def known_sizes(self) -> list[int]:
-        """Return the sizes, of leaves that all have one."""
+        """Return the sizes of all leaves. The caller must know that none of them is unknown."""
         return self._sizes.tolist()
 
     def append(self, key: bytes, size_bytes: int | None) -> None:
-        """A size that no block can have counts as unknown."""
+        """Append a leaf. A size that no block can have counts as unknown."""
         known = size_bytes is not None and 0 <= size_bytes <= BLOCK_BYTES_MAX
         self.keys.append(key)
         self._sizes.append(size_bytes if known and size_bytes is not None else _UNKNOWN)
         self.total_bytes += size_bytes if known and size_bytes is not None else 0
 
     def extend_known(self, packed: bytes, sizes: Sequence[int]) -> None:
-        """Append keys of 36 bytes that lie behind each other, with sizes that blocks can have."""
+        """Append concatenated keys of 36 bytes each, with sizes that the caller knows to be valid."""
         self.keys.extend_packed(packed)
         self._sizes.extend(sizes)
         self.total_bytes += sum(sizes)
 
     def extend_packed(self, packed: bytes, sizes: npt.NDArray[np.int64]) -> None:
-        """Appends keys of 36 bytes that lie behind each other, one size each."""
+        """Append concatenated keys of 36 bytes each, with their sizes. An impossible size counts as unknown."""
         known = (sizes >= 0) & (sizes <= BLOCK_BYTES_MAX)
         self.keys.extend_packed(packed)
         self._sizes.frombytes(np.where(known, sizes, _UNKNOWN).astype(np.uint32).tobytes())

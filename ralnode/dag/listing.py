@@ -1,4 +1,7 @@
-"""Listing a directory, basic or HAMT, in the order of the DAG, a batch at a time."""
+"""Lists a UnixFS directory, basic or sharded as a HAMT, in the order of its links.
+
+`list_directory` is a walk (see walk.py) that asks for shards as it reaches them, and yields the entries in batches.
+"""
 
 from __future__ import annotations
 
@@ -14,28 +17,28 @@ from ralnode.dag.unixfs import Kind
 from ralnode.dag.walk import Blocks, Need, is_sub_shard
 
 SHARDS_MAX = 1_000_000
-"""Of one directory: 10^8 entries. Bounds a hostile one whose shards contain no entries."""
+"""The most shards of one directory, enough for 10^8 entries. It bounds a hostile directory of empty shards."""
 
 
 class Entry(NamedTuple):
     name: bytes
     cid: bytes
     tsize: int
-    """Bytes of all blocks below, as the directory says."""
+    """The total size of the entry's blocks, as the directory states it."""
 
 
 class Entries(NamedTuple):
-    """Part of the listing, at most one node's worth."""
+    """A batch of entries, all from one node."""
 
     entries: list[Entry]
 
 
 Listing: TypeAlias = Generator[Need | Entries, Blocks, None]
-"""Yields `Need` (send the blocks) and `Entries` (send anything) in turn."""
+"""A walk that yields `Need`s, to be answered with blocks, and `Entries`, to be answered with anything."""
 
 
 def list_directory(node: FsNode) -> Listing:
-    """All entries of an opened directory. Raises PathError if it is none, MissingBlockError, DagError."""
+    """Yield all entries of an opened directory. Raises PathError if it is none, MissingBlockError or DagError."""
     if node.kind == Kind.DIRECTORY:
         yield Entries([Entry(link.name, link.cid, link.tsize) for link in node.links()])
         return
@@ -59,7 +62,7 @@ def list_directory(node: FsNode) -> Listing:
 
 
 def _entries_from(shard: FsNode, start: int) -> tuple[list[Entry], int]:
-    """Entries up to the next sub-shard, and the position of that."""
+    """Return the entries from `start` up to the next sub-shard, and the position at which they end."""
     width = hamt.prefix_chars(shard.fanout)
     entries: list[Entry] = []
     for position in range(start, min(shard.link_count, LINKS_PER_NODE_MAX)):

@@ -1,4 +1,8 @@
-"""`FsNode`: one block read as a piece of a file system, checked against every rule that needs no other block."""
+"""Decodes one block as a UnixFS node: a file or part of one, a directory, a HAMT shard or a symlink.
+
+`open_node` combines the decoders of pb.py and unixfs.py, and checks every rule that needs no other block. All walks
+read blocks through it.
+"""
 
 from __future__ import annotations
 
@@ -17,27 +21,29 @@ from ralnode.dag.pb import Link, PackedLinks
 from ralnode.dag.unixfs import Kind
 
 FANOUT_MAX: Final = 1024
-"""CVE-2023-23625: larger ones only serve to exhaust memory."""
+"""The largest HAMT fanout. Larger values only serve to exhaust memory (CVE-2023-23625)."""
 _NO_SIZES: Final[array[int]] = array("Q")
 
 
 @dataclass(frozen=True, slots=True)
 class FsNode:
+    """A decoded and checked UnixFS node. Use `link` and `links`, which hide the two forms of storing links."""
+
     kind: Kind
     data: bytes
-    """Of a file the content before its links, of a symlink the target."""
+    """A file's content before that of its links, or a symlink's target."""
     size_bytes: int
-    """Content of a file, all of it; 0 for anything else."""
+    """The size of all file content in and below this node; 0 for other kinds."""
     blocksizes: array[int]
     fanout: int
     packed: PackedLinks | None
-    """The links in columns, if they have that form."""
+    """The links in columns, if `pb.decode_packed` could read them."""
     listed: Sequence[Link]
-    """The links one by one, if they have not."""
+    """The links as a list, if `packed` is None."""
     mtime_ms: int = 0
-    """0: not said."""
+    """The time of modification; 0 if the node has none."""
     is_executable: bool = False
-    """A file whose owner may run it."""
+    """Whether this is a file that its owner may run."""
 
     @property
     def is_file(self) -> bool:
@@ -57,12 +63,12 @@ class FsNode:
         return map(self.link, range(self.link_count))
 
     def content_sizes(self) -> npt.NDArray[np.int64]:
-        """Content bytes below each link of a file."""
+        """Return the size of the content below each link of a file."""
         return np.frombuffer(self.blocksizes, np.uint64).astype(np.int64)
 
 
 def open_node(key: bytes, block: bytes) -> FsNode:
-    """Reads a raw or dag-pb block. Raises DagError when it is neither, or breaks a rule of UnixFS."""
+    """Decode a raw or dag-pb block. Raises DagError if it is neither, or breaks a rule of UnixFS."""
     codec = cids.codec_of(key)
     if codec == cids.RAW:
         return FsNode(Kind.FILE, block, len(block), _NO_SIZES, 0, None, ())
@@ -90,7 +96,7 @@ def open_node(key: bytes, block: bytes) -> FsNode:
 
 
 def leaf_content(key: bytes, block: bytes) -> bytes:
-    """The file content in a leaf. Raises DagError when the block is no leaf of a file."""
+    """Return the file content in a leaf. Raises DagError if the block is no leaf of a file."""
     if cids.codec_of(key) == cids.RAW:
         return block
     node = open_node(key, block)

@@ -1,5 +1,7 @@
-"""Resolving a path through directories, HAMTs and IPLD documents. Symlinks are not followed: what they mean is the caller's
-to say."""
+"""Resolves a path below a CID, through directories, HAMTs and IPLD documents.
+
+The functions that need blocks are walks (see walk.py). Symlinks are not followed; the caller decides what they mean.
+"""
 
 from __future__ import annotations
 
@@ -16,23 +18,27 @@ from ralnode.dag.walk import Need, Walk
 
 
 class Resolved(NamedTuple):
+    """A node together with its CID and its block."""
+
     cid: bytes
-    """As its parent links to it (version 0 or 1)."""
+    """The CID in the version (0 or 1) by which the parent links to it."""
     block: bytes
     node: FsNode
 
 
 class Crossing(NamedTuple):
-    """Of the first link on a path."""
+    """The result of following a path to its first link."""
 
     cid: bytes | None
-    """Where it leads; None when the path ends inside of a document."""
+    """The link's target; None if the path ends inside a document."""
     rest: list[bytes]
-    """The names behind it."""
+    """The names of the path that remain after the link."""
 
 
 def split_path(text: str) -> list[bytes]:
-    """The components of `a/b/c`; empty ones and `.` fall away, `..` goes up. Raises PathError when it leaves the root."""
+    """Split a path into names, dropping empty ones and `.`, and applying `..`. Raises PathError if it leaves the
+    root.
+    """
     parts: list[bytes] = []
     for part in text.split("/"):
         if part == "..":
@@ -45,7 +51,7 @@ def split_path(text: str) -> list[bytes]:
 
 
 def encode_name(text: str) -> bytes:
-    """A name as it stands in a DAG; bytes that are no UTF-8 come as surrogate escapes. Raises PathError."""
+    """Return a name's bytes in a DAG. Surrogate escapes stand for bytes that are not UTF-8. Raises PathError."""
     try:
         return text.encode("utf-8", "surrogateescape")
     except UnicodeEncodeError:
@@ -53,7 +59,7 @@ def encode_name(text: str) -> bytes:
 
 
 def resolve(root: bytes, path: list[bytes]) -> Walk[Resolved]:
-    """The file or directory at `path` below `root`. Raises PathError when there is nothing, MissingBlockError, DagError."""
+    """Return the node at `path` below `root`. Raises PathError if there is none, MissingBlockError or DagError."""
     found = yield from read_node(root)
     for depth, name in enumerate(path):
         shown = b"/".join(path[: depth + 1]).decode("utf-8", "replace")
@@ -62,8 +68,10 @@ def resolve(root: bytes, path: list[bytes]) -> Walk[Resolved]:
 
 
 def next_link(cid: bytes, path: list[bytes]) -> Walk[Crossing]:
-    """Goes along `path`, which is not empty, until it leaves the directory or document `cid`; reads nothing of what is
-    behind. Raises PathError, MissingBlockError, DagError."""
+    """Follow a non-empty path until it leaves the directory or document `cid`, without reading the link's target.
+
+    Raises PathError, MissingBlockError or DagError.
+    """
     codec = cids.codec_of(cid)
     if codec in document.LINKED:
         names = deque(path)
@@ -75,7 +83,7 @@ def next_link(cid: bytes, path: list[bytes]) -> Walk[Crossing]:
 
 
 def read_node(cid: bytes) -> Walk[Resolved]:
-    """One node, from its block or from inside its CID."""
+    """Fetch and decode one node. An identity CID needs no fetch."""
     block = yield from _read_block(cid)
     return Resolved(cid, block, open_node(cids.to_key(cid), block))
 
@@ -91,7 +99,7 @@ def _read_block(cid: bytes) -> Walk[bytes]:
 
 
 def _entry(node: FsNode, name: bytes, shown: str) -> Walk[bytes]:
-    """The CID of an entry of a directory."""
+    """Return the CID of a directory's entry. `shown` is the path for error messages."""
     if node.kind == Kind.DIRECTORY:
         link = next((link for link in node.links() if link.name == name), None)
     elif node.kind == Kind.SHARD:
@@ -104,7 +112,7 @@ def _entry(node: FsNode, name: bytes, shown: str) -> Walk[bytes]:
 
 
 def _look_up(shard: FsNode, name: bytes) -> Walk[Link | None]:
-    """The entry `name` of a HAMT directory."""
+    """Return the link to the entry `name` of a HAMT directory, or None."""
     value, depth = hamt.name_hash(name), 0
     while True:
         prefix = f"{hamt.slot(value, depth, shard.fanout):0{hamt.prefix_chars(shard.fanout)}X}".encode()

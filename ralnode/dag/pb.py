@@ -1,7 +1,8 @@
-"""dag-pb blocks: a list of links and some bytes. Encoding is canonical (links first); decoding takes both orders.
+"""Encodes and decodes dag-pb blocks, which hold links and some bytes: https://ipld.io/specs/codecs/dag-pb/spec/.
 
-Format: https://ipld.io/specs/codecs/dag-pb/spec/. `decode` is the reference; `decode_packed` gives the same answer for
-the nodes of files (thousands of links that differ only in their digest), a hundred times faster.
+Encoding is canonical, with the links first, and decoding accepts both orders. `decode` is the reference decoder.
+`decode_packed` gives the same result a hundred times faster for the nodes of files, whose many links differ only in
+digest and size.
 """
 
 from __future__ import annotations
@@ -25,14 +26,14 @@ _HASH: Final = 0x0A
 _NAME: Final = 0x12
 _TSIZE: Final = 0x18
 _RUNS_MAX: Final = 8
-"""A balanced node has two runs of equal links at most; more than a few, and the general decoder is as good."""
+"""The most runs for `decode_packed`. A balanced node has at most two, and with many `decode` is as fast."""
 _VARINT_WEIGHTS: Final = 128 ** np.arange(8, dtype=np.int64)
 
 _Bytes: TypeAlias = npt.NDArray[np.uint8]
 
 
 class Link(NamedTuple):
-    """`name` is empty inside files; `tsize` is a hint about the bytes of everything below, 0 when left out."""
+    """A link to a block. `name` is empty inside files. `tsize` is a hint of the linked DAG's total size, or 0."""
 
     cid: bytes
     name: bytes = b""
@@ -45,7 +46,7 @@ class Node(NamedTuple):
 
 
 class _Run(NamedTuple):
-    """Links of one form that follow each other: one row a CID."""
+    """Consecutive links of the same encoded form, with one row of `cids` for each link."""
 
     prefix: bytes
     cids: _Bytes
@@ -54,7 +55,9 @@ class _Run(NamedTuple):
 
 
 class PackedLinks(NamedTuple):
-    """Nameless links in columns: CIDs of `width` bytes behind each other, all with the same prefix."""
+    """A node with nameless links, in columns. `cids` concatenates CIDs of `width` bytes that all have the same
+    prefix.
+    """
 
     cids: bytes
     width: int
@@ -63,7 +66,7 @@ class PackedLinks(NamedTuple):
 
 
 def encode_link(link: Link) -> bytes:
-    """One link as it stands in a block. An empty name is written out (`12 00`), as every importer has always done."""
+    """Encode one link. An empty name is written out (`12 00`), as all IPFS importers do."""
     tsize = varint.encode(link.tsize)
     body = b"".join(
         (
@@ -81,30 +84,30 @@ def encode_link(link: Link) -> bytes:
 
 
 def link_size(cid_bytes: int, name_bytes: int, tsize: int) -> int:
-    """`len(encode_link(…))` without making it."""
+    """Return the length of an encoded link without encoding it."""
     body = 3 + varint.size(cid_bytes) + cid_bytes + varint.size(name_bytes) + name_bytes + varint.size(tsize)
     return 1 + varint.size(body) + body
 
 
 def encode(links: Iterable[Link], data: bytes) -> bytes:
-    """A block; the links stay in the order given."""
+    """Encode a block, keeping the links in the order given."""
     return b"".join((*map(encode_link, links), b"\x0a", varint.encode(len(data)), data))
 
 
 def encode_nameless(links: Iterable[tuple[bytes, int]], data: bytes) -> bytes:
-    """As `encode`, for the links of a file: (CID, tsize)."""
+    """Encode a file's node as `encode` would, from pairs of CID and tsize."""
     return b"".join([cid.join(around_cid(len(cid), tsize)) for cid, tsize in links]) + encode((), data)
 
 
 @lru_cache(maxsize=256)
 def around_cid(cid_bytes: int, tsize: int) -> tuple[bytes, bytes]:
-    """Return what stands before and behind the CID in a link without a name."""
+    """Return the bytes before and after the CID in an encoded link without a name."""
     behind = b"\x12\x00\x18" + varint.encode(tsize)
     return encode_link(Link(bytes(cid_bytes), b"", tsize))[: -cid_bytes - len(behind)], behind
 
 
 def decode(block: bytes) -> Node:
-    """Raises DagError on anything but a well-formed dag-pb block of allowed size."""
+    """Decode a dag-pb block. Raises DagError if it is malformed or too large."""
     if len(block) > BLOCK_BYTES_MAX:
         raise DagError(f"a dag-pb block of {len(block)} bytes is larger than {BLOCK_BYTES_MAX}")
     links: list[Link] = []
@@ -126,8 +129,10 @@ def decode(block: bytes) -> Node:
 
 
 def decode_packed(block: bytes) -> PackedLinks | None:
-    """The same as `decode` in columns, or None when the block has another shape than a file's node (no fault by itself).
-    Raises DagError only where `decode` does."""
+    """Decode a file's node into columns, or return None for a block of another shape, which may still be valid.
+
+    This raises DagError only where `decode` would.
+    """
     columns: list[_Run] = []
     at = 0
     while at < len(block) and block[at] == _LINKS:
@@ -146,7 +151,7 @@ def decode_packed(block: bytes) -> PackedLinks | None:
 
 
 def _field(block: bytes, at: int) -> tuple[int, int]:
-    """(start, end) of a length-delimited field whose length stands at `at`."""
+    """Return the start and end of a length-delimited field whose length is at `at`."""
     length, start = varint.decode(block, at)
     if start + length > len(block):
         raise DagError("a dag-pb field is cut off")
@@ -175,7 +180,7 @@ def _decode_link(block: bytes, at: int, end: int) -> Link:
 
 
 def _equal_links(block: bytes, at: int) -> _Run | None:
-    """The run of links from `at` on that have the first one's form."""
+    """Return the run of links from `at` on that have the first link's form, or None if that form is unusual."""
     head = bytes(block[at : at + 8])
     if (
         len(head) < 8
@@ -208,7 +213,7 @@ def _run_pattern(head: bytes, has_name: bool, tsize_bytes: int) -> re.Pattern[by
 
 
 def _only_data(block: bytes, at: int) -> bytes | None:
-    """The Data field, if it is all that stands from `at` on."""
+    """Return the Data field if nothing else follows `at`, and otherwise None."""
     if at == len(block):
         return b""
     if block[at] != _DATA:

@@ -1,4 +1,8 @@
-"""`Profile`: everything that decides which CID a file or folder gets. Named ones are IPIP-499's."""
+"""A `Profile` holds all the parameters of ingest that decide which CID a file or folder gets.
+
+The `unixfs-*` profiles are those of IPIP-499, so other IPFS tools compute the same CIDs. The `poc-*` profiles reproduce
+the CIDs of ralnode's proof of concept.
+"""
 
 from __future__ import annotations
 
@@ -11,24 +15,24 @@ from ralnode.api.limits import BLOCK_BYTES_MAX, KIB, MIB
 from ralnode.dag.errors import DagError
 
 _LINK_BYTES: Final = 80
-"""Upper bound of one link with its blocksize in a file's node."""
+"""An upper bound on the size of one link, with its blocksize, in a file's node."""
 _LEAF_OVERHEAD_BYTES: Final = 32
-"""Upper bound of the dag-pb and UnixFS frame round a leaf's content."""
+"""An upper bound on the dag-pb and UnixFS framing around a leaf's content."""
 _UNITS: Final = {"": 1, "k": KIB, "kib": KIB, "m": MIB, "mib": MIB}
 
 
 class HamtRule(StrEnum):
-    """What is compared with the threshold to decide whether a directory becomes a HAMT."""
+    """The measure of a directory that is compared with the threshold to decide whether it becomes a HAMT."""
 
     BLOCK_BYTES = "block-bytes"
-    """The serialised basic directory."""
+    """The size of the directory encoded as a single block."""
     LINKS_BYTES = "links-bytes"
-    """Sum of the lengths of names and CIDs."""
+    """The sum of the lengths of its names and CIDs."""
 
 
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """Fixed-size chunks, balanced layout, sha2-256. Raises DagError (a ValueError) for parameters that make no sense."""
+    """The parameters of a balanced sha2-256 DAG with fixed-size chunks. Invalid values raise DagError, a ValueError."""
 
     name: str = "unixfs-v1-2025"
     chunk_bytes: int = MIB
@@ -55,14 +59,14 @@ class Profile:
 
     @property
     def tag(self) -> str:
-        """The same for two profiles exactly when they give the same CIDs."""
+        """A text that is equal for two profiles exactly if they give the same CIDs."""
         return (
             f"{self.chunk_bytes}-{self.max_links}-{'raw' if self.raw_leaves else 'pb'}-v{self.cid_version}"
             f"-{self.hamt_fanout}-{self.hamt_threshold_bytes}-{self.hamt_rule}"
         )
 
     def stored_bytes(self, size_bytes: int) -> int:
-        """Upper bound of the blocks of one file of `size_bytes`, with what a store needs to find each."""
+        """Return an upper bound on the space for a file's blocks, including a store's index entries."""
         leaves = max(1, -(-size_bytes // self.chunk_bytes))
         return size_bytes + leaves * (_LINK_BYTES + _LEAF_OVERHEAD_BYTES + 160) + 512
 
@@ -70,7 +74,7 @@ class Profile:
 V1_2025: Final = Profile()
 V0_2015: Final = Profile("unixfs-v0-2015", 256 * KIB, 174, False, 0, hamt_rule=HamtRule.LINKS_BYTES)
 POC_TOOL: Final = Profile("poc-256k", 256 * KIB, 174, hamt_rule=HamtRule.LINKS_BYTES)
-"""What the proof of concept's `generate-sources` made; its node (`POC_NODE`) cut at half the size, so CIDs never met."""
+"""The profile of the proof of concept's `generate-sources`. Its node (`POC_NODE`) used chunks of half that size."""
 POC_NODE: Final = replace(POC_TOOL, name="poc-128k", chunk_bytes=128 * KIB)
 
 PROFILES: Final = {profile.name: profile for profile in (V1_2025, V0_2015, POC_TOOL, POC_NODE)}
@@ -83,7 +87,7 @@ def choose(
     max_links: int | None = None,
     raw_leaves: bool | None = None,
 ) -> Profile:
-    """The named profile with single parameters changed, as the command line gives them. Raises DagError."""
+    """Return a named profile with the overrides that the command line gave. Raises DagError."""
     if name not in PROFILES:
         raise DagError(f"profile {name!r} is not known; there are {', '.join(PROFILES)}")
     base = PROFILES[name]
@@ -97,7 +101,7 @@ def choose(
 
 
 def parse_size(text: str) -> int:
-    """`262144`, `256KiB`, `256k`, `1M`, `size-1048576`. Raises DagError."""
+    """Parse a chunk size such as `262144`, `256KiB`, `256k`, `1M` or `size-1048576`. Raises DagError."""
     match = re.fullmatch(r"(?:size-)?([0-9]{1,10})([a-z]*)", text.strip().lower())
     if match is None or match[2] not in _UNITS:
         raise DagError(f"size {text!r}: write it as 262144, 256KiB or 1MiB")

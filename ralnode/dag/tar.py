@@ -1,7 +1,7 @@
-"""A file or a folder as a tar archive, written while it is read. No IO of its own: what is read says how.
+"""Streams a file or folder of the pool as a tar archive. All IO is done by the `Reading` that the caller passes.
 
-Nothing in it can lie outside of its own top name, whatever unpacks it: an unpacker that goes by names writes through a symlink when a
-file or folder of the same name follows. So a folder with such names has no tar.
+No member can be unpacked outside the archive's top name. Unpackers write through a symlink if a later member has the
+same name, so a folder whose names would allow that is refused.
 """
 
 from __future__ import annotations
@@ -17,21 +17,21 @@ from ralnode.api.limits import READ_DEPTH_MAX
 from ralnode.dag.errors import DagError
 
 ENTRIES_MAX: Final = 1_000_000
-"""Of one folder: their names are held while it is written."""
+"""The most entries of one folder, whose names are held in memory while it is written."""
 _RECORD_BYTES: Final = 512
 
 
 class _Child(NamedTuple):
     listed: Listed
     is_relative: bool
-    """The name is a path, such as `../file`. Such folders exist, and are fine as long as they stay inside."""
+    """Whether the name is a path, such as `../file`. That is allowed as long as it stays inside the archive."""
 
 
 async def write_tar(top: Reading, name: str) -> AsyncGenerator[bytes, None]:
-    """Depth first. Raises DagError for what has no tar, before anything of the folder at fault is written, and what reading
-    raises.
+    """Yield the archive's bytes, depth first. Errors of reading propagate.
 
-    An archive that fails ends inside a member: GNU tar and Python take one that stops between two members for complete.
+    Raises DagError for an unsafe or oversized folder before any of it is written. A failed archive always ends inside a
+    member, because GNU tar and Python take an archive that stops between members for complete.
     """
     is_between_members = False
     try:
@@ -49,14 +49,14 @@ async def write_tar(top: Reading, name: str) -> AsyncGenerator[bytes, None]:
                     yield bytes(-found.size_bytes % _RECORD_BYTES)
                 is_between_members = True
     except Exception:
-        if is_between_members:  # an extended header whose records never come: an error, and no file
+        if is_between_members:  # an extended header without its records is an error, and creates no file
             yield _head("incomplete", tarfile.XHDTYPE, _RECORD_BYTES, mode=0)
         raise
     yield bytes(2 * _RECORD_BYTES)
 
 
 async def _entries(top: Reading, name: str) -> AsyncGenerator[tuple[str, Reading], None]:
-    """Yield everything with its path in the archive; a folder only once its names are checked."""
+    """Yield every member with its path in the archive. A folder is yielded only after its names are checked."""
     open_folders: list[tuple[Reading, Iterator[tuple[str, _Child]]]] = []
     path, found = name, top
     has_relative = has_symlink = False
@@ -83,7 +83,7 @@ async def _entries(top: Reading, name: str) -> AsyncGenerator[tuple[str, Reading
 
 
 async def _children(folder: Reading, path: str, top: str) -> dict[str, _Child]:
-    """By their paths in the archive. Raises DagError."""
+    """Return a folder's entries by their paths in the archive. Raises DagError for unsafe names or too many."""
     found: dict[str, _Child] = {}
     async for listed in folder.entries():
         name = listed.name

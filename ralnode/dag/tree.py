@@ -1,5 +1,7 @@
-"""`TreeBuilder`: a whole folder from a depth-first stream of entries. A directory is built as soon as the stream has
-left it, so that memory holds the entries of the open directories only."""
+"""Builds the UnixFS DAG of a whole folder from a depth-first stream of its entries, for ingest.
+
+A directory is built as soon as the stream leaves it, so only the entries of the open directories are in memory.
+"""
 
 from __future__ import annotations
 
@@ -11,10 +13,12 @@ from ralnode.dag.pb import Link
 from ralnode.dag.profile import Profile
 
 DEPTH_MAX = 128
-"""Path components; PATH_MAX of 4,096 bytes allows more only in artificial trees. Half of limits.DAG_DEPTH_MAX."""
+"""The most components of a path: half of limits.DAG_DEPTH_MAX. Only artificial trees have more within PATH_MAX."""
 
 
 class _Open:
+    """A directory that is still receiving entries."""
+
     __slots__ = ("content_bytes", "links", "name")
 
     def __init__(self, name: bytes) -> None:
@@ -24,8 +28,11 @@ class _Open:
 
 
 class TreeBuilder:
-    """Paths are tuples of names below the folder. Order: everything below a directory comes in one go (siblings in any
-    order), as a depth-first scan gives it; a directory that is not empty need not be announced."""
+    """The builder of one folder. Paths are tuples of names below that folder.
+
+    All entries below a directory must come together, as in a depth-first scan; siblings may come in any order. Only
+    empty directories need `add_directory`.
+    """
 
     def __init__(self, profile: Profile, depth_max: int = DEPTH_MAX) -> None:
         self._depth_max = depth_max
@@ -33,19 +40,23 @@ class TreeBuilder:
         self._open = [_Open(b"")]
 
     def add(self, path: tuple[bytes, ...], built: Built) -> list[Block]:
-        """An entry that is complete: a file or symlink. Returns blocks of directories that this closed.
-        Raises DagError for names that cannot be, or a directory that is entered twice (found at the latest when its
-        parent is closed)."""
+        """Add a finished file or symlink, and return the blocks of the directories that this closed.
+
+        Raises DagError for an invalid name. A directory that is entered twice raises it when its parent is closed, at
+        the latest.
+        """
         blocks = self._enter(path[:-1])
         self._link(path[-1], built)
         return blocks
 
     def add_directory(self, path: tuple[bytes, ...]) -> list[Block]:
-        """Announces a directory, which may stay empty. The empty path is the folder itself."""
+        """Add a directory, which may stay empty, and return blocks as `add` does. The empty path is the folder
+        itself.
+        """
         return self._enter(path)
 
     def finish(self) -> tuple[Built, list[Block]]:
-        """The folder and its last blocks."""
+        """Close all directories, and return the folder's root and the remaining blocks."""
         blocks: list[Block] = []
         while len(self._open) > 1:
             self._close(blocks)
@@ -54,7 +65,7 @@ class TreeBuilder:
         return built, blocks + last
 
     def _enter(self, path: tuple[bytes, ...]) -> list[Block]:
-        """Closes and opens directories until the innermost open one is `path`."""
+        """Close and open directories until `path` is the innermost open one. Return the closed directories' blocks."""
         if len(path) > self._depth_max:
             raise DagError(f"a path has more than {self._depth_max} components")
         blocks: list[Block] = []

@@ -1,8 +1,8 @@
-"""IPFS Trustless Gateway, the part that does no IO: what a request asks for, and the headers of its answer.
+"""Parses requests to an IPFS Trustless Gateway and makes the headers of the responses, without IO.
 
-https://specs.ipfs.tech/http-gateways/trustless-gateway/ with IPIP-402 (CAR parameters), IPIP-412 (order, duplicates) and
-IPIP-523 (`?format=` beats `Accept`). Shared by everything that serves blocks over HTTP. Which blocks go into a CAR says
-carplan.py.
+Everything that serves blocks over HTTP shares this module, and carplan.py selects the blocks of a CAR. It follows
+https://specs.ipfs.tech/http-gateways/trustless-gateway/ with IPIP-402 (CAR parameters), IPIP-412 (order, duplicates)
+and IPIP-523 (`?format=` overrides `Accept`).
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _CAR_FORMS: Final[Mapping[str, Sequence[str]]] = {
     "order": ("dfs", "unk"),
     "dups": ("y", "n"),
 }
-"""Version 1, depth first, is what we make; `unk` accepts any order."""
+"""The CAR parameters that can be served. The output is always version 1 and depth first; `unk` accepts any order."""
 
 
 _Types: TypeAlias = Sequence[tuple[str, Mapping[str, str]]]
@@ -46,14 +46,14 @@ class Scope(StrEnum):
 
 
 class ByteRange(NamedTuple):
-    """`entity-bytes`: both ends count and may be negative (from the end); `last` None is `*`."""
+    """The value of `entity-bytes`. Both ends are inclusive, negative ones count from the end, and None is `*`."""
 
     first: int
     last: int | None
 
 
 class GatewayError(Exception):
-    """To be answered with this HTTP status and reason."""
+    """A refusal of a request, with the HTTP status and reason to answer with."""
 
     def __init__(self, status: int, reason: str) -> None:
         super().__init__(reason)
@@ -63,9 +63,11 @@ class GatewayError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class GatewayRequest:
+    """A parsed request for a raw block or a CAR."""
+
     cid: bytes
     path: list[bytes]
-    """Below the CID; never for a raw block."""
+    """The names below the CID; always empty for a raw block."""
     format: Format
     scope: Scope = Scope.ALL
     range: ByteRange | None = None
@@ -78,7 +80,7 @@ class GatewayRequest:
 
     @property
     def etag(self) -> str:
-        """Of a CAR weak: its blocks are determined, its bytes not for ever."""
+        """The response's ETag. A CAR's is weak, because its blocks are fixed but its exact bytes may change."""
         text = cids.to_text(self.cid)
         if self.format is Format.RAW:
             return f'"{text}.raw"'
@@ -87,12 +89,12 @@ class GatewayRequest:
 
     @property
     def is_not_modified(self) -> bool:
-        """Whether the client has it already: answer 304 with the same headers (RFC 9110 section 13.1.2)."""
+        """Whether the client has the response already, so that 304 with the same headers will do (RFC 9110, 13.1.2)."""
         tags = {tag.strip().removeprefix("W/") for tag in self.if_none_match.split(",")}
         return "*" in tags or self.etag.removeprefix("W/") in tags
 
     def headers(self) -> dict[str, str]:
-        """All of an answer but its length; under 1 KiB."""
+        """Return all headers of the response except its length. They take less than 1 KiB."""
         text = cids.to_text(self.cid)
         found = {
             "content-type": RAW_TYPE,
@@ -110,7 +112,7 @@ class GatewayRequest:
 
 
 def parse_request(path: str, query: Mapping[str, str], headers: Mapping[str, str]) -> GatewayRequest:
-    """`path` and `query` are decoded, header names in lower case. Raises GatewayError 400 or 406."""
+    """Parse a decoded path and query, and headers with lower-case names. Raises GatewayError with 400 or 406."""
     cid, rest = _parse_path(path)
     format_, accepted = _choose_format(query, headers.get("accept", ""))
     if format_ is Format.RAW and rest:
@@ -137,7 +139,7 @@ def _parse_path(path: str) -> tuple[bytes, list[bytes]]:
 
 
 def _choose_format(query: Mapping[str, str], accept: str) -> tuple[Format, Mapping[str, str]]:
-    """The format, and the parameters of the media type that asked for it."""
+    """Return the requested format, and the CAR parameters from the `Accept` header."""
     wanted = query.get("format")
     types = _parse_accept(accept)
     if wanted is not None:
@@ -153,13 +155,15 @@ def _choose_format(query: Mapping[str, str], accept: str) -> tuple[Format, Mappi
 
 
 def _car_wish(types: _Types) -> Mapping[str, str]:
-    """The parameters of the first CAR that can be made as it is wanted; else of the first; else none."""
+    """Return the parameters of the first accepted CAR type that can be served, else of the first CAR type, else
+    none.
+    """
     wishes = [parameters for name, parameters in types if name == CAR_TYPE]
     return next((each for each in wishes if not any(_unmakeable(each, {}))), next(iter(wishes), {}))
 
 
 def _parse_accept(accept: str) -> _Types:
-    """(media type, parameters), best first; those with q=0 are left out."""
+    """Return the media types of an `Accept` header with their parameters, best first, omitting those with q=0."""
     found: list[tuple[float, str, dict[str, str]]] = []
     for part in accept.split(",")[:32]:
         name, *pairs = (piece.strip().lower() for piece in part.split(";"))
@@ -183,6 +187,7 @@ def _check_car_form(query: Mapping[str, str], accepted: Mapping[str, str]) -> No
 
 
 def _unmakeable(accepted: Mapping[str, str], query: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    """Yield the requested CAR parameters that cannot be served. The query overrides `Accept`."""
     for name, values in _CAR_FORMS.items():
         value = query.get(f"car-{name}", accepted.get(name, values[0]))
         if value not in values:

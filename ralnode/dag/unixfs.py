@@ -1,6 +1,7 @@
-"""The UnixFS `Data` message inside a dag-pb block: what kind of thing the node is, and how its content is cut.
+"""Encodes and decodes the UnixFS `Data` message inside a dag-pb block: https://specs.ipfs.tech/unixfs/.
 
-Format: https://specs.ipfs.tech/unixfs/. `mode` and `mtime` are read, and never written: no profile has them.
+The message gives a node's kind, and the sizes of a file's parts. `mode` and `mtime` are read but never written, since
+no profile has them.
 """
 
 from __future__ import annotations
@@ -18,17 +19,17 @@ from ralnode.dag import varint
 from ralnode.dag.errors import DagError
 
 MURMUR3: Final = 0x22
-"""murmur3-x64-64, the only hash of HAMT directories."""
+"""The code of murmur3-x64-64, the only hash of HAMT directories."""
 SIZE_MAX: Final = 1 << 62
-"""Sizes above this can only be lies, and would not fit signed arithmetic."""
+"""The largest size. Larger ones cannot be real, and would overflow signed arithmetic."""
 
 
 SECONDS_MAX: Final = 1 << 34
-"""The year 2514. What is before 1970 is above it, too."""
+"""The latest mtime, in the year 2514. Times before 1970 decode as larger numbers, and are ignored too."""
 
 
 class Kind(IntEnum):
-    """`DataType`. RAW is the old wrapped form of a file's bytes, read but never written."""
+    """UnixFS's `DataType`. RAW is an old wrapping of a file's bytes, which is read but never written."""
 
     RAW = 0
     DIRECTORY = 1
@@ -39,31 +40,33 @@ class Kind(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Data:
+    """A decoded UnixFS message."""
+
     kind: Kind
     data: bytes = b""
-    """Content before the links of a file, target of a symlink, bitfield of a shard."""
+    """A file's content before that of its links, a symlink's target, or a shard's bitfield."""
     filesize: int = 0
     blocksizes: array[int] = field(default_factory=lambda: array("Q"))
-    """Content bytes below each link of a file."""
+    """The size of the content below each link of a file."""
     hash_type: int = 0
     fanout: int = 0
     mode: int = 0
-    """Permissions; 0: not said."""
+    """The permission bits; 0 if the message has none."""
     mtime_ms: int = 0
-    """0: not said."""
+    """The time of modification; 0 if the message has none."""
 
 
 EMPTY_DIRECTORY: Final = b"\x08\x01"
 
 
 def encode_leaf(content: bytes) -> bytes:
-    """A whole file in one node, or a leaf of one."""
+    """Return the message of a leaf, which may also be a whole small file."""
     body = b"\x12" + varint.encode(len(content)) + content if content else b""
     return b"\x08\x02" + body + b"\x18" + varint.encode(len(content))
 
 
 def encode_file(blocksizes: Iterable[int]) -> bytes:
-    """A file node that only links to its parts."""
+    """Return the message of a file node that only links to its parts."""
     sizes = list(blocksizes)
     return b"".join((b"\x08\x02\x18", varint.encode(sum(sizes)), *(b"\x20" + varint.encode(size) for size in sizes)))
 
@@ -73,12 +76,12 @@ def encode_symlink(target: bytes) -> bytes:
 
 
 def encode_shard(bitfield: bytes, fanout: int) -> bytes:
-    """`bitfield` is big-endian without leading zero bytes."""
+    """Return the message of a HAMT shard. `bitfield` is big-endian without leading zero bytes."""
     return b"\x08\x05\x12" + varint.encode(len(bitfield)) + bitfield + b"\x28\x22\x30" + varint.encode(fanout)
 
 
 def decode(message: bytes) -> Data:
-    """Raises DagError on anything but a UnixFS message of a kind that we know."""
+    """Decode a UnixFS message. Raises DagError if it is malformed or of an unknown kind."""
     numbers: dict[int, int] = {}
     content = mtime = b""
     sizes = array("Q")
@@ -116,7 +119,7 @@ def _checked(numbers: dict[int, int], content: bytes, sizes: array[int], mtime: 
 
 
 def _time_ms(mtime: bytes) -> int:
-    """Of a UnixTime message: seconds, and maybe nanoseconds in four bytes. 0 for what is none, or no time of a file."""
+    """Convert a UnixTime message (seconds and optional nanoseconds) to milliseconds; 0 if absent or out of range."""
     if not mtime.startswith(b"\x08"):
         return 0
     seconds, at = varint.decode(mtime, 1)
@@ -132,7 +135,10 @@ def _field(message: bytes, at: int) -> tuple[int, int]:
 
 
 def _blocksizes(message: bytes, at: int, sizes: array[int]) -> int:
-    """Takes one blocksize and all repetitions of it that follow: nearly all are equal, so this runs twice a node."""
+    """Append the blocksize at `at` and its immediate repetitions to `sizes`, and return the offset after them.
+
+    Nearly all blocksizes of a node are equal, so this usually runs twice for a node.
+    """
     value, end = varint.decode(message, at + 1)
     unit = message[at:end]
     count = 1

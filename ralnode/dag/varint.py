@@ -1,4 +1,4 @@
-"""Unsigned LEB128 numbers, as multiformats, protobuf and CAR all use them."""
+"""Encodes and decodes unsigned LEB128 integers (varints), which CIDs, protobuf messages and CAR files all use."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ _ONE_BYTE: Final = {value: bytes((value,)) for value in range(0x80)}
 
 
 def encode(value: int) -> bytes:
-    """The shortest form of `value` >= 0."""
+    """Return the shortest encoding of a non-negative integer."""
     if value < 0x80:
         return _ONE_BYTE[value]
     out = bytearray()
@@ -22,12 +22,12 @@ def encode(value: int) -> bytes:
 
 
 def size(value: int) -> int:
-    """How many bytes `encode(value)` has."""
+    """Return the length of `encode(value)`."""
     return max(1, -(-value.bit_length() // 7))
 
 
 def decode(buffer: bytes | bytearray | memoryview, offset: int) -> tuple[int, int]:
-    """(value, offset behind it). Raises DagError when it is cut off or does not fit into 64 bits."""
+    """Return the varint at `offset` and the offset after it. Raises DagError if it is truncated or exceeds 64 bits."""
     value = shift = 0
     try:
         while (byte := buffer[offset]) > 0x7F:
@@ -45,8 +45,10 @@ def decode(buffer: bytes | bytearray | memoryview, offset: int) -> tuple[int, in
 
 
 def decode_shortest(buffer: bytes | bytearray | memoryview, offset: int) -> tuple[int, int]:
-    """As `decode`, and DagError for anything but the shortest form, as multiformats ask: a CID has one spelling in bytes,
-    so that a block is known by one key. (Protobuf allows longer forms.)"""
+    """Decode as `decode` does, but raise DagError unless the encoding is the shortest.
+
+    Multiformats require this, so that a block has only one key. Protobuf allows longer forms.
+    """
     value, end = decode(buffer, offset)
     if end - offset > 1 and not buffer[end - 1]:
         raise DagError("a varint is not in its shortest form")

@@ -1,12 +1,11 @@
-"""Depth-first enumeration of a DAG: all leaves with their index, all interior nodes. And how every walk is driven.
+"""Defines *walks*, and the walk that lists all leaves and interior nodes of a DAG, depth first.
 
-A walk is a generator: it yields a `Need` (keys of blocks), is sent the blocks in the same order (None for one that is not
-at hand) and goes on. `run` drives one from a function; hosts drive them with their own IO between the steps.
+A walk is a generator that does no IO. It yields a `Need` with keys, and is sent those blocks in the same order, with
+None for each unavailable block. `run` drives a walk with a plain function, and drive.py does so under asyncio.
 
-A leaf is a block without links. Which child is a leaf shows in its CID (raw), or by looking at the block; for parts of
-files the parent says it well enough (see `_LEAF_FRAME_BYTES_MAX`), so that the leaves of a large file need not be read.
-A child that may be either and is not at hand counts as a leaf: the walk has all interior nodes, and the count of
-those, which the source's record states, shows it if not.
+A leaf is a block without links. A raw CID is always a leaf, and in a file the parent's sizes identify dag-pb leaves, so
+the leaves of a large file need not be read. Other children must be read. If such a child is unavailable, it counts as a
+leaf; the caller detects a wrong guess by comparing the number of interior nodes with the content's `Source`.
 """
 
 from __future__ import annotations
@@ -29,18 +28,18 @@ from ralnode.dag.unixfs import Kind
 T = TypeVar("T")
 
 _LEAF_FRAME_BYTES_MAX: Final = 44
-"""A dag-pb leaf is at most this much larger than its content; a node with a link is at least 48 larger."""
+"""The most by which a dag-pb leaf exceeds its content. A node with a link is at least 48 bytes larger."""
 _AHEAD_COUNT: Final = 16
-"""Children asked for in one step. A node of a file of 1 MiB chunks has about 50 KiB."""
+"""The number of children to ask for in one step. An interior node of a file of 1 MiB chunks has about 50 KiB."""
 _AHEAD_BYTES: Final = 4 * MIB
-"""With more than this read ahead, children are asked for one by one: 36 MiB at most, whatever the DAG."""
+"""The read-ahead beyond which children are asked for singly. This bounds it to 36 MiB for any DAG."""
 _OPEN_BYTES_MAX: Final = 32 * MIB
-"""Of the nodes between the root and where the walk is: 128 directories that are each just small enough for one block."""
+"""The most bytes in the nodes between the root and the current one: 128 of the largest unsharded directories."""
 _RAW_CID: Final = bytes((1, cids.RAW))
 
 
 class Need(NamedTuple):
-    """Blocks that the walk wants, in this order; at most 16."""
+    """A walk's request for at most 16 blocks."""
 
     keys: list[bytes]
 
@@ -50,31 +49,31 @@ Walk: TypeAlias = Generator[Need, Blocks, T]
 
 
 class Bounds(NamedTuple):
-    """What the walk may come to. With a source's record at hand its exact counts; the walk ends beyond them."""
+    """The limits beyond which a walk fails. Pass the exact counts if the content's `Source` is known."""
 
     leaf_count: int = LEAVES_PER_SOURCE_MAX
     interior_count: int = LEAVES_PER_SOURCE_MAX
     single_leaf_bytes: int | None = None
-    """Set when the record says that the root itself is the only block: its size. Then no block is needed."""
+    """The root's size, if it is known to be the only block. The walk then needs no block."""
     revisit_count: int = LEAVES_PER_SOURCE_MAX
-    """How often nodes may be gone into that were gone into before: 60 of them can lead to 2^60 leaves."""
+    """The most times that nodes may be entered again. Without a limit, 60 nodes can lead to 2^60 leaves."""
 
 
 @dataclass(slots=True)
 class Dag:
-    """All of a DAG but its content."""
+    """The structure of a DAG without its content."""
 
     leaves: LeafKeys = field(default_factory=LeafKeys)
     interior: KeyList = field(default_factory=KeyList)
-    """Distinct, in the order in which the walk first met them."""
+    """The distinct interior nodes, in the order in which the walk first met them."""
     interior_bytes: int = 0
     content_bytes: int = 0
-    """Sum of the file sizes. Exact if every block that the walk asked for was at hand."""
+    """The sum of the file sizes. It is exact if every block that the walk asked for was available."""
     is_directory: bool = False
 
 
 def run(walk: Walk[T], get: Callable[[bytes], bytes | None]) -> T:
-    """Drives a walk to its end with blocks from `get`."""
+    """Run a walk to its end with blocks from `get`, and return its result."""
     try:
         need = next(walk)
         while True:
@@ -84,9 +83,11 @@ def run(walk: Walk[T], get: Callable[[bytes], bytes | None]) -> T:
 
 
 def enumerate_dag(root: bytes, bounds: Bounds = Bounds(), *, strict: bool = False) -> Walk[Dag]:  # noqa: B008 - immutable
-    """Walks the whole DAG under `root`. `strict` takes no parent's word and needs every dag-pb block: for DAGs that
-    strangers made. Raises MissingBlockError for an interior node that is not at hand, DagError for a malformed DAG or
-    one beyond `bounds`."""
+    """Walk the whole DAG below `root`. `strict` is for untrusted DAGs: it reads every dag-pb block, leaves included.
+
+    Raises MissingBlockError if a required block is unavailable, and DagError if the DAG is malformed or exceeds
+    `bounds`.
+    """
     return (yield from _Enumeration(bounds, strict).walk(root))
 
 
@@ -101,10 +102,12 @@ class _Frame:
         self.position = 0
         self.looked_until = 0
         self.ahead: dict[int, bytes] = {}
-        """Blocks of children below `looked_until`, by position."""
+        """The blocks that were read ahead for children before `looked_until`, by position."""
 
 
 class _Enumeration:
+    """The state of one run of `enumerate_dag`, with an explicit stack instead of recursion."""
+
     def __init__(self, bounds: Bounds, strict: bool) -> None:
         self._bounds = bounds
         self._strict = strict
@@ -134,7 +137,7 @@ class _Enumeration:
         return self._dag
 
     def _advance(self, frame: _Frame) -> Walk[None]:
-        """Walks on among the children of the innermost node: until one has to be gone into, or to its end."""
+        """Process the children of the innermost node until one is an interior node, or close the node at its end."""
         node = frame.node
         if frame.position == 0 and self._bulk(node):
             frame.position = node.link_count
@@ -169,7 +172,7 @@ class _Enumeration:
         self._visit(key, block, node, is_whole=not parent.is_file)
 
     def _unread(self, parent: FsNode, key: bytes, link: Link, content: int | None) -> None:
-        """A child whose block was not looked at, or is not at hand."""
+        """Count a child that was not read, or is unavailable, as a leaf, unless it must be an interior node."""
         is_raw = cids.codec_of(key) != cids.DAG_PB
         if not is_raw and (self._strict or is_sub_shard(parent, link)):
             raise MissingBlockError(key)
@@ -179,7 +182,9 @@ class _Enumeration:
             self._dag.content_bytes += size
 
     def _visit(self, key: bytes, block: bytes, node: FsNode, *, is_whole: bool) -> None:
-        """A block that was read: a leaf, or an interior node to go into. `is_whole`: not a part of a file."""
+        """Record a block that was read as a leaf, or enter it. `is_whole` says that it is not a part of a larger
+        file.
+        """
         inline = cids.identity_data(key) is not None
         self._dag.content_bytes += node.size_bytes if is_whole else 0
         if not node.link_count:
@@ -218,13 +223,13 @@ class _Enumeration:
             raise DagError(f"the DAG has more than {self._bounds.leaf_count} leaves")
 
     def _count_step(self) -> None:
-        """Bounds the time that a DAG without leaves (inlined ones, chains of nodes met again) can take."""
+        """Count one link. This bounds the time for a DAG with many paths but few leaves, such as inlined ones."""
         self._steps += 1
         if self._steps > min(LEAVES_PER_SOURCE_MAX, (self._bounds.leaf_count + 1) * DAG_DEPTH_MAX):
             raise DagError("the DAG has more paths than it can have leaves")
 
     def _bulk(self, node: FsNode) -> bool:
-        """Takes all children of a file node at once if they are leaves beyond doubt."""
+        """Record all children of a file node at once if they are certainly leaves, and return whether they were."""
         packed = node.packed
         if packed is None or not node.is_file:
             return False
@@ -239,7 +244,7 @@ class _Enumeration:
         return True
 
     def _look_ahead(self, frame: _Frame) -> Walk[None]:
-        """Asks for the blocks of the next children, those only that must be looked at."""
+        """Ask for the blocks of the next children that have to be read."""
         budget = _AHEAD_COUNT if self._ahead_bytes < _AHEAD_BYTES else 1
         wanted: list[int] = []
         while frame.looked_until < frame.node.link_count and len(wanted) < budget:
@@ -264,12 +269,12 @@ class _Enumeration:
 
 
 def is_leaf_by_size(tsize: int, content_bytes: int) -> bool:
-    """Whether a dag-pb part of a file can only be a leaf, going by what its parent says of its sizes."""
+    """Tell whether the sizes that a parent states for a dag-pb part of a file allow only a leaf."""
     return 0 <= tsize - content_bytes <= _LEAF_FRAME_BYTES_MAX
 
 
 def is_sub_shard(parent: FsNode, link: Link) -> bool:
-    """Whether a HAMT says by the name that the child is a shard of it (no entry's name behind the slot's number)."""
+    """Tell whether a link of a HAMT leads to a sub-shard, in which case its name is only a slot number."""
     return parent.kind == Kind.SHARD and len(link.name) == len(f"{parent.fanout - 1:X}")
 
 
@@ -279,7 +284,7 @@ def _are_leaves(tsizes: npt.NDArray[np.int64], contents: npt.NDArray[np.int64]) 
 
 
 def _lifted(packed: bytes, width: int) -> bytes:
-    """Packed CIDs as packed keys."""
+    """Convert concatenated CIDs to concatenated keys, turning each CIDv0 into a CIDv1."""
     if width == KEY_BYTES:
         return packed
     rows = np.frombuffer(packed, np.uint8).reshape(-1, width)

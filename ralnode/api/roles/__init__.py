@@ -1,8 +1,9 @@
-"""The roles a plugin can play, as protocols. One rule for all: calls are typed methods, hooks are for wiring only.
+"""The roles that a plugin can fill, as protocols, with one module for each. This module re-exports their names.
 
-IO services (storage, transport, discovery, gateway, ui) may await and must never block the event loop for more than
-50 ms: hashing and disk work go to threads. Pure objects (gossip, planner) do no IO, read no clock, and use no random numbers of
-their own: time is an argument and randomness comes seeded in the `Context`.
+The node calls a plugin through these typed methods; hooks only register providers. Roles that do IO (storage,
+transport, discovery, gateway, ui) must never block the event loop for more than 50 ms, so they hash and use the disk in
+threads. Pure roles (gossip, planner) do no IO and read no clock: the time is an argument, and their only randomness is
+the seeded generator in the `Context`.
 """
 
 from ralnode.api.roles.context import Context, Identity, Settings

@@ -1,4 +1,7 @@
-"""What every plugin is given when it is built: settings, identity, a random generator. Holds no role."""
+"""The `Context` that the node passes to every provider when it builds it.
+
+It gives a plugin the node's settings, its cryptographic identity, its API, a logger and a seeded random generator.
+"""
 
 from __future__ import annotations
 
@@ -16,46 +19,46 @@ from ralnode.api.roles.surface import NodeApi
 
 
 class Identity(Protocol):
-    """This node's key and the cluster's secret, without showing either."""
+    """The operations that use this node's private key and the cluster's secret, without revealing either."""
 
     @property
     def id(self) -> NodeId: ...
 
     def sign(self, data: bytes) -> bytes:
-        """64-byte Ed25519 signature by this node."""
+        """Return this node's 64-byte Ed25519 signature of `data`."""
         ...
 
     def verify(self, author: NodeId, signature: bytes, data: bytes) -> bool:
-        """Whether `signature` over `data` is the author's. Never raises on bad input."""
+        """Tell whether `author` made `signature` over `data`. Bad input never raises."""
         ...
 
     def derive(self, label: str, salt: bytes = b"", length: int = 32) -> bytes:
-        """HKDF-SHA256 of the cluster secret; `label` names the use, e.g. `gossip-v1`."""
+        """Derive a key from the cluster's secret with HKDF-SHA256. `label` names its use, such as `gossip-v1`."""
         ...
 
     def server_tls(self) -> ssl.SSLContext:
-        """TLS 1.3 only, client certificate of this cluster required."""
+        """Return a TLS 1.3 server context that requires a client certificate of this cluster."""
         ...
 
     def client_tls(self) -> ssl.SSLContext:
-        """TLS 1.3 only, presents this node's certificate, checks the cluster's CA, no host names."""
+        """Return a TLS 1.3 client context with this node's certificate. It checks the cluster's CA, not host names."""
         ...
 
     def node_of_certificate(self, der: bytes) -> NodeId:
-        """The node id (subject key) of a peer's certificate. Raises PeerError if the key is not Ed25519."""
+        """Return the node id (subject key) of a peer's certificate. Raises PeerError if the key is not Ed25519."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """The `[node]` facts that plugins need."""
+    """The settings from the `[node]` section that plugins need."""
 
     name: str
     group: str
     zone: str
     data_dir: Path
     listen_host: str
-    """Address the transport and gossip bind, `0.0.0.0` by default."""
+    """The address that the transport and the gossip bind, `0.0.0.0` by default."""
     transport_port: int
     gossip_port: int
     page_port: int
@@ -63,27 +66,28 @@ class Settings:
     disk_floor_bytes: int
     known_peers: tuple[Address, ...]
     host: str = ""
-    """As configured; empty for the default."""
+    """The configured identifier of this machine; empty for the default."""
     disk_timeout_seconds: float = DISK_TIMEOUT_SECONDS
     """A disk that leaves one operation unanswered for this long counts as failed until it answers."""
 
 
 def _discard(_line: str) -> None:
-    """No service manager waits for this node to open."""
+    """Ignore a progress line. This is the default when no service manager waits for the node to open."""
 
 
 @dataclass(frozen=True, slots=True)
 class Context:
-    """Handed to `Provider.build`. Building does no IO."""
+    """The argument of `Provider.build`. Building must do no IO."""
 
     settings: Settings
     identity: Identity
     node: NodeApi
     log: logging.Logger
     random: random.Random
-    """Seeded by the host; the only source of chance for a pure object."""
+    """A generator that the node has seeded. It is the only randomness that a pure role may use."""
     boot_nonce: int
-    """Grows with every start of this node (stored), below 2**64."""
+    """A stored number below 2**64 that grows with every start of this node."""
     progress: Callable[[str], None] = _discard
-    """For what takes long while the node opens: a line that says how far it is, from any thread, every ten seconds or so.
-    It becomes the status of the service, and as long as such lines come the start is not given up, however long it takes."""
+    """A callback for slow work while the node opens. Call it with a line of progress about every ten seconds, from any
+    thread. The line becomes the service's status, and the start does not time out while such lines come.
+    """

@@ -1,4 +1,7 @@
-"""The discovery role: addresses where somebody may listen. A hint, never trusted. IO."""
+"""The discovery role: a plugin that finds addresses at which peers may listen, for example by multicast DNS.
+
+The node dials the addresses that it reports. They are only hints, since the TLS handshake decides who is a member.
+"""
 
 from __future__ import annotations
 
@@ -9,16 +12,18 @@ from ralnode.api.model import Address
 
 
 class Hint(NamedTuple):
-    """Somebody may listen here. Never trusted: only a TLS dial tells."""
+    """An untrusted address at which a peer may listen."""
 
     address: Address
     origin: str
-    """Plugin name, for the status."""
+    """The name of the plugin that found it, for the status."""
 
 
 class Discovery(Protocol):
+    """A service that finds peers. The node calls `start`, awaits `wait` to learn of a failure, and calls `stop`."""
+
     async def start(self, report: Callable[[Hint], None], transport_port: int) -> None:
-        """Begins to look and to announce; `report` is called on the event loop, as often as it likes."""
+        """Start searching for peers and announcing this node. Call `report` on the event loop; repeats are fine."""
         ...
 
     async def wait(self) -> None: ...

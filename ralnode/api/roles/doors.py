@@ -1,4 +1,7 @@
-"""How programs sign in to gateways such as S3 and WebDAV: with a key that `ralnode key add` has made."""
+"""The access keys with which programs sign in to gateways such as S3 and WebDAV. `ralnode key add` creates them.
+
+A gateway that accepts these keys implements `Door`.
+"""
 
 from __future__ import annotations
 
@@ -11,42 +14,45 @@ KeyScope: TypeAlias = Literal["read", "write"]
 
 @dataclass(frozen=True, slots=True)
 class ProgramKey:
-    """Valid on every machine until a user removes it."""
+    """An access key for a program. It is valid on every machine until a user removes it."""
 
     name: str
-    """Letters, digits, `.`, `-` and `_`: S3's access key, and the user name elsewhere."""
+    """The access key id in S3, and the user name elsewhere. It has letters, digits, `.`, `-` and `_`."""
     secret: str = field(repr=False)
-    """Letters and digits."""
+    """The secret key or password, of letters and digits."""
     scope: KeyScope
-    """`write` may read, too."""
+    """The key's rights. `write` includes reading."""
     folder: str = ""
-    """Only this folder and what is in it; empty: everything."""
+    """The folder to which the key is confined; empty for the whole pool."""
 
     def allows(self, path: str, *, writes: bool = False) -> bool:
-        """Whether it may read this, or change it. The folder itself cannot be changed, only what is in it."""
+        """Tell whether the key may read a path, or with `writes` change it. It cannot change its own folder itself."""
         if writes and self.scope != "write":
             return False
         is_folder = path == self.folder and not writes
         return not self.folder or is_folder or path.startswith(self.folder + "/")
 
     def sees(self, path: str) -> bool:
-        """Whether this is shown: what it may read, and the folders on the way there."""
+        """Tell whether listings show a path: the key may read it, or it is a folder above the key's folder."""
         return self.allows(path) or not path or self.folder.startswith(path + "/")
 
 
 class SignIn(NamedTuple):
-    """What a person types into a program to use a gateway."""
+    """The values that a person types into a program to use a gateway."""
 
     programs: str
-    """Which ones, in a few words."""
+    """The programs that these values are for, in a few words."""
     fields: Mapping[str, str]
-    """By the names that these programs have for them, such as `Endpoint` or `Secret key`."""
+    """The values, keyed by the labels that these programs use, such as `Endpoint` or `Secret key`."""
 
 
 @runtime_checkable
 class Door(Protocol):
-    """A gateway that programs sign in to with a key. It listens while there is one."""
+    """A gateway that programs sign in to with a key. It listens while at least one key exists."""
 
     def sign_in(self, host: str, key: ProgramKey) -> SignIn:
-        """`host`: this machine on the LAN. The first key is shown before the gateway listens."""
+        """Return the sign-in values for a key. `host` is this machine's address on the LAN.
+
+        The first key is shown before the gateway listens, so this must also work then.
+        """
         ...

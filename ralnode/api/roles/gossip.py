@@ -1,4 +1,8 @@
-"""The gossip role: membership as a pure state machine. Time is an argument, the random generator comes seeded in the Context."""
+"""The gossip role: a membership protocol, such as SWIM, as a pure state machine.
+
+The node passes in datagrams, timer ticks and the time, and carries out the `GossipOutput` values that come back.
+Randomness comes from the seeded generator in the `Context`.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +28,7 @@ class Member:
 
 @dataclass(frozen=True, slots=True)
 class SendDatagram:
-    """At most limits.DATAGRAM_BYTES_MAX bytes, already encrypted."""
+    """A request to send an encrypted UDP packet of at most limits.DATAGRAM_BYTES_MAX bytes."""
 
     address: Address
     data: bytes
@@ -39,7 +43,7 @@ class MemberChanged:
 
 @dataclass(frozen=True, slots=True)
 class VersionHeard:
-    """Somebody says that this author has made records up to this number."""
+    """A report that the node `author` has made records up to this version number."""
 
     author: NodeId
     version: int
@@ -49,14 +53,14 @@ GossipOutput: TypeAlias = SendDatagram | MemberChanged | VersionHeard
 
 
 class Gossip(Protocol):
-    """Membership as a pure state machine; encrypts its own packets with a key from `Context.identity`.
+    """The membership protocol. It encrypts its own packets with a key from `Context.identity`.
 
-    Contract suite: `ralnode.testing.gossip_contract`. Bad or foreign packets change nothing and are only counted.
+    Bad or foreign packets change nothing and are only counted. The contract suite is `ralnode.testing.gossip_contract`.
     """
 
     @property
     def wake_at(self) -> float:
-        """Monotonic seconds at which `tick` wants to be called; inf when nothing is armed."""
+        """The monotonic time in seconds at which to call `tick`; infinity if no timer is set."""
         ...
 
     def start(self, me: Member, now: Instant) -> list[GossipOutput]: ...
@@ -66,12 +70,16 @@ class Gossip(Protocol):
     def datagram_received(self, data: bytes, sender: Address, now: Instant) -> list[GossipOutput]: ...
 
     def exchange(self) -> bytes:
-        """The whole membership, to be sent over the transport (push/pull), at most limits.SYNC_BYTES_MAX / 4."""
+        """Encode the whole membership for a push/pull over the transport, in at most limits.SYNC_BYTES_MAX / 4
+        bytes.
+        """
         ...
 
     def exchange_received(self, data: bytes, sender: NodeId, seen_at: Address, now: Instant) -> list[GossipOutput]:
-        """Merges a peer's `exchange`. `seen_at` is the host it was reached at, used when it announced none (0.0.0.0).
-        A peer that we have just talked to is alive, whatever we believed. Raises PeerError on malformed data."""
+        """Merge a peer's `exchange`, and mark that peer as alive. Raises PeerError on malformed data.
+
+        `seen_at` is where the peer was reached. Its host is used if the peer announced none (0.0.0.0).
+        """
         ...
 
     def announce(self, author: NodeId, version: int, now: Instant) -> list[GossipOutput]:
@@ -83,20 +91,20 @@ class Gossip(Protocol):
         ...
 
     def members(self) -> Sequence[Member]:
-        """All known ones but this node, the dead of the last 24 h among them."""
+        """Return all known members except this node, including those that died in the last 24 hours."""
         ...
 
     def counters(self) -> Mapping[str, int]:
-        """For /metrics: packets dropped by reason, probes failed and so on."""
+        """Return counters for /metrics, such as dropped packets by reason and failed probes."""
         ...
 
 
 @runtime_checkable
 class GaugingGossip(Protocol):
-    """A gossip that also measures what may fall again; optional."""
+    """An optional extension of `Gossip` that reports gauges, which are metrics that can also fall."""
 
     def gauges(self) -> Mapping[str, int]:
-        """For /metrics: local health, rumours waiting. A name that is also in `counters` counts as a gauge."""
+        """Return gauges for /metrics, such as local health. A name that is also in `counters` counts as a gauge."""
         ...
 
 

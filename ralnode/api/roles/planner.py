@@ -1,4 +1,8 @@
-"""The planner role: a pure function of the view. No IO, no clock, no random numbers."""
+"""The planner role, which decides which nodes keep each block.
+
+Every node runs the planner on the same `View` and must get a matching plan. So a planner is a pure function, without
+IO, clock or random numbers.
+"""
 
 from __future__ import annotations
 
@@ -9,9 +13,9 @@ from ralnode.api.model import Demand, Plan, PlanNode, View
 
 
 class Planner(Protocol):
-    """`plan` is a pure function of the view: no IO, no clock, no random numbers, bounded time (5 s). Called in a thread.
+    """A placement algorithm. The node calls `plan` in a thread, and it must be pure and return within 5 seconds.
 
-    Contract suite: `ralnode.testing.planner_contract`.
+    The contract suite is `ralnode.testing.planner_contract`.
     """
 
     name: str
@@ -22,22 +26,25 @@ class Planner(Protocol):
 
 @runtime_checkable
 class ExplainingPlanner(Protocol):
-    """A planner that can also say why; optional."""
+    """An optional extension of `Planner` that explains its placements."""
 
     def explain(self, view: View, block: int) -> Sequence[str]:
-        """Lines for `ralnode plan --why NAME INDEX`: to which nodes this block of the view goes, and why."""
+        """Return lines for `ralnode plan --why NAME INDEX` that say where this block of the view goes, and why."""
         ...
 
 
 @runtime_checkable
 class ScalingPlanner(Protocol):
-    """A planner whose cost in a large pool follows what has changed; optional. Others are called less often there."""
+    """An optional extension of `Planner` for incremental plans. In a large pool, other planners are called less
+    often.
+    """
 
     def rule_for(self, nodes: tuple[PlanNode, ...], demand: Demand) -> Planner | None:
-        """Return a planner that places each block by its key, copies and priority alone; None if there is none. Pure.
+        """Return a rule: a planner that places each block by its key, copies and priority alone. Return None if there
+        is none.
 
-        `demand` is rounded up. The rule is given any part of the blocks, and must name `Plan.owners`, on distinct machines.
-        While it equals (`==`) the last one, no block is placed again. Where it overfills a node, or leaves out copies for
-        which there is room, `plan` is used.
+        This must be pure. `demand` is rounded up. The rule may be given any subset of the blocks, and must fill
+        `Plan.owners` with distinct machines. While it equals (`==`) the previous rule, no block is placed again. If it
+        overfills a node, or leaves out replicas for which there is space, `plan` is used instead.
         """
         ...

@@ -1,4 +1,7 @@
-"""`PoolTree`: the tree of a node, with search, history, trash and settings."""
+"""`PoolTree` is the full interface to the pool's files, with search, history, trash and settings.
+
+Plugins get it as `NodeApi.tree`. Its result types are in `tree_answers.py`, `finding.py` and `damaged.py`.
+"""
 
 from __future__ import annotations
 
@@ -48,7 +51,7 @@ class PoolTree(VersionedTree, Protocol):
         ...
 
     async def folder_sizes(self, paths: Sequence[str], time_ms: int | None = None) -> Mapping[str, FolderSize]:
-        """Count the files in each of these folders, now or at a time. Takes as long as they are many."""
+        """Count the files in each of these folders, now or at a time. The cost grows with the number of files."""
         ...
 
     async def count_later(self, path: str, time_ms: int) -> int:

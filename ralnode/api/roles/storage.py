@@ -1,4 +1,8 @@
-"""The storage role: blocks by key, durable when acknowledged, under a hard quota. IO; never blocks the loop over 50 ms."""
+"""The storage role: a block store with durable writes and a hard quota.
+
+The node keeps all its blocks and some small state in one `Storage`. The other protocols here are optional extensions. A
+store must never block the event loop for more than 50 ms.
+"""
 
 from __future__ import annotations
 
@@ -21,42 +25,51 @@ class Reservation(Protocol):
     def remaining_bytes(self) -> int: ...
 
     async def release(self) -> None:
-        """Give back what was not used. May be called twice."""
+        """Give back the unused bytes. Idempotent."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class VerifyProgress:
+    """One progress report of a scrub (`Storage.verify`)."""
+
     checked_count: int
     total_count: int
     checked_bytes: int
     bad: tuple[BlockKey, ...] = ()
-    """Found bad since the last report; no longer held. Their bytes are kept until the block is put again or deleted, since
-    there may be no other copy."""
+    """The blocks found bad since the last report, which are no longer held. Their bytes are kept until the block is put
+    again or deleted, since there may be no other replica.
+    """
     position: bytes = b""
-    """For `Storage.verify(after=…)`, also after a restart; empty when all is checked."""
+    """The cursor for `Storage.verify(after=…)`, which survives a restart; empty when all blocks are checked."""
     quarantined: tuple[BlockKey, ...] = ()
-    """In the last report: blocks that were set aside earlier, were tried again, and still cannot be read."""
+    """The quarantined blocks that were retried and still cannot be read. Only the final report has them."""
     recovered_count: int = 0
-    """In the last report: how many blocks that were set aside earlier have turned out to be good."""
+    """The number of quarantined blocks that turned out to be good. Only the final report has it."""
 
 
 class Storage(Protocol):
-    """Blocks by key, durable when acknowledged, under a hard quota. The contract suite is `ralnode.testing.storage_contract`.
+    """A store of blocks by key. The contract suite is `ralnode.testing.storage_contract`.
 
-    A block is a *copy*, which stays until it is released or deleted, or it is *cache*, which the store evicts by itself when it
-    needs room, least used first. Staged blocks are cache that is not evicted for a day, or until the store is closed:
-    what an add has stored or relies on."""
+    A block is a *copy* (a replica), which stays until it is released or deleted, or it is *cache*, which the store
+    evicts when it needs space, least used first. *Staged* blocks are cache that an unfinished write relies on. They are
+    not evicted for a day, or until the store is closed.
+    """
 
     async def open(self, on_lost: Callable[[Sequence[BlockKey]], None]) -> None:
-        """Opens or creates. `on_lost` is called on the event loop when blocks turn out bad or a linked file changed;
-        they are then no longer held. Raises StorageError (a disk that is missing, a schema too new, …)."""
+        """Open or create the store. Raises StorageError, for example if the disk is missing or the schema is too new.
+
+        `on_lost` is called on the event loop with blocks that are no longer held, because they are bad or their linked
+        file has changed.
+        """
         ...
 
     async def close(self) -> None: ...
 
     async def reserve(self, size_bytes: int) -> Reservation:
-        """Sets bytes aside; evicts cache for it. Raises StorageFullError when copies and staged blocks leave too little room."""
+        """Reserve bytes, evicting cache if needed. Raises StorageFullError if copies and staged blocks leave too
+        little.
+        """
         ...
 
     async def put(
@@ -67,93 +80,110 @@ class Storage(Protocol):
         *,
         staged: bool = False,
     ) -> None:
-        """Stores blocks that the caller has verified, as copies; on return they are durable. All or nothing. A block that is here
-        already is written again only if it is damaged, and cache becomes a copy; a linked one becomes a copy of its own. Raises StorageFullError
-        before anything is written.
+        """Store blocks that the caller has verified, as copies, all or none. They are durable on return.
 
-        `staged`: see above; `keep` makes copies of them. Copies and cache that are here already stay what
-        they are, and stay here for as long; a linked block is stored, since its file may change.
+        A block that is already here is rewritten only if it is damaged. Cached and linked blocks become copies. Raises
+        StorageFullError before anything is written.
 
-        `written` is called on the event loop once `blocks` will not be looked at again, which may be long before they are
-        durable: a caller that keeps several puts under way may let go of the content then."""
+        With `staged`, new blocks are staged until `keep` makes them copies. Existing copies and cache keep their kind,
+        and stay here for as long as staged blocks do. A linked block is stored, since its file may change.
+
+        `written` is called on the event loop once the store no longer needs `blocks`, which may be long before they are
+        durable. A caller with several puts under way can free their memory then.
+        """
         ...
 
     async def keep(self, keys: Sequence[BlockKey]) -> Sequence[BlockKey]:
-        """Cached and staged blocks become copies, without their bytes being written again; durable on return. The add that staged
-        them relies on them no longer. Returns those that are not here (any more) or only linked, which the caller has to bring."""
+        """Turn cached and staged blocks into copies without rewriting them. The change is durable on return.
+
+        This ends their staging. Return the keys that are absent or only linked, which the caller has to `put`.
+        """
         ...
 
     async def release(self, keys: Sequence[BlockKey], *, staged_only: bool = False) -> None:
-        """Copies and staged blocks become cache that may go at once; durable on return. The caller knows that others have them.
+        """Turn copies and staged blocks into cache that may be evicted at once. The change is durable on return.
 
-        `staged_only`: copies stay what they are. For an add that has failed."""
+        The caller knows that peers have them. With `staged_only`, which is for a failed write, copies stay copies.
+        """
         ...
 
     async def link(self, path: Path, slices: Sequence[FileSlice]) -> None:
-        """Holds blocks by reference into `path`. Durable on return. Blocks already held are skipped."""
+        """Hold blocks by reference into the file `path`, skipping those already held. They are durable on return."""
         ...
 
     async def get(self, key: BlockKey) -> bytes | None:
-        """The verified bytes, or None if not held (or found bad: then `on_lost` has been called).
+        """Return a block's verified bytes, or None if it is not held. A bad block gives None after a call of `on_lost`.
 
-        Raises StorageError if the disk fails or hangs, which says nothing about the block. The node then asks its peers."""
+        Raises StorageError if the disk fails or hangs, which says nothing about the block. The node then asks its
+        peers.
+        """
         ...
 
     async def get_many(self, keys: Sequence[BlockKey]) -> list[bytes | None]:
-        """As `get`, in the order of the keys; reads are coalesced where blocks lie side by side."""
+        """Return what `get` would for each key, in order. Reads of adjacent blocks are coalesced."""
         ...
 
     async def held(self, keys: Sequence[BlockKey]) -> list[Held]:
-        """An index look-up, no data is read. Fast for hundreds of thousands of keys."""
+        """Return how each block is held, from the index alone. This is fast for hundreds of thousands of keys."""
         ...
 
     async def find(self, keys: Keys) -> Sequence[BlockKey]:
-        """The blocks here with these short keys, in any order. Fast for tens of thousands."""
+        """Return the full keys of the held blocks with these short keys, in any order. Tens of thousands are fast."""
         ...
 
     async def copies(self) -> Keys:
-        """Short keys of all copies, ascending. Takes a second for millions, and holds nothing up."""
+        """Return the short keys of all copies, ascending. Millions take a second, and other calls do not wait."""
         ...
 
     async def delete(self, keys: Sequence[BlockKey]) -> int:
-        """Forgets copies, cache and links; returns how many were held. A user's file is never touched. What was staged within the
-        last day, or was here when it was staged, and was neither kept nor released since, stays as cache: an add relies on it."""
+        """Delete copies, cache and links, and return how many were held. A user's file is never touched.
+
+        A block that was staged within the last day, and neither kept nor released since, stays as cache because a write
+        relies on it. That includes a block that was already here when it was staged.
+        """
         ...
 
     def usage(self) -> Usage:
-        """As of the last change or `measure`; no IO."""
+        """Return the usage as of the last change or `measure`, without IO."""
         ...
 
     async def measure(self) -> Usage:
-        """As `usage`, after a new look at the disk: other programs fill it, and free it again."""
+        """Return the usage after measuring the disk again, since other programs fill and free it too."""
         ...
 
     async def set_capacity(self, capacity_bytes: int) -> None:
-        """A hard limit from now on; cache goes for it. When copies take more, they all stay, and nothing new is stored until enough
-        of them were released."""
+        """Set the hard limit, and evict cache to meet it.
+
+        If the copies take more, they all stay, and nothing new is stored until enough of them are released.
+        """
         ...
 
     async def save_state(self, items: Mapping[bytes, bytes | None]) -> None:
-        """Small durable documents beside the blocks (catalogue, counters); None deletes. One transaction."""
+        """Save small documents, such as node records and counters, durably in one transaction. None deletes a key."""
         ...
 
     async def load_state(self, prefix: bytes) -> dict[bytes, bytes]:
-        """All documents whose name starts with `prefix`."""
+        """Return all documents whose key starts with `prefix`."""
         ...
 
     def verify(self, *, bytes_per_second: int | None = None, after: bytes = b"") -> AsyncIterator[VerifyProgress]:
-        """Re-hashes everything held. With a limited pace it also lets other reads and writes go first. `after` is the
-        `position` of an earlier report: it goes on from there, and so do the counts."""
+        """Scrub the store: hash every held block again, and yield reports of progress.
+
+        With a rate limit, other reads and writes go first. `after` is the `position` of an earlier report, from which
+        the scrub and its counts resume.
+        """
         ...
 
     async def rebuild_index(self, progress: Callable[[int, int], None]) -> int:
-        """Rebuilds the index from the segments; `progress(done_bytes, total_bytes)`; returns the count of blocks."""
+        """Rebuild the index from the segments and return the block count, calling `progress(done_bytes,
+        total_bytes)`.
+        """
         ...
 
 
 @runtime_checkable
 class ListsHeld(Protocol):
-    """Optional for a `Storage`: it lists its blocks in bulk, so that a start need not ask `held` about each."""
+    """An optional extension of `Storage` that lists blocks in bulk, so that a start need not ask `held` about each."""
 
     async def held_between(self, first: int, last: int) -> tuple[Keys, npt.NDArray[np.uint8]]:
         """Return the short keys from `first` to `last` of all blocks that are held, ascending, and how each is held: 1 cached,
@@ -163,7 +193,7 @@ class ListsHeld(Protocol):
 
 @runtime_checkable
 class RecoveringStorage(Protocol):
-    """Optional for a `Storage` that mends itself while it is open."""
+    """An optional extension of `Storage` for a store that repairs itself while it is open."""
 
     def report_recovery(
         self, on_recovered: Callable[[Sequence[BlockKey]], None], on_rebuilt: Callable[[], None]
@@ -177,7 +207,9 @@ class RecoveringStorage(Protocol):
 
 @runtime_checkable
 class UnlinkingStorage(Protocol):
-    """Optional for a `Storage`: it can give up its links into a folder that the node will no longer be able to read."""
+    """An optional extension of `Storage` that drops links into a folder that the node will no longer be able to
+    read.
+    """
 
     async def unlink_folder(self, folder: Path, on_unlinked: Callable[[Sequence[BlockKey]], None]) -> None:
         """Forget the blocks that are held only by reference into files below `folder`. Durable on return.

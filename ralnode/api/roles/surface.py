@@ -1,4 +1,8 @@
-"""The gateway and ui roles, and what they may ask of the node they live in. IO, optional services."""
+"""The gateway and ui roles, and `NodeApi`, through which such plugins use the node that runs them.
+
+Gateways and the page are optional services that do IO. `Reading`, `Content`, `Document` and `Metric` are the values
+that `NodeApi` takes and returns. `BlockSource` lets a gateway fetch blocks from outside the pool.
+"""
 
 from __future__ import annotations
 
@@ -17,13 +21,13 @@ class Listed(NamedTuple):
 
     name: str
     cid: bytes
-    """Empty for folders that have none yet, and links."""
+    """The binary CID; empty for links, and for folders that have none yet."""
     size_bytes: int
     is_folder: bool | None = None
-    """None where only its own block would tell."""
+    """Whether the entry is a folder; None if that cannot be known without reading its block."""
     mtime_ms: int = 0
     found: Any = None
-    """For `Reading.child`."""
+    """An opaque value that `Reading.child` uses."""
 
 
 class Reading(Protocol):
@@ -31,71 +35,78 @@ class Reading(Protocol):
 
     name: str
     cid: bytes
-    """Empty for folders that have none yet, and links."""
+    """The binary CID; empty for links, and for folders that have none yet."""
     kind: str
-    """file, directory or symlink."""
+    """One of file, directory or symlink."""
     size_bytes: int
     target: str
-    """Of a symlink; else empty."""
+    """The target of a symlink; otherwise empty."""
     mtime_ms: int
-    """When it was changed; 0 if nobody said."""
+    """The time of modification; 0 if none was given."""
     is_executable: bool
 
     def read(self, offset: int = 0, length: int | None = None) -> AsyncIterator[bytes]:
-        """Verified bytes in order, memory bounded. Raises UnavailableError when no live node has a block."""
+        """Yield verified bytes in order, in bounded memory. Raises UnavailableError if no live node has a block."""
         ...
 
     def entries(self) -> AsyncIterator[Listed]:
-        """Of a directory, in the order of names."""
+        """Yield a directory's entries in the order of their names."""
         ...
 
     async def child(self, listed: Listed) -> Reading:
-        """What `entries` has named, opened without walking the path to it again."""
+        """Open an entry from `entries` without resolving its path again."""
         ...
 
 
 class NodeApi(Protocol):
-    """What a gateway, ui or service may ask of the node it lives in."""
+    """The interface that a node offers to its gateways, ui and services."""
 
     @property
     def tree(self) -> PoolTree:
-        """Files and folders by name. Once the node is open: from a gateway's `start` on, not when it is built."""
+        """The pool's files and folders by path. It is available from a gateway's `start` on, not while it is built."""
         ...
 
     def status(self) -> ClusterStatus: ...
 
     def readers(self) -> Readers:
-        """Who may read files without being a member, on this machine at this moment. A gateway asks every second, since it may change
-        while it runs. Cheap; never raises once the node is open."""
+        """Return who may now read files on this machine without being a member.
+
+        The setting can change at run time, so a gateway asks every second. This is cheap, and never raises once the
+        node is open.
+        """
         ...
 
     def program_keys(self) -> Mapping[str, ProgramKey]:
-        """All keys for programs that are valid now, by name. Cheap; never raises once the node is open."""
+        """Return the valid access keys by name. This is cheap, and never raises once the node is open."""
         ...
 
     def find(self, root: Root) -> Source | None:
-        """The content that a file or folder has, by either version of its CID; `entries` is empty when it is only in the trash."""
+        """Return the content with this root, in either CID version. Its `entries` are empty if it is only in the
+        trash.
+        """
         ...
 
     async def roots(self) -> Sequence[Root]:
-        """The CIDs that people use: of all files, and of the folders whose CID somebody has asked this node for."""
+        """Return the CIDs of all files, and of the folders whose CID this node has been asked for."""
         ...
 
     def nodes(self) -> Sequence[NodeInfo]:
-        """This node first, then the peers that are believed alive."""
+        """Return this node, followed by the peers that are believed alive."""
         ...
 
     async def holders(self, root: Root) -> Sequence[NodeInfo] | None:
-        """Those of `nodes` that have a file of one block, or can serve a larger one; `root` in either version of its CID. None: there
-        is no such file."""
+        """Return those of `nodes` that hold a file of one block, or can serve a larger file.
+
+        `root` may be in either CID version. Return None if there is no such file.
+        """
         ...
 
     async def block_holders(self, key: BlockKey) -> Sequence[NodeInfo]:
-        """Those of `nodes` that hold this block of any source; they are asked, all at once."""
+        """Ask all of `nodes` at once, and return the nodes that hold this block."""
         ...
 
     def changes(self) -> AsyncIterator[None]:
-        """Yields when the status has changed, at most twice a second."""
+        """Yield whenever the status has changed, at most twice a second."""
         ...
 
     async def block(self, key: BlockKey, *, local_only: bool = False) -> bytes | None: ...
@@ -103,24 +114,26 @@ class NodeApi(Protocol):
     async def blocks(
         self, keys: Sequence[BlockKey], *, root: bytes | None = None, local_only: bool = False
     ) -> Sequence[bytes]:
-        """All of them in this order, verified, 16 MiB at most. `root` is a hint: the source that they are part of, whose
-        holders are asked first. Raises UnavailableError when one of them cannot be had."""
+        """Return these blocks in order, verified, 16 MiB at most. Raises UnavailableError if one cannot be had.
+
+        `root` names the content that they belong to, whose holders are asked first.
+        """
         ...
 
     async def held(self, keys: Sequence[BlockKey]) -> Sequence[bool]:
-        """Which of these blocks this node can send by itself. An index look-up, no data is read."""
+        """Tell for each block whether this node can send it by itself. Only the index is read."""
         ...
 
     def pooled(self, keys: Sequence[BlockKey]) -> Sequence[bool]:
-        """Which of them belong to files of the pool, whichever machines have them."""
+        """Tell for each block whether it belongs to a file of the pool, whichever machines hold it."""
         ...
 
     async def stored(self, keys: Sequence[BlockKey]) -> Sequence[bytes | None]:
-        """Verified blocks of this node, without asking others; None for what is not here."""
+        """Return verified blocks from this node's store without asking peers, with None for each absent block."""
         ...
 
     async def open(self, reference: str) -> Reading:
-        """`NAME`, `NAME/path`, `CID`, `CID/path`. Raises NotFoundError or UnavailableError."""
+        """Open `NAME`, `NAME/path`, `CID` or `CID/path`. Raises NotFoundError or UnavailableError."""
         ...
 
     async def open_link(self, secret: str, path: str = "") -> Reading:
@@ -130,22 +143,29 @@ class NodeApi(Protocol):
         ...
 
     async def command(self, name: str, params: Mapping[str, Any], node: str | None = None) -> Mapping[str, Any]:
-        """Runs a control command here or on the node named. Raises RalnodeError."""
+        """Run a control command on this node, or on the node named. Raises RalnodeError."""
         ...
 
     async def add(self, content: Content, pieces: AsyncIterator[bytes]) -> Mapping[str, Any]:
-        """Adds a file that is streamed in, or a new version of it: `pieces` from `content.offset` on, in pieces of any size, memory bounded. Returns
-        root (CID as text), name, size_bytes, leaf_count. Raises StorageFullError before the first piece is taken,
-        UsageError when the length is not what was said; what came by then stays for `resume_offset`."""
+        """Add a streamed file, or a new version of it. Return its root (a CID as text), name, size_bytes and
+        leaf_count.
+
+        `pieces` holds the bytes from `content.offset` on, in any sizes; memory use is bounded. Raises StorageFullError
+        before the first piece is taken, and UsageError if the length differs from the stated one. The bytes received by
+        then stay for `resume_offset`.
+        """
         ...
 
     async def resume_offset(self, content: Content) -> int:
-        """How many bytes of it, from its beginning, are here of an `add` that was cut off."""
+        """Return how many leading bytes of this content are here from an interrupted `add`."""
         ...
 
     async def name(self, root: Root, path: str, *, replace: bool = False) -> bool:
-        """Gives content that is in the pool, or in its trash, one more name; with `replace` as a new version of what has it. False: there is no such content. Raises RefusedError when
-        something else has the name, UnavailableError when a block of it is on no machine that is online."""
+        """Give another path to content that is in the pool or its trash. Return False if there is no such content.
+
+        With `replace` it becomes a new version of the file at that path. Raises RefusedError if something else has the
+        path, and UnavailableError if one of its blocks is on no online machine.
+        """
         ...
 
     async def pull(
@@ -158,12 +178,16 @@ class NodeApi(Protocol):
         replace: bool = False,
         size_bytes: int | None = None,
     ) -> Mapping[str, Any]:
-        """Adds the file or folder `cid` under this path, verified; what has come when it fails stays, and the next pull goes on from
-        there. `places`: the URL of a trustless gateway, or `kubo+` and that of a Kubo's RPC; or multiaddrs of IPFS nodes, ending in
-        /p2p/PEER-ID; or `ipfs`, whoever has it.
-        Answers as `add` does. `address`: when somebody else chose the URL, the IP address that was found harmless; no
-        other machine is dialled. With `replace` it becomes a new version of what has the path. With `size_bytes`,
-        content of another size is refused. Raises RalnodeError."""
+        """Fetch the file or folder `cid` from outside the pool, verify it, and add it at `path`. Return what `add`
+        does.
+
+        `places` holds the URL of a trustless gateway, or `kubo+` and the URL of a Kubo's RPC, or multiaddrs of IPFS
+        nodes that end in /p2p/PEER-ID, or `ipfs` for any node that has it. If a third party chose the URL, pass the IP
+        address that was found harmless as `address`; no other machine is then dialled.
+
+        With `replace` the content becomes a new version of the file at that path. With `size_bytes`, content of another
+        size is refused. Raises RalnodeError; the blocks received so far stay, and the next pull resumes there.
+        """
         ...
 
     async def contents(self, folder: str) -> Mapping[str, Root]:
@@ -173,7 +197,7 @@ class NodeApi(Protocol):
         ...
 
     async def download(self, url: str, headers: Mapping[str, str], bytes_max: int) -> Document | None:
-        """GET a small document, within the node's limits on time and redirects. None: 304. Raises RalnodeError."""
+        """GET a small document within the node's limits on time and redirects; None means 304. Raises RalnodeError."""
         ...
 
     async def load_state(self, owner: str, prefix: bytes = b"") -> Mapping[bytes, bytes]:
@@ -208,28 +232,28 @@ class NodeApi(Protocol):
         ...
 
     def note(self, level: str, text: str) -> None:
-        """A line for the event log; `level` is info, warning or error."""
+        """Add a line to the event log. `level` is info, warning or error."""
         ...
 
     def metrics(self) -> Sequence[Metric]: ...
 
 
 class Content(NamedTuple):
-    """A file that somebody brings. `origin` and `mtime_ns` are how it is known again when the upload was cut off."""
+    """The description of a file to add. `origin` and `mtime_ns` identify it again after an interrupted upload."""
 
     name: str
-    """In its folder."""
+    """The file's name within `folder`."""
     size_bytes: int
     origin: str = ""
     mtime_ns: int = 0
     offset: int = 0
-    """0, or what `resume_offset` said."""
+    """The position at which the upload starts: 0, or the result of `resume_offset`."""
     copies: int | None = None
-    """None: as many as the node's configuration says."""
+    """The number of replicas; None for the node's configured default."""
     folder: str = ""
     """The path of the folder that it goes into; empty is the top."""
     keeps_both: bool = False
-    """If another file has its name in the end, it gets the first free one of `numbered_paths`. Else it replaces that file."""
+    """Whether it takes the first free path of `numbered_paths` if its name is taken, instead of replacing that file."""
 
 
 class Document(NamedTuple):
@@ -252,7 +276,7 @@ class Metric(NamedTuple):
 
 
 class Gateway(Protocol):
-    """A listener for others (IPFS tools). Optional service: restarts with a delay when it fails."""
+    """A listener for other programs, such as IPFS tools. If it fails, the node restarts it after a delay."""
 
     async def start(self) -> None: ...
 
@@ -266,30 +290,36 @@ class Gateway(Protocol):
 
 @runtime_checkable
 class Listening(Protocol):
-    """A gateway that says where it listens. The node then tells the others, in its record."""
+    """An optional extension of `Gateway` that reports where it listens. The node publishes that in its record."""
 
     def listening(self) -> GatewayStatus:
-        """Now; without ports while it cannot listen."""
+        """Return the current host and ports. The ports are 0 while the gateway cannot listen."""
         ...
 
 
 class BlockClient(Protocol):
-    """Blocks of one DAG from elsewhere. May be used by many tasks at once."""
+    """A client that fetches the blocks of one DAG from outside the pool. Many tasks may use it at once."""
 
     at_once: int
-    """How many calls of `block` are worth having under way; each may bring 2 MiB."""
+    """The useful number of concurrent calls of `block`. Each may return 2 MiB."""
 
     async def block(self, key: BlockKey) -> bytes:
-        """Verified. Looks for it until it is cancelled, or raises NotFoundError, UnavailableError, BadBlockError, PeerError."""
+        """Return a verified block, searching for it until cancelled.
+
+        Raises NotFoundError, UnavailableError, BadBlockError or PeerError.
+        """
         ...
 
     def car(self, root: BlockKey) -> AsyncGenerator[bytes, None] | None:
-        """Pieces of a CAR of all below the root, unverified, 4 MiB at most. It may end early, or raise PeerError: what is missing is
-        asked for again. None: this client makes no CARs."""
+        """Return an unverified CAR of the DAG below `root` in pieces of up to 4 MiB, or None if this client makes no
+        CARs.
+
+        The stream may end early or raise PeerError. The caller then asks again for the missing blocks.
+        """
         ...
 
     async def close(self) -> None:
-        """Calls that still wait end with an error."""
+        """Close the client. Calls that are still waiting end with an error."""
         ...
 
 
@@ -298,8 +328,12 @@ class BlockSource(Protocol):
     """A gateway that can also bring blocks from other IPFS nodes (`ralnode add --from ipfs`)."""
 
     def client(self, root: bytes, places: Sequence[str]) -> BlockClient:
-        """`places`: multiaddrs that end in /p2p/PEER-ID; empty: whoever has it. Raises UsageError for one that it cannot read or dial,
-        UnavailableError when the service is not running."""
+        """Return a client for `places`, which are multiaddrs that end in /p2p/PEER-ID, or empty for any node with the
+        DAG.
+
+        Raises UsageError for a multiaddr that cannot be parsed or dialled, and UnavailableError if the gateway is not
+        running.
+        """
         ...
 
 
@@ -312,9 +346,12 @@ class ManagedUi(Protocol):
     """A status page that people and programs sign in to."""
 
     async def administer(self, action: str, params: Mapping[str, Any]) -> Mapping[str, Any]:
-        """What only the owner of the machine may say, over the control socket. Actions: show, link, password (role,
-        password), remove_password (role), add_token (name, scopes, days), remove_token (name). Answers with what it has of
-        link, link_seconds, token, accounts, tokens (of id, name, scopes, expires_unix_ms). Raises RalnodeError."""
+        """Run an action that only the machine's owner may request, over the control socket. Raises RalnodeError.
+
+        The actions are show, link, password (role, password), remove_password (role), add_token (name, scopes, days)
+        and remove_token (name). The result may have link, link_seconds, token, accounts and tokens. Each of the tokens
+        has id, name, scopes and expires_unix_ms.
+        """
         ...
 
 

@@ -1,4 +1,8 @@
-"""The transport role: requests between authenticated peers, and what the node answers to them. IO."""
+"""The transport role, which carries requests between authenticated peers.
+
+The node sends requests through a `Transport`. The transport passes incoming requests to the node's `PeerService`. The
+other two protocols are optional extensions for the bandwidth limit.
+"""
 
 from __future__ import annotations
 
@@ -9,89 +13,101 @@ from ralnode.api.model import Address, Block, BlockKey, Keys, NodeId, Peer, Root
 
 
 class PeerService(Protocol):
-    """What the node answers to authenticated peers. The transport calls these; it never looks inside a body."""
+    """The node's handlers for requests from authenticated peers. The transport calls them, and never parses a body."""
 
     async def answer_sync(self, peer: NodeId, seen_at: Address, body: bytes) -> bytes: ...
 
     async def answer_command(self, peer: NodeId, body: bytes) -> bytes: ...
 
     async def has_block(self, key: BlockKey) -> bool:
-        """An index look-up, nothing more."""
+        """Tell whether this node holds a block, from the index alone."""
         ...
 
     async def block(self, key: BlockKey) -> bytes | None: ...
 
     def blocks(self, keys: Keys) -> AsyncIterator[Sequence[Block]]:
-        """The blocks that are here with these short keys, at most limits.KEYS_MAX of them, in any order."""
+        """Yield batches of the held blocks with these short keys (at most limits.KEYS_MAX), in any order."""
         ...
 
     def interior(self, root: Root) -> AsyncIterator[Sequence[Block]]:
-        """All interior nodes of the source, depth first, each once. Raises NotFoundError if they are not all here."""
+        """Yield a DAG's interior nodes, depth first, each once. Raises NotFoundError if they are not all here."""
         ...
 
 
 @runtime_checkable
 class LimitingService(Protocol):
-    """What a `PeerService` may offer as well: blocks for copies, within the node's bandwidth limit."""
+    """An optional extension of `PeerService` that serves replication within the node's bandwidth limit."""
 
     def limited_blocks(
         self, peer: NodeId, keys: Keys, *, is_copy: bool | None
     ) -> AsyncIterator[Sequence[Block]] | None:
-        """As `blocks`, with pauses in which no other request may be held up; None if no limit applies. `is_copy` is None if the peer
-        did not say."""
+        """Return what `blocks` would, but throttled, or None if no limit applies.
+
+        The transport must not hold up other requests during the pauses. `is_copy` says whether the request is for
+        replication, and is None if the peer did not say.
+        """
         ...
 
 
 @runtime_checkable
 class CopyingTransport(Protocol):
-    """What a `Transport` needs for `[node] bandwidth_limit`: it tells copies from reads, and asks a `LimitingService` first."""
+    """An optional extension of `Transport`, which `[node] bandwidth_limit` needs.
+
+    It distinguishes replication from reads, and asks a `LimitingService` first when it serves blocks.
+    """
 
     def fetch_copies(self, peer: Peer, keys: Keys) -> AsyncIterator[Sequence[Block]]:
-        """As `fetch_blocks`, and tells the peer that nobody is reading these."""
+        """Fetch as `fetch_blocks` does, and tell the peer that this is replication, for which no reader waits."""
         ...
 
 
 class Transport(Protocol):
-    """Requests between authenticated peers. Every failure of the other side is a PeerError or UnavailableError."""
+    """A client and server for requests between peers. Every failure of a peer is a PeerError or an UnavailableError."""
 
     async def start(self, service: PeerService) -> None:
-        """Binds the listener. Raises LocalError when the port is taken."""
+        """Bind the listener. Raises LocalError if the port is taken."""
         ...
 
     async def wait(self) -> None:
-        """Never returns; raises when the listener fails. Cancelled to stop."""
+        """Wait until cancelled, or raise if the listener fails. This never returns."""
         ...
 
     async def stop(self) -> None: ...
 
     @property
     def port(self) -> int:
-        """The port really bound (useful when 0 was asked for)."""
+        """The port that was bound, which matters if 0 was configured."""
         ...
 
     async def sync(self, peer: Peer, body: bytes) -> tuple[NodeId, Address, bytes]:
-        """POSTs a sync body; returns who answered, at which address, and the answer (at most limits.SYNC_BYTES_MAX)."""
+        """Send an anti-entropy message. Return the peer's id, its address and its reply (up to
+        limits.SYNC_BYTES_MAX).
+        """
         ...
 
     async def command(self, peer: Peer, body: bytes) -> bytes: ...
 
     def fetch_blocks(self, peer: Peer, keys: Keys) -> AsyncIterator[Sequence[Block]]:
-        """Asks one peer, in one request, for blocks by their short keys, at most limits.KEYS_MAX; yields batches of *verified* blocks
-        as they come. Blocks that the peer does not have are left out. Raises BadBlockError on a wrong or unasked block."""
+        """Request up to limits.KEYS_MAX blocks from one peer by short key, and yield *verified* batches as they arrive.
+
+        Blocks that the peer lacks are left out. Raises BadBlockError for a corrupt or unrequested block.
+        """
         ...
 
     def fetch_interior(self, peer: Peer, root: Root) -> AsyncIterator[Sequence[Block]]:
-        """All interior nodes, depth first, each verified against its CID and linked from one that came before it."""
+        """Yield a DAG's interior nodes, depth first. Each is verified against its CID, and linked from an
+        earlier one.
+        """
         ...
 
     async def has_block(self, peer: Peer, key: BlockKey) -> bool:
-        """Whether the peer holds it, without its bytes."""
+        """Ask whether the peer holds a block, without fetching it."""
         ...
 
     async def fetch_block(self, peer: Peer, key: BlockKey) -> bytes | None:
-        """One verified block, or None if the peer does not have it."""
+        """Return one verified block, or None if the peer does not have it."""
         ...
 
     def traffic(self) -> Mapping[NodeId, tuple[int, int]]:
-        """Bytes (received from, sent to) each peer since the start."""
+        """Return the bytes received from and sent to each peer since the start."""
         ...

@@ -1,7 +1,8 @@
-"""Files and folders by name: what gateways such as S3 and WebDAV need. A node's tree is a `PoolTree`, which has more.
+"""`Tree` is the interface to files and folders by path, which gateways such as S3 and WebDAV use. A node's tree is a
+`PoolTree`, which extends it.
 
-Doors translate names, dates, conditions and errors; they hold no files. Paths are `entry/folder/file`, "" is the top. Bytes count as
-written, and case matters.
+Gateways only translate names, dates, conditions and errors; they hold no files. A path looks like `entry/folder/file`,
+and "" is the top. Paths are compared byte by byte, so case matters.
 """
 
 from __future__ import annotations
@@ -17,16 +18,16 @@ from ralnode.api.limits import FILE_NAME_BYTES_MAX
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """What a writer says about a file; 2 KiB together."""
+    """The metadata that a writer gives a file, at most 2 KiB in all."""
 
     mtime_ms: int = 0
-    """0: nobody said."""
+    """The time of modification; 0 if none was given."""
     is_executable: bool = False
     target: str = ""
-    """Of a link."""
+    """The target of a symbolic link."""
     content_type: str = ""
     etag: str = ""
-    """Without quotes. Empty: made from the content."""
+    """The ETag without quotes. If it is empty, the tree derives one from the content."""
     meta: Mapping[str, str] = field(default_factory=dict)
     mode: int | None = None
     """Permission bits, up to 0o777. None: the usual 644 or 755; in a write, those of the file that is replaced."""
@@ -37,25 +38,27 @@ NO_FACTS: Final = Facts()
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """A file or folder as it was when somebody asked."""
+    """A snapshot of a file's or folder's attributes."""
 
     path: str
     is_folder: bool
     size_bytes: int = 0
     facts: Facts = NO_FACTS
-    """Of a file always with a time of change, else when it was written, and an ETag: the MD5 in hex when it came in one part, else some
-    text with a dash."""
+    """The metadata. A file always has an mtime, by default the time of its write. It also always has an ETag: the MD5
+    in hex if it came in one part, or else a text with a dash.
+    """
     cid: bytes = b""
-    """Of a file."""
+    """A file's binary CID."""
     version: str = ""
-    """Of a file: changes whenever the file does. Letters, digits, `-` and `_`."""
+    """A file's version id, which changes whenever the file does. It has letters, digits, `-` and `_`."""
     is_marked: bool = field(default=False, compare=False)
-    """Of a folder: see `Tree.mark_folder`."""
+    """Whether a folder has an object store's marker key; see `Tree.mark_folder`."""
     is_vacant: bool = field(default=False, compare=False)
-    """Of a folder: nobody made it or any folder in it, and its files have gone. Object stores do not show it, it counts
-    as empty, and `put` may give its name to a file."""
+    """Whether a folder only remains from files that have gone: nobody made it, or any folder in it, explicitly. Object
+    stores do not show it, it counts as empty, and `put` may give its name to a file.
+    """
     written_ms: int = field(default=0, compare=False)
-    """Of a file: when this version got this name. 0 if the tree does not know."""
+    """The time when this version of a file got this path; 0 if the tree does not know."""
 
     @property
     def name(self) -> str:
@@ -64,26 +67,26 @@ class Item:
 
 @dataclass(frozen=True, slots=True)
 class Staged:
-    """Content that has no name yet."""
+    """Content that `Tree.stage` has received and that has no path yet."""
 
     cid: bytes
     size_bytes: int
     md5: str
-    """In hex."""
+    """The content's MD5 in hex."""
     id: str = ""
-    """Tells it from others with the same content."""
+    """An identifier that distinguishes it from other uploads of the same content."""
     content: bytes | None = field(default=None, repr=False, compare=False)
-    """For the tree alone: of a small file, which is stored only when it gets its name."""
+    """The bytes of a small file, which is stored only when it gets its path. Only the tree may use them."""
 
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """What must be at a path for it to be changed; looked at in the moment of the change. Without either: anything, or nothing."""
+    """A precondition on a path, which is checked at the moment of a change. The default always holds."""
 
     is_absent: bool = False
-    """Nothing (`If-None-Match: *`)."""
+    """Whether nothing may be at the path (`If-None-Match: *`)."""
     etags: frozenset[str] = frozenset()
-    """A file with one of these (`If-Match`); `*` is any file."""
+    """The ETags of which the file must have one (`If-Match`); `*` matches any file."""
 
     def allows(self, there: Item | None) -> bool:
         if self.is_absent:
@@ -95,27 +98,27 @@ ANY: Final = Condition()
 
 
 class Room(NamedTuple):
-    """Of the whole pool, in content: copies are counted once."""
+    """The used and free space of the whole pool, in bytes of content. Replicas count once."""
 
     used_bytes: int
     free_bytes: int
 
 
 def joined_etag(parts: Sequence[Staged]) -> str:
-    """As S3 makes it for an upload in parts, also for a single one."""
+    """Return the ETag that S3 gives a multipart upload of these parts, even of a single part."""
     digest = hashlib.md5(b"".join(bytes.fromhex(part.md5) for part in parts), usedforsecurity=False)
     return f"{digest.hexdigest()}-{len(parts)}"
 
 
 def numbered_paths(path: str) -> Iterator[str]:
-    """`image.jpg`, `image (2).jpg`, `image (3).jpg` and so on."""
+    """Yield `image.jpg`, `image (2).jpg`, `image (3).jpg` and so on."""
     yield path
     for number in itertools.count(2):
         yield with_remark(path, str(number))
 
 
 def with_remark(path: str, remark: str) -> str:
-    """`plan (remark).odt`. A long name is shortened to make room for it."""
+    """Put a remark before a path's extension, as in `plan (remark).odt`. A long name is shortened to fit."""
     folder, slash, name = path.rpartition("/")
     stem, _, ending = name.rpartition(".")
     added = f" ({remark.replace('/', '-')})"
@@ -126,14 +129,16 @@ def with_remark(path: str, remark: str) -> str:
 
 
 class Tree(Protocol):
-    """What was answered is durable, and seen here at once.
+    """The pool's files and folders. A change is durable, and visible on this node, when its call returns.
 
-    Raises NotFoundError, BadNameError, OccupiedError (a file is where a folder is needed, or the reverse), ChangedError (a condition does
-    not hold), NotEmptyError, StorageFullError, UnavailableError (a machine is off that has what is needed), UsageError (more facts than
-    allowed), and RefusedError when this machine's clock is wrong. Then nothing was changed."""
+    The methods raise NotFoundError, BadNameError, OccupiedError (a file is where a folder is needed, or the reverse),
+    ChangedError (a condition does not hold), NotEmptyError, StorageFullError, UnavailableError (a needed machine is
+    off), UsageError (the facts are too large), and RefusedError (this machine's clock is wrong). After an error nothing
+    has changed.
+    """
 
     async def stat(self, path: str, version: str = "") -> Item:
-        """With a version, also one that was replaced or deleted and is still kept."""
+        """Return the item at a path. With `version`, it may be a replaced or deleted version that is still kept."""
         ...
 
     async def resolve(self, path: str) -> str:
@@ -143,17 +148,22 @@ class Tree(Protocol):
         ...
 
     async def is_folder(self, path: str) -> bool:
-        """False also where nothing is. Quicker than `stat` at the top of the pool."""
+        """Tell whether a folder exists at a path. At the top of the pool this is quicker than `stat`."""
         ...
 
     async def list(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[Item]:
-        """What is in a folder, from `start` on, itself included, in the byte order of `name` for files and `name/` for folders: so a
-        walk in depth gives S3's order. A page costs what it returns, not what the folder holds."""
+        """List a folder's entries from `start` on, inclusive. The cost depends on the page, not on the folder's size.
+
+        Entries are in the byte order of `name` for files and `name/` for folders, so a depth-first walk gives S3's
+        order.
+        """
         ...
 
     async def open(self, file: Item, start: int = 0, end: int | None = None) -> AsyncGenerator[bytes, None]:
-        """Verified pieces of 1 MiB at most, up to `end`, itself left out; of this very version, whatever is written meanwhile. Close
-        the generator if you stop early."""
+        """Return a generator of the verified bytes from `start` up to but excluding `end`, in pieces of at most 1 MiB.
+
+        It reads exactly this version, whatever is written meanwhile. Close the generator if you stop early.
+        """
         ...
 
     async def stage(
@@ -166,14 +176,16 @@ class Tree(Protocol):
         earlier_bytes: int = 0,
         upload_id: str = "",
     ) -> Staged:
-        """Takes content that has no name yet, in pieces of any size. If `source` raises, nothing is left. It may be larger than this
-        node. Less than 1 MiB may stay in memory until `put`, unless it `is_part` of an upload that other requests go on with.
+        """Receive content for a later `put`, in pieces of any size. If `source` raises, nothing is left behind.
 
-        Give the `path` that it is meant for and its size, where they are known. Then room is found for that path's copies,
-        and content that cannot fit a quota is refused before `source` is read. `earlier_bytes` is
-        the size of the upload's other parts so far, which count against quotas together with this one.
+        The content may be larger than this node. Less than 1 MiB may stay in memory until `put`, unless it `is_part` of
+        an upload that other requests continue.
 
-        Give all parts of an upload one `upload_id`; without it, the parts for one path count as one upload."""
+        Give the intended `path` and the size if they are known. Space is then found for that path's replicas, and
+        content that cannot fit a quota is refused before `source` is read. `earlier_bytes` is the size of the upload's
+        other parts so far, which count against quotas too. Give all parts of an upload one `upload_id`; without it, the
+        parts for one path count as one upload.
+        """
         ...
 
     def was_discarded(self, staged: Staged) -> bool:
@@ -183,15 +195,15 @@ class Tree(Protocol):
         ...
 
     async def forget(self, staged: Staged) -> None:
-        """Of aborted uploads. What nobody names or forgets goes after a day."""
+        """Discard the content of an aborted upload. Content that is neither put nor forgotten expires after a day."""
         ...
 
     async def put(self, path: str, parts: Sequence[Staged], facts: Facts = NO_FACTS, only_if: Condition = ANY) -> Item:
-        """Names the parts, joined, as one file; replaces what was there. Makes the folders above."""
+        """Join staged parts into one file at `path`, replacing any file there and creating the parent folders."""
         ...
 
     async def set_facts(self, path: str, facts: Facts) -> Item:
-        """The ETag stays if none is given. Of a folder it sets only the time of change."""
+        """Set a file's metadata, keeping its ETag if none is given. For a folder, only the mtime is set."""
         ...
 
     async def make_folder(self, path: str) -> Item:
@@ -218,17 +230,20 @@ class Tree(Protocol):
         is_deep: bool = True,
         replaces: bool = False,
     ) -> Item:
-        """No byte is written again. A file, which may be an old version, replaces a file; where a folder is, or a folder would replace something,
-        it raises OccupiedError, unless it `replaces` whatever is there, in the same change. Without `facts` they are copied too. `is_deep`:
-        a folder with all that is in it."""
+        """Copy a file, which may be an old version, or a folder. No content is written again.
+
+        A file replaces a file. If a folder would replace something or be replaced, this raises OccupiedError, unless
+        `replaces` allows it in the same change. Without `facts` the metadata is copied too. With `is_deep` a folder is
+        copied with everything in it.
+        """
         ...
 
     async def move(self, old: str, new: str, only_if: Condition = ANY, *, replaces: bool = False) -> Item:
-        """Replaces what `copy` does. `only_if`: of what is at `new`."""
+        """Move a file or folder, with the same rules for replacing as `copy`. `only_if` applies to `new`."""
         ...
 
     async def versions(self, path: str) -> Sequence[Item]:
-        """Of a file, the newest first, also those that were deleted and are still kept."""
+        """List a file's versions, newest first, including deleted ones that are still kept."""
         ...
 
     async def room(self) -> Room:

@@ -1,4 +1,8 @@
-"""`VersionedTree`: a tree that shows its history as object stores do. Nothing here destroys or shortens it."""
+"""`VersionedTree` adds to `Tree` the history that versioned object stores show, for gateways such as S3.
+
+A file's *timeline* lists its versions and its deletions, which S3 calls delete markers. No method here destroys or
+shortens the history that the pool's owner sees.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,9 @@ class FileVersion:
     """A kept version of a file, or a deletion of it."""
 
     item: Item
-    """Of a deletion only `path`, `written_ms` and `version`, which `Tree.stat` does not know."""
+    """The version's attributes. A deletion has only `path`, `written_ms` and a `version` that `Tree.stat` does not
+    know.
+    """
     is_deletion: bool = False
 
 
