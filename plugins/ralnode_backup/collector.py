@@ -37,11 +37,11 @@ def collect(origin: Origin, state: Mapping[bytes, bytes], names: bytes) -> Conte
     """Gather the contents of a backup from the node records (`state`), the whole namespace as a delta (`names`) and the
     data folder. This blocks on the disk. Raises LocalError.
     """
-    files = {**_documents(origin.data_dir), SECRET_FILE: origin.identity.cluster_secret}
+    files = {**_read_small_files(origin.data_dir), SECRET_FILE: origin.identity.cluster_secret}
     if KEY_FILE not in files:
         raise LocalError(f"cannot back up {origin.data_dir}: there is no {KEY_FILE} in it. Nothing was written")
     path = origin.config.path
-    return Contents(_about(origin, state, names), files, state, _content(path) if path else b"", names)
+    return Contents(_build_manifest(origin, state, names), files, state, _read_file(path) if path else b"", names)
 
 
 async def collect_offline(config: Config, plugins: PluginSet, environ: Mapping[str, str]) -> Contents:
@@ -76,7 +76,7 @@ def incomplete_names() -> RefusedError:
     )
 
 
-def _about(origin: Origin, state: Mapping[bytes, bytes], names: bytes) -> Manifest:
+def _build_manifest(origin: Origin, state: Mapping[bytes, bytes], names: bytes) -> Manifest:
     catalogue = NodeRecords(origin.identity.id, origin.identity)
     catalogue.load(state)
     old = read_catalogue(state, origin.identity)
@@ -92,15 +92,15 @@ def _about(origin: Origin, state: Mapping[bytes, bytes], names: bytes) -> Manife
     )
 
 
-def _documents(folder: Path) -> dict[str, bytes]:
+def _read_small_files(folder: Path) -> dict[str, bytes]:
     found = [path for path in sorted(folder.iterdir()) if NAME.fullmatch(path.name)]
     regular = [path for path in found if stat.S_ISREG(path.lstat().st_mode)]
     if len(regular) > FILES_MAX - 4:
         raise LocalError(f"cannot back up {folder}: {len(regular)} small files lie in it. Nothing was written")
-    return {path.name: _content(path) for path in regular}
+    return {path.name: _read_file(path) for path in regular}
 
 
-def _content(path: Path) -> bytes:
+def _read_file(path: Path) -> bytes:
     try:
         with path.open("rb") as file:
             data = file.read(FILE_BYTES_MAX + 1)

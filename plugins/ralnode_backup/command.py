@@ -85,7 +85,7 @@ def command(
         sys.stdout.buffer.write(payload)
         sys.stdout.buffer.flush()
         return
-    target = _target(output, contents.about.name, is_sealed=bool(passphrase))
+    target = _output_path(output, contents.about.name, is_sealed=bool(passphrase))
     _write(target, payload, force=force)
     about = contents.about
     done = BackedUp(str(target), len(payload), about.node, about.name, about.file_count, bool(passphrase), was_running)
@@ -112,7 +112,7 @@ def _download_archive(client: NodeClient) -> bytes:
     return b"".join(frame.payload for frame in client.frames("/v1/backup") if frame.tag == Tag.DATA)
 
 
-def _target(output: Path | None, name: str, *, is_sealed: bool) -> Path:
+def _output_path(output: Path | None, name: str, *, is_sealed: bool) -> Path:
     if output is not None and not output.is_dir():
         return output
     word = "".join(letter if letter.isalnum() or letter in "-_" else "-" for letter in name)[:64]

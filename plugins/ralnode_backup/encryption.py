@@ -48,7 +48,7 @@ def unseal(sealed: bytes, passphrase: str) -> bytes:
     header = sealed[:end]
     try:
         table = json.loads(header[len(MAGIC) :])
-        salt, nonce, log_n = _parameters(table)
+        salt, nonce, log_n = _parse_parameters(table)
     except (ValueError, KeyError, TypeError) as error:
         raise UsageError(f"this encrypted backup is damaged, or made by a newer ralnode: {error}") from error
     try:
@@ -57,7 +57,7 @@ def unseal(sealed: bytes, passphrase: str) -> bytes:
         raise UsageError("the passphrase is wrong, or the backup is damaged. Nothing was changed") from None
 
 
-def _parameters(table: Any) -> tuple[bytes, bytes, int]:
+def _parse_parameters(table: Any) -> tuple[bytes, bytes, int]:
     salt, nonce, log_n = bytes.fromhex(table["salt"]), bytes.fromhex(table["nonce"]), table["log_n"]
     if (table["kdf"], table["cipher"]) != ("scrypt", "chacha20-poly1305"):
         raise ValueError("another way of sealing")

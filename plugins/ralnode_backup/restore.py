@@ -75,7 +75,7 @@ async def restore(
         _restore_names(folder, me, config.node.name, contents)
     _give_to_owner(folder)
     copy = str(folder / CONFIG_COPY) if contents.config else ""
-    return Restored(str(folder), moved_to, copy, tuple(_warnings(contents, config, folder)))
+    return Restored(str(folder), moved_to, copy, tuple(_changed_setting_warnings(contents, config, folder)))
 
 
 def _identity_of(contents: Contents) -> NodeId:
@@ -163,7 +163,7 @@ def _give_to_owner(folder: Path) -> None:
             os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
 
 
-def _warnings(contents: Contents, config: Config, folder: Path) -> list[str]:
+def _changed_setting_warnings(contents: Contents, config: Config, folder: Path) -> list[str]:
     found, about = [], contents.about
     for key, before, now in (("name", about.name, config.node.name), ("group", about.group, config.node.group)):
         if before != now:

@@ -58,7 +58,7 @@ def command(
     """
     if global_options(ctx).node:
         raise RefusedError("a node is restored on its own machine; leave --node out")
-    contents = _contents(file, passphrase_file)
+    contents = _load_backup(file, passphrase_file)
     config = load_config(ctx, {"node.data_dir": str(data.absolute()) if data else None})
     plugins = load_plugins()
     restore = load("ralnode_backup.restore", "restore")
@@ -70,7 +70,7 @@ def command(
     )
 
 
-def _contents(file: Path, passphrase_file: Path | None) -> Contents:
+def _load_backup(file: Path, passphrase_file: Path | None) -> Contents:
     raw = _read(file)
     sealing = load("ralnode_backup.encryption")
     if sealing.is_sealed(raw):

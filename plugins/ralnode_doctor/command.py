@@ -63,7 +63,7 @@ def _examine(ctx: typer.Context) -> Diagnosis:
     client = node_client(ctx)
     status, running = _running(client)
     target = Target(config, client, status)
-    findings = [*_configuration(config, is_running=status is not None)]
+    findings = [*_check_configuration(config, is_running=status is not None)]
     parts = list(CHECK_MODULES)
     if _may_disk_hang(status):
         parts = [part for part in parts if part not in _USING_DATA_FOLDER]
@@ -124,7 +124,7 @@ def _running(client: NodeClient) -> tuple[ClusterStatus | None, ConfigAnswer | N
         return None, None
 
 
-def _configuration(config: Config, *, is_running: bool) -> list[Finding]:
+def _check_configuration(config: Config, *, is_running: bool) -> list[Finding]:
     read = f"read from {config.path}" if config.path else "no configuration file; only defaults, environment and flags"
     findings = [ok("configuration", read)]
     findings += [warning("configuration", text, "fix it") for text in config.warnings]

@@ -30,8 +30,8 @@ def check(target: Target) -> Iterator[Finding]:
         yield bad("data folder", str(error), "fix this first; no node starts until then")
     yield writable(node.data_dir)
     yield from kind(_existing(node.data_dir))
-    yield _room(target, _existing(node.data_dir))
-    yield from _secrets(node.data_dir)
+    yield _check_free_space(target, _existing(node.data_dir))
+    yield from _check_key_files(node.data_dir)
     if node.sources_dir is not None and not os.access(node.sources_dir, os.R_OK | os.X_OK):
         yield bad(
             "sources",
@@ -56,7 +56,7 @@ def kind(place: Path) -> Iterator[Finding]:
     """Report an unsuitable file system."""
     try:
         flaw = find_flaw(place)
-    except OSError:  # `writable` and `_room` say why
+    except OSError:  # `writable` and `_check_free_space` say why
         return
     if flaw is not None:
         yield bad("data folder", f"{place} is {flaw.found}", flaw.remedy)
@@ -66,7 +66,7 @@ def _existing(folder: Path) -> Path:
     return next(each for each in (folder, *folder.absolute().parents) if each.is_dir())
 
 
-def _room(target: Target, place: Path) -> Finding:
+def _check_free_space(target: Target, place: Path) -> Finding:
     node, disk = target.config.node, shutil.disk_usage(place)
     text = f"{format_size(disk.free)} free of {format_size(disk.total)}"
     if disk.free < node.disk_floor_bytes:
@@ -85,7 +85,7 @@ def _room(target: Target, place: Path) -> Finding:
     return ok("room", text)
 
 
-def _secrets(data_dir: Path) -> Iterator[Finding]:
+def _check_key_files(data_dir: Path) -> Iterator[Finding]:
     if not (data_dir / NODE_FILE).exists() and not (data_dir / SECRET_FILE).exists():
         yield ok(
             "membership",

@@ -107,7 +107,7 @@ def add(
         raise UsageError(f"--capacity must be at least {format_size(CAPACITY_BYTES_MIN)}; add a unit, as in 500GB")
     with _as_root(ctx, f"add {folder}"), _one_at_a_time():
         request = Request(Path(os.path.realpath(folder)), name, capacity_bytes, same_disk, dry_run)
-        _carry_out(ctx, *plan_adding(_disks(ctx), request), dry_run=dry_run)
+        _carry_out(ctx, *plan_adding(_service_disks(ctx), request), dry_run=dry_run)
 
 
 @app.command("list")
@@ -120,7 +120,7 @@ def list_disks(ctx: typer.Context) -> None:
     """
     if not os.access(Layout().config, os.R_OK) and Layout().config.exists():
         raise RefusedError("this user may not see the service's disks; try sudo, or join the group ralnode")
-    disks = _disks(ctx)
+    disks = _service_disks(ctx)
     main = disks[0].status()
     show(ctx, Disks([describe(disk, main) for disk in disks]), _format)
 
@@ -148,7 +148,7 @@ def remove(
     if lost and one_copy:
         raise UsageError("--one-copy is for a drain, and --lost drains nothing. Nothing was changed")
     with _as_root(ctx, f"remove {disk}"):
-        disks = _disks(ctx)
+        disks = _service_disks(ctx)
         found = find_disk(disks, disk)
         plan = plan_removing(found, disks[0], one_copy=one_copy, is_lost=lost)
         deed = "give up the copies on" if lost else "drain and remove"
@@ -156,7 +156,7 @@ def remove(
         _carry_out(ctx, found, plan, dry_run=dry_run)
 
 
-def _disks(ctx: typer.Context) -> list[Disk]:
+def _service_disks(ctx: typer.Context) -> list[Disk]:
     options = global_options(ctx)
     if options.node or options.socket or options.config:
         raise UsageError(

@@ -30,7 +30,7 @@ _PROGRESS_SECONDS: Final = 10.0
 
 def plan_removing(disk: Disk, main: Disk, *, one_copy: bool, is_lost: bool) -> Plan:
     """Plan to drain a disk and take it out of the pool; a lost one is only taken out. Raises RalnodeError."""
-    _check(disk, main, is_lost=is_lost)
+    _check_removable(disk, main, is_lost=is_lost)
     node, plan = disk.status(), Plan()
     if node is not None:
         ids = [node.id]
@@ -60,7 +60,7 @@ def plan_removing(disk: Disk, main: Disk, *, one_copy: bool, is_lost: bool) -> P
     return plan
 
 
-def _check(disk: Disk, main: Disk, *, is_lost: bool) -> None:
+def _check_removable(disk: Disk, main: Disk, *, is_lost: bool) -> None:
     if disk is main:
         raise RefusedError(
             "this is the main node, which has the page and the gateways. Nothing was changed. To move it to another "

@@ -42,7 +42,7 @@ def carry_settings(layout: Layout, node: UserNode, target: Path, plan: Plan) -> 
             plan.notes.append(f"{name} was not carried over: {layout.config} already sets it")
     if added:
         what = f"add the node's settings to {layout.config}: {', '.join(map(canonical, added))}"
-        plan.steps.append(Step(what, never, lambda: _add(layout, added)))
+        plan.steps.append(Step(what, never, lambda: _write_settings(layout, added)))
 
 
 def _carry_folders(layout: Layout, node: UserNode, plan: Plan, *, is_trusted: bool) -> None:
@@ -92,7 +92,7 @@ def _carry_file(layout: Layout, node: UserNode, name: str, value: object, plan: 
     return str(copy)
 
 
-def _add(layout: Layout, settings: dict[Key, Any]) -> None:
+def _write_settings(layout: Layout, settings: dict[Key, Any]) -> None:
     text = decode_text(layout.config.read_bytes()) if layout.config.exists() else ""
     new = layout.config.with_suffix(".new")  # a service that cannot read its configuration would run without it
     atomic_write(new, with_settings(text, settings).encode(), 0o640)

@@ -34,13 +34,13 @@ class OffsiteParams:
 async def offsite(node: NodeAccess, params: OffsiteParams) -> OffsiteStatus:
     """Show or change what the pool knows of its off-site copy."""
     values = await record_of(node).load(node.api)
-    if changes := _changes(node, params, is_new="expect" not in values):
+    if changes := _record_changes(node, params, is_new="expect" not in values):
         await node.api.change_pool_settings(OWNER, changes)
         await record_of(node).load(node.api)
     return record_of(node).current or OffsiteStatus()
 
 
-def _changes(node: NodeAccess, params: OffsiteParams, *, is_new: bool) -> dict[str, str | None]:
+def _record_changes(node: NodeAccess, params: OffsiteParams, *, is_new: bool) -> dict[str, str | None]:
     now_ms, known = clock().unix_ms, record_of(node).current or OffsiteStatus()
     match params.action:
         case "show":

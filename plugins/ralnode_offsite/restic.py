@@ -138,7 +138,7 @@ def _run(*words: str, cwd: Path | None = None) -> list[dict[str, Any]]:
         assert process.stdout is not None
         try:
             for line in process.stdout:
-                found += [each for each in _objects(line) if each.get("message_type") != "status"]
+                found += [each for each in _parse_objects(line) if each.get("message_type") != "status"]
         except BaseException:
             process.send_signal(signal.SIGINT)  # it then removes its lock
             process.communicate()
@@ -171,7 +171,7 @@ def _relay_stderr(reasons: list[str]) -> Iterator[int]:
         thread.join(_STDERR_DRAIN_SECONDS)
 
 
-def _objects(line: bytes) -> list[dict[str, Any]]:
+def _parse_objects(line: bytes) -> list[dict[str, Any]]:
     try:
         value = json.loads(line)
     except ValueError:

@@ -169,7 +169,7 @@ class DataDir:
             os.pwrite(self._lock, text, 0)
             os.ftruncate(self._lock, len(text))
         except BlockingIOError:
-            raise UnavailableError(self._taken()) from None
+            raise UnavailableError(self._in_use_message()) from None
 
     def _check_file_system(self) -> None:
         """Raise ConfigError for an unsuitable file system. A node that already works there is only warned."""
@@ -275,7 +275,7 @@ class DataDir:
         if merged != self.hints():
             self._write(hints=[[address.host, address.port] for address in merged])
 
-    def _taken(self) -> str:
+    def _in_use_message(self) -> str:
         owner = (self.path / LOCK_FILE).read_text(encoding="utf-8").strip() or "?"
         return (
             f"cannot use the data directory {self.path}: another ralnode (process {owner}) uses it. Nothing was changed. "
@@ -293,14 +293,14 @@ class DataDir:
         except ValueError:
             facts = None
         if isinstance(facts, dict):
-            return self._sound(facts)
+            return self._drop_invalid(facts)
         self.notes.append(
             f"{path} is damaged and not used. No files depend on it, only this node's capacity, its watched folder, whether it was drained, and "
             "addresses of other nodes"
         )
         return {}
 
-    def _sound(self, facts: dict[str, Any]) -> dict[str, Any]:
+    def _drop_invalid(self, facts: dict[str, Any]) -> dict[str, Any]:
         bad = [name for name, is_sound in _VALIDATORS.items() if name in facts and not is_sound(facts[name])]
         self.notes += [
             f"{self.path / NODE_FILE}: {name} = {str(facts[name])[:40]} cannot be right and is not used; as at a first start"

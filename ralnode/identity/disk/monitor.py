@@ -129,14 +129,14 @@ class FolderMonitor:
         thread = Workers("data folder")
         try:
             while True:
-                await thread.run(self._look)
+                await thread.run(self._probe_folder)
                 await asyncio.sleep(limits.PROBE_SECONDS)
                 for file in self._files:
                     await self._retry(file)
         finally:
             thread.stop()
 
-    def _look(self) -> None:
+    def _probe_folder(self) -> None:
         try:
             with self._itself.using():
                 lock_wal_indexes(self._folder.path)
