@@ -1,6 +1,9 @@
-"""What of a node cannot be had again from the others: its key, the cluster's secret, the catalogue, its configuration.
+"""The backup plugin saves and restores a node's key, the cluster's secret, the node records, the namespace and the
+configuration. A backup holds no blocks, since a restored node fetches them from its peers.
 
-archive.py is the file, encryption.py its encryption, collector.py makes it, restore.py makes a node from it.
+This module declares the commands `backup` and `restore`; `ralnode --help` imports it, so it must stay light. archive.py
+defines the file format, and encryption.py encrypts it. collector.py gathers a backup, and restore.py recreates a node
+from it.
 """
 
 from ralnode.cli.command_table import BuiltinCommand

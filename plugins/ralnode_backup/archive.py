@@ -114,6 +114,9 @@ def unpack(archive: bytes) -> Contents:
 
 
 def _read(archive: bytes) -> dict[str, bytes]:
+    """Return the archive's members by name. Raises ValueError for a member that is repeated or no regular file, and if
+    the archive exceeds a limit.
+    """
     members = _Members()
     with tarfile.open(fileobj=io.BytesIO(archive), mode="r:") as tar:
         for info in tar:
@@ -139,6 +142,9 @@ def _check_format(about: Any) -> None:
 
 
 def _verify_contents(about: dict[str, Any], members: Mapping[str, bytes]) -> Contents:
+    """Check the members against the manifest `about`, and return them as `Contents`. Raises ValueError for a wrong
+    digest, name or value.
+    """
     if about["sha256"] != {name: hashlib.sha256(data).hexdigest() for name, data in members.items()}:
         raise ValueError("its members do not have the digests that it names")
     files = {name.removeprefix(_DATA): data for name, data in members.items() if name.startswith(_DATA)}

@@ -1,4 +1,6 @@
-"""Gathers what a backup holds, from a running node or, offline, from its data folder."""
+"""Gathers the contents of a backup. extension.py calls `collect` inside a running node, and command.py calls
+`collect_offline` for the data folder of a stopped node.
+"""
 
 from __future__ import annotations
 
@@ -77,6 +79,7 @@ def incomplete_names() -> RefusedError:
 
 
 def _build_manifest(origin: Origin, state: Mapping[bytes, bytes], names: bytes) -> Manifest:
+    """Describe the backup. The counts include the files and nodes of a data folder that still has format 1."""
     catalogue = NodeRecords(origin.identity.id, origin.identity)
     catalogue.load(state)
     old = read_catalogue(state, origin.identity)
@@ -93,6 +96,7 @@ def _build_manifest(origin: Origin, state: Mapping[bytes, bytes], names: bytes) 
 
 
 def _read_small_files(folder: Path) -> dict[str, bytes]:
+    """Read the regular files of the data folder whose names match `NAME`. Raises LocalError if there are too many."""
     found = [path for path in sorted(folder.iterdir()) if NAME.fullmatch(path.name)]
     regular = [path for path in found if stat.S_ISREG(path.lstat().st_mode)]
     if len(regular) > FILES_MAX - 4:
@@ -101,6 +105,7 @@ def _read_small_files(folder: Path) -> dict[str, bytes]:
 
 
 def _read_file(path: Path) -> bytes:
+    """Read a whole file. Raises LocalError if it is unreadable or larger than `FILE_BYTES_MAX`."""
     try:
         with path.open("rb") as file:
             data = file.read(FILE_BYTES_MAX + 1)

@@ -113,6 +113,7 @@ def _download_archive(client: NodeClient) -> bytes:
 
 
 def _output_path(output: Path | None, name: str, *, is_sealed: bool) -> Path:
+    """Return the file to write. If `output` is a folder or None, the file is named after the node and the time."""
     if output is not None and not output.is_dir():
         return output
     word = "".join(letter if letter.isalnum() or letter in "-_" else "-" for letter in name)[:64]

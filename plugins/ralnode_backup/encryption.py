@@ -58,6 +58,9 @@ def unseal(sealed: bytes, passphrase: str) -> bytes:
 
 
 def _parse_parameters(table: Any) -> tuple[bytes, bytes, int]:
+    """Return the salt, the nonce and scrypt's cost from the header. Raises ValueError for an unknown algorithm or a
+    value out of bounds.
+    """
     salt, nonce, log_n = bytes.fromhex(table["salt"]), bytes.fromhex(table["nonce"]), table["log_n"]
     if (table["kdf"], table["cipher"]) != ("scrypt", "chacha20-poly1305"):
         raise ValueError("another way of sealing")

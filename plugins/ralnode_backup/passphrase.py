@@ -33,6 +33,9 @@ def read_passphrase(path: Path | None, *, ask: bool, twice: bool) -> str:
 
 
 def _from_file(path: Path) -> str:
+    """Return the first line of a file. Raises LocalError if the file is unreadable, and UsageError if the line is
+    empty.
+    """
     try:
         with path.open("rb") as file:
             line = file.readline(_FILE_BYTES_MAX).decode().strip("\r\n")

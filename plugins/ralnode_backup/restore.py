@@ -79,6 +79,9 @@ async def restore(
 
 
 def _identity_of(contents: Contents) -> NodeId:
+    """Return the node id of the backup's key. Raises UsageError if the key or secret is missing, or the manifest names
+    another node.
+    """
     key, secret = contents.files.get(KEY_FILE, b""), contents.files.get(SECRET_FILE, b"")
     if len(key) != SECRET_BYTES or len(secret) != SECRET_BYTES:
         raise UsageError("this backup contains no identity, so no node can be restored from it. Nothing was changed")
@@ -89,6 +92,7 @@ def _identity_of(contents: Contents) -> NodeId:
 
 
 def _check_cluster(contents: Contents, config: Config, environ: Mapping[str, str]) -> None:
+    """Raise ConfigError if this machine is configured with the secret of another cluster than the backup's."""
     code = find_join_code(config.node, environ)
     if code is not None and code.secret != contents.files[SECRET_FILE]:
         raise ConfigError(
@@ -111,6 +115,7 @@ def _entries(folder: Path) -> list[Path]:
 
 
 def _move_aside(folder: Path) -> str:
+    """Move the data folder's entries into a new subfolder `before-restore-TIME`, and return that subfolder's path."""
     aside = folder / time.strftime("before-restore-%Y%m%d-%H%M%S")
     try:
         aside.mkdir(mode=0o700)
@@ -164,6 +169,7 @@ def _give_to_owner(folder: Path) -> None:
 
 
 def _changed_setting_warnings(contents: Contents, config: Config, folder: Path) -> list[str]:
+    """Return a warning for the node's name and for its group, if the configuration differs from the backup."""
     found, about = [], contents.about
     for key, before, now in (("name", about.name, config.node.name), ("group", about.group, config.node.group)):
         if before != now:

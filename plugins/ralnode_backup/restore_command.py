@@ -71,6 +71,7 @@ def command(
 
 
 def _load_backup(file: Path, passphrase_file: Path | None) -> Contents:
+    """Read, decrypt and unpack a backup. Prompt for the passphrase if one is needed and no file has it."""
     raw = _read(file)
     sealing = load("ralnode_backup.encryption")
     if sealing.is_sealed(raw):
@@ -82,6 +83,9 @@ def _load_backup(file: Path, passphrase_file: Path | None) -> Contents:
 
 
 def _read(file: Path) -> bytes:
+    """Read a backup from a file, or from standard input for `-`. Raises RalnodeError if it is missing, unreadable or
+    too large.
+    """
     try:
         if file == Path("-"):
             raw = sys.stdin.buffer.read(_FILE_BYTES_MAX + 1)

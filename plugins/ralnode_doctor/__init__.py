@@ -1,4 +1,7 @@
-"""`ralnode doctor`: looks at this machine, its configuration and the running node; each finding has its remedy."""
+"""The doctor plugin checks this machine, its configuration and the running node, and suggests a remedy for each fault.
+This module declares the command `ralnode doctor`; `ralnode --help` imports it, so it must stay light. command.py runs
+the checks, each of which has a module of its own.
+"""
 
 from ralnode.cli.command_table import BuiltinCommand
 from ralnode.cliapi import NODE

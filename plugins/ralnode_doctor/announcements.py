@@ -29,6 +29,7 @@ _REMEDY: Final = "allow UDP 5353 in its firewall; in a container use the host's 
 
 
 def check(target: Target) -> Iterator[Finding]:
+    """Listen for announcements and report the nodes that are heard, unless `[use] discovery` leaves out mDNS."""
     chosen = target.config.use.discovery
     if chosen is not None and "mdns" not in chosen:
         return

@@ -26,6 +26,7 @@ _REMEDY: Final = "set the clock, best with a time server: timedatectl set-ntp tr
 
 
 def check(target: Target) -> Iterator[Finding]:
+    """Report faults of this machine's clock, and its skew against at most `PEERS_ASKED_MAX` live peers."""
     if shutil.which("timedatectl"):
         asked = ["timedatectl", "show", "--property=NTPSynchronized", "--value"]
         if system.run(asked).stdout.strip() == "no":
@@ -43,7 +44,9 @@ def check(target: Target) -> Iterator[Finding]:
 
 
 def _own_clock(target: Target) -> Iterator[Finding]:
-    """Yield what the node says of its clock. Without a node, or with an older one, only an impossible date shows."""
+    """Yield the node's own findings about its clock. If no node runs, or its release is older, only an impossible date
+    is detected.
+    """
     answer = None
     if target.status:
         with suppress(NotFoundError):

@@ -56,6 +56,7 @@ def command(
 
 
 def _examine(ctx: typer.Context) -> Diagnosis:
+    """Run all checks. Those that use the data folder are skipped if its disk may hang."""
     try:
         config = load_config(ctx)
     except ConfigError as error:
@@ -84,6 +85,7 @@ def _may_disk_hang(status: ClusterStatus | None) -> bool:
 
 
 def _run_check(check: Callable[[Target], Iterable[Finding]], target: Target) -> list[Finding]:
+    """Run one built-in check, and turn an OSError or RalnodeError into a finding."""
     try:
         return list(check(target))
     except OSError as error:
@@ -117,6 +119,7 @@ def _local_rows(config: Config) -> tuple[ConfigRow, ...]:
 
 
 def _running(client: NodeClient) -> tuple[ClusterStatus | None, ConfigAnswer | None]:
+    """Return the running node's status and configuration, or two Nones if no node answers."""
     try:
         status = client.ask(ClusterStatus, "status")
         return status, client.ask(ConfigAnswer, "config")
@@ -125,6 +128,7 @@ def _running(client: NodeClient) -> tuple[ClusterStatus | None, ConfigAnswer | N
 
 
 def _check_configuration(config: Config, *, is_running: bool) -> list[Finding]:
+    """Report where the configuration was read from, its warnings, and whether a node runs."""
     read = f"read from {config.path}" if config.path else "no configuration file; only defaults, environment and flags"
     findings = [ok("configuration", read)]
     findings += [warning("configuration", text, "fix it") for text in config.warnings]
@@ -153,6 +157,7 @@ def _format(diagnosis: Diagnosis) -> RenderableType:
 
 
 def _summary(diagnosis: Diagnosis) -> Text:
+    """Return the last line of the report, which counts the errors and warnings."""
     counts = {level: sum(each.level is level for each in diagnosis.findings) for level in Level}
     if counts[Level.BAD]:
         return Text(f"{count(counts[Level.BAD], 'error')}, {count(counts[Level.WARNING], 'warning')}", style="bold red")

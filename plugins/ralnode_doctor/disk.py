@@ -22,6 +22,7 @@ from ralnode_doctor.finding import Target, bad, ok, warning
 
 
 def check(target: Target) -> Iterator[Finding]:
+    """Report on the data folder, and on `sources_dir` if that cannot be read."""
     node = target.config.node
     assert node.data_dir is not None, "config.load fills it in"
     try:
@@ -67,6 +68,7 @@ def _existing(folder: Path) -> Path:
 
 
 def _check_free_space(target: Target, place: Path) -> Finding:
+    """Compare the disk's free space with `disk_floor` and with the unused part of the node's capacity."""
     node, disk = target.config.node, shutil.disk_usage(place)
     text = f"{format_size(disk.free)} free of {format_size(disk.total)}"
     if disk.free < node.disk_floor_bytes:
@@ -86,6 +88,7 @@ def _check_free_space(target: Target, place: Path) -> Finding:
 
 
 def _check_key_files(data_dir: Path) -> Iterator[Finding]:
+    """Report a node that has never run, and a key or secret that is damaged or open to other users."""
     if not (data_dir / NODE_FILE).exists() and not (data_dir / SECRET_FILE).exists():
         yield ok(
             "membership",

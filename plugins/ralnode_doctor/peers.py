@@ -33,6 +33,7 @@ SECONDS: Final = 2.0
 
 
 def check(target: Target) -> Iterator[Finding]:
+    """Report how many peers are online, and then dial at most `DIALLED_MAX` known addresses in parallel."""
     heard = None
     if target.status is not None:
         live = (Liveness.ALIVE, Liveness.SUSPECT)
@@ -46,6 +47,7 @@ def check(target: Target) -> Iterator[Finding]:
 
 
 def _judge_online_peers(status: ClusterStatus, heard: Set[str]) -> Finding:
+    """Report how many other machines are online. `heard` holds the ids of the online nodes."""
     unit = "node" if unit_of_copies(status.nodes) == "node" else "machine"
     others = [machine for machine in listed(status.nodes) if not machine.is_me]
     if heard_count := sum(any(node.id in heard for node in machine.nodes) for machine in others):
@@ -82,6 +84,7 @@ def identity_of(target: Target) -> NodeIdentity | None:
 
 
 def _addresses(target: Target) -> Iterator[Address]:
+    """Yield peers' addresses from the configuration, the join code, and the running node's status or else node.json."""
     node = target.config.node
     yield from (Address(*peer) for peer in node.known_peers)
     code = find_join_code(node, os.environ)

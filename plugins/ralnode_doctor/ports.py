@@ -12,6 +12,9 @@ from ralnode_doctor.finding import Target, bad, ok, warning
 
 
 def check(target: Target) -> Iterator[Finding]:
+    """Report whether the transport, gossip and page ports are free. If the node runs, report its own warning
+    instead.
+    """
     if target.status is not None:  # the node holds its ports, and warns of any that a gateway could not bind
         for me in target.status.nodes:
             if me.is_me and me.other_warning:

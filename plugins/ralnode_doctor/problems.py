@@ -21,6 +21,9 @@ _REMEDIES: Final = {
 
 
 def check(target: Target) -> Iterator[Finding]:
+    """Yield a finding for each problem of each node, and one for poor health of the pool. Only a failing disk of this
+    node is an error.
+    """
     for node in target.status.nodes if target.status else ():
         for problem in node.problems:
             found = f"on {node.name}, {problem.summary}" + (problem.text and f": {problem.text}")

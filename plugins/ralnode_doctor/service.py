@@ -1,4 +1,6 @@
-"""Checks whether the address filter of the systemd service blocks something that the node needs."""
+"""The doctor's check of the systemd service. It reports whether the unit's address filter (IPAddressDeny= and
+IPAddressAllow=) blocks addresses that the node needs.
+"""
 
 from __future__ import annotations
 
@@ -14,6 +16,7 @@ from ralnode_doctor.finding import Target, ok, warning
 
 
 def check(target: Target) -> Iterator[Finding]:
+    """Report on the unit's address filter, if the configuration belongs to a service that has such a filter."""
     layout, config = Layout(), target.config
     if not layout.is_running_system or config.path is None or config.path.parent != layout.config_dir:
         return
@@ -25,7 +28,9 @@ def check(target: Target) -> Iterator[Finding]:
 
 
 def judge_filter(unit: str, allowed: Sequence[str], addresses: Sequence[Ip], *, has_public_dht: bool) -> Finding:
-    """Report what a unit cannot reach from `addresses` if it denies all but the `allowed` networks."""
+    """Report whether a unit that denies all but the `allowed` networks can reach the networks of this machine's
+    `addresses`, and the public DHT if it uses that.
+    """
     networks = [ip_network(each, strict=False) for each in allowed]
     is_open = ip_network("0.0.0.0/0") in networks
     blocked = [f"the network of {ip}" for ip in addresses if not any(ip in network for network in networks)]

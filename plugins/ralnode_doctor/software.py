@@ -17,6 +17,7 @@ from ralnode_doctor.finding import Target, bad, ok, warning
 
 
 def check(target: Target) -> Iterator[Finding]:
+    """Report the version, and each fault of SQLite or of the plugins that a node would load here."""
     yield ok("ralnode", f"{__version__} on Python {platform.python_version()}, {platform.platform()}")
     try:
         check_sqlite_version()

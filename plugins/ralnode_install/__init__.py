@@ -1,4 +1,7 @@
-"""`ralnode install` and `uninstall`: from the file that was tried to the service that stays, without a package manager."""
+"""The install plugin sets ralnode up as a systemd service and manages that service's disks. This module declares its
+commands `install`, `uninstall`, `disk` and `move-data`; `ralnode --help` imports it, so it must stay light. Most
+commands first plan a list of repeatable steps (`ralnode.internal.step`), and then carry them out.
+"""
 
 from ralnode.cli.command_table import BuiltinCommand
 from ralnode.cliapi import NODE

@@ -74,6 +74,7 @@ def _open(executable: bytes) -> tuple[int, tuple[bytes, int, int, int, int, byte
 
 
 def _entries(table: bytes) -> Iterator[Entry]:
+    """Parse the archive's table. Raises LocalError if an entry is too short."""
     at = 0
     while at < len(table):
         size, offset, stored, unpacked, is_compressed, kind = ENTRY.unpack_from(table, at)

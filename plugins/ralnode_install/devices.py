@@ -1,4 +1,6 @@
-"""Finds the mount that a folder is on, and the physical disks below it: those that would fail together."""
+"""Finds the mount that holds a folder, and the physical disks below that mount. Two folders that share a physical disk
+fail together, so disk_add_steps.py uses this to recognise a disk that is already in use.
+"""
 
 from __future__ import annotations
 
@@ -16,9 +18,13 @@ _BY_NUMBER: Final = Path("/sys/dev/block")
 
 @dataclass(frozen=True, slots=True)
 class Mount:
+    """A mounted file system: its mount point, and the physical disks that hold it."""
+
     point: Path
     disks: frozenset[str]
-    """Kernel names such as `sda`. Where there is no block device: the ZFS pool, or the file system's number."""
+    """The disks' kernel names, such as `sda`. Without a block device, this is the ZFS pool's name or the file system's
+    device number.
+    """
 
 
 def mount_of(folder: Path) -> Mount:

@@ -1,8 +1,9 @@
-"""The steps of `ralnode disk add`. Planning changes nothing, and refuses whatever can be known beforehand.
+"""Plans the steps of `ralnode disk add`, which disk_command.py carries out. Planning changes nothing, and refuses every
+fault that can be known beforehand.
 
-The order makes every interruption harmless. The folder gets its key and the pool's secret before a configuration names
-it, and the unit is enabled only once a start without that disk would be refused. The secret goes from the main node's
-socket into the data folder, and nowhere else.
+The order of the steps makes every interruption harmless. The folder gets its key and the pool's secret before a
+configuration names it, and the unit is enabled only once a start without that disk would be refused. The secret goes
+from the main node's socket into the data folder, and nowhere else.
 """
 
 from __future__ import annotations
@@ -56,7 +57,9 @@ class _Pool:
 
 
 def plan_adding(disks: list[Disk], request: Request) -> tuple[Disk, Plan]:
-    """Plan a new disk, or what is still missing for a known one. Raises RalnodeError and OSError."""
+    """Plan the steps that add a new disk, or the remaining steps for a disk that is already configured. `disks` begins
+    with the main node. Raises RalnodeError and OSError.
+    """
     folder, pool, plan = data_folder(request.place), _ask_main(disks[0]), Plan()
     disk = next((each for each in disks if each.folder.resolve() == folder), None)
     if disk is pool.main:
@@ -80,7 +83,9 @@ def plan_adding(disks: list[Disk], request: Request) -> tuple[Disk, Plan]:
 
 
 def data_folder(place: Path) -> Path:
-    """Choose the data folder: `ralnode` in `place`, unless that is one already. Raises RalnodeError."""
+    """Return the data folder for `place`: its subfolder `ralnode`, or `place` itself if it is a data folder already.
+    Raises RalnodeError if `place` is not a mounted folder that systemd can name.
+    """
     if point := units.missing_mount(place):
         raise LocalError(f"{point} is not mounted. Nothing was changed. Mount it, then run this again")
     if place.is_block_device():
@@ -93,6 +98,7 @@ def data_folder(place: Path) -> Path:
 
 
 def _ask_main(main: Disk) -> _Pool:
+    """Ask the main node for the pool's nodes and join code. Raises UnavailableError if the main node is not running."""
     nodes = main.nodes()
     if not nodes:
         raise UnavailableError(
@@ -146,6 +152,9 @@ def check_folder(folder: Path, secret: bytes, nodes: tuple[NodeStatus, ...]) -> 
 
 
 def _plan_new(disks: list[Disk], pool: _Pool, folder: Path, request: Request, plan: Plan) -> Disk:
+    """Choose the name, ports and capacity of a new disk's node, and add the steps that create the node and its
+    configuration.
+    """
     main, layout, found, prefix = pool.main, pool.main.layout, node_id(folder), f"{pool.me.name}-"
     taken = {disk.name for disk in disks}
     taken |= {
@@ -172,12 +181,15 @@ def _plan_new(disks: list[Disk], pool: _Pool, folder: Path, request: Request, pl
 
 
 def _location(pool: _Pool) -> dict[Key, str]:
-    """Return the main node's host and zone where its file does not tell them: a drop-in may set them."""
+    """Return the main node's host and zone settings if they differ from its configuration file, as they do when a
+    systemd drop-in sets them.
+    """
     inherited = {"host": pool.main.options.host or default_host(), "zone": pool.main.options.zone}
     return {("node", key): getattr(pool.me, key) for key, value in inherited.items() if getattr(pool.me, key) != value}
 
 
 def _capacity(main: Disk, folder: Path, request: Request) -> int:
+    """Choose a new node's capacity in bytes from the disk's free space above `disk_floor`."""
     point = mount_of(folder).point
     is_whole_disk = all(each == folder or each.name == "lost+found" for each in point.iterdir())
     room_bytes = disk_settings.free_bytes(request.place) - main.options.disk_floor_bytes
@@ -192,7 +204,9 @@ def _create(disk: Disk, secret: bytes) -> None:
 
 
 def _plan_known(disk: Disk, pool: _Pool, request: Request, plan: Plan) -> None:
-    """Check that a configured disk still holds its node, and give it the secret if it has missed a change of that."""
+    """Check that a configured disk still holds its node. If that node has missed a rotation, add the step that gives it
+    the pool's new secret.
+    """
     if request.name not in (None, disk.name):
         raise UsageError(f"this disk is already in use as {disk.name}; leave --name out. Nothing was changed")
     found = node_id(disk.folder)
@@ -216,6 +230,7 @@ def _plan_known(disk: Disk, pool: _Pool, request: Request, plan: Plan) -> None:
 
 
 def _start_steps(disk: Disk, pool: _Pool) -> list[Step]:
+    """Return the steps that start the disk's unit, end any drain, and wait until the main node sees the disk's node."""
     layout, unit = disk.layout, disk.unit
 
     def start() -> None:
@@ -248,13 +263,17 @@ def _start_steps(disk: Disk, pool: _Pool) -> list[Step]:
 
 
 def _addresses(pool: _Pool) -> list[Address]:
-    """List where the main node listens. Loopback stays right when the machine gets another address."""
+    """List the addresses at which the main node listens. A loopback address stays valid when the machine's address
+    changes.
+    """
     options = pool.main.options
     host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(options.listen_host, options.listen_host)
     return [*([Address(host, options.transport_port)] if options.transport_port else []), *pool.code.addresses]
 
 
 def _resize_step(disk: Disk, size_bytes: int) -> Step:
+    """Return the step that sets the capacity of the disk's running node."""
+
     def resize() -> None:
         disk.client.command("capacity", {"capacity_bytes": size_bytes})
 

@@ -157,6 +157,7 @@ def remove(
 
 
 def _service_disks(ctx: typer.Context) -> list[Disk]:
+    """List the disks of this machine's service. Raises UsageError if a global option points to another node."""
     options = global_options(ctx)
     if options.node or options.socket or options.config:
         raise UsageError(
@@ -168,7 +169,7 @@ def _service_disks(ctx: typer.Context) -> list[Disk]:
 
 @contextmanager
 def _as_root(ctx: typer.Context, deed: str) -> Iterator[None]:
-    """Refuse other users, and explain what the system refuses."""
+    """Refuse a caller who is not root, and turn an error of the operating system into a message for the user."""
     if os.geteuid() != 0:
         raise RefusedError(f"this needs root. Nothing was changed. Use sudo ralnode disk {ctx.info_name}")
     try:
@@ -181,7 +182,9 @@ def _as_root(ctx: typer.Context, deed: str) -> Iterator[None]:
 
 @contextmanager
 def _one_at_a_time() -> Iterator[None]:
-    """Wait for another `disk add`, which might pick the same name and ports."""
+    """Hold a lock against a concurrent `disk add`, which might pick the same name and ports. Wait if the lock is
+    taken.
+    """
     folder = Layout().config_dir
     descriptor = os.open(folder if folder.exists() else folder.parent, os.O_RDONLY)
     try:
@@ -192,6 +195,7 @@ def _one_at_a_time() -> Iterator[None]:
 
 
 def _carry_out(ctx: typer.Context, disk: Disk, plan: Plan, *, dry_run: bool) -> None:
+    """Carry out a plan. Print each step as it ends, or one JSON document at the end."""
     is_json, reports = global_options(ctx).json, []
     for report in carry_out(plan.steps, dry_run=dry_run):
         reports.append(report)

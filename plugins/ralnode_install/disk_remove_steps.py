@@ -29,7 +29,9 @@ _PROGRESS_SECONDS: Final = 10.0
 
 
 def plan_removing(disk: Disk, main: Disk, *, one_copy: bool, is_lost: bool) -> Plan:
-    """Plan to drain a disk and take it out of the pool; a lost one is only taken out. Raises RalnodeError."""
+    """Plan to drain a disk and take it out of the pool. A lost disk is taken out without a drain. Raises
+    RalnodeError.
+    """
     _check_removable(disk, main, is_lost=is_lost)
     node, plan = disk.status(), Plan()
     if node is not None:
@@ -61,6 +63,9 @@ def plan_removing(disk: Disk, main: Disk, *, one_copy: bool, is_lost: bool) -> P
 
 
 def _check_removable(disk: Disk, main: Disk, *, is_lost: bool) -> None:
+    """Raise RalnodeError unless the disk can be removed now. The main node must run, and the disk's node must run
+    unless the disk is lost. A node that watches folders cannot be drained.
+    """
     if disk is main:
         raise RefusedError(
             "this is the main node, which has the page and the gateways. Nothing was changed. To move it to another "
@@ -88,13 +93,15 @@ def _check_removable(disk: Disk, main: Disk, *, is_lost: bool) -> None:
 
 
 def _has_plan(disk: Disk) -> bool:
-    """Tell whether a node knows its files and its peers. Just after a start it would see no copy that needs a place."""
+    """Tell whether a node knows its files and its peers. Just after a start it does not, and would wrongly report that
+    no replica has to move.
+    """
     status = disk.client.ask(ClusterStatus, "status")
     return bool(status.plan_digest) and status.plan_agreement
 
 
 def _drain(disk: Disk, *, one_copy: bool) -> None:
-    """Start the drain, and wait for as long as it takes."""
+    """Start draining the disk's node, and wait without a time limit until the drain has ended."""
     state = disk.client.ask(DrainAnswer, "drain", {"draining": True, "one_copy": one_copy})
     told_at = time.monotonic() - _PROGRESS_SECONDS
     typer.echo("draining. Ctrl-C ends only the waiting; run this again to finish", err=True)
@@ -118,6 +125,9 @@ def _forget(main: Disk, node_id: str) -> None:
 
 
 def _remove_files(disk: Disk) -> None:
+    """Delete the unit's configuration, grants and drop-ins, and its state folder unless that holds a node. Then reload
+    systemd.
+    """
     layout, state = disk.layout, disk.layout.state_dir(disk.unit)
     disk.config.unlink()
     layout.reader_grants(disk.config).unlink(missing_ok=True)

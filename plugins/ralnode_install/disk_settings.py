@@ -1,4 +1,6 @@
-"""Chooses the name, ports, capacity and other settings of a further disk's node. Changes nothing."""
+"""Chooses the name, ports, capacity and other settings for the node of an added disk. disk_add_steps.py calls this
+module while it plans, so nothing here changes the machine.
+"""
 
 from __future__ import annotations
 
@@ -32,13 +34,17 @@ ports.
 
 
 def node_name(machine: str, disk: str) -> str:
-    """Name a disk's node after its machine."""
+    """Return the name `MACHINE-DISK` for a disk's node. The machine's name is shortened if the result would be too
+    long.
+    """
     room_bytes = _NODE_NAME_BYTES_MAX - len(disk) - 1
     return f"{machine.encode()[:room_bytes].decode(errors='ignore')}-{disk}"
 
 
 def choose_name(place: Path, asked: str | None, taken: Collection[str]) -> str:
-    """Name a disk as asked, or after its folder. The name is part of a unit's name. Raises UsageError."""
+    """Return the name that the user asked for, or else derive a free name from the folder. The name becomes part of a
+    systemd unit's name. Raises UsageError if the requested name is invalid or taken.
+    """
     if asked is None:
         base = re.sub(r"[^a-z0-9]+", "-", place.name.lower())[: _NAME_LENGTH_MAX - 4].strip("-") or "disk"
         return next(name for number in count(1) if (name := base if number == 1 else f"{base}-{number}") not in taken)
@@ -67,6 +73,7 @@ def choose_ports(layout: Layout, listen_host: str) -> dict[Key, int]:
 
 
 def _is_free(host: str, port: int, kind: socket.SocketKind) -> bool:
+    """Tell whether a port can be bound now. Raises OSError for any failure other than a port in use."""
     with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, kind) as probe:
         # As the transport does, so that closing connections do not count. With UDP it would hide a port in use.
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)
@@ -80,7 +87,9 @@ def _is_free(host: str, port: int, kind: socket.SocketKind) -> bool:
 
 
 def choose_capacity(room_bytes: int, asked_bytes: int | None, *, is_whole_disk: bool) -> int:
-    """Take what was asked, else 90 % of a disk that holds nothing else, or half of the room. Raises RefusedError."""
+    """Return the requested capacity. The default is 90 % of `room_bytes` on a disk that holds nothing else, and 50 % on
+    any other disk. Raises RefusedError if the disk has too little room.
+    """
     if room_bytes < max(asked_bytes or 0, CAPACITY_BYTES_MIN):
         raise RefusedError(
             f"this disk has room for {format_size(max(0, room_bytes))} above [node] disk_floor, not for "
@@ -90,13 +99,15 @@ def choose_capacity(room_bytes: int, asked_bytes: int | None, *, is_whole_disk: 
 
 
 def free_bytes(place: Path) -> int:
-    """Measure what a user other than root can still write there."""
+    """Return the space that a user other than root can still use on the file system of `place`."""
     found = os.statvfs(place)
     return found.f_bavail * found.f_frsize
 
 
 def configuration(main: Mapping[Key, Any], own: Mapping[Key, Any]) -> str:
-    """Write a disk's configuration: the main node's settings, its `own`, and neither page nor gateways."""
+    """Return the text of a disk's configuration file. It inherits the settings of the `main` node, overrides them with
+    the disk's `own`, and turns off the page and the gateways.
+    """
     inherited = {key: value for key, value in main.items() if not _OWN_SETTINGS.fullmatch(canonical(key))}
     closed: dict[Key, Any] = {("use", "gateway"): [], ("use", "ui"): []}
     if "notify" not in main.get(("use", "service"), "notify"):  # or the disk's node would send in its place

@@ -1,6 +1,8 @@
-"""The disks of this machine's service. Each is a node: the main unit, or an instance of its template.
+"""Finds and describes the disks of this machine's service, for `ralnode disk`. Each disk is a node, which runs as the
+main unit `ralnode.service` or as an instance of `ralnode@.service`.
 
-The configuration files in /etc/ralnode are the only list of them. disk_add_steps.py and disk_remove_steps.py change it.
+The configuration files in /etc/ralnode are the only list of the disks. disk_add_steps.py and disk_remove_steps.py
+change that list.
 """
 
 from __future__ import annotations
@@ -59,18 +61,18 @@ class Disk:
         return NodeClient([self.layout.runtime_dir(self.unit) / FILE_NAME])
 
     def nodes(self) -> tuple[NodeStatus, ...]:
-        """Ask this disk's node for the pool's nodes; none if it does not run."""
+        """Ask this disk's node for the pool's nodes. The result is empty if the node is not running."""
         try:
             return self.client.ask(NodesAnswer, "nodes").nodes
         except UnavailableError:
             return ()
 
     def status(self) -> NodeStatus | None:
-        """Ask this disk's node about itself; None if it does not run."""
+        """Return the status of this disk's node, or None if the node is not running."""
         return next((node for node in self.nodes() if node.is_me), None)
 
     def sees(self, node_id: str) -> bool:
-        """Tell whether this disk's node takes another for online."""
+        """Tell whether this disk's node considers the given node to be online."""
         return any(node.id == node_id and node.liveness in UP for node in self.nodes())
 
 
@@ -115,7 +117,9 @@ def find_disk(disks: list[Disk], word: str) -> Disk:
 
 
 def describe(disk: Disk, main: NodeStatus | None) -> DiskLine:
-    """Say how a disk is doing, from its own node or else from systemd."""
+    """Build a disk's row of `ralnode disk list`. The state comes from the disk's node, or from systemd if the node does
+    not answer.
+    """
     node, place = disk.status(), (disk.unit, str(disk.folder))
     if node is not None:
         apart = " and ".join(key for key in ("host", "zone") if main and getattr(node, key) != getattr(main, key))
@@ -132,7 +136,7 @@ def describe(disk: Disk, main: NodeStatus | None) -> DiskLine:
 
 
 def wait_until(condition: Callable[[], bool], failure: str) -> None:
-    """Wait for what the nodes do by themselves. Raises UnavailableError with `failure`."""
+    """Poll until a condition holds. Raises UnavailableError with the text `failure` if the time runs out."""
     end = time.monotonic() + _WAIT_SECONDS_MAX
     while not condition():
         if time.monotonic() > end:

@@ -1,4 +1,6 @@
-"""The steps of `ralnode install`. The owner's configuration and data are never overwritten."""
+"""Builds the steps of `ralnode install`, which command.py carries out. They create the service's user, copy the
+program, and write the systemd units. The administrator's configuration and data are never overwritten.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +42,9 @@ def _is_ours(link: Path) -> bool:
 
 
 def install_steps(layout: Layout, program: Program, nodes: Plan, *, start: bool) -> Iterator[Step]:
-    """Yield the steps of an installation; each is made after the one before it was carried out."""
+    """Yield the steps of an installation. Carry out each step before taking the next, since later steps depend on the
+    machine's state.
+    """
     share_dir = program.share_dir
     is_same = build_of(layout.installed_share_dir) == program.build and layout.program.exists()
     running = units.running() if layout.is_running_system else []
@@ -68,7 +72,9 @@ def packaged_install_steps(layout: Layout, nodes: Plan, *, start: bool) -> Itera
 
 
 def _unit_steps(layout: Layout, nodes: Plan, running: list[str], *, is_upgrade: bool, start: bool) -> Iterator[Step]:
-    """Write the drop-ins, and restart the units that were `running` if their program or folders have changed."""
+    """Yield the steps that write the drop-ins, restart the `running` units whose program or folders have changed, and
+    start the units if `start` is set.
+    """
     changed = set(nodes.moved)
     for unit, step in data_folder_dropin.steps(layout):
         if unit in nodes.faults:

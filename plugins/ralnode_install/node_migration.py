@@ -38,7 +38,9 @@ from ralnode_install.user_settings import carry_settings
 _OVERRIDE: Final = re.compile(
     r"^\s*(User=|StateDirectory=|ExecStart=|EnvironmentFile=|\w.*RALNODE_(DATA|CONFIG))", re.M
 )
-"""Lines of a drop-in after which the configuration file may not tell where the node is, or whose."""
+"""The pattern for drop-in lines that may override the data folder or the user, so that the configuration file cannot be
+trusted to name them.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +95,7 @@ def hold_service(layout: Layout) -> Path | None:
 
 
 def record_node(layout: Layout, unit: str, data_dir: Path) -> None:
-    """Tell a unit which node is in its data folder: the disk may be missing at the very next start."""
+    """Record which node is in a unit's data folder, because the disk may be missing at the unit's very next start."""
     state = layout.state_dir(unit)
     _record(layout, state, DEFAULT_SLOT, data_dir)
     if node := stored_id(data_dir):
@@ -102,7 +104,7 @@ def record_node(layout: Layout, unit: str, data_dir: Path) -> None:
 
 
 def _record(layout: Layout, state: Path, slot: str, data_dir: Path) -> None:
-    """Tell a service, before its next start, in which folder there is a node."""
+    """Write the record from which a service learns, at its next start, which folder holds a node."""
     with _records_folder(layout, state) as folder:
         write_record(folder / record_path(state, slot).name, asdict(LastStart(str(data_dir))))
 
@@ -133,7 +135,7 @@ def _overriding_drop_in(layout: Layout, unit: str) -> Path | None:
 
 
 def _find_service_node(layout: Layout, config: Path) -> tuple[Path, Path | None]:
-    """Return the folder where a unit's node should be, and the one where it is."""
+    """Return the folder in which a unit's node should be, and the folder in which it is now."""
     unit = layout.unit_of(config)
     state = layout.state_dir(unit)
     target = state
@@ -185,6 +187,10 @@ def _is_service_owned(layout: Layout, folder: Path) -> bool:
 
 
 def _plan_new_folder(layout: Layout, unit: str, target: Path, plan: Plan) -> None:
+    """Add the step that creates an empty data folder for a unit, if one is needed. A folder with other files only gets
+    a note.
+    """
+
     def create() -> None:
         _check_reachable(layout, target)
         make_data_folder(target, account.owner(layout))
@@ -198,6 +204,7 @@ def _plan_new_folder(layout: Layout, unit: str, target: Path, plan: Plan) -> Non
 
 
 def _plan_move(layout: Layout, unit: str, source: Path, target: Path, plan: Plan) -> None:
+    """Check that a node can move from `source` to `target`, and add the step that stops its unit and moves it."""
     is_running = layout.is_running_system and f"{unit}.service" in units.running()
     if not (is_running and _is_service_owned(layout, source)):
         check_stopped(source)
@@ -218,6 +225,9 @@ def _plan_move(layout: Layout, unit: str, source: Path, target: Path, plan: Plan
 
 
 def _check_reachable(layout: Layout, folder: Path) -> None:
+    """Raise RefusedError, with the commands that help, if the service's user cannot enter the folders above
+    `folder`.
+    """
     if commands := access.entry_commands(layout, folder):
         raise RefusedError(
             f"the service could not reach {folder}. No node was moved. Let it, then run this again: "

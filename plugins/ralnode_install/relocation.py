@@ -38,7 +38,7 @@ from ralnode_install.sparse_copy import copy_sparse, data_bytes, open_no_follow
 
 _SPARE_FILES: Final = (RESERVE_FILE, *BALLAST_FILES)
 _STAYING: Final = frozenset({KEY_FILE, LOCK_FILE, *_SPARE_FILES, data_dir_record.FOLDER, "lost+found"})
-"""Entries that belong to the folder and are not copied."""
+"""The names of the entries that belong to the folder rather than to the node, and so are not copied."""
 _NODE_ENTRIES: Final = (
     "segments", "index.db*", "index.old*", "index.new*", "index.broken*", "storage.lock", "names.db*", "names-damaged-*",
     "cluster.secret", "cluster.next", "cluster.yielding", PENDING_KEY_FILE, "node.json", "boot.json", "lists.json",
@@ -124,6 +124,9 @@ def make_data_folder(folder: Path, owner: Owner) -> None:
 
 
 def _check_only_node(folder: Path) -> None:
+    """Raise RefusedError if the folder holds files that neither ralnode nor a plugin declares, or if its key is a
+    symbolic link.
+    """
     if (folder / KEY_FILE).is_symlink():
         raise RefusedError(f"cannot move {folder / KEY_FILE}: it is a link. Replace it by its contents")
     entries = [path for path in _entries(folder) if not path.is_socket()]
@@ -140,6 +143,7 @@ def _check_only_node(folder: Path) -> None:
 
 
 def _check_target(source: Path, target: Path) -> None:
+    """Raise RefusedError unless `target` is missing, empty, or left from an interrupted move of the same node."""
     marker = read_marker(target)
     if not target.exists() or (marker and marker.is_incoming and marker.node == node_id(source)):
         return
@@ -152,6 +156,9 @@ def _check_target(source: Path, target: Path) -> None:
 
 
 def _check_space(files: list[Path], target: Path, disk: Path) -> None:
+    """Raise RefusedError unless the files fit on the target's disk. The space of an earlier, partial copy counts as
+    free.
+    """
     needed_bytes = sum(map(data_bytes, files)) + _MARGIN_BYTES
     partial_copy = _walk(target) if target.exists() else ()
     free_bytes = shutil.disk_usage(disk).free + sum(data_bytes(path) for path in partial_copy if path.is_file())
@@ -168,6 +175,7 @@ def _check_file_system(target: Path, disk: Path) -> None:
 
 
 def _copy_and_commit(source: Path, target: Path, *, is_service: bool) -> None:
+    """Carry out steps 1 and 2 of a move, as the module's docstring describes them."""
     if stored_id(source) is None:  # it has joined, but never run
         with hold_folder(source) as held:
             open_identity(held)
@@ -205,6 +213,7 @@ def _copy_tree(source: Path, target: Path) -> None:
 
 
 def _can_link(source: Path, target: Path) -> bool:
+    """Tell whether hard links from `source` into `target` work, by making one."""
     probe = target / "link-probe"
     try:
         os.link(source / LOCK_FILE, probe, follow_symlinks=False)
@@ -217,7 +226,7 @@ def _can_link(source: Path, target: Path) -> bool:
 
 
 def _finish(target: Path, owner: Owner) -> None:
-    """Complete a committed move into `target`, if there is one."""
+    """Carry out step 3 of a move into `target`, if such a move has been committed."""
     marker = read_marker(target)
     if marker is None:
         return
@@ -250,7 +259,9 @@ def _check_committed(source: Path, target: Path, node: str) -> None:
 
 
 def _change_owner(folder: Path, owner: Owner) -> None:
-    """Change the owner of a data folder; the key comes last, so its owner tells whether this is complete."""
+    """Change the owner of a data folder. The key changes last, so that its owner shows whether the change is
+    complete.
+    """
     sockets = filter(Path.is_socket, _entries(folder))
     staying = (folder / name for name in (data_dir_record.FOLDER, *_SPARE_FILES, LOCK_FILE, KEY_FILE))
     for path in (folder, *_walk(folder), *sockets, *staying):
@@ -277,7 +288,7 @@ def _entries(folder: Path) -> list[Path]:
 
 
 def _walk(folder: Path) -> Iterator[Path]:
-    """Yield the node's files and folders, parents first. Raises RefusedError for what cannot be moved."""
+    """Yield the node's files and folders, parents first. Raises RefusedError for an entry that cannot be moved."""
     waiting = _entries(folder)
     while waiting:
         path = waiting.pop()
@@ -295,6 +306,7 @@ def _walk(folder: Path) -> Iterator[Path]:
 
 
 def _remove(path: Path) -> None:
+    """Delete a file or a whole folder, without following symbolic links."""
     with hold_folder(path.parent) as held:
         if stat.S_ISDIR(path.lstat().st_mode):
             shutil.rmtree(held / path.name)

@@ -1,4 +1,6 @@
-"""Copies files without filling their holes: the store punches deleted blocks out of its segments."""
+"""Copies files without filling their holes, for relocation.py. The store punches deleted blocks out of its segments, so
+a plain copy could be much larger than the original.
+"""
 
 from __future__ import annotations
 
@@ -30,17 +32,20 @@ def copy_sparse(source: Path, target: Path) -> None:
 
 
 def data_bytes(path: Path) -> int:
-    """Count the bytes that a copy takes. `st_blocks` would be too few where the source's disk compresses."""
+    """Return the bytes that a sparse copy of a file takes. `st_blocks` would be too low if the source's file system
+    compresses.
+    """
     with open(path, "rb", opener=open_no_follow) as file:
         return sum(end - start for start, end in _data_ranges(file.fileno()))
 
 
 def open_no_follow(path: str, flags: int) -> int:
-    """Open a file unless it is a symbolic link; an `opener` for `open`."""
+    """Open a file unless it is a symbolic link. Pass this function to `open` as its `opener`."""
     return os.open(path, flags | os.O_NOFOLLOW, 0o600)
 
 
 def _data_ranges(descriptor: int) -> Iterator[tuple[int, int]]:
+    """Yield the start and end offset of each part of a file that is not a hole."""
     end = 0
     while True:
         try:

@@ -1,4 +1,6 @@
-"""The steps of `ralnode uninstall`. Blocks, keys and configuration are removed only when asked for."""
+"""Builds the steps of `ralnode uninstall`, which uninstall_command.py carries out. They stop the units and remove the
+program. Blocks, keys and configuration are removed only with `--purge-data`.
+"""
 
 from __future__ import annotations
 
@@ -52,6 +54,10 @@ def uninstall_steps(layout: Layout, *, purge_data: bool) -> list[Step]:
 
 
 def _revoke_step(service: Service, folder: Path) -> Step:
+    """Return the step that removes the ACLs which release 0.2.0 set in a watched folder. A failure to remove them is
+    only a warning.
+    """
+
     def revoke() -> None:
         try:
             notes = remove_acls(service, folder)
@@ -72,7 +78,9 @@ def _folder(folder: Path) -> Step:
 
 
 def purged_folders(layout: Layout) -> list[Path]:
-    """List what --purge-data deletes: the service's own folders, and the nodes that `ralnode disk add` has made."""
+    """List the folders that `--purge-data` deletes: the service's own folders, and the data folders that `ralnode disk
+    add` has made.
+    """
     disks = _data_dirs(layout, layout.disk_configs)
     own = [folder for folder in disks if folder.name == USER and is_occupied(folder) and not folder.is_mount()]
     return [folder for folder in dict.fromkeys((*own, *layout.data_dirs, layout.config_dir)) if folder.exists()]

@@ -1,4 +1,6 @@
-"""Finds the nodes that users of this machine have started by hand, and chooses the one that becomes the service."""
+"""Finds the nodes that users of this machine have started by hand, and chooses the node that becomes the service.
+node_migration.py calls it for `ralnode install`.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +26,7 @@ class UserNode:
     folder: Path
     start: LastStart
     is_default: bool = False
-    """Whether the user's plain `ralnode run` starts it."""
+    """Whether the user's plain `ralnode run` starts this node."""
     fault: RalnodeError | None = None
     """The error that keeps the node from becoming the service now, if any."""
 
@@ -42,6 +44,9 @@ def find_all(layout: Layout) -> list[UserNode]:
 
 
 def _nodes_of(user: account.User, layout: Layout) -> Iterator[UserNode]:
+    """Yield a user's default node, and then the node of each recorded start. A node that cannot be located carries the
+    error as its `fault`.
+    """
     state, config = user.home / ".local/state/ralnode", user.home / ".config/ralnode/ralnode.toml"
     default = layout.state_dir("ralnode") if user.uid == 0 else user.home / ".local/share/ralnode"
     last = read_start(record_path(state, DEFAULT_SLOT))

@@ -1,4 +1,6 @@
-"""Carries the settings of a user's node into the service's configuration. What is already set there stays."""
+"""Carries the settings and watched folders of a user's node over to the service, when node_migration.py turns that node
+into the service. Settings that the service's configuration already has are kept.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +48,9 @@ def carry_settings(layout: Layout, node: UserNode, target: Path, plan: Plan) -> 
 
 
 def _carry_folders(layout: Layout, node: UserNode, plan: Plan, *, is_trusted: bool) -> None:
-    """Open the user's own watched folders to the service. The user wrote the list, so root must ask for any other."""
+    """Add the steps that grant the user's own watched folders to the reader. The user wrote the list of folders, so any
+    other folder only gets a note with the command by which root can grant it.
+    """
 
     def grant(folder: WatchedFolder) -> None:
         service = Service(layout, layout.config)
@@ -62,6 +66,9 @@ def _carry_folders(layout: Layout, node: UserNode, plan: Plan, *, is_trusted: bo
 
 
 def _settings_of(node: UserNode) -> dict[Key, Any]:
+    """Return the settings of a node's last start, except its data folder. Flags and environment override the file, and
+    `~/` is expanded.
+    """
     written = read_settings(Path(node.start.config_file)) if node.start.config_file else {}
     given = {tuple(key.split(".")): value for key, value in node.start.overrides.items()}
     folders = read_folders(node.folder)
@@ -78,7 +85,9 @@ def _settings_of(node: UserNode) -> dict[Key, Any]:
 
 
 def _carry_file(layout: Layout, node: UserNode, name: str, value: object, plan: Plan) -> object:
-    """Return the value for the service: a setting that names one of the user's files, such as a key, gets a copy."""
+    """Return a setting's value for the service. If the value names one of the user's files, such as a key, add a step
+    that copies the file, and return the copy's path.
+    """
     file = Path(str(value))
     if "/" in name or not (file.is_absolute() and file.is_file() and file.stat().st_uid == node.user.uid):
         return value
@@ -93,6 +102,7 @@ def _carry_file(layout: Layout, node: UserNode, name: str, value: object, plan: 
 
 
 def _write_settings(layout: Layout, settings: dict[Key, Any]) -> None:
+    """Add settings to the service's configuration file, atomically and durably."""
     text = decode_text(layout.config.read_bytes()) if layout.config.exists() else ""
     new = layout.config.with_suffix(".new")  # a service that cannot read its configuration would run without it
     atomic_write(new, with_settings(text, settings).encode(), 0o640)
@@ -102,7 +112,9 @@ def _write_settings(layout: Layout, settings: dict[Key, Any]) -> None:
 
 
 def _check_plugins(layout: Layout, node: UserNode) -> None:
-    """Refuse to leave plugins behind. They are not copied unasked, since root's commands would run them too."""
+    """Raise RefusedError if the user has plugins that the service lacks. They are not copied unasked, since root's
+    commands would run them too.
+    """
     folder = node.user.home / ".config/ralnode/plugins"
     names = [path.name for path in folder.glob("[!._]*") if not (layout.plugins_dir / path.name).exists()]
     if names:

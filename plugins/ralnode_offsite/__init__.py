@@ -1,4 +1,9 @@
-"""`ralnode offsite run`: restic reads a read-only mount of the pool. We encrypt and transfer nothing ourselves."""
+"""The offsite plugin keeps a copy of the pool in a restic repository, and warns when that copy is overdue. restic reads
+a read-only mount of the pool, and does all encryption and transfer.
+
+This module declares the command `ralnode offsite`; `ralnode --help` imports it, so it must stay light. run.py makes a
+copy, and extension.py is the part that runs in every node.
+"""
 
 from ralnode.cli.command_table import BuiltinCommand
 from ralnode.cliapi import CLUSTER

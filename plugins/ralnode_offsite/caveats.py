@@ -23,7 +23,9 @@ def reason_not_to_start(status: ClusterStatus) -> str:
 
 
 def reason_not_to_count(before: ClusterStatus, after: ClusterStatus, size_bytes: int) -> str:
-    """Judge a snapshot whose files have `size_bytes` by the status before and after it was made."""
+    """Return the reason why a snapshot does not count as complete, judging by its `size_bytes` and by the status before
+    and after it was made.
+    """
     if _me(before).started_unix_ms != _me(after).started_unix_ms:
         return "the node was restarted meanwhile"
     if reason := _reason_in(before) or _reason_in(after):
@@ -35,6 +37,7 @@ def reason_not_to_count(before: ClusterStatus, after: ClusterStatus, size_bytes:
 
 
 def _reason_in(status: ClusterStatus) -> str:
+    """Return the reason why a snapshot made under this status may lack files, or an empty string."""
     for problem in _me(status).problems:
         if problem.kind in _LACKS_NAMES:
             return f"the node may not know all files: {problem.summary}"

@@ -98,6 +98,7 @@ def off(ctx: typer.Context) -> None:
 
 
 def _format_status(copy: OffsiteStatus) -> Text:
+    """Describe the last off-site copy, and say whether and when the status warns about its age."""
     now_ms = time.time_ns() // 1_000_000
     if not copy.within_seconds:
         rule = "None is expected, so nothing warns."

@@ -1,4 +1,6 @@
-"""Connects the off-site record to the node: keeps the record fresh, adds it to the status, and offers its command."""
+"""The offsite plugin's part of a running node. It reloads the off-site record (record.py) regularly, adds the record to
+the status, and offers the control command `offsite` (handler.py).
+"""
 
 from __future__ import annotations
 
@@ -9,6 +11,8 @@ from ralnode_offsite.record import record_of, with_offsite
 
 
 class OffsiteExtension(NodeExtension):
+    """The extension that every node loads through the entry point group `ralnode.extensions`."""
+
     commands = (NodeCommand("offsite", offsite, OffsiteParams, from_peer=True),)
 
     async def run(self) -> None:

@@ -21,6 +21,8 @@ _FAILURE_CHARS_MAX: Final = 400
 
 @dataclass(frozen=True, slots=True)
 class OffsiteParams:
+    """The parameters of the control command `offsite`."""
+
     action: str = "show"
     """The action: `show`, `expect` or `off`. A run sends `begin`, and then `succeed` or `fail`."""
     within_seconds: int = _WITHIN_SECONDS
@@ -32,7 +34,7 @@ class OffsiteParams:
 
 
 async def offsite(node: NodeAccess, params: OffsiteParams) -> OffsiteStatus:
-    """Show or change what the pool knows of its off-site copy."""
+    """Apply the requested action to the pool's off-site record, and return the record."""
     values = await record_of(node).load(node.api)
     if changes := _record_changes(node, params, is_new="expect" not in values):
         await node.api.change_pool_settings(OWNER, changes)
@@ -41,6 +43,9 @@ async def offsite(node: NodeAccess, params: OffsiteParams) -> OffsiteStatus:
 
 
 def _record_changes(node: NodeAccess, params: OffsiteParams, *, is_new: bool) -> dict[str, str | None]:
+    """Return the keys of the off-site record that an action changes; None deletes a key. Raises UsageError for an
+    invalid request.
+    """
     now_ms, known = clock().unix_ms, record_of(node).current or OffsiteStatus()
     match params.action:
         case "show":

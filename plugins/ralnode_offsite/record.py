@@ -1,13 +1,14 @@
-"""The pool's record of its off-site copy, and what an overdue copy does to the status.
+"""Reads the pool's record of its off-site copy, and adds it to the status. extension.py and handler.py use this module.
 
-The record is among the pool's settings, so every node judges it alone, also when the machine that makes the copy is
-dead. The problem never enters a node's own record: it belongs to no machine, and older nodes could not end it.
+The record is stored among the pool's settings, so every node can tell that the copy is overdue, even when the machine
+that makes it is dead. That problem never enters a node record: it belongs to no machine, and older nodes could not end
+it.
 
 | key | value |
 |---|---|
-| `expect` | the age allowed in seconds, 0 for off, and the time in ms at which that was first said |
+| `expect` | the allowed age in seconds (0 for off), and the time in ms since which a copy has been expected |
 | `success` | the time in ms at which the last complete run began, and its machine |
-| `failure` | why a later run failed |
+| `failure` | the reason why a later run failed |
 """
 
 from __future__ import annotations
@@ -58,6 +59,7 @@ def record_of(node: object) -> OffsiteRecord:
 
 
 def _parse(values: Mapping[str, str]) -> OffsiteStatus | None:
+    """Decode the record's keys. Return None if no copy has succeeded and none is expected."""
     within_seconds, since = _number_and_rest(values.get("expect", ""))
     success_ms, machine = _number_and_rest(values.get("success", ""))
     if not within_seconds and not success_ms:

@@ -172,6 +172,7 @@ def _relay_stderr(reasons: list[str]) -> Iterator[int]:
 
 
 def _parse_objects(line: bytes) -> list[dict[str, Any]]:
+    """Return the JSON objects in one line of restic's output. A line that is not JSON has none."""
     try:
         value = json.loads(line)
     except ValueError:

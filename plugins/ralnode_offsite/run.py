@@ -65,6 +65,7 @@ def _month(unix_ms: int) -> tuple[int, ...]:
 
 
 def _settled_status(client: NodeClient) -> ClusterStatus:
+    """Return the pool's status once its health is no longer CHECKING, or when `_CHECKING_SECONDS_MAX` have passed."""
     deadline = time.monotonic() + _CHECKING_SECONDS_MAX
     while (status := client.ask(ClusterStatus, "status")).stored_health is Health.CHECKING:
         if time.monotonic() > deadline:
@@ -91,9 +92,8 @@ def _exclusive_lock(place: Path) -> Iterator[int]:
 
 @contextmanager
 def _mounted(ralnode: Sequence[str], folder: Path, lock: int) -> Iterator[None]:
-    """Show the pool at `folder`. Raises LocalError if that fails, or has not lasted to the end.
-
-    If this process is killed, the mount sees its input end, and holds the lock until it has cleaned up.
+    """Mount the pool at `folder` for the duration of the `with` block. Raises LocalError if the mount fails or ends
+    early. If this process is killed, the mount process sees its input end, and holds the lock until it has cleaned up.
     """
     if os.path.ismount(folder) and (unmount := shutil.which("fusermount3") or shutil.which("fusermount")):
         system.run([unmount, "-u", "-z", folder])  # rclone has outlived a run that was killed with its mount

@@ -119,6 +119,7 @@ class DataDir:
         self._node_file.retry = partial(asyncio.to_thread, self._write)
 
     def __exit__(self, *exc_info: object) -> None:
+        """Write the reserve files for the next start as far as the disk allows, and unlock the folder."""
         with suppress(OSError, DiskGoneError):
             self._ballast_files.check_folder()
             with (self.path / RESERVE_FILE).open("wb") as file:
@@ -157,6 +158,9 @@ class DataDir:
             check_version(self.path / table.FILE, table.SCHEMA)
 
     def _acquire(self) -> None:
+        """Create, check and lock the folder, free space for the start, and write this process's id into the lock file.
+        Raises UnavailableError if another process holds the lock.
+        """
         try:
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
             self._check_file_system()
@@ -283,6 +287,9 @@ class DataDir:
         )
 
     def _read(self) -> dict[str, Any]:
+        """Return the valid values of node.json. A damaged file counts as empty and adds a note. Raises LocalError if
+        the file is unreadable.
+        """
         path = self.path / NODE_FILE
         try:
             facts = json.loads(path.read_text(encoding="utf-8")[:_FILE_BYTES_MAX])
@@ -301,6 +308,7 @@ class DataDir:
         return {}
 
     def _drop_invalid(self, facts: dict[str, Any]) -> dict[str, Any]:
+        """Return the values that pass their validator, and add a note for each other value."""
         bad = [name for name, is_sound in _VALIDATORS.items() if name in facts and not is_sound(facts[name])]
         self.notes += [
             f"{self.path / NODE_FILE}: {name} = {str(facts[name])[:40]} cannot be right and is not used; as at a first start"
@@ -324,6 +332,7 @@ class DataDir:
 
 
 def _remedy(error: OSError) -> str:
+    """Return the advice for an error of the operating system in the data folder."""
     if is_full(error):
         return "Make room on that disk and start again, or set [node] data_dir to a directory on another one"
     if error.errno in (errno.EMFILE, errno.ENFILE, errno.ENOMEM):

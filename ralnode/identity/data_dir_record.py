@@ -95,6 +95,7 @@ class DataDirRecord:
         return {key: str(found.get(key, "")) for key in ("node", "disk")} if is_whole else None
 
     def _refusal(self, record: Mapping[str, str], file: Path, *, is_empty: bool) -> str:
+        """Return the message for a data folder that is empty, or holds another node than the recorded one."""
         now = "there is no node in it" if is_empty else "another node is in it"
         return (
             f"cannot use the data folder {self._data_dir}: node {record['node']} had its key and blocks there, on the disk "
@@ -104,7 +105,7 @@ class DataDirRecord:
 
 
 def state_folder(environ: Mapping[str, str]) -> Path | None:
-    """Return the state folder of the service or the user; None without a home."""
+    """Return the state folder of the service or the user, or None if the user has no home folder."""
     given = environ.get("STATE_DIRECTORY", "").split(":")[0]
     if given:
         return Path(given)
@@ -118,7 +119,7 @@ def _device(path: Path) -> int:
 
 
 def write_record(file: Path, record: Mapping[str, Any]) -> None:
-    """Write a record durably, unless the file already says the same."""
+    """Write a record durably, unless the file already has the same contents."""
     text = json.dumps(record, indent=1) + "\n"
     if file.exists() and file.read_bytes() == text.encode():
         return

@@ -1,4 +1,7 @@
-"""Lets root work in a folder that another user could replace by a symbolic link at any moment."""
+"""Lets root work safely in a folder that another user could replace by a symbolic link at any moment. `hold_folder`
+opens the folder once, and gives the caller a path that leads through that descriptor. The install and watch plugins use
+it.
+"""
 
 from __future__ import annotations
 
@@ -10,9 +13,10 @@ from pathlib import Path
 
 @contextmanager
 def hold_folder(folder: Path) -> Iterator[Path]:
-    """Open a resolved folder, and yield a path that keeps leading to it. Other users than root get `folder` back.
+    """Open a folder whose path is already resolved, and yield a path that keeps leading to that folder. A user other
+    than root gets `folder` itself.
 
-    Raises OSError if any part of `folder` is a link.
+    Raises OSError if the caller is root and any part of `folder` is a symbolic link.
     """
     if os.geteuid() != 0:
         yield folder

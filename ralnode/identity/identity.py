@@ -90,6 +90,9 @@ class NodeIdentity:
         return certificate.node_of(der)
 
     def _tls(self, protocol: int) -> ssl.SSLContext:
+        """Build a TLS 1.3 context that presents this node's certificate, and accepts only certificates of the cluster's
+        CA.
+        """
         ca_key = Ed25519PrivateKey.from_private_bytes(self.derive(_CA_LABEL))
         leaf = certificate.make_leaf(ca_key, self._key.public_key())
         context = ssl.SSLContext(protocol)
@@ -205,6 +208,9 @@ def _mark_superseded(data_dir: Path, secret: bytes) -> None:
 
 
 def _superseded_digests(data_dir: Path) -> list[str]:
+    """Return the digests of the superseded secrets from `YIELDING_FILE`. Raises LocalError if that file is
+    unreadable.
+    """
     try:
         return (data_dir / YIELDING_FILE).read_text(encoding="ascii").split()
     except FileNotFoundError:
@@ -214,6 +220,7 @@ def _superseded_digests(data_dir: Path) -> list[str]:
 
 
 def _check_secret(data_dir: Path, secret: bytes, found: bytes | None) -> None:
+    """Raise ConfigError if a given secret has the wrong size, or differs from the stored secret `found`."""
     if len(secret) != SECRET_BYTES:
         raise ConfigError(f"the pool's secret has {len(secret)} bytes, not {SECRET_BYTES}. Nothing was changed.")
     if found is not None and found != secret:
@@ -226,6 +233,9 @@ def _check_secret(data_dir: Path, secret: bytes, found: bytes | None) -> None:
 
 
 def _create(path: Path, size_bytes: int) -> bytes:
+    """Create a file of random bytes, and return its contents. If another process has created the file first, its
+    contents win.
+    """
     with suppress(FileExistsError):  # a second process was faster; its key is the one
         secret_file.write_secret(path, os.urandom(size_bytes))
     stored = secret_file.read_secret(path, size_bytes)

@@ -1,7 +1,8 @@
-"""The join code: what a second machine needs to become a member, as one word that survives copying by mail or by hand.
+"""Encodes and decodes the join code, which holds all that a second machine needs to become a member of the cluster.
 
-`ral1` + base32 (RFC 4648 letters, so no 0/O or 1/l) of secret ‖ addresses ‖ checksum. One word without punctuation, so
-that a double click selects all of it. Anybody who has it is a member: treat it as a password.
+A code is `ral1` followed by the secret, the addresses and a checksum in base32 (RFC 4648, so without 0/O or 1/l). It is
+one word without punctuation, so that a double click selects all of it and it survives copying by mail or by hand.
+Anybody who has the code is a member, so it must be kept like a password.
 """
 
 from __future__ import annotations
@@ -69,6 +70,9 @@ class JoinCode:
 
 
 def _decode_text(text: str) -> bytes:
+    """Strip the text that was pasted around a code, correct look-alike characters, and decode the base32. Raises
+    UsageError.
+    """
     if len(text) > _TEXT_MAX:
         raise _invalid_code(f"it is {len(text)} characters long")
     pasted = tidy(text).lower()
@@ -114,6 +118,7 @@ def _pack_address(address: Address) -> bytes:
 
 
 def _pack_name(host: str) -> bytes:
+    """Encode a host name as IDNA. Raises UsageError unless the result has 1 to 253 bytes."""
     try:
         name = host.encode("idna")
     except UnicodeError:
@@ -124,6 +129,9 @@ def _pack_name(host: str) -> bytes:
 
 
 def _unpack_addresses(data: bytes) -> tuple[Address, ...]:
+    """Decode the addresses that `_pack_address` has encoded. Raises ValueError if one is malformed or there are too
+    many.
+    """
     found: list[Address] = []
     at = 0
     while at < len(data):

@@ -32,6 +32,7 @@ def find_join_code(node: NodeOptions, environ: Mapping[str, str]) -> JoinCode | 
 
 
 def _configured_code(node: NodeOptions, environ: Mapping[str, str]) -> JoinCode | None:
+    """Return the code from the first source that is set: the credential, `secret_file` or `join_code`."""
     directory = environ.get("CREDENTIALS_DIRECTORY", "")
     credential = Path(directory) / CREDENTIAL if directory else None
     if credential is not None and _is_there(credential):
@@ -42,6 +43,7 @@ def _configured_code(node: NodeOptions, environ: Mapping[str, str]) -> JoinCode 
 
 
 def _is_there(credential: Path) -> bool:
+    """Tell whether the credential exists. Raises ConfigError if its folder cannot be searched."""
     try:
         return credential.is_file()
     except OSError as error:

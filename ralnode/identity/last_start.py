@@ -1,7 +1,9 @@
-"""Remembers how each node was last started, so that a changed `data_dir` founds no new pool and `install` finds it.
+"""Records how each node was last started. A start checks the record, so that a changed `data_dir` does not found a new
+pool, and `ralnode install` reads it to find a user's node.
 
-The records lie in the state folder of the service or the user, one for each slot. A slot is what a user means by "the
-same node": the default one, that of a configuration file named with --config, or that of a folder named with --data.
+The records lie in the state folder of the service or the user, one for each slot. A slot identifies what a user means
+by "the same node": the default node, the node of a configuration file named with --config, or the node of a folder
+named with --data.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ from ralnode.identity.move_marker import is_occupied, locate, move_command, read
 SERVICE_USER: Final = "ralnode"
 DEFAULT_SLOT: Final = "default"
 WAITING_SLOT: Final = "waiting"
-"""A user's node that the Debian package has found, and that `ralnode install` has yet to carry over."""
+"""The slot for a user's node that the Debian package has found, and that `ralnode install` has yet to carry over."""
 _NOT_RECORDED: Final = ("node.data_dir", "node.join_code", "node.capacity_bytes", "node.log_level")
 
 
@@ -45,7 +47,7 @@ def record_path(state: Path, slot: str) -> Path:
 
 
 def read_start(file: Path) -> LastStart | None:
-    """Read a record, also one of `DataDirRecord`; None if it is missing or damaged."""
+    """Read a record of this module or of `DataDirRecord`. Return None if it is missing or damaged."""
     try:
         table = json.loads(file.read_bytes())
         return LastStart(str(table["data_dir"]), str(table.get("config_file", "")), dict(table.get("overrides", {})))
@@ -104,7 +106,9 @@ def find_node(folders: Iterable[Path], state: Path) -> Path | None:
 
 
 def service_folders(state: Path, guesses: Iterable[Path] = ()) -> list[Path]:
-    """List where a service may have its node. `guesses` count only for release 0.1.0, which recorded no starts."""
+    """List the folders in which a service may have its node. `guesses` count only for release 0.1.0, which recorded no
+    starts.
+    """
     if last := read_start(record_path(state, DEFAULT_SLOT)):
         return [Path(last.data_dir), *([state] if read_marker(state) else [])]
     waiting = read_start(record_path(state, WAITING_SLOT))
@@ -112,6 +116,7 @@ def service_folders(state: Path, guesses: Iterable[Path] = ()) -> list[Path]:
 
 
 def _earlier_folders(state: Path, slot: str, environ: Mapping[str, str]) -> list[Path]:
+    """List the folders in which the node of a slot may have been before this start."""
     if slot == DEFAULT_SLOT and environ.get("STATE_DIRECTORY"):
         waiting = read_start(record_path(state, WAITING_SLOT))
         return [*service_folders(state), *([Path(waiting.data_dir)] if waiting else [])]
@@ -121,6 +126,9 @@ def _earlier_folders(state: Path, slot: str, environ: Mapping[str, str]) -> list
 
 
 def _slot(config: Config, environ: Mapping[str, str]) -> str:
+    """Return the slot of a start: the data folder if a flag or the environment names it, else an unusual configuration
+    file, else the default slot.
+    """
     if _is_override(config.provenance.get("node.data_dir", "flag ")):
         return str(_data_dir(config))
     if environ.get("STATE_DIRECTORY") or config.path is None or config.path in usual_files(environ, is_root=False):

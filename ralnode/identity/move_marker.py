@@ -43,7 +43,9 @@ _OUTGOING: Final = "moved_to"
 
 
 def read_marker(folder: Path) -> MoveMarker | None:
-    """Read the folder's marker; None if it has a real key, none, or one that this user cannot read."""
+    """Read the folder's marker. Return None if the folder has a real key, no key file, or a key file that this user
+    cannot read.
+    """
     try:
         table: Mapping[str, str] = json.loads((folder / KEY_FILE).read_bytes())
         other = table[_INCOMING if _INCOMING in table else _OUTGOING]
@@ -53,7 +55,9 @@ def read_marker(folder: Path) -> MoveMarker | None:
 
 
 def node_id(folder: Path) -> str:
-    """Return the id in the folder's key or marker; empty if it has neither. Raises as `stored_id`."""
+    """Return the node id from the folder's key or marker, or empty bytes if it has neither. Raises the errors of
+    `stored_id` for a damaged key.
+    """
     if marker := read_marker(folder):
         return marker.node
     found = stored_id(folder)
@@ -61,7 +65,9 @@ def node_id(folder: Path) -> str:
 
 
 def is_occupied(folder: Path) -> bool:
-    """Tell whether the folder has a key, a marker or a cluster secret. One that this user cannot enter may have."""
+    """Tell whether the folder has a key, a marker or a cluster secret. A folder that this user cannot enter counts as
+    occupied.
+    """
     for name in (KEY_FILE, SECRET_FILE):
         try:
             (folder / name).lstat()

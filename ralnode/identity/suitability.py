@@ -43,7 +43,7 @@ def find_flaw(folder: Path) -> Flaw | None:
 
 
 def flaw_of_type(kind: str) -> Flaw | None:
-    """Return what is wrong with every file system of this type, though no probe would show it."""
+    """Return the flaw that every file system of this type has, and that no probe would show."""
     if kind in _IN_MEMORY:
         found = f"in memory: all blocks and this node's key are gone after a restart ({kind})"
         return Flaw(found, _LOCAL_DISK, is_volatile=True)
@@ -54,6 +54,9 @@ def flaw_of_type(kind: str) -> Flaw | None:
 
 
 def _probe(folder: Path, name: str) -> Flaw | None:
+    """Try hard links, locks and private permissions on a temporary file, and return the first flaw. `name` names the
+    file system in the message.
+    """
     with tempfile.NamedTemporaryFile(dir=folder, prefix=".ralnode-") as file:
         link, feature = Path(f"{file.name}.link"), "hard links"
         try:

@@ -1,4 +1,7 @@
-"""Finds what a service must read outside its data folder, and tests as the service's user whether it can."""
+"""Finds the paths that a system service must read outside its data folder, and tests as the service's user whether it
+can read them. It also keeps the list of folders that release 0.2.0 opened to the service with ACLs. The install and
+watch plugins call it, as root.
+"""
 
 from __future__ import annotations
 
@@ -43,8 +46,8 @@ def _plain_path(value: object) -> Path | None:
 
 
 def remembered_folder(data_dir: Path) -> Path | None:
-    """Read the folder of an earlier `run --sources` from node.json. A service can write that file, so never grant
-    access on the word of a service's own file.
+    """Read the folder of an earlier `run --sources` from node.json. A service can write its own node.json, so never
+    grant access to a folder that was read from there.
     """
     try:
         return _plain_path(json.loads((data_dir / NODE_FILE).read_bytes()).get("sources"))
@@ -109,7 +112,9 @@ def _may_expose(link: Path, target: Path) -> bool:
 
 
 def unreadable_notes(layout: Layout) -> Iterator[str]:
-    """Name each watched folder that the service cannot read whole, with the command that lets it. Needs root."""
+    """Yield a note for each watched folder that the service cannot read completely, with the command that helps. The
+    caller must be root.
+    """
     for config in layout.configs:
         paths, granted = watched_paths(config), read_grants(layout.reader_grants(config))
         data_dir = configured_path(config, "data_dir") or layout.state_dir(layout.unit_of(config))
@@ -140,7 +145,9 @@ def unreadable_notes(layout: Layout) -> Iterator[str]:
 
 
 def entry_commands(layout: Layout, path: Path) -> list[str]:
-    """List the commands that let the service pass the folders above `path`; none if it can."""
+    """List the commands that let the service pass through the folders above `path`. The list is empty if the service
+    already can.
+    """
     return [f"sudo setfacl -m u:{USER}:x {shlex.quote(str(each))}" for each in closed_parents(layout, path)]
 
 
@@ -151,6 +158,7 @@ def closed_parents(layout: Layout, path: Path) -> list[Path]:
 
 
 def _read_commands(layout: Layout, path: Path) -> list[str]:
+    """List the command that lets the service read all of `path`. The list is empty if the service already can."""
     if path.is_dir():
         find = ["find", ".", "-name", ".?*", "-prune", "-o", "!", "-type", "l", "!", "-readable", "-print", "-quit"]
         can_read, rights = _passes(layout, path, find), f"-R -m u:{USER}:rX,d:u:{USER}:rX"

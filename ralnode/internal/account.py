@@ -39,12 +39,12 @@ class User:
     home: Path
 
     def expand(self, path: str) -> Path:
-        """Make a path from this user's configuration absolute."""
+        """Turn a path from this user's configuration into an absolute path."""
         return self.home / path.removeprefix("~/")
 
 
 def users(layout: Layout) -> list[User]:
-    """List the users in /etc/passwd, and the one who called sudo, who may come from a directory service."""
+    """List the users in /etc/passwd, and the user who called sudo, who may come from a directory service instead."""
     rows = [line.split(":") for line in _lines(layout.at("/etc/passwd"))]
     if layout == Layout():
         with suppress(KeyError):
@@ -57,7 +57,7 @@ def users(layout: Layout) -> list[User]:
 
 
 def invoker() -> str:
-    """Name the user on whose behalf this command runs."""
+    """Return the name of the user on whose behalf this command runs."""
     return os.environ.get("SUDO_USER") or os.environ.get("DOAS_USER") or os.environ.get("USER") or "root"
 
 

@@ -1,8 +1,9 @@
-"""Removes the POSIX ACLs with which `watch add` of release 0.2.0 let the service read a folder. For root.
+"""Removes the POSIX ACLs with which `watch add` of release 0.2.0 let the service read a folder. The watch plugin calls
+this module once the reader has taken a folder over, and `uninstall --purge-data` calls it too. Both run as root.
 
-That release gave the user `ralnode` read access to each file and directory, and gave each directory a default ACL. It kept
-no list of them, so they are recognised by their form. `setfacl -R` is not used: it may be missing, and follows a directory
-that is swapped for a link meanwhile.
+That release gave the user `ralnode` read access to each file and directory, and gave each directory a default ACL. It
+kept no list of these ACLs, so they are recognised by their form. `setfacl -R` is not used: it may be missing, and
+follows a directory that is swapped for a link meanwhile.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from ralnode.internal.service_grants import Service
 from ralnode.localfs.posix_acl import ACCESS, DEFAULT, GROUP, MASK, NAMED_USER, OTHER, OWNER, Acl, read_acl, write_acl
 
 _BASE: Final = frozenset({OWNER, GROUP, OTHER})
-"""The entries that a plain mode has too."""
+"""The ACL entries that correspond to the bits of a plain file mode."""
 
 
 def remove_acls(service: Service, folder: Path) -> list[str]:
@@ -100,7 +101,9 @@ def _revoke_access(path: Path, uid: int) -> None:
 
 
 def _without(acl: Acl, uid: int) -> Acl | None:
-    """Return the ACL without a user's entry. Return None if it has no such entry, or that entry may write, which ours never did."""
+    """Return the ACL without a user's entry. Return None if it has no such entry, or if the entry allows writing, which
+    release 0.2.0 never granted.
+    """
     rights = acl.get((NAMED_USER, uid))
     if rights is None or rights & os.W_OK:
         return None

@@ -1,4 +1,6 @@
-"""Reads a configuration file as flat settings, and adds settings to one without touching its other lines."""
+"""Reads a configuration file as flat settings, and adds settings to a file's text without touching its other lines. The
+install plugin writes the service's configurations with it, and access.py reads them.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +21,7 @@ from ralnode.internal import account
 from ralnode.internal.layout import Layout
 
 Key: TypeAlias = tuple[str, ...]
-"""Tables and name: `("ui", "web", "hosts")`."""
+"""The path of a setting, which is its tables followed by its name, such as `("ui", "web", "hosts")`."""
 
 
 def read_settings(file: Path) -> dict[Key, Any]:
@@ -40,7 +42,7 @@ def write_config(layout: Layout, file: Path, content: bytes) -> None:
 
 
 def share_with_service(layout: Layout, file: Path) -> None:
-    """Give a configuration to root and the service's group."""
+    """Make root and the service's group the owners of a configuration file. Do nothing unless the caller is root."""
     if os.geteuid() == 0:
         os.chown(file, 0, account.group_id(layout) or 0)
 
@@ -54,12 +56,14 @@ def _flatten(table: Mapping[str, Any], above: Key = ()) -> Iterator[tuple[Key, A
 
 
 def canonical(key: Key) -> str:
-    """Name a setting without its unit: `capacity` and `capacity_bytes` are the same one."""
+    """Return a setting's dotted name without its unit, so that `capacity` and `capacity_bytes` compare equal."""
     return re.sub(r"_(bytes|seconds)$", "", ".".join(key))
 
 
 def with_settings(text: str, settings: Mapping[Key, Any]) -> str:
-    """Insert new settings below the headers of their tables. Raises ConfigError unless the result parses to them."""
+    """Return the text with new settings below the headers of their tables. Raises ConfigError unless the result parses
+    to the old and new settings.
+    """
     wanted = dict(_flatten(tomllib.loads(text))) | dict(settings)
     for (*tables, name), value in settings.items():
         header = f"[{'.'.join(map(_quoted, tables))}]"

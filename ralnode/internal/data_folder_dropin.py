@@ -1,5 +1,6 @@
 """Builds the steps that write and remove a unit's systemd drop-ins. The drop-ins open the unit's sandbox for its data
-folder and watched folders, and make the unit wait until its disk is mounted.
+folder and watched folders, and make the unit wait until its disk is mounted. The install plugin carries out these
+steps; the watch plugin uses only `grants_step`.
 """
 
 from __future__ import annotations
@@ -19,7 +20,9 @@ _HEAD: Final = "# Made by `ralnode install` for the folders of /{config}; runnin
 
 
 def steps(layout: Layout) -> Iterator[tuple[str, Step]]:
-    """Yield units with the step that writes or removes their drop-in. The owner's own drop-ins are left alone."""
+    """Yield each step that writes or removes a drop-in, with the name of its unit. The administrator's own drop-ins are
+    left alone.
+    """
     stale = made(layout)
     for config in layout.configs:
         unit = layout.unit_of(config)
@@ -67,7 +70,9 @@ def removing(place: Path) -> Step:
 
 
 def _lines(layout: Layout, config: Path) -> list[str]:
-    """List a drop-in's lines. With `-` before a path, the node itself reports a missing folder, in better words."""
+    """List the lines of a unit's drop-in. A `-` before a path makes systemd ignore a missing folder, so that the node
+    can report it more clearly.
+    """
     unit, service = [], []
     binds = _read_only_binds(watched_paths(config))
     folder = configured_path(config, "data_dir")

@@ -16,7 +16,9 @@ from ralnode.api.files import atomic_write
 
 FILE: Final = "watched.json"
 _PRIVACY_FIELDS: Final = ("includes_private_keys", "includes_other_users")
-"""These are saved beside the folders, because release 0.2.0 refuses a folder with a field that it does not know."""
+"""The fields that are saved in a separate table, because release 0.2.0 refuses a folder with a field that it does not
+know.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,18 +26,19 @@ class WatchedFolder:
     """The settings of one watched folder, as they are saved in `watched.json`."""
 
     id: str
-    """Stays the same when the folder moves to another disk."""
+    """The folder's identifier, which stays the same when the folder moves to another disk."""
     path: Path
     to: str = ""
-    """The folder in the pool that gets its contents; empty is the top."""
+    """The folder in the pool that gets the contents. An empty string means the top of the pool."""
     excludes: tuple[str, ...] = ()
     includes_hidden: bool = True
     """If true, hidden files are stored and system litter is skipped. If false, as in earlier releases, names that begin
     with a dot are skipped and other litter is stored.
     """
     follows_top_links: bool = False
+    """Whether symbolic links at the top of the folder are followed."""
     has_seeds: bool = False
-    """An earlier release watched this folder, and may have left records (seeds) of what it published."""
+    """Whether an earlier release watched this folder, and may have left records (seeds) of what it published."""
     includes_private_keys: bool = True
     includes_other_users: bool = True
     """These two flags apply only while the node reads the folder itself. The reader obeys those of its grant."""
@@ -68,6 +71,9 @@ def read_folders(data_dir: Path) -> list[WatchedFolder] | None:
 
 
 def _decode(table: dict[str, Any]) -> WatchedFolder:
+    """Build a `WatchedFolder` from its JSON table. Raises ValueError, TypeError or KeyError if the table is
+    malformed.
+    """
     folder = WatchedFolder(**table)
     texts = [folder.id, table["path"], folder.to, *folder.excludes]
     if not (isinstance(table["excludes"], list) and all(isinstance(each, str) for each in texts)):

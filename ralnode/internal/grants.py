@@ -27,7 +27,7 @@ class Grant:
     includes_private_keys: bool = False
     includes_other_users: bool = False
     overrides_permissions: bool = False
-    """Other users' files are read even where the folder's owner may not read them."""
+    """Whether other users' files are read even where the folder's owner may not read them."""
     mounts: list[str] | None = None
     """The mount points below the folder that may be entered, relative to it. None allows all."""
 
@@ -52,7 +52,9 @@ class GrantsVersion:
 
 
 def read_grants(file: Path, *, must_be_roots: bool = False) -> dict[Path, Grant]:
-    """Read the grants of one unit; none if there is no file. Blocking. Raises ConfigError."""
+    """Read the grants of one unit; a missing file has none. This blocks on the disk. Raises ConfigError if the file is
+    damaged, or if `must_be_roots` is set and a user other than root may write it.
+    """
     try:
         with file.open("rb") as opened:
             status = os.fstat(opened.fileno())

@@ -1,5 +1,6 @@
 """The steps of which `install`, `uninstall` and `disk` consist, and the loop that carries them out. A step can tell
-whether it is already done, so an interrupted command can simply be repeated.
+whether it is already done, so an interrupted command can simply be repeated. The watch plugin also carries out one
+step, which data_folder_dropin.py builds.
 """
 
 from __future__ import annotations

@@ -53,7 +53,7 @@ def missing_mount(folder: Path) -> Path | None:
 
 
 def copy_address_filter(source: str, unit: str) -> None:
-    """Let a unit reach the addresses that the owner has allowed for another."""
+    """Let a unit reach the addresses that the administrator has allowed for another unit."""
     if more := set(show(source, "IPAddressAllow").split()) - set(show(unit, "IPAddressAllow").split()):
         systemctl("set-property", unit, f"IPAddressAllow={' '.join(sorted(more))}")
 
@@ -64,7 +64,7 @@ def start_now_and_at_boot(unit: str = "ralnode") -> None:
 
 
 def stop_for_good(unit: str | None = None) -> None:
-    """Stop and disable one unit, or those of all nodes."""
+    """Stop and disable one unit, or the units of all nodes."""
     names = {unit} if unit else {*running(), *enabled()}
     if names:
         systemctl("disable", "--now", *sorted(names))

@@ -112,7 +112,7 @@ class FolderMonitor:
         self._files = [self._itself]
 
     def file(self, name: str) -> FileMonitor:
-        """Begin to watch a file."""
+        """Start monitoring a file, and return its `FileMonitor`."""
         self._files.append(monitor := FileMonitor(name, self._folder))
         return monitor
 
@@ -125,7 +125,7 @@ class FolderMonitor:
             yield found[0]
 
     async def run(self) -> None:
-        """Look at the folder, and retry the files that have failed, until cancelled."""
+        """Probe the folder regularly, and retry the files that have failed, until cancelled."""
         thread = Workers("data folder")
         try:
             while True:
@@ -137,6 +137,9 @@ class FolderMonitor:
             thread.stop()
 
     def _probe_folder(self) -> None:
+        """Note whether the folder's disk has gone or is full, and lock new WAL indexes in memory. This blocks on the
+        disk.
+        """
         try:
             with self._itself.using():
                 lock_wal_indexes(self._folder.path)
@@ -150,6 +153,7 @@ class FolderMonitor:
             self._is_gone, self._itself.failure = False, Problem(DISK_FILLED) if is_disk_full else None
 
     async def _retry(self, file: FileMonitor) -> None:
+        """Run the owner's probe of a failed file, and clear the failure if the probe succeeds."""
         failure = file.failure
         if failure is not None and file.retry is not None and not self._is_gone:
             with suppress(RalnodeError):

@@ -17,7 +17,8 @@ _LIBC: Final = ctypes.CDLL(None)
 
 
 def lock_wal_indexes(folder: Path) -> None:
-    """Lock what this process has mapped of `-shm` files in a folder, as far as RLIMIT_MEMLOCK allows. Blocking.
+    """Lock this process's mappings of a folder's `-shm` files in memory, as far as RLIMIT_MEMLOCK allows. This may
+    block on the disk.
 
     An index takes 32 KiB for each 16 MiB of its WAL. Its lock ends when SQLite closes the database.
     """
