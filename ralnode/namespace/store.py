@@ -16,7 +16,6 @@ from typing import TypeVar
 from ralnode.api import Entry, NodeId, PeerError, Root, Source, limits
 from ralnode.api.database import database_error
 from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
-from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.engine.cluster.trusted_time import Gap
 from ralnode.engine.events import ContentsChanged, NamesChanged
 from ralnode.namespace.integrity import loss_wait, repair_state
@@ -24,7 +23,8 @@ from ralnode.namespace.integrity.checksums import DamagedError, digest_of
 from ralnode.namespace.integrity.high_water_mark import HighWaterMarkFile
 from ralnode.namespace.integrity.verification import damage_in
 from ralnode.namespace.model import content_refs
-from ralnode.namespace.model.access_keys import KEYS, keys_in
+from ralnode.namespace.model.access_keys import keys_in
+from ralnode.namespace.model.encodings import HIDDEN, KEYS
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.quota import NamespaceQuota, has_more_rows_than, too_many_rows
 from ralnode.namespace.model.retention import QuotaExcessError

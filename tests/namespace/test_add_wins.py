@@ -6,9 +6,9 @@ from contextlib import closing
 import pytest
 from name_tables import Tables, content
 
+from ralnode.namespace.model.encodings import ADDED
 from ralnode.namespace.model.rows import DAY_MS
 from ralnode.namespace.write.add_rules import AddTarget, NewFile, add
-from ralnode.namespace.write.add_wins import ADDED
 
 
 @pytest.fixture

@@ -8,8 +8,9 @@ from pathlib import Path
 
 from damaged_names import NOW, meet, peer, put, start
 
-from ralnode.namespace.model.access_keys import KEYS, keys_in
-from ralnode.namespace.model.shared_links import LINKS, SharedLink, add_link, find_through, links_in, remove_link
+from ralnode.namespace.model.access_keys import keys_in
+from ralnode.namespace.model.encodings import KEYS, LINKS
+from ralnode.namespace.model.shared_links import SharedLink, add_link, find_through, links_in, remove_link
 from ralnode.namespace.model.table import FILE
 
 ASKED = SharedLink("ab" * 32, "pool", "album", NOW, NOW + 1000)

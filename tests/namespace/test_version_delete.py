@@ -8,7 +8,8 @@ from name_tables import Tables, content
 
 from ralnode.api import Facts, OccupiedError, limits
 from ralnode.namespace.model import retention
-from ralnode.namespace.model.hide_markers import MARKS, original_of
+from ralnode.namespace.model.encodings import MARKS
+from ralnode.namespace.model.hide_markers import original_of
 from ralnode.namespace.model.rows import DAY_MS, NEVER, decode_facts, encode_facts
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.query.timeline import deletion, kept_names, timeline

@@ -13,7 +13,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from ralnode.namespace.model.conflicts import resolve
-from ralnode.namespace.model.policy import POLICIES, path_in
+from ralnode.namespace.model.encodings import POLICIES
+from ralnode.namespace.model.policy import path_in
 from ralnode.namespace.model.rows import NEVER, Dot, Row, Writer
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.write.batch import WriteBatch

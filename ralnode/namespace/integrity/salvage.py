@@ -20,7 +20,6 @@ from ralnode.api.database import database_error, database_uri
 from ralnode.api.disk_errors import is_sqlite_io_failure
 from ralnode.api.files import sync_folder
 from ralnode.api.limits import MIB
-from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.namespace.integrity import loss_wait, repair_state
 from ralnode.namespace.integrity.checksums import (
     ENTRIES,
@@ -36,6 +35,7 @@ from ralnode.namespace.integrity.high_water_mark import HighWaterMark, HighWater
 from ralnode.namespace.integrity.page_reader import Pages
 from ralnode.namespace.integrity.readability import require_readable
 from ralnode.namespace.integrity.repair_state import RowSet
+from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import NEVER, WRITER_BYTES, Dot, Row, Runs, Writer, entry_of, join, joined, node_of
 from ralnode.namespace.model.table import FILE, Table
 from ralnode.namespace.sync.merge import Delta, is_same_version, merge, read_entry, read_row

@@ -7,14 +7,13 @@ from itertools import islice
 from typing import Final
 
 from ralnode.api import Facts, NotFoundError, RefusedError
-from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.engine.events import GivenKey
+from ralnode.namespace.model.encodings import KEYS
 from ralnode.namespace.model.rows import Content, Kind, decode_facts, encode_facts, joined
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 
-KEYS: Final = f"{HIDDEN}keys"
 KEYS_MAX: Final = 256
 
 

@@ -8,8 +8,8 @@ from operator import itemgetter
 from typing import Any, Final, TypeAlias
 
 from ralnode.api import Root, Source
-from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.namespace.integrity.checksums import DamagedError
+from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import NEVER, Kind, entry_of, joined, node_of
 from ralnode.namespace.model.table import Table

@@ -13,12 +13,11 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from ralnode.api import Facts
-from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.engine.encoding import dagcbor, fields
+from ralnode.namespace.model.encodings import MARKS
 from ralnode.namespace.model.rows import FACTS_BYTES_MAX, WRITER_BYTES, Dot, Row, clamp_time, encode_facts, split
 from ralnode.namespace.model.table import Table
 
-MARKS: Final = f"{HIDDEN}marks/"
 MARKS_A_ROW: Final = (
     "EXISTS (SELECT 1 FROM rows m WHERE m.number = CAST(r.name AS INTEGER) "
     f"AND m.writer = (SELECT id FROM writers WHERE '{MARKS}' || lower(hex(writer)) = r.parent))"

@@ -13,12 +13,11 @@ from typing import Any, Final
 
 from ralnode.api import Facts
 from ralnode.api.policy import RANGES, Policy, PolicyChange
-from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.namespace.integrity.checksums import INTACT
+from ralnode.namespace.model.encodings import POLICIES
 from ralnode.namespace.model.rows import decode_facts, encode_facts, entry_of, folders_above, is_within
 from ralnode.namespace.model.table import Table
 
-POLICIES: Final = f"{HIDDEN}policy/"
 REVISION: Final = "policy revision"
 """A local value that grows whenever a setting changes."""
 _CACHED_ENTRIES_MAX: Final = 1024

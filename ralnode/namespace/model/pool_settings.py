@@ -11,12 +11,11 @@ from collections.abc import Mapping
 from typing import Final
 
 from ralnode.api import Facts, RefusedError, UsageError
-from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.namespace.model.encodings import SETTINGS
 from ralnode.namespace.model.rows import Content, Kind, decode_facts, encode_facts, joined
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 
-SETTINGS: Final = f"{HIDDEN}settings"
 SETTINGS_MAX: Final = 4096
 """Of one owner; they are read as a whole."""
 VALUE_BYTES_MAX: Final = 2000

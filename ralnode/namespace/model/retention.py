@@ -20,17 +20,17 @@ from ralnode.api import Root
 from ralnode.api.paths import path_argument
 from ralnode.api.policy import QuotaError
 from ralnode.api.quantities import format_size
+from ralnode.namespace.model.encodings import HELD, HELD_UNINDEXED, LIVE_OR_HELD
 from ralnode.namespace.model.hide_markers import marked_row
 from ralnode.namespace.model.name_sizes import NAME_ALLOWANCE_BYTES, NAME_BYTES_SQL, name_bytes
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import DAY_MS, HOLD_MS, NEVER, STALE_MS, Content, Row, split
+from ralnode.namespace.model.rows import DAY_MS, NEVER, STALE_MS, Content, Row, split
 from ralnode.namespace.model.table import Table, within
 
 ENDED: Final = f"r.until < {NEVER} AND r.root != x''"
 HAS_PRESENT_CONTENT: Final = (
     f"EXISTS (SELECT 1 FROM rows p WHERE p.root = r.root AND p.root != x'' AND p.ended = {NEVER})"
 )
-HELD: Final = f"r.until < {NEVER} AND r.until >= {HOLD_MS}"
 
 
 class Victim(NamedTuple):
@@ -79,7 +79,7 @@ def holds(table: Table) -> list[Hold]:
 def held_within(table: Table, path: str) -> list[Row]:
     """Return the held rows at and below a path, at a cost that does not depend on holds elsewhere."""
     where, values = within(path)
-    return list(table.rows(f"+r.until BETWEEN {HOLD_MS} AND {NEVER - 1} AND {where}", **values))
+    return list(table.rows(f"{HELD_UNINDEXED} AND {where}", **values))
 
 
 def _hold(table: Table, path: str, held: Sequence[Row]) -> Hold:
@@ -88,7 +88,7 @@ def _hold(table: Table, path: str, held: Sequence[Row]) -> Hold:
     versions = list(table.rows(where, parent=parent, name=name))
     if not versions or (last := versions[-1]).ended == NEVER:
         return Hold(held, versions, was_moved=False)
-    later = f"r.root = :root AND r.root != x'' AND r.born >= :ended AND r.until >= {HOLD_MS} LIMIT 1"
+    later = f"r.root = :root AND r.root != x'' AND r.born >= :ended AND {LIVE_OR_HELD} LIMIT 1"
     return Hold(held, versions, bool(list(table.rows(later, root=last.content.root, ended=last.ended))))
 
 

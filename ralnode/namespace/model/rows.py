@@ -18,6 +18,8 @@ from ralnode.api.limits import COPIES_MAX, PRIORITY_MAX
 from ralnode.api.paths import PATH_BYTES_MAX as PATH_BYTES_MAX
 from ralnode.api.paths import check_path as check_path
 from ralnode.engine.encoding import dagcbor, fields
+from ralnode.namespace.model.encodings import NEVER as NEVER
+from ralnode.namespace.model.encodings import EncodedState
 
 Writer: TypeAlias = bytes
 """A node, and four bytes that are new whenever it may have forgotten which numbers it has used."""
@@ -30,13 +32,6 @@ STALE_MS: Final = 7 * DAY_MS
 """What others have deleted longer ago than this, and is still here, goes into the trash from today."""
 AHEAD_MS_MAX: Final = KEEP_MS - STALE_MS
 """So far the clock of the trash may be ahead of the date: 636bb0d moves it to make room."""
-NEVER: Final = 1 << 62
-HOLD_MS: Final = 365_000 * DAY_MS
-"""Added to `until` while a row is held. A thousand years, so that earlier releases keep the row and can print the date."""
-REWRITTEN_MS: Final = 1
-INTERMEDIATE_MS: Final = DAY_MS + 2
-"""A `keep` is whole seconds. A version that a gateway replaced is kept a millisecond more, by which it is recognised;
-once it is neither the first nor the latest of its day, it is kept for exactly this long."""
 
 FACTS_BYTES_MAX: Final = 2048
 ORIGIN_BYTES_MAX: Final = 8192
@@ -126,7 +121,7 @@ def _plain(value: Any, what: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class Row(EncodedState):
     """One version of one file."""
 
     id: Dot
@@ -141,24 +136,6 @@ class Row:
     is_conflict_copy: bool = False
     """It stood beside another file of this name when that was deleted: it never takes the plain name again. On a
     blank row: it went to make room, so its blocks become cache instead of being deleted."""
-
-    @property
-    def is_held(self) -> bool:
-        return HOLD_MS <= self.until < NEVER
-
-    @property
-    def kept_until(self) -> int:
-        """Return `until` as it is once a hold is released."""
-        return self.until - HOLD_MS if self.is_held else self.until
-
-    @property
-    def was_rewritten(self) -> bool:
-        """Tell whether a gateway replaced this version. Its successor may have left the trash before it."""
-        return self.ended != NEVER and (self.is_intermediate or (self.until - self.ended) % 1000 == REWRITTEN_MS)
-
-    @property
-    def is_intermediate(self) -> bool:
-        return self.kept_until - self.ended == INTERMEDIATE_MS
 
     @property
     def sameness(self) -> tuple[int, bytes, bytes]:

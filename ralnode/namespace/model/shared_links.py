@@ -15,13 +15,12 @@ from dataclasses import asdict, dataclass, field, replace
 from typing import Final
 
 from ralnode.api import Facts, NotFoundError, RefusedError
-from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.namespace.model.encodings import LINKS
 from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, encode_facts, folders_above, joined, split
 from ralnode.namespace.model.table import COLUMNS, SUBTREE
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 
-LINKS: Final = f"{HIDDEN}links"
 LINKS_MAX: Final = 1000
 """They are listed as a whole."""
 ID_CHARS: Final = 12

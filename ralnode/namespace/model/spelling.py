@@ -13,7 +13,8 @@ from unicodedata import combining, normalize
 
 from ralnode.api.filenames import escape_typed, is_equivalent
 from ralnode.api.limits import FORBIDDEN_IN_NAMES
-from ralnode.namespace.model.policy import POLICIES, Policies
+from ralnode.namespace.model.encodings import POLICIES
+from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import PATH_BYTES_MAX, entry_of, folders_above, joined
 from ralnode.namespace.model.table import Table, within
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import Kind, folders_above, joined, split
 from ralnode.namespace.query.patterns import Pattern
 from ralnode.namespace.query.queries import DirEntry

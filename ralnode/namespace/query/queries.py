@@ -9,7 +9,7 @@ from functools import lru_cache
 from heapq import merge
 from itertools import islice, zip_longest
 
-from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.folders import IMPLIED, is_implied
 from ralnode.namespace.model.rows import (
     NEVER,

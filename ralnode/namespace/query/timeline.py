@@ -10,7 +10,7 @@ from heapq import merge
 from itertools import islice
 from typing import Final, NamedTuple
 
-from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.hide_markers import DELETION, END, VERSION, hidden_parts, is_hidden_sql, original_of
 from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, joined, split
 from ralnode.namespace.model.table import Table

@@ -8,10 +8,10 @@ from itertools import groupby, islice
 from operator import itemgetter
 from typing import Final
 
-from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.namespace.model.encodings import HIDDEN, HOLD_OFFSET
 from ralnode.namespace.model.folders import is_vacant
 from ralnode.namespace.model.retention import ENDED, HAS_PRESENT_CONTENT
-from ralnode.namespace.model.rows import HOLD_MS, NEVER, folders_above, joined
+from ralnode.namespace.model.rows import NEVER, folders_above, joined
 from ralnode.namespace.model.table import BELOW, EVERYWHERE, Table, within
 
 TOGETHER_MS: Final = 60_000
@@ -23,7 +23,7 @@ WITH last AS (
         iif(kind = 2, facts, NULL) AS link,
         iif(parent = '', name, parent || '/' || name) AS path, max(printf('%019d%019d', ended, born))
     FROM rows r WHERE r.until < {NEVER} AND (r.root != x'' OR r.kind = 2) AND {{where}} GROUP BY +parent, name)
-SELECT parent, name, ended, size, until - iif(until >= {HOLD_MS}, {HOLD_MS}, 0), ends FROM last
+SELECT parent, name, ended, size, until - {HOLD_OFFSET}, ends FROM last
 WHERE CASE WHEN root != x'' AND (root, ended) IN (
     SELECT m.root, m.born FROM (SELECT DISTINCT root FROM last) t CROSS JOIN rows m ON m.root = t.root
     WHERE m.root != x'' AND m.born >= (SELECT min(ended) FROM last))

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from itertools import groupby
 from typing import Any, ClassVar
 
-from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import Kind, joined, split
 from ralnode.namespace.query.patterns import Pattern
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction

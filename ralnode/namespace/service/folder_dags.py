@@ -24,10 +24,10 @@ from ralnode.dag import cid as cids
 from ralnode.dag.build import Built, make_symlink
 from ralnode.dag.profile import V1_2025, Profile
 from ralnode.dag.tree import TreeBuilder
-from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.engine.blockmap.key_sets import distinct, union, within
 from ralnode.engine.replication.have import decode_request, decode_response, encode_response
 from ralnode.namespace.integrity.checksums import INTACT
+from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import Kind, decode_facts, joined
 from ralnode.namespace.model.table import BELOW, EVERYWHERE
 from ralnode.namespace.query.queries import ReadTransaction

@@ -21,14 +21,13 @@ from ralnode.api import PeerError
 from ralnode.api.limits import AUTHORS_MAX, CLOCK_AHEAD_MS_MAX, KIB, LEAVES_PER_SOURCE_MAX, MIB
 from ralnode.dag.cid import is_hash
 from ralnode.dag.dagcbor import decode_plain
-from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.engine.encoding import dagcbor, fields
 from ralnode.namespace.integrity.checksums import ENTRIES, META, WRITERS, DamagedError, digest_of
 from ralnode.namespace.integrity.repair_state import RowSet, missing_runs
 from ralnode.namespace.integrity.verification import check_part, count_rows, numbers_held
-from ralnode.namespace.model.access_keys import KEYS
 from ralnode.namespace.model.conflicts import note_paths, resolve_noted
-from ralnode.namespace.model.policy import POLICIES, path_in
+from ralnode.namespace.model.encodings import ADDED, BLANK, HIDDEN, KEYS, LINKS, POLICIES
+from ralnode.namespace.model.policy import path_in
 from ralnode.namespace.model.quota import NamespaceQuota
 from ralnode.namespace.model.rows import (
     AHEAD_MS_MAX,
@@ -50,12 +49,10 @@ from ralnode.namespace.model.rows import (
     join,
     joined,
 )
-from ralnode.namespace.model.shared_links import LINKS
 from ralnode.namespace.model.table import COLUMNS, Table, within
 from ralnode.namespace.sync.delta_spool import DeltaSpool
-from ralnode.namespace.write.add_wins import ADDED, AddWinsResolver
+from ralnode.namespace.write.add_wins import AddWinsResolver
 from ralnode.namespace.write.batch import WriteBatch
-from ralnode.namespace.write.row_writer import BLANK
 
 T = TypeVar("T")
 VERSION: Final = 1
@@ -451,7 +448,7 @@ class _Merge:
         if mine.ended == NEVER and is_out_of_sight and mine.content.root == row.content.root and _is_file(mine):
             self._lost.append(mine)
         is_erased = bool(mine.content.root) and not row.content.root
-        if is_erased and not row.is_conflict_copy and not mine.path.startswith(HIDDEN):  # see `Row.is_conflict_copy`
+        if is_erased and not row.was_evicted and not mine.path.startswith(HIDDEN):
             batch.touched.erased.add(mine.content.root)
         batch.rows.touch(row.path, mine.content.root)
         self._portion.joined.append((*key, row.born, row.ended, row.until, int(row.is_conflict_copy), int(is_erased)))

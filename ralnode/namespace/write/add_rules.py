@@ -10,10 +10,10 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from ralnode.api import NodeInfo, OccupiedError, RefusedError, numbered_paths
-from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.namespace.model import folders
 from ralnode.namespace.model.add_target import AddOutcome as AddOutcome
 from ralnode.namespace.model.add_target import AddTarget as AddTarget
+from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import (
     NEVER,
     Content,

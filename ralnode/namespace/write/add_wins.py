@@ -13,7 +13,7 @@ from hashlib import blake2b
 from typing import Final
 
 from ralnode.api import Facts
-from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.namespace.model.encodings import ADDED, HIDDEN, LATE, REMOVED
 from ralnode.namespace.model.rows import (
     DAY_MS,
     NEVER,
@@ -31,12 +31,6 @@ from ralnode.namespace.model.rows import (
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.write.batch import WriteBatch
 
-ADDED: Final = f"{HIDDEN}added"
-"""Notes of rows that were added again."""
-_REMOVED: Final = f"{HIDDEN}removed"
-"""Notes of rows that were removed both before and after an add. The row itself keeps only the earlier time."""
-_LATE: Final = f"{HIDDEN}late"
-"""Notes that reached a node only after removals had expired there, which leaves no time to compare."""
 _KEPT_MS: Final = 366 * DAY_MS
 _NUMBERS_MAX: Final = 90
 """In one note: 45 runs fit a row's facts however large their numbers are."""
@@ -115,12 +109,12 @@ class AddWinsResolver:
         if self._ended_twice:
             self._note_later_removals()
         for note in self._late_notes:
-            _insert(self._batch, f"{_LATE}/note", note.facts, note.born, STALE_MS)
+            _insert(self._batch, f"{LATE}/note", note.facts, note.born, STALE_MS)
         return revived
 
     def _revive(self) -> set[Dot]:
         since_ms, revived = min(ended for _, ended in self._ended), set[Dot]()
-        added, removed, late = (self._notes(kind, since_ms) for kind in (ADDED, _REMOVED, _LATE))
+        added, removed, late = (self._notes(kind, since_ms) for kind in (ADDED, REMOVED, LATE))
         after_expiry = late + [note for note in added if self._follows_expired_removals(note.row)]
         for row, ended in self._ended:
             added_ms = _latest(added if ended else after_expiry, row.id)
@@ -155,7 +149,7 @@ class AddWinsResolver:
             if first <= _latest(added, row) < last:
                 by_time.setdefault(last, []).append(row)
         for last, rows in by_time.items():
-            _write_notes(self._batch, f"{_REMOVED}/note", rows, last)
+            _write_notes(self._batch, f"{REMOVED}/note", rows, last)
 
     def _notes(self, kind: str, since_ms: int) -> list[_Note]:
         where = "r.entry = (SELECT id FROM entries WHERE name = :kind) AND r.born >= :since"

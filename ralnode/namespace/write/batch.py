@@ -9,20 +9,30 @@ from dataclasses import dataclass, replace
 from ralnode.api import NO_FACTS, BadNameError, Facts, NotFoundError, OccupiedError, RefusedError, Root, UsageError
 from ralnode.api.policy import PolicyChange, check_policy_change
 from ralnode.api.quantities import format_size
-from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.namespace.model import folders, hide_markers, policy, retention, spelling
 from ralnode.namespace.model.conflicts import resolve_one
 from ralnode.namespace.model.depth import check_depth
+from ralnode.namespace.model.encodings import (
+    BLANK,
+    ENDED_PLAINLY,
+    EVICT,
+    FLAG_CONFLICT_COPY,
+    HELD_UNINDEXED,
+    HIDDEN,
+    HIDDEN_ROW,
+    INTERMEDIATE_MS,
+    LIVE_OR_HELD,
+    RELEASE_HOLD,
+    REWRITTEN,
+    until_offset_ms,
+)
 from ralnode.namespace.model.modes import inherit_mode, keep_private, with_folder_mode
 from ralnode.namespace.model.name_sizes import name_bytes
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import (
     DAY_MS,
-    HOLD_MS,
-    INTERMEDIATE_MS,
     KEEP_MS,
     NEVER,
-    REWRITTEN_MS,
     Content,
     Dot,
     Kind,
@@ -39,7 +49,7 @@ from ralnode.namespace.model.table import BELOW, SUBTREE, Table, within
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write import bulk_move, lineage
 from ralnode.namespace.write.lineage import CHOSEN, twins_of
-from ralnode.namespace.write.row_writer import BLANK, RowWriter
+from ralnode.namespace.write.row_writer import RowWriter
 
 
 @dataclass(frozen=True, slots=True)
@@ -254,7 +264,9 @@ class WriteBatch:
         twins = twins_of(self.table, found) if found else []
         held = {row.path for row in retention.held_within(self.table, path)}
         below = (row for each in sorted(held - {path}) for row in self.table.live_at(each))
-        self.end([*(row for row in twins if row.path in held), *below], HOLD_MS)  # see `Hold.was_moved`
+        self.end(
+            [*(row for row in twins if row.path in held), *below], until_offset_ms(is_held=True)
+        )  # see `Hold.was_moved`
         self.end([row for row in twins if row.path not in held])
         self._end_below(path)
         self._emptied.update((path, *folders_above(path), *self.policies.within(path)))
@@ -276,7 +288,7 @@ class WriteBatch:
                 f"AND NOT beside AND kind != {Kind.FOLDER}",  # several rows of a folder are one folder
                 (parent, name, NEVER),
             ).fetchall()
-            self.table.db.executemany("UPDATE rows SET beside = 1 WHERE writer = ? AND number = ?", found)
+            self.table.db.executemany(f"UPDATE rows SET {FLAG_CONFLICT_COPY} WHERE writer = ? AND number = ?", found)
             self.rows.changed.update(found)
 
     def move(self, old: str, new: str, *, may_shorten: bool = True) -> None:
@@ -353,7 +365,7 @@ class WriteBatch:
         lineage.choose_rows_before_moves(self.table)
         self.end(twins)
         live_count = len(twins) + self._end_below(path, erases=True) + self._end_below(path)
-        self._blank(f"{CHOSEN} AND (+r.root != x'' OR +r.until BETWEEN {HOLD_MS} AND {NEVER - 1})", {})
+        self._blank(f"{CHOSEN} AND (+r.root != x'' OR {HELD_UNINDEXED})", {})
         self._flag_conflict_copies([path, *folders_above(path)])
         if live_count:
             self._keep_folder(parent)
@@ -366,7 +378,7 @@ class WriteBatch:
 
     def evict(self, rows: Sequence[Row], room_for: str = "") -> None:
         """Blank rows that namespace/model/retention.py lets go. Their blocks become cache: an undelete may be under way elsewhere."""
-        self.rows.update(rows, f"{BLANK}, beside = 1")
+        self.rows.update(rows, EVICT)
         sizes = {row.content.root: row.content.size_bytes for row in rows}
         self.touched.add_roots(sizes)
         if rows and room_for:
@@ -378,20 +390,19 @@ class WriteBatch:
     def release(self, rows: Sequence[Row]) -> None:
         """End the hold on these versions, for good."""
         current = (self.table.by_id(row.id) for row in rows if row.is_held)
-        self.rows.update([row for row in current if row and row.is_held], f"until = until - {HOLD_MS}")
+        self.rows.update([row for row in current if row and row.is_held], RELEASE_HOLD)
 
     def _blank(self, where: str, values: Mapping[str, str]) -> int:
         """Erase the ended rows that meet a condition, release their holds, and return how many there were.
 
         A row that is blank and not held must not meet it.
         """
-        is_hidden = f"substr(r.parent || r.name, 1, {len(HIDDEN)}) = :hidden"
-        values, count = {**values, "hidden": HIDDEN}, 0
+        count = 0
         # Assigning `until` rewrites its index even if it stays the same, which is a third of the time.
-        for held, assignments in ((f"+r.until >= {HOLD_MS}", f"{BLANK}, until = until - {HOLD_MS}"), ("1", BLANK)):
+        for held, assignments in ((f"+{LIVE_OR_HELD}", f"{BLANK}, {RELEASE_HOLD}"), ("1", BLANK)):
             some = f"{where} AND {held}"
-            count += self.rows.update_where(f"{some} AND NOT {is_hidden}", values, assignments, self.touched.erased)
-            count += self.rows.update_where(f"{some} AND {is_hidden}", values, assignments)
+            count += self.rows.update_where(f"{some} AND NOT {HIDDEN_ROW}", values, assignments, self.touched.erased)
+            count += self.rows.update_where(f"{some} AND {HIDDEN_ROW}", values, assignments)
         return count
 
     def bring_back(self, rows: Sequence[tuple[str, Row]]) -> None:
@@ -506,16 +517,16 @@ class WriteBatch:
         # 636bb0d may have moved the date of the trash ahead: a day from now would then be over at once.
         if may_thin and self.rows.expired <= self.clock:
             parent, name = split(path)
-            where = f"r.parent = :parent AND r.name = :name AND r.ended >= :day AND (r.until - r.ended) % 1000 = {REWRITTEN_MS}"
+            where = f"r.parent = :parent AND r.name = :name AND r.ended >= :day AND {REWRITTEN}"
             day = max(self.clock // DAY_MS * DAY_MS, self.table.ages(self.clock).steady_since_ms)
             today = list(self.table.rows(f"{where} ORDER BY r.ended, r.number", parent=parent, name=name, day=day))
             # Only a rewritten row tells that it had a successor. Any other would seem deleted once that has gone.
-            others = f"r.parent = :parent AND r.name = :name AND r.ended >= :day AND (r.until - r.ended) % 1000 = 0 AND r.ended < {NEVER}"
+            others = f"r.parent = :parent AND r.name = :name AND r.ended >= :day AND {ENDED_PLAINLY}"
             ends = (
                 {row.ended for row in self.table.rows(others, parent=parent, name=name, day=day)} if today[1:] else ()
             )
             self.rows.shorten([row for row in today[1:] if row.born not in ends], INTERMEDIATE_MS)
-        self.end(rows, (HOLD_MS if is_other else 0) + (REWRITTEN_MS if is_rewrite else 0))
+        self.end(rows, until_offset_ms(is_held=is_other, is_rewritten=is_rewrite))
 
     def end(self, rows: Sequence[Row], extra_ms: int = 0) -> None:
         """End live rows. Each stays for a day at least, since its end needs time to get round."""

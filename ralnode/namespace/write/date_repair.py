@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Set
 
 from ralnode.api import NodeId
-from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.engine.cluster.trusted_time import Gap
+from ralnode.namespace.model.encodings import CLEAR_REWRITTEN, HIDDEN, REWRITTEN, SUCCESSOR_LASTS
 from ralnode.namespace.model.retention import ENDED, HAS_PRESENT_CONTENT
-from ralnode.namespace.model.rows import INTERMEDIATE_MS, NEVER, REWRITTEN_MS, node_of
+from ralnode.namespace.model.rows import NEVER, node_of
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -62,10 +62,9 @@ def _exempt_from_thinning(batch: WriteBatch, where: str) -> None:
 
     A row whose successor leaves the trash before it keeps the mark, without which it would then seem deleted.
     """
-    lasts = f"(s.ended = {NEVER} OR (s.until - s.ended) % 1000 != {INTERMEDIATE_MS % 1000})"
-    successor = f"SELECT 1 FROM rows s WHERE s.parent = r.parent AND s.name = r.name AND s.born = r.ended AND {lasts}"
-    marked = f"{where} AND (r.until - r.ended) % 1000 = {REWRITTEN_MS} AND EXISTS ({successor})"
-    batch.rows.update_where(marked, {}, f"until = until - {REWRITTEN_MS}")
+    successor = "SELECT 1 FROM rows s WHERE s.parent = r.parent AND s.name = r.name AND s.born = r.ended"
+    marked = f"{where} AND {REWRITTEN} AND EXISTS ({successor} AND {SUCCESSOR_LASTS})"
+    batch.rows.update_where(marked, {}, CLEAR_REWRITTEN)
 
 
 def count_affected(table: Table, now_ms: int, limit_ms: int, nodes: Set[NodeId]) -> tuple[int, int]:

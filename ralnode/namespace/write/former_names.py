@@ -9,15 +9,15 @@ from __future__ import annotations
 
 from typing import Final
 
-from ralnode.engine.blockmap.content_set import HIDDEN
-from ralnode.namespace.model.hide_markers import MARKS, MARKS_A_ROW
+from ralnode.namespace.model.encodings import HIDDEN_ROW, MARKS
+from ralnode.namespace.model.hide_markers import MARKS_A_ROW
 from ralnode.namespace.model.name_sizes import NAME_ALLOWANCE_BYTES, NAME_BYTES_SQL
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import NEVER, is_within
 from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.write.batch import WriteBatch
 
-_FORMER: Final = f"+r.ended < {NEVER} AND +r.root = x'' AND substr(r.parent || r.name, 1, {len(HIDDEN)}) != :hidden"
+_FORMER: Final = f"+r.ended < {NEVER} AND +r.root = x'' AND NOT {HIDDEN_ROW}"
 _ORPHANED_MARK: Final = f"r.parent > :first AND r.parent < :last AND NOT {MARKS_A_ROW}"
 
 
@@ -25,7 +25,7 @@ def former_bytes(table: Table, path: str) -> int:
     """Return the room that the former names at and below a path take."""
     where, values = within(path)
     query = f"SELECT total({NAME_BYTES_SQL}) FROM rows r WHERE {where} AND {_FORMER}"
-    return int(table.db.execute(query, {**values, "hidden": HIDDEN}).fetchone()[0])
+    return int(table.db.execute(query, values).fetchone()[0])
 
 
 def paths_worth_pruning(table: Table, path: str, pool_bytes: int, quota_share: float) -> list[str]:
@@ -50,9 +50,7 @@ def paths_worth_pruning(table: Table, path: str, pool_bytes: int, quota_share: f
 def drop_former(batch: WriteBatch, path: str, until_ms: int) -> int:
     """Delete the former names at and below a path that ended by a time, with their marks. Return how many there were."""
     where, values = within(path)
-    count = _drop(
-        batch, f"{where} AND {_FORMER} AND +r.ended <= :until", {**values, "hidden": HIDDEN, "until": until_ms}
-    )
+    count = _drop(batch, f"{where} AND {_FORMER} AND +r.ended <= :until", {**values, "until": until_ms})
     if count:
         _drop(batch, _ORPHANED_MARK, {"first": MARKS, "last": f"{MARKS[:-1]}0"})
         place, number = batch.rows.next_key()

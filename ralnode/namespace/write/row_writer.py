@@ -7,26 +7,14 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from ralnode.api import Root
-from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.engine.cluster.trusted_time import Ages
 from ralnode.namespace.integrity.checksums import COMPUTED, ROW_FIELDS, row_checksum
-from ralnode.namespace.model.hide_markers import MARKS, MARKS_A_ROW
+from ralnode.namespace.model.encodings import HIDDEN, HOLD_OFFSET, MARKS
+from ralnode.namespace.model.hide_markers import MARKS_A_ROW
 from ralnode.namespace.model.name_sizes import name_bytes
-from ralnode.namespace.model.rows import (
-    HOLD_MS,
-    NEVER,
-    REWRITTEN_MS,
-    Content,
-    Dot,
-    Row,
-    Writer,
-    entry_of,
-    is_within,
-    split,
-)
+from ralnode.namespace.model.rows import NEVER, Content, Dot, Row, Writer, entry_of, is_within, split
 from ralnode.namespace.model.table import BELOW, Table
 
-BLANK = "root = x'', size = 0, dag = 0, leaves = 0, leaf_bytes = 0, interiors = 0, interior_bytes = 0"
 _FETCHED_AT_ONCE = 1000
 _INSERT = f"INSERT OR FAIL INTO new_rows VALUES({', '.join('?' * 20)})"
 """Any error rolls the whole transaction back. Without OR FAIL, SQLite journals ten pages a row to undo it singly."""
@@ -196,8 +184,8 @@ class RowWriter:
 
     def shorten(self, rows: Iterable[Row], kept_ms: int) -> None:
         """Keep these rows for at most so long after their end. Holds stay."""
-        longer = [row for row in rows if row.kept_until > row.ended + kept_ms + REWRITTEN_MS]
-        self.update(longer, f"until = ended + {kept_ms} + iif(until >= {HOLD_MS}, {HOLD_MS}, 0)")
+        longer = [row for row in rows if row.is_kept_longer_than(kept_ms)]
+        self.update(longer, f"until = ended + {kept_ms} + {HOLD_OFFSET}")
 
     def drop(self, rows: Sequence[tuple[int, int]]) -> None:
         """Without a trace."""

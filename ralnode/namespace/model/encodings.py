@@ -1,0 +1,128 @@
+"""The state that is encoded in the timestamps, flags and paths of rows, and the only code that decodes it.
+
+Release 636bb0d may run in the same pool. It stores and relays exactly the columns that it knows, and merges `until` by
+taking the minimum and `beside` by OR. A new column would be lost on the way through such a node, so later state was put
+into the existing columns in ways that survive those merge rules. The values are on disk and on the wire, and must not
+change. `Row` inherits the predicates; the SQL fragments serve queries over `rows r`.
+
+| State        | Encoding                        | Meaning                                                              |
+|--------------|---------------------------------|----------------------------------------------------------------------|
+| live         | ended = until = NEVER           | The version has not been replaced, moved or deleted.                 |
+| held         | until + 1,000 years             | The row must not expire before a later version has its replicas.     |
+| rewritten    | until + 1 ms                    | A gateway replaced the version, so its end was no deletion.          |
+| intermediate | until = ended + 1 day + 2 ms    | A rewritten version, neither the first nor the latest of its day.    |
+| blank        | no root, all sizes 0            | The content is gone. The row stays so that peers learn of that.      |
+| conflict     | beside = 1, on a row not blank  | The row is a conflict copy for good, and never takes the plain name. |
+| evicted      | beside = 1, on a blank row      | The content went to make room, so its blocks become cache.           |
+| hidden       | a path that begins with HIDDEN  | The row stores something other than a file.                          |
+
+Each state only moves in the direction in which rows merge. Ending a row, releasing a hold and shortening a stay in the
+trash all lower a timestamp; a blank row wins over its full copy; `beside` is only ever set. The milliseconds of
+`until - ended` are free to use because the `keep` setting is a whole number of seconds.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from ralnode.api.limits import RESERVED_PREFIX
+
+NEVER: Final = 1 << 62
+"""The `ended` and `until` of a live row. It is later than any date, so the minimum of two copies is the real end."""
+HOLD_MS: Final = 365_000 * 86_400_000
+"""The offset in `until` of a held row: 1,000 years, so that older releases keep the row and can still print the date."""
+REWRITTEN_MS: Final = 1
+"""The offset in `until` of a version that a gateway replaced."""
+INTERMEDIATE_MS: Final = 86_400_000 + 2
+"""The exact stay in the trash of an intermediate version; see rule 3 in retention.py."""
+
+
+class EncodedState:
+    """The base class of `Row`, which decodes the row's `ended`, `until` and `beside` columns."""
+
+    __slots__ = ()
+    ended: int
+    until: int
+    is_conflict_copy: bool
+
+    @property
+    def is_held(self) -> bool:
+        """Tell whether a hold keeps this row from expiring."""
+        return HOLD_MS <= self.until < NEVER
+
+    @property
+    def kept_until(self) -> int:
+        """Return the row's expiry date without any hold."""
+        return self.until - HOLD_MS if self.is_held else self.until
+
+    @property
+    def was_rewritten(self) -> bool:
+        """Tell whether a gateway replaced this version. Its successor may have left the trash before it."""
+        return self.ended != NEVER and (self.is_intermediate or (self.until - self.ended) % 1000 == REWRITTEN_MS)
+
+    @property
+    def is_intermediate(self) -> bool:
+        """Tell whether this version's stay was cut to a day, because gateways rewrote its file again that day."""
+        return self.kept_until - self.ended == INTERMEDIATE_MS
+
+    @property
+    def was_evicted(self) -> bool:
+        """Tell whether this row, which must be blank, lost its content to make room and not by a user's erase."""
+        return self.is_conflict_copy
+
+    def is_kept_longer_than(self, kept_ms: int) -> bool:
+        """Tell whether the row's stay in the trash exceeds `kept_ms`, not counting a hold or the rewritten flag."""
+        return self.kept_until > self.ended + kept_ms + REWRITTEN_MS
+
+
+def until_offset_ms(*, is_held: bool, is_rewritten: bool = False) -> int:
+    """Return the amount to add to the `until` of a row that ends with these flags."""
+    return is_held * HOLD_MS + is_rewritten * REWRITTEN_MS
+
+
+# --- SQL conditions. A unary + keeps SQLite from using that column's index, where another index is better. ------------
+
+LIVE_OR_HELD: Final = f"r.until >= {HOLD_MS}"
+HELD: Final = f"r.until < {NEVER} AND {LIVE_OR_HELD}"
+HELD_UNINDEXED: Final = f"+r.until BETWEEN {HOLD_MS} AND {NEVER - 1}"
+REWRITTEN: Final = f"(r.until - r.ended) % 1000 = {REWRITTEN_MS}"
+"""Selects the rewritten rows that are not intermediate."""
+ENDED_PLAINLY: Final = f"(r.until - r.ended) % 1000 = 0 AND r.ended < {NEVER}"
+"""Selects the ended rows that are neither rewritten nor intermediate."""
+SUCCESSOR_LASTS: Final = f"(s.ended = {NEVER} OR (s.until - s.ended) % 1000 != {INTERMEDIATE_MS % 1000})"
+"""Selects the `rows s` that are not intermediate."""
+
+# --- SQL expressions and assignments ----------------------------------------------------------------------------------
+
+HOLD_OFFSET: Final = f"iif(until >= {HOLD_MS}, {HOLD_MS}, 0)"
+"""The part of an ended row's `until` that encodes its hold."""
+RELEASE_HOLD: Final = f"until = until - {HOLD_MS}"
+CLEAR_REWRITTEN: Final = f"until = until - {REWRITTEN_MS}"
+BLANK: Final = "root = x'', size = 0, dag = 0, leaves = 0, leaf_bytes = 0, interiors = 0, interior_bytes = 0"
+"""Removes a row's content. Folders and symbolic links have no root either, so an empty root alone proves no erase."""
+EVICT: Final = f"{BLANK}, beside = 1"
+FLAG_CONFLICT_COPY: Final = "beside = 1"
+
+# --- Hidden rows. Every release replicates them like files, and leaves them out of listings. --------------------------
+
+HIDDEN: Final = RESERVED_PREFIX
+"""The prefix of all hidden paths, which users cannot write to. Followed by random hex digits, it names the parts of an
+unfinished write (files/write/spill.py). The other kinds of hidden rows follow."""
+HIDDEN_ROW: Final = f"substr(r.parent || r.name, 1, {len(HIDDEN)}) = '{HIDDEN}'"
+"""The SQL condition that selects hidden rows."""
+KEYS: Final = f"{HIDDEN}keys"
+"""The folder of access keys (access_keys.py)."""
+LINKS: Final = f"{HIDDEN}links"
+"""The folder of shared links (shared_links.py)."""
+SETTINGS: Final = f"{HIDDEN}settings"
+"""The folder of the pool-wide settings of plugins (pool_settings.py)."""
+POLICIES: Final = f"{HIDDEN}policy/"
+"""The prefix of the settings of paths (policy.py)."""
+MARKS: Final = f"{HIDDEN}marks/"
+"""The prefix of hide markers (hide_markers.py)."""
+ADDED: Final = f"{HIDDEN}added"
+"""The folder of add-wins notes that list rows which a user added again (write/add_wins.py)."""
+REMOVED: Final = f"{HIDDEN}removed"
+"""The folder of add-wins notes that list rows removed both before and after an add. A row keeps only its earlier end."""
+LATE: Final = f"{HIDDEN}late"
+"""The folder of add-wins notes that reached a node after removals had expired there, leaving no time to compare."""
