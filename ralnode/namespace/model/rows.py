@@ -148,18 +148,13 @@ def join(one: Row, other: Row) -> Row:
     return Row(
         one.id,
         one.path,
-        min(one.content, other.content, key=_fullness),
+        min(one.content, other.content, key=lambda content: content.root),
         one.facts,
         min(one.born, other.born),
         min(one.ended, other.ended),
         min(one.until, other.until),
         one.is_conflict_copy or other.is_conflict_copy,
     )
-
-
-def _fullness(content: Content) -> bytes:
-    """Once deleted for good there is nothing in it, and that stays so."""
-    return content.root
 
 
 def check_options(copies: Any, priority: Any, origin: Any) -> tuple[int, int, str]:

@@ -230,12 +230,8 @@ class Table:
             yield self.row(found)
 
     def by_id(self, row: Dot) -> Row | None:
-        return next(
-            self.rows(
-                "r.writer = :writer AND r.number = :number", writer=self.number_of(row.writer), number=row.number
-            ),
-            None,
-        )
+        where = "r.writer = :writer AND r.number = :number"
+        return next(self.rows(where, writer=self.number_of(row.writer), number=row.number), None)
 
     def by_numbers(self, writer: Writer, numbers: Sequence[int]) -> Iterator[Row]:
         """Yield those rows of a writer that are there; at most 500 numbers."""
@@ -245,11 +241,8 @@ class Table:
     def live_at(self, path: str) -> list[Row]:
         """Rows of this very path that have not ended, whatever name they are shown under."""
         parent, name = split(path)
-        return list(
-            self.rows(
-                "r.parent = :parent AND r.name = :name AND r.ended = :never", parent=parent, name=name, never=NEVER
-            )
-        )
+        where = "r.parent = :parent AND r.name = :name AND r.ended = :never"
+        return list(self.rows(where, parent=parent, name=name, never=NEVER))
 
     def ever_at(self, path: str) -> list[Row]:
         """Return the rows of this very path, ended ones too."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from heapq import merge
 from itertools import islice, zip_longest
 
@@ -25,7 +25,6 @@ from ralnode.namespace.model.rows import (
 )
 from ralnode.namespace.model.table import BELOW, COLUMNS, EVERYWHERE, Table, within
 from ralnode.namespace.query.trash_summary import TOGETHER_MS, Deleted, list_deleted, trash_bytes
-from ralnode.namespace.write.symlink_moves import LinkMoves
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,16 +108,16 @@ class ReadTransaction:
         waiting: list[DirEntry] = []
         for cut, char in enumerate(start):
             if cut and (char < "/" or start[cut:] == "/"):
-                seen = self.stat(joined(folder, start[:cut]))
-                waiting += [seen] if seen is not None and seen.is_folder else []
+                entry = self.stat(joined(folder, start[:cut]))
+                waiting += [entry] if entry is not None and entry.is_folder else []
         with closing(self._files(folder, start)) as files, closing(self._folders(folder, start)) as folders:
-            for seen in merge(files, folders, key=lambda each: each.path.encode()):
-                while waiting and not _comes_before(seen.path, waiting[-1].path):
+            for entry in merge(files, folders, key=lambda each: each.path.encode()):
+                while waiting and not _comes_before(entry.path, waiting[-1].path):
                     yield waiting.pop()
-                if not seen.is_folder:
-                    yield seen
-                elif not waiting or waiting[-1].path != seen.path:
-                    waiting.append(seen)
+                if not entry.is_folder:
+                    yield entry
+                elif not waiting or waiting[-1].path != entry.path:
+                    waiting.append(entry)
         yield from reversed(waiting)
 
     def _files(self, folder: str, start: str) -> Generator[DirEntry, None, None]:
@@ -282,6 +281,35 @@ class ReadTransaction:
     def trash_bytes(self) -> int:
         """What is kept for old versions and deleted files alone."""
         return trash_bytes(self.table)
+
+
+class LinkMoves:
+    """For one question to the table. It reads all rows once, when it is first asked about a link."""
+
+    def __init__(self, table: Table) -> None:
+        self._table = table
+
+    def moved_to(self, row: Row) -> str:
+        """Return the path at which an equal link began when this one ended, or ""."""
+        return self._other(row, "born", row.ended)
+
+    def moved_from(self, row: Row) -> str:
+        """Return the path at which an equal link ended when this one began, or ""."""
+        return self._other(row, "ended", row.born)
+
+    def _other(self, row: Row, event: str, time_ms: int) -> str:
+        paths = self._paths.get((row.facts, event, time_ms), ())
+        return next((path for path in paths if path != row.path), "")
+
+    @cached_property
+    def _paths(self) -> dict[tuple[bytes, str, int], list[str]]:
+        found: dict[tuple[bytes, str, int], list[str]] = {}
+        query = f"SELECT parent, name, facts, born, ended FROM rows WHERE kind = {Kind.LINK}"
+        for parent, name, facts, born, ended in self._table.db.execute(query):
+            found.setdefault((facts, "born", born), []).append(path := joined(parent, name))
+            if ended != NEVER:
+                found.setdefault((facts, "ended", ended), []).append(path)
+        return found
 
 
 def _is_mode_change(earlier: Row, row: Row) -> bool:

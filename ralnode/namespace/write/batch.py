@@ -9,23 +9,10 @@ from dataclasses import dataclass, replace
 from ralnode.api import NO_FACTS, BadNameError, Facts, NotFoundError, OccupiedError, RefusedError, Root, UsageError
 from ralnode.api.policy import PolicyChange, check_policy_change
 from ralnode.api.quantities import format_size
-from ralnode.namespace.model import folders, hide_markers, policy, retention, spelling
+from ralnode.namespace.model import encodings, folders, hide_markers, policy, retention, spelling
 from ralnode.namespace.model.conflicts import resolve_one
 from ralnode.namespace.model.depth import check_depth
-from ralnode.namespace.model.encodings import (
-    BLANK,
-    ENDED_PLAINLY,
-    EVICT,
-    FLAG_CONFLICT_COPY,
-    HELD_UNINDEXED,
-    HIDDEN,
-    HIDDEN_ROW,
-    INTERMEDIATE_MS,
-    LIVE_OR_HELD,
-    RELEASE_HOLD,
-    REWRITTEN,
-    until_offset_ms,
-)
+from ralnode.namespace.model.encodings import BLANK, HIDDEN, HIDDEN_ROW, LIVE_OR_HELD, RELEASE_HOLD, until_offset_ms
 from ralnode.namespace.model.modes import inherit_mode, keep_private, with_folder_mode
 from ralnode.namespace.model.name_sizes import name_bytes
 from ralnode.namespace.model.policy import Policies
@@ -288,7 +275,9 @@ class WriteBatch:
                 f"AND NOT beside AND kind != {Kind.FOLDER}",  # several rows of a folder are one folder
                 (parent, name, NEVER),
             ).fetchall()
-            self.table.db.executemany(f"UPDATE rows SET {FLAG_CONFLICT_COPY} WHERE writer = ? AND number = ?", found)
+            self.table.db.executemany(
+                f"UPDATE rows SET {encodings.FLAG_CONFLICT_COPY} WHERE writer = ? AND number = ?", found
+            )
             self.rows.changed.update(found)
 
     def move(self, old: str, new: str, *, may_shorten: bool = True) -> None:
@@ -365,7 +354,7 @@ class WriteBatch:
         lineage.choose_rows_before_moves(self.table)
         self.end(twins)
         live_count = len(twins) + self._end_below(path, erases=True) + self._end_below(path)
-        self._blank(f"{CHOSEN} AND (+r.root != x'' OR {HELD_UNINDEXED})", {})
+        self._blank(f"{CHOSEN} AND (+r.root != x'' OR {encodings.HELD_UNINDEXED})", {})
         self._flag_conflict_copies([path, *folders_above(path)])
         if live_count:
             self._keep_folder(parent)
@@ -378,7 +367,7 @@ class WriteBatch:
 
     def evict(self, rows: Sequence[Row], room_for: str = "") -> None:
         """Blank rows that namespace/model/retention.py lets go. Their blocks become cache: an undelete may be under way elsewhere."""
-        self.rows.update(rows, EVICT)
+        self.rows.update(rows, encodings.EVICT)
         sizes = {row.content.root: row.content.size_bytes for row in rows}
         self.touched.add_roots(sizes)
         if rows and room_for:
@@ -517,15 +506,15 @@ class WriteBatch:
         # 636bb0d may have moved the date of the trash ahead: a day from now would then be over at once.
         if may_thin and self.rows.expired <= self.clock:
             parent, name = split(path)
-            where = f"r.parent = :parent AND r.name = :name AND r.ended >= :day AND {REWRITTEN}"
+            where = f"r.parent = :parent AND r.name = :name AND r.ended >= :day AND {encodings.REWRITTEN}"
             day = max(self.clock // DAY_MS * DAY_MS, self.table.ages(self.clock).steady_since_ms)
             today = list(self.table.rows(f"{where} ORDER BY r.ended, r.number", parent=parent, name=name, day=day))
             # Only a rewritten row tells that it had a successor. Any other would seem deleted once that has gone.
-            others = f"r.parent = :parent AND r.name = :name AND r.ended >= :day AND {ENDED_PLAINLY}"
+            others = f"r.parent = :parent AND r.name = :name AND r.ended >= :day AND {encodings.ENDED_PLAINLY}"
             ends = (
                 {row.ended for row in self.table.rows(others, parent=parent, name=name, day=day)} if today[1:] else ()
             )
-            self.rows.shorten([row for row in today[1:] if row.born not in ends], INTERMEDIATE_MS)
+            self.rows.shorten([row for row in today[1:] if row.born not in ends], encodings.INTERMEDIATE_MS)
         self.end(rows, until_offset_ms(is_held=is_other, is_rewritten=is_rewrite))
 
     def end(self, rows: Sequence[Row], extra_ms: int = 0) -> None:

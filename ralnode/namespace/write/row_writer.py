@@ -15,6 +15,8 @@ from ralnode.namespace.model.name_sizes import name_bytes
 from ralnode.namespace.model.rows import NEVER, Content, Dot, Row, Writer, entry_of, is_within, split
 from ralnode.namespace.model.table import BELOW, Table
 
+RowKey = tuple[int, int]
+Times = tuple[int, int, int, int]
 _FETCHED_AT_ONCE = 1000
 _INSERT = f"INSERT OR FAIL INTO new_rows VALUES({', '.join('?' * 20)})"
 """Any error rolls the whole transaction back. Without OR FAIL, SQLite journals ten pages a row to undo it singly."""
@@ -55,7 +57,7 @@ class RowWriter:
         self._writer, self._me = me, table.number_of(me)
         (self._before,) = table.db.execute("SELECT seen FROM writers WHERE id = ?", (self._me,)).fetchone()
         self._number = self._before
-        self.changed: set[tuple[int, int]] = set()
+        self.changed: set[RowKey] = set()
         """Rows that have ended, or were marked."""
         self._has_changed_many = False
         """There are more of them in the temporary table `changed`."""
@@ -81,7 +83,7 @@ class RowWriter:
         db.execute("UPDATE writers SET seen = ? WHERE id = ?", (last, self._me))
         self.table.set_value("clock", self.clock)
 
-    def next_key(self) -> tuple[int, int]:
+    def next_key(self) -> RowKey:
         """Take the number for a new row of this node."""
         self._number += 1
         return self._me, self._number
@@ -90,11 +92,11 @@ class RowWriter:
         self.insert(self.next_key(), path, content, facts, (self.clock, NEVER, NEVER, 0), split(path)[1])
         return Dot(self._writer, self._number)
 
-    def insert_copy(self, key: tuple[int, int], row: Row) -> None:
+    def insert_copy(self, key: RowKey, row: Row) -> None:
         """Insert a row that was written elsewhere or before. The caller resolves clashes at its path."""
         self.insert_copies([(key, row)])
 
-    def insert_copies(self, rows: Sequence[tuple[tuple[int, int], Row]]) -> None:
+    def insert_copies(self, rows: Sequence[tuple[RowKey, Row]]) -> None:
         """Do `insert_copy` for each."""
         records = []
         for key, row in rows:
@@ -103,25 +105,11 @@ class RowWriter:
             records.append(self._record(key, row.path, row.content, row.facts, times, shown))
         self.table.db.executemany(_INSERT, records)
 
-    def insert(
-        self,
-        row: tuple[int, int],
-        path: str,
-        content: Content,
-        facts: bytes,
-        times: tuple[int, int, int, int],
-        shown: str | None,
-    ) -> None:
+    def insert(self, row: RowKey, path: str, content: Content, facts: bytes, times: Times, shown: str | None) -> None:
         self.table.db.execute(_INSERT, self._record(row, path, content, facts, times, shown))
 
     def _record(
-        self,
-        row: tuple[int, int],
-        path: str,
-        content: Content,
-        facts: bytes,
-        times: tuple[int, int, int, int],
-        shown: str | None,
+        self, row: RowKey, path: str, content: Content, facts: bytes, times: Times, shown: str | None
     ) -> tuple[Any, ...]:
         """Return the values for `_INSERT`, and account for the row."""
         parent, name = split(path)
@@ -187,7 +175,7 @@ class RowWriter:
         longer = [row for row in rows if row.is_kept_longer_than(kept_ms)]
         self.update(longer, f"until = ended + {kept_ms} + {HOLD_OFFSET}")
 
-    def drop(self, rows: Sequence[tuple[int, int]]) -> None:
+    def drop(self, rows: Sequence[RowKey]) -> None:
         """Without a trace."""
         self.table.db.executemany("DELETE FROM changes WHERE row_writer = ? AND row_number = ?", rows)
         self.table.db.executemany("DELETE FROM rows WHERE writer = ? AND number = ?", rows)
@@ -203,7 +191,7 @@ class RowWriter:
             self.touched.roots[root] = None
         return entry
 
-    def key(self, row: Row) -> tuple[int, int]:
+    def key(self, row: Row) -> RowKey:
         return self.table.number_of(row.id.writer), row.id.number
 
     def expire(self, until: int) -> None:
