@@ -72,7 +72,7 @@ class NamespaceStore:
         self._conflict_copies: dict[int, set[str]] = {}
         """Names that were told of what stands beside an entry."""
         self._me: Writer = self.node + token
-        self._at_start = self._told = self.table.version_vector().get(self._me, 0)
+        self._number_at_start = self._sent_number = self.table.version_vector().get(self._me, 0)
         """Own numbers that others may know: nobody can know higher ones than this node has used and told."""
         with self._transaction():
             if not self.table.value("is_used"):
@@ -89,7 +89,7 @@ class NamespaceStore:
         table = table or Table(folder / FILE)
         try:
             names = cls(table, me, machine, token, lost_ms)
-            names._consult(HighWaterMarkFile(folder))
+            names._check_high_water_mark(HighWaterMarkFile(folder))
         except BaseException:
             table.close()
             raise
@@ -98,9 +98,9 @@ class NamespaceStore:
     def reopen(self, folder: Path, table: Table, token: bytes) -> None:
         """Go on, after `close`, with the table that was salvaged in this folder."""
         self._begin(table, token, 0)
-        self._consult(HighWaterMarkFile(folder))
+        self._check_high_water_mark(HighWaterMarkFile(folder))
 
-    def _consult(self, high_water_file: HighWaterMarkFile) -> None:
+    def _check_high_water_mark(self, high_water_file: HighWaterMarkFile) -> None:
         with self._transaction():
             repair_state.want(self.table, high_water_file.read().seen)
         self._high_water_file = high_water_file
@@ -332,7 +332,7 @@ class NamespaceStore:
         try:
             if repair_state.has_gaps(table):
                 raise PeerError("its list of files is being repaired from the other machines")
-            self._told = max(self._told, table.version_vector().get(self._me, 0))
+            self._sent_number = max(self._sent_number, table.version_vector().get(self._me, 0))
             for frame in frames_for(table, seen):
                 write(frame)
         finally:
@@ -347,7 +347,7 @@ class NamespaceStore:
 
     def outline(self) -> NamesChanged:
         """Return what there is, but for the contents."""
-        return self._told_of(
+        return self._names_changed(
             (), (), frozenset(), [number for (number,) in self.table.db.execute("SELECT id FROM entries")]
         )
 
@@ -357,7 +357,7 @@ class NamespaceStore:
         """See `contents.sources_after`."""
         return content_refs.sources_after(self.table, position, row_count)
 
-    def about(self, roots: Set[Root], *, are_erased: bool = False) -> ContentsChanged:
+    def describe_contents(self, roots: Set[Root], *, are_erased: bool = False) -> ContentsChanged:
         """Return what has become of these contents."""
         found = content_refs.sources_of(self.table, roots)
         gone = tuple(sorted(roots - {source.root for source in found}))
@@ -365,17 +365,20 @@ class NamespaceStore:
 
     def _changed(self, touched: ChangeSummary) -> NamesChanged:
         if self.inline_contents_max is not None and len(touched.roots) > self.inline_contents_max:
-            told = self._told_of((), (), frozenset(), touched.entries)
+            changed = self._names_changed((), (), frozenset(), touched.entries)
             others = [root for root in touched.roots if root not in touched.erased]
-            told = replace(told, untold=others, untold_erased=touched.erased)
+            changed = replace(changed, untold=others, untold_erased=touched.erased)
         else:
-            about = self.about(set(touched.roots))
-            told = self._told_of(
-                about.sources, about.gone, frozenset(about.gone).intersection(touched.erased), touched.entries
+            contents = self.describe_contents(set(touched.roots))
+            changed = self._names_changed(
+                contents.sources,
+                contents.gone,
+                frozenset(contents.gone).intersection(touched.erased),
+                touched.entries,
             )
-        return replace(told, notes=tuple(touched.notes)) if touched.notes else told
+        return replace(changed, notes=tuple(touched.notes)) if touched.notes else changed
 
-    def _told_of(
+    def _names_changed(
         self, sources: Iterable[Source], gone: tuple[Root, ...], erased: frozenset[Root], entries: Iterable[int]
     ) -> NamesChanged:
         names = [each for entry in sorted(entries) for each in self._entries(entry)]
@@ -448,7 +451,7 @@ class NamespaceStore:
     @contextmanager
     def _transaction(self) -> Iterator[None]:
         """All or nothing. Raises LocalError when the disk refuses."""
-        db, numbers = self.table.db, (self._me, self._at_start, self._told)
+        db, numbers = self.table.db, (self._me, self._number_at_start, self._sent_number)
         try:
             db.execute("BEGIN IMMEDIATE")
             yield
@@ -459,8 +462,10 @@ class NamespaceStore:
             if db.in_transaction:
                 db.execute("ROLLBACK")
             self.table.clear_caches()
-            if self._me != numbers[0]:  # only then: `write_delta` may have raised `_told` meanwhile, in another thread
-                self._me, self._at_start, self._told = numbers
+            if (
+                self._me != numbers[0]
+            ):  # only then: `write_delta` may have raised `_sent_number` meanwhile, in another thread
+                self._me, self._number_at_start, self._sent_number = numbers
             if isinstance(error, sqlite3.Error):
                 raise damage_in(error) or database_error("the table of names cannot be written", error) from error
             raise
@@ -473,11 +478,11 @@ class NamespaceStore:
         """Others know numbers of this node that it has not used: its disk was set back to an earlier state. What it has written since its
         start is written again under a new name, or the others would take it for old."""
         theirs = seen.get(self._me, 0)
-        if theirs <= max(self._at_start, self._told):
+        if theirs <= max(self._number_at_start, self._sent_number):
             return
         old, db = self.table.number_of(self._me), self.table.db
         token = hashlib.blake2b(self._me + theirs.to_bytes(8, "big"), digest_size=4).digest()
-        since, last = self._at_start, self.table.version_vector().get(self._me, 0)
+        since, last = self._number_at_start, self.table.version_vector().get(self._me, 0)
         self._me = self._me[:32] + token
         new = self.table.number_of(self._me, self.machine)
         values = {"old": old, "new": new, "since": since}
@@ -496,7 +501,7 @@ class NamespaceStore:
         )
         db.execute("UPDATE writers SET seen = ? WHERE id = ?", (since, old))
         db.execute("UPDATE writers SET seen = ? WHERE id = ?", (last - since, new))
-        self._at_start = self._told = 0
+        self._number_at_start = self._sent_number = 0
 
 
 def _vector_digest(seen: Mapping[Writer, int], expired_ms: int) -> bytes:

@@ -114,7 +114,7 @@ def _set_back(batch: WriteBatch, writer: Writer, seen: int) -> list[Row]:
         if row.ended != NEVER:  # so that its expiry is told
             rows.changed.add(key)
     above = "WHERE writer = :writer AND number > :seen"
-    rows.said.update(entry for (entry,) in table.db.execute(f"SELECT id FROM entries {above}", values))
+    rows.changed_entries.update(entry for (entry,) in table.db.execute(f"SELECT id FROM entries {above}", values))
     table.db.execute(f"DELETE FROM changes {above}", values)
     table.db.execute("UPDATE writers SET seen = :seen, gone = min(gone, :seen) WHERE id = :writer", values)
     place, number = rows.next_key()

@@ -52,13 +52,13 @@ def find_step(
         if is_entered and pattern.matches(split(stretch.folder)[1]):
             found.append(view.stat(stretch.folder) or DirEntry(stretch.folder, None))
         last = stretch.after
-        for name, seen in view.matching(stretch, pattern):
+        for name, entry in view.matching(stretch, pattern):
             if name != last and len(found) >= limit:
                 visit(NameRange(stretch.folder, stretch.after, [last] if last else []))
                 return found, f"{stretch.folder}/{last}"
             last = name
-            if not seen.path.startswith(HIDDEN) and not (seen.is_folder and view.has_below(seen.path)):
-                found.append(seen)
+            if not entry.path.startswith(HIDDEN) and not (entry.is_folder and view.has_below(entry.path)):
+                found.append(entry)
         visit(stretch)
         work, place = work + len(stretch.names) + _FOLDER_NAMES, end
     return found, ""

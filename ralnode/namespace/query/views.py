@@ -79,8 +79,8 @@ class View:
     def matching(self, stretch: NameRange, pattern: Pattern) -> Iterator[tuple[str, DirEntry]]:
         """Yield the entries whose names match, each with the name of the stretch that it stands at."""
         for name in pattern.among(stretch.names):
-            if seen := self.stat(joined(stretch.folder, name)):
-                yield name, seen
+            if entry := self.stat(joined(stretch.folder, name)):
+                yield name, entry
 
     def totals(self, stretch: NameRange) -> tuple[int, int]:
         """Return the number and the bytes of the files."""
@@ -118,7 +118,7 @@ class PastView(View):
         for path, twins in groupby(list(rows), lambda row: row.path):
             shown = self._txn.shown_then(list(twins), self._time_ms, self._is_taken, is_folder=self.has_below(path))
             entries = (DirEntry(row.path, row) for row in shown)
-            yield from ((split(path)[1], seen) for seen in entries if pattern.matches(seen.name))
+            yield from ((split(path)[1], entry) for entry in entries if pattern.matches(entry.name))
 
     def _is_taken(self, path: str) -> bool:
         folder, name = split(path)

@@ -54,7 +54,9 @@ class ChangeFeed:
         try:
             for each, are_erased in ((iter(erased), True), (iter(roots), False)):
                 while part := set(islice(each, PART_CONTENTS_MAX)):
-                    self._emit_event(await self._in_writer(partial(self._names.about, part, are_erased=are_erased)))
+                    self._emit_event(
+                        await self._in_writer(partial(self._names.describe_contents, part, are_erased=are_erased))
+                    )
         except RalnodeError:
             self._fail()
 

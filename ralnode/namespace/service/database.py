@@ -158,7 +158,7 @@ class NamespaceDb:
         done: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         self._waiting.append(_Work(work, blocks, done))
         self._has_waiting.set()
-        with _explained():
+        with _translated_errors():
             return cast("T", await done)
 
     async def remove(self, work: Callable[[WriteBatch], T]) -> T:
@@ -167,7 +167,7 @@ class NamespaceDb:
 
     async def merge(self, data: bytes | DeltaSpool, asked: Mapping[bytes, int] | None = None) -> NamesChanged:
         """What another node has said; see `NamespaceStore.merge`. Raises PeerError, nothing changed."""
-        merge = partial(self._carry, partial(self._store.merge, data, self._clock().unix_ms, asked))
+        merge = partial(self._change_and_emit, partial(self._store.merge, data, self._clock().unix_ms, asked))
         # The news may be a removal that frees this disk. Other news must not use up all of the ballast.
         return await self._ballast.retry_when_full(merge, kept_count=len(BALLAST_FILES) // 2)
 
@@ -198,7 +198,7 @@ class NamespaceDb:
 
     async def run_expiry_task(self, task: ExpiryTask) -> None:
         """Carry out a task of `TrashExpiry`."""
-        await self._carry(partial(task, self._store))
+        await self._change_and_emit(partial(task, self._store))
 
     async def compact(self) -> None:
         """See `NamespaceStore.compact`. Changes wait meanwhile."""
@@ -212,7 +212,7 @@ class NamespaceDb:
 
     async def accept_loss(self) -> None:
         """See `NamespaceStore.accept_loss`."""
-        await self._carry(partial(self._store.accept_loss, self._clock().unix_ms))
+        await self._change_and_emit(partial(self._store.accept_loss, self._clock().unix_ms))
 
     def limit_to(self, capacity_bytes: Callable[[], int], kept_bytes: Callable[[], int]) -> None:
         """Refuse new files with which the table would exceed this capacity; see `Room`. Both are called in a thread."""
@@ -238,7 +238,7 @@ class NamespaceDb:
         try:
             await self.check()
             if not self.is_damaged.is_set():
-                await self._carry(self._store.note_checked)
+                await self._change_and_emit(self._store.note_checked)
                 self.is_checked.set()
         except asyncio.CancelledError:
             self._remove_marker()  # an ordinary stop
@@ -302,12 +302,12 @@ class NamespaceDb:
             entries = {name: entry for name, entry in entries.items() if entry != known.entries.get(name)}
             return replace(found, entries=entries, keys=found.keys or {})
 
-        await self._to_the_end(run)
+        await self._run_and_emit(run)
 
-    async def _carry(self, work: Callable[[], NamesChanged]) -> NamesChanged:
-        return await self._to_the_end(partial(self._changing, work))
+    async def _change_and_emit(self, work: Callable[[], NamesChanged]) -> NamesChanged:
+        return await self._run_and_emit(partial(self._changing, work))
 
-    async def _to_the_end(self, work: Callable[[], Awaitable[NamesChanged]]) -> NamesChanged:
+    async def _run_and_emit(self, work: Callable[[], Awaitable[NamesChanged]]) -> NamesChanged:
         """Go on also when nobody waits any more: the engine has to hear of what the disk has."""
 
         async def run() -> NamesChanged:
@@ -389,19 +389,19 @@ class NamespaceDb:
         if self._is_closed:
             raise UnavailableError("this node is stopping")
         try:
-            return await thread.run(partial(self._watched, work, needs_table=needs_table))
+            return await thread.run(partial(self._monitored, work, needs_table=needs_table))
         except DamagedError:
             self.is_damaged.set()
             raise
 
-    def _watched(self, work: Callable[[], T], *, needs_table: bool) -> T:
+    def _monitored(self, work: Callable[[], T], *, needs_table: bool) -> T:
         """Do work on the table in this thread. It raises DamagedError only if the disk answers."""
         if needs_table and self._descriptor is None:
             raise LocalError("the table of names is closed until it can be repaired. See `ralnode status`")
         try:
             with self._monitor.using():
                 try:
-                    with _explained():
+                    with _translated_errors():
                         return work()
                 except DamagedError:
                     self._monitor.check_folder()
@@ -423,7 +423,7 @@ def resolve_all(futures: Sequence[asyncio.Future[T]], results: Sequence[T | Exce
 
 
 @contextmanager
-def _explained() -> Iterator[None]:
+def _translated_errors() -> Iterator[None]:
     """What SQLite says of a disk, and of names that nobody can have."""
     try:
         yield

@@ -118,8 +118,8 @@ class FolderDags:
 
     async def _make_again(self, path: str, time_ms: int, lacking: Keys) -> None:
         """As it was then; or as it is now, if names clashed then: which ones people saw is known of the present alone."""
-        for look in (partial(_then, time_ms=time_ms), _now):
-            _, entries = await self._namespace_db.read(partial(look, path=path))
+        for list_entries in (partial(_then, time_ms=time_ms), _now):
+            _, entries = await self._namespace_db.read(partial(list_entries, path=path))
             _, blocks = await asyncio.to_thread(_build, path, entries)
             if within(lacking, distinct(cids.short_keys(block.key for block in blocks))).any():
                 await self._store(blocks)

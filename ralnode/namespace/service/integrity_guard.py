@@ -90,22 +90,22 @@ class IntegrityGuard:
 
     async def repair_when_damaged(self) -> None:
         """Finish the check that the start has put off, and then repair whatever damage shows, until cancelled."""
-        await self._persist(self._namespace_db.finish_check)
+        await self._retry(self._namespace_db.finish_check)
         while True:
             await self._namespace_db.is_damaged.wait()
-            await self._persist(self._repair)
+            await self._retry(self._repair)
             await asyncio.sleep(_RETRY_SECONDS)
 
-    async def _persist(self, step: Callable[[], Awaitable[None]]) -> None:
+    async def _retry(self, step: Callable[[], Awaitable[None]]) -> None:
         """Repeat a step, with growing pauses, while the disk fails. The node stays up so that its status can say so."""
-        pause_seconds, told = _LOOK_SECONDS, ""
+        pause_seconds, last_error = _LOOK_SECONDS, ""
         while True:
             try:
                 return await step()
             except LocalError as error:
-                if str(error) != told:
+                if str(error) != last_error:
                     self._log_event("error", f"{error}. The node keeps trying")
-                told = str(error)
+                last_error = str(error)
             await asyncio.sleep(pause_seconds)
             pause_seconds = min(2 * pause_seconds, _RETRY_SECONDS)
 

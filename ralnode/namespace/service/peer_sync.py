@@ -74,7 +74,7 @@ class _Offer:
 
     number: int
     spool: DeltaSpool
-    writing: asyncio.Task[None]
+    fill_task: asyncio.Task[None]
     expiry: asyncio.TimerHandle | None = None
 
 
@@ -204,11 +204,11 @@ class NamespaceSync:
             offer.expiry.cancel()
         is_over = True
         try:
-            await asyncio.wait([offer.writing], timeout=_ANSWER_SECONDS if _can_wait(body) else None)
-            if offer.writing.cancelled():
+            await asyncio.wait([offer.fill_task], timeout=_ANSWER_SECONDS if _can_wait(body) else None)
+            if offer.fill_task.cancelled():
                 raise PeerError("what this request goes on with is not here any more")
-            if is_ready := offer.writing.done():
-                offer.writing.result()
+            if is_ready := offer.fill_task.done():
+                offer.fill_task.result()
             if body[1] != self._version:  # checked last: a feature may have been activated while the news were read
                 raise PeerError(
                     TURNED_AWAY if body[1] < self._version else "a feature of the pool is not active here yet"
@@ -229,8 +229,8 @@ class NamespaceSync:
         if (earlier := peer if peer in self._offers else self._first_to_drop()) is not None:
             self._drop(earlier, self._offers[earlier])
         spool = self._namespace_db.new_spool()
-        writing = asyncio.create_task(self._namespace_db.write_delta(seen, spool.append))
-        self._offers[peer] = _Offer(next(self._numbers), spool, writing)
+        fill_task = asyncio.create_task(self._namespace_db.write_delta(seen, spool.append))
+        self._offers[peer] = _Offer(next(self._numbers), spool, fill_task)
         return self._offers[peer]
 
     def _first_to_drop(self) -> NodeId | None:
@@ -243,8 +243,8 @@ class NamespaceSync:
             del self._offers[peer]
         if offer.expiry is not None:
             offer.expiry.cancel()
-        if not offer.writing.cancel() and not offer.writing.cancelled():
-            offer.writing.exception()  # the asker has it, or has gone
+        if not offer.fill_task.cancel() and not offer.fill_task.cancelled():
+            offer.fill_task.exception()  # the asker has it, or has gone
         offer.spool.close()
 
 

@@ -114,26 +114,29 @@ def frames_for(table: Table, seen: Mapping[Writer, int]) -> Iterator[bytes]:
     head = [VERSION, table.value("expired"), latest, [list(writer[1:]) for writer in writers], entries, held]
     yield _framed([*head, digest_of(db)])
     last = {number: each for number, _, _, each, _ in writers}
-    for portion in batched(_rows_since(table, delta, since, partial(_told, table, places, last)), _PORTION):
+    for portion in batched(_rows_since(table, delta, since, partial(_encode_row, table, places, last)), _PORTION):
         yield _framed(portion)
 
 
 def _rows_since(
-    table: Table, delta: Sequence[tuple[int, int]], since: Mapping[int, int], told: Callable[[Sequence[Any]], list[Any]]
+    table: Table,
+    delta: Sequence[tuple[int, int]],
+    since: Mapping[int, int],
+    encode_row: Callable[[Sequence[Any]], list[Any]],
 ) -> Iterator[list[Any]]:
     for each in delta:
         count, last = 0, each[1]
         for row in table.db.execute(_BORN, each):
-            yield told(row)
+            yield encode_row(row)
             count, last = count + (row[0] == each[0] and row[1] > last), row[1]
         if count != count_rows(table.db, *each):
             raise DamagedError("rows are missing")
         for row in table.db.execute(_CHANGED, each) if any(since.values()) else ():
-            if row[0] not in since or type(row[1]) is not int or row[1] <= since[row[0]]:  # `told` refuses damage
-                yield told(row)  # the others are among those that were born since
+            if row[0] not in since or type(row[1]) is not int or row[1] <= since[row[0]]:  # `encode_row` refuses damage
+                yield encode_row(row)  # the others are among those that were born since
 
 
-def _told(table: Table, places: Mapping[int, int], last: Mapping[int, int], row: Sequence[Any]) -> list[Any]:
+def _encode_row(table: Table, places: Mapping[int, int], last: Mapping[int, int], row: Sequence[Any]) -> list[Any]:
     table.check_row(row)
     words, named = row[18].split() if row[18] else [], list[int]()
     for changer, number in zip(words[::2], words[1::2], strict=False):
@@ -273,11 +276,11 @@ def _writer(value: Any) -> tuple[Writer, str, int, int]:
 
 def read_entry(value: Any, writer_count: int) -> tuple[str, int, int, str, int, int, int]:
     """Check an entry as it is sent. Raises ValueError."""
-    name, copies, priority, origin, said, writer, number = fields.array(value, "an entry", 7)[:7]
+    name, copies, priority, origin, set_ms, writer, number = fields.array(value, "an entry", 7)[:7]
     return (
         check_path(fields.text(name, "a name", 255)),
         *check_options(copies, priority, origin),
-        fields.integer(said, "a time"),
+        fields.integer(set_ms, "a time"),
         fields.integer(writer, "a writer", writer_count - 1),
         fields.integer(number, "a number"),
     )
@@ -377,7 +380,7 @@ class _Merge:
             if room and any(row.ended == NEVER and _is_file(row) and not self._is_known(row.id) for row, _ in portion):
                 room.check_capacity()
         if (held := self._held()) is not None:
-            self._let_go(held)
+            self._drop_missing(held)
         self._flush()
         self._take_options()
         for path in self._policy_paths:
@@ -467,7 +470,7 @@ class _Merge:
         note_paths(self._table, portion.paths)
         self._batch.rows.drain(self._batch.touched)
 
-    def _let_go(self, held: Sequence[Sequence[tuple[int, int]]]) -> None:
+    def _drop_missing(self, held: Sequence[Sequence[tuple[int, int]]]) -> None:
         """Rows whose numbers the other has seen, and which it has not any more."""
         rows = self._batch.rows
         where = f"r.writer = :writer AND r.number BETWEEN :first AND :last ORDER BY r.number LIMIT {_PORTION}"
@@ -489,16 +492,16 @@ class _Merge:
         """Take the later default options of each top-level name. Of two written at once, the larger copy count wins."""
         table, batch = self._table, self._batch
         their_seen = {place: each[2] for place, each in zip(self._places, self._delta.writers, strict=True)}
-        for name, copies, priority, origin, said, place, number in self._delta.entries:
+        for name, copies, priority, origin, set_ms, place, number in self._delta.entries:
             options = [copies, priority, origin]
             entry, writer = table.entry(name), self._delta.writers[place][0]
             query = "SELECT copies, priority, origin, said, writer, number FROM entries WHERE id = ?"
-            *mine, my_said, my_writer, my_number = table.db.execute(query, (entry,)).fetchone()
-            is_later = (said, writer) > (my_said, table.writer_of(my_writer) if my_writer else b"")
+            *mine, my_set_ms, my_writer, my_number = table.db.execute(query, (entry,)).fetchone()
+            is_later = (set_ms, writer) > (my_set_ms, table.writer_of(my_writer) if my_writer else b"")
             if is_later:
                 table.db.execute(
                     "UPDATE entries SET copies = ?, priority = ?, origin = ?, said = ?, writer = ?, number = ? WHERE id = ?",
-                    (*options, said, self._places[place], number, entry),
+                    (*options, set_ms, self._places[place], number, entry),
                 )
                 batch.touched.entries.add(entry)
                 if mine[:2] != options[:2]:
@@ -534,11 +537,11 @@ class _WholeMerge(_Merge):
                 if self._gaps is not None and theirs.id in self._gaps:
                     self._refilled.add(theirs.id)
             elif not is_same_version(mine, theirs):
-                self._part(mine, theirs)
+                self._split_dot(mine, theirs)
                 mine = None
         super()._take(mine, theirs, changes)
 
-    def _part(self, mine: Row, theirs: Row) -> None:
+    def _split_dot(self, mine: Row, theirs: Row) -> None:
         """Give up a number that stands for two versions. A salvaged row yields; otherwise nobody knows which is right."""
         rows = self._batch.rows
         self._note(mine)
@@ -556,9 +559,9 @@ class _WholeMerge(_Merge):
     def _held(self) -> Sequence[Sequence[tuple[int, int]]]:
         return [self._runs.get(each[0], ()) for each in self._delta.writers]
 
-    def _let_go(self, held: Sequence[Sequence[tuple[int, int]]]) -> None:
+    def _drop_missing(self, held: Sequence[Sequence[tuple[int, int]]]) -> None:
         before = len(self._lost)
-        super()._let_go(held)
+        super()._drop_missing(held)
         self.differing_count += len(self._lost) - before if self._is_level else 0
 
 

@@ -474,7 +474,7 @@ class WriteBatch:
         self.table.db.execute(
             "UPDATE entries SET copies = ?, priority = ?, origin = ? WHERE id = ?", (copies, priority, origin, entry)
         )
-        self.rows.said.add(entry)
+        self.rows.changed_entries.add(entry)
         self.touched.entries.add(entry)
         if found[:2] != (copies, priority):
             self.rows.touch_where("r.entry = :entry", {"entry": entry})

@@ -61,13 +61,13 @@ class RowWriter:
         """Rows that have ended, or were marked."""
         self._has_changed_many = False
         """There are more of them in the temporary table `changed`."""
-        self.said: set[int] = set()
+        self.changed_entries: set[int] = set()
         """Entries whose options are new."""
         self._entries: dict[str, int] = {}
 
     def finish(self) -> None:
         last = max(self._number, self._before + 1)
-        if not (self.changed or self._has_changed_many or self.said or self._number > self._before):
+        if not (self.changed or self._has_changed_many or self.changed_entries or self._number > self._before):
             return
         db = self.table.db
         if self._has_changed_many:
@@ -78,7 +78,7 @@ class RowWriter:
         )
         db.executemany(
             "UPDATE entries SET said = max(?, min(said, 1 << 62) + 1), writer = ?, number = ? WHERE id = ?",
-            [(self.clock, self._me, last, entry) for entry in self.said],
+            [(self.clock, self._me, last, entry) for entry in self.changed_entries],
         )
         db.execute("UPDATE writers SET seen = ? WHERE id = ?", (last, self._me))
         self.table.set_value("clock", self.clock)
