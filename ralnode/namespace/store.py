@@ -1,6 +1,9 @@
-"""`NamespaceStore`: one node's table of file versions. Synchronous; one thread at a time.
+"""`NamespaceStore` runs the transactions on one node's copy of the namespace: local writes, merges of deltas, and
+expiry.
 
-Every change is one transaction, durable when it returns, and says what has come of it for those who keep the blocks.
+Each change is one SQLite transaction, is durable on return, and yields a `NamesChanged` event that tells the engine
+which contents it affected. The store is synchronous and is used by one thread at a time. A node wraps it in
+service/database.py; the simulator calls it directly.
 """
 
 from __future__ import annotations
@@ -43,19 +46,27 @@ T = TypeVar("T")
 
 
 class NamespaceStore:
-    """See the module. `token`: four bytes that are new at every start, so that a disk which was set back to an earlier state uses no number
-    twice. `lost_ms`: the time, when a table that has to be made now takes the place of one that was lost; see `NamesChanged.is_lost`."""
+    """One node's replica of the namespace CRDT.
+
+    `token` is four bytes that are new at every start. With the node's id it forms the writer, so a disk that was
+    restored to an earlier state reuses no dot. `lost_ms` is the current time if a newly created table replaces one that
+    was lost, and otherwise 0; see integrity/loss_wait.py.
+    """
 
     def __init__(self, place: Path | str | Table, me: NodeId, machine: str, token: bytes, lost_ms: int = 0) -> None:
         self.rules = DEFAULT_RULES
         self.inline_contents_max: int | None = None
-        """A change of more contents leaves them `untold`."""
+        """The most contents that one event describes. A larger change lists only their roots, in
+        `NamesChanged.untold`.
+        """
         self.capacity_bytes: Callable[[], int] = lambda: 0
-        """What the node may use of its disk; 0 is no limit."""
+        """Returns the disk space that the node may use; 0 means no limit."""
         self.kept_bytes: Callable[[], int] = lambda: 0
-        """See `NamespaceQuota`. It limits only this node's own writes."""
+        """Returns the used space that the node cannot free; see `NamespaceQuota`. It limits only this node's own
+        writes.
+        """
         self.size_bytes = 0
-        """Of the table, at the last commit."""
+        """The size of `names.db` at the last commit."""
         self.is_full = False
         """Whether the table had reached `NAME_ROWS_MAX` at the last commit."""
         self.machine = machine
@@ -63,29 +74,31 @@ class NamespaceStore:
         self._high_water_file: HighWaterMarkFile | None = None
         self._compactor = Compactor()
         self._renewed: Gap | None = None
-        """The dates for which `renew_trash` has done its work."""
+        """The range of wrong dates for which `renew_trash` has already run."""
         self._begin(place if isinstance(place, Table) else Table(place), token, lost_ms)
 
     def _begin(self, table: Table, token: bytes, lost_ms: int) -> None:
         self.table = table
         self.txn = ReadTransaction(self.table)
         self._conflict_copies: dict[int, set[str]] = {}
-        """Names that were told of what stands beside an entry."""
+        """The names of the conflict copies that were reported to the engine, by the id of their top-level name."""
         self._me: Writer = self.node + token
         self._number_at_start = self._sent_number = self.table.version_vector().get(self._me, 0)
-        """Own numbers that others may know: nobody can know higher ones than this node has used and told."""
+        """This writer's number at the start, and the highest that it has sent. No peer can have seen a higher one."""
         with self._transaction():
             if not self.table.value("is_used"):
                 self.table.set_value("is_used", 1)
                 loss_wait.begin(self.table, lost_ms)
-            self.table.db.execute("DELETE FROM writers WHERE seen = 0")  # starts without a change
+            self.table.db.execute("DELETE FROM writers WHERE seen = 0")  # writers of earlier runs that changed nothing
             self.table.clear_caches()
 
     @classmethod
     def in_folder(
         cls, folder: Path, me: NodeId, machine: str, token: bytes, lost_ms: int = 0, *, table: Table | None = None
     ) -> NamespaceStore:
-        """Open a node's own table, unless it is given, and notice if it has lost changes. Raises LocalError, DamagedError."""
+        """Open the table in a data folder, or use `table`, and compare it with its high-water mark. Raises LocalError
+        and DamagedError.
+        """
         table = table or Table(folder / FILE)
         try:
             names = cls(table, me, machine, token, lost_ms)
@@ -96,7 +109,7 @@ class NamespaceStore:
         return names
 
     def reopen(self, folder: Path, table: Table, token: bytes) -> None:
-        """Go on, after `close`, with the table that was salvaged in this folder."""
+        """Resume after `close`, with the table that was reopened or salvaged in this folder."""
         self._begin(table, token, 0)
         self._check_high_water_mark(HighWaterMarkFile(folder))
 
@@ -114,8 +127,10 @@ class NamespaceStore:
     def write(
         self, works: Sequence[Callable[[WriteBatch], T]], now_ms: int
     ) -> tuple[list[T | Exception], NamesChanged]:
-        """Several changes with one wait for the disk. One that raises an error leaves nothing behind, and the others count; an error of the
-        disk takes them all back. Raises LocalError."""
+        """Run several changes in one commit. Return each change's result or exception, and one event for them all.
+
+        A change that raises is rolled back alone. A disk error or damage rolls back all of them and raises LocalError.
+        """
         if len(works) == 1:  # a savepoint would copy every page that changes, soon into a temporary file
             try:
                 result, changed = self.change(works[0], now_ms)
@@ -149,7 +164,7 @@ class NamespaceStore:
         return cause.after_rollback(self.table) if isinstance(cause, QuotaExcessError) else error
 
     def change(self, work: Callable[[WriteBatch], T], now_ms: int) -> tuple[T, NamesChanged]:
-        """One change. Raises what `work` raises; then nothing was changed."""
+        """Run one change, and return its result and its event. If `work` raises, nothing is changed."""
         with self._transaction():
             batch = self._new_batch(now_ms)
             result = self._apply(work, batch)
@@ -166,12 +181,13 @@ class NamespaceStore:
         return result
 
     def merge(self, data: bytes | DeltaSpool, now_ms: int, asked: Mapping[Writer, int] | None = None) -> NamesChanged:
-        """Takes in what another node has said. Raises PeerError and NamesTooLargeError, and nothing was changed.
+        """Merge a peer's delta. Raises PeerError and NamesTooLargeError, in which case nothing is changed.
 
-        `asked`: the counters that it was given. If they were empty, its news also mend this table.
+        `asked` is the version vector that was sent in the request. If it was empty, the delta holds all of the peer's
+        rows, and also fills this table's gaps.
         """
         ages = self.table.ages(now_ms)
-        if ages.has_doubtful_rows:  # the others have let misdated trash expire, and only this node can renew it
+        if ages.has_doubtful_rows:  # peers have expired misdated trash, and only this node can renew it
             raise PeerError("this machine's clock may be behind, so its list of files waits until the clocks agree")
         delta = read_delta(data, now_ms, self.table.value("clock"))
         overflow = MergeOverflow(self.table.folder)
@@ -204,7 +220,7 @@ class NamespaceStore:
             ):
                 delta = replace(delta, rows=lambda _text="": iter(()))  # another peer has sent them meanwhile
             batch = self._new_batch(now_ms)
-            self._renew_trash(batch, misdated)  # first, since the news may move the date of the trash
+            self._renew_trash(batch, misdated)  # first, since the delta may advance the trash date
             room = NamespaceQuota(self.table, self.capacity_bytes(), delta_bytes)
             if self.inline_contents_max is not None:
                 batch.rows.drain = overflow.drain
@@ -221,7 +237,7 @@ class NamespaceStore:
             return overflow.added_to(self._changed(batch.touched), batch.touched)
 
     def note_checked(self) -> NamesChanged:
-        """Record that `check_all` has passed, which lifts what `Table.is_checked` holds back."""
+        """Record that `check_all` has passed, so that the node may send deltas and free blocks."""
         self.table.is_checked = True
         return self._changed(ChangeSummary())
 
@@ -232,7 +248,7 @@ class NamespaceStore:
             self.size_bytes = self.table.size_bytes()
 
     def accept_loss(self, now_ms: int) -> NamesChanged:
-        """Stop waiting for names that are gone. If they do come back, they are still no removal."""
+        """Stop waiting for lost rows. Their absence still does not count as a removal if a peer sends them later."""
         return self.change(lambda batch: repair_state.accept(batch.table), now_ms)[1]
 
     def count_down_loss_wait(self, running_ms: int, now_ms: int) -> NamesChanged:
@@ -245,13 +261,17 @@ class NamespaceStore:
         return WriteBatch(self.table, self._me, now_ms, self.rules)
 
     def _end_loss_wait_if_found(self) -> None:
-        """Another node has told of files that are older than the loss: it knows what was known here."""
+        """End the wait for a lost table once a peer has sent a row from before the loss, since that peer has the old
+        rows.
+        """
         lost_ms = self.table.value(loss_wait.LOST)
         if lost_ms and self.table.db.execute("SELECT 1 FROM rows WHERE born < ? LIMIT 1", (lost_ms,)).fetchone():
             self.table.set_value(loss_wait.LOST, 0)
 
     def expire_trash(self, until: int, now_ms: int) -> NamesChanged:
-        """Move the date of the trash forward to a date that has certainly passed."""
+        """Advance the trash date to `until`, which must certainly have passed, and delete the rows that expire
+        by then.
+        """
         return self.change(lambda batch: batch.rows.expire(until), now_ms)[1]
 
     def age_trash(self, now_ms: int) -> NamesChanged:
@@ -292,29 +312,39 @@ class NamespaceStore:
         return self.table.version_vector()
 
     def version_vector_for_request(self) -> dict[Writer, int]:
-        """Return the version vector, or nothing while the table has holes, which only all of a peer's rows can fill."""
+        """Return the version vector to send to a peer. While the table has gaps it is empty, which requests all of the
+        peer's rows.
+        """
         return {} if repair_state.has_gaps(self.table) else self.table.version_vector()
 
     def agrees_with(self, data: bytes | DeltaSpool) -> bool | None:
-        """Tell whether the sender of these merged news has the same rows. None: one side has seen more than the other."""
+        """Tell whether the sender of an already merged delta has the same rows. Return None if one side has seen more
+        changes, and True if the sender sent no digest.
+        """
         delta = read_delta(data, NEVER)
         if delta.digest is None:
             return True
         return delta.digest == digest_of(self.table.db) if delta.is_level_with(self.table) else None
 
     def vector_digest(self) -> bytes:
-        """Equal where two tables are."""
+        """Return a hash of the version vector and the trash date. It is equal on nodes that have seen the same
+        changes.
+        """
         return _vector_digest(self.table.version_vector(), self.table.value("expired"))
 
     def delta_for(self, seen: Mapping[Writer, int]) -> bytes:
-        """What a node lacks that has seen this much."""
+        """Return the encoded delta for a peer with the version vector `seen`."""
         self.compare(seen)
         frames: list[bytes] = []
         self.write_delta(seen, self.table, frames.append)
         return b"".join(frames)
 
     def compare(self, seen: Mapping[Writer, int]) -> NamesChanged | None:
-        """To be done before `write_delta`. Returns the change if holes had to be closed, since the asker has nothing to fill them."""
+        """Examine a requesting peer's version vector. Call this before `write_delta`.
+
+        The vector may reveal that this node's disk was rolled back. If it is empty and this table has gaps, the peer
+        cannot fill them, so they are closed and the resulting event is returned.
+        """
         with self._transaction():
             self._renumber_if_rolled_back(seen)
             if seen or not repair_state.has_gaps(self.table):
@@ -325,7 +355,9 @@ class NamespaceStore:
             return self._changed(batch.touched)
 
     def write_delta(self, seen: Mapping[Writer, int], table: Table, write: Callable[[bytes], None]) -> None:
-        """Hand `delta_for` to `write` bit by bit. `table`: a second connection, beside which this one goes on writing."""
+        """Pass the delta for the version vector `seen` to `write`, frame by frame. `table` may be a second connection,
+        so that writes can go on meanwhile.
+        """
         if not self.table.is_checked:
             raise PeerError("its list of files is being checked")
         table.db.execute("BEGIN")
@@ -338,15 +370,15 @@ class NamespaceStore:
         finally:
             table.db.execute("ROLLBACK")
 
-    # --- all of it --------------------------------------------------------------------------------------------------
+    # --- events for the engine ----------------------------------------------------------------------------------------
 
     def everything(self) -> NamesChanged:
-        """Return what there is, with all contents in one piece."""
+        """Return one event that describes the whole namespace, including all contents."""
         roots = (root for (root,) in self.table.db.execute("SELECT DISTINCT root FROM rows WHERE root != x''"))
         return replace(self.outline(), sources=tuple(content_refs.sources_of(self.table, roots)))
 
     def outline(self) -> NamesChanged:
-        """Return what there is, but for the contents."""
+        """Return one event that describes the whole namespace except its contents."""
         return self._names_changed(
             (), (), frozenset(), [number for (number,) in self.table.db.execute("SELECT id FROM entries")]
         )
@@ -354,11 +386,13 @@ class NamespaceStore:
     def sources_after(
         self, position: content_refs.Position, row_count: int
     ) -> tuple[list[Source], content_refs.Position | None]:
-        """See `contents.sources_after`."""
+        """Return the contents of the rows after a cursor, and the next cursor or None at the end."""
         return content_refs.sources_after(self.table, position, row_count)
 
     def describe_contents(self, roots: Set[Root], *, are_erased: bool = False) -> ContentsChanged:
-        """Return what has become of these contents."""
+        """Return an event with the current state of these contents. With `are_erased`, those that no row has count as
+        erased.
+        """
         found = content_refs.sources_of(self.table, roots)
         gone = tuple(sorted(roots - {source.root for source in found}))
         return ContentsChanged(tuple(found), gone, frozenset(gone if are_erased else ()))
@@ -403,7 +437,9 @@ class NamespaceStore:
         )
 
     def _entries(self, number: int) -> list[tuple[str, Entry | None]]:
-        """Under its name, and what stands beside it at the top. None where nothing is shown any more."""
+        """Return the summaries of a top-level name and of its conflict copies, by name. A name that is no longer shown
+        has None.
+        """
         found = self.table.db.execute(
             "SELECT name, file_count, size_bytes, copies, priority, (SELECT max(born) FROM rows WHERE entry = :entry), "
             "(SELECT max(ended) FROM rows WHERE entry = :entry AND ended < :never) FROM entries WHERE id = :entry",
@@ -450,7 +486,7 @@ class NamespaceStore:
 
     @contextmanager
     def _transaction(self) -> Iterator[None]:
-        """All or nothing. Raises LocalError when the disk refuses."""
+        """Run the body as one atomic transaction. Raises LocalError if the disk fails."""
         db, numbers = self.table.db, (self._me, self._number_at_start, self._sent_number)
         try:
             db.execute("BEGIN IMMEDIATE")
@@ -462,9 +498,8 @@ class NamespaceStore:
             if db.in_transaction:
                 db.execute("ROLLBACK")
             self.table.clear_caches()
-            if (
-                self._me != numbers[0]
-            ):  # only then: `write_delta` may have raised `_sent_number` meanwhile, in another thread
+            # Restore only after a renumbering: `write_delta` may have raised `_sent_number` in another thread.
+            if self._me != numbers[0]:
                 self._me, self._number_at_start, self._sent_number = numbers
             if isinstance(error, sqlite3.Error):
                 raise damage_in(error) or database_error("the table of names cannot be written", error) from error
@@ -475,8 +510,11 @@ class NamespaceStore:
         self.table.trim_wal()
 
     def _renumber_if_rolled_back(self, seen: Mapping[Writer, int]) -> None:
-        """Others know numbers of this node that it has not used: its disk was set back to an earlier state. What it has written since its
-        start is written again under a new name, or the others would take it for old."""
+        """Switch to a new writer if a peer has seen numbers of the current one that this node never sent.
+
+        That happens when the node was restored to an earlier state. The changes since its start get dots of the new
+        writer, or peers would ignore them as already seen.
+        """
         theirs = seen.get(self._me, 0)
         if theirs <= max(self._number_at_start, self._sent_number):
             return

@@ -1,5 +1,8 @@
-"""Keys for programs, as rows that people are not shown: so every node knows them, and a removal reaches all of them. Their secrets are
-not here."""
+"""Stores the access keys with which programs use the gateways.
+
+Each key is a hidden row, so keys and their removal replicate to all nodes as files do. The rows contain no secrets.
+`NamespaceStore` passes the current keys to the engine whenever they change.
+"""
 
 from __future__ import annotations
 
@@ -18,6 +21,7 @@ KEYS_MAX: Final = 256
 
 
 def keys_in(table: Table) -> dict[str, GivenKey]:
+    """Return the first `KEYS_MAX` keys by name, skipping rows that lack a field."""
     found: dict[str, GivenKey] = {}
     for name, row in islice(sorted(ReadTransaction(table).files_in(KEYS).items()), KEYS_MAX):
         meta = decode_facts(row.facts).meta
@@ -27,7 +31,7 @@ def keys_in(table: Table) -> dict[str, GivenKey]:
 
 
 def add_key(batch: WriteBatch, name: str, key: GivenKey) -> None:
-    """Raises RefusedError."""
+    """Store a new key. Raises RefusedError if the name is taken or the pool has `KEYS_MAX` keys."""
     there = keys_in(batch.table)
     if name in there:
         raise RefusedError(f"there is a key {name!r} already. Nothing was changed. To replace it, remove it first")
@@ -37,7 +41,7 @@ def add_key(batch: WriteBatch, name: str, key: GivenKey) -> None:
 
 
 def remove_key(batch: WriteBatch, name: str) -> None:
-    """Raises NotFoundError."""
+    """Remove a key. Raises NotFoundError if no key has this name."""
     if name not in keys_in(batch.table):
         raise NotFoundError(f"there is no key {name[:80]!r}; see: ralnode key list")
     batch.delete(joined(KEYS, name))

@@ -1,4 +1,7 @@
-"""Where an add goes, and what came of it. The command line imports this, so it must not import the table."""
+"""The destination and the result of an add, as plain data. write/add_rules.py and write/large_add.py apply them.
+
+The command line imports this module, so it must not import the table.
+"""
 
 from __future__ import annotations
 
@@ -10,28 +13,36 @@ from ralnode.api.policy import PolicyChange
 
 @dataclass(frozen=True, slots=True)
 class AddTarget:
-    """Where files go, and what may happen there."""
+    """The pool path to which files are added, and the rules for files that are already there."""
 
     path: str
     origin: str = ""
-    """From where they are, as `machine_mark` and `/home/ann/photos`."""
+    """The source of the files: a `machine_mark` followed by a local path such as `/home/ann/photos`."""
     copies: int = 0
     priority: int = 0
-    """Defaults for a new top-level name; 0 copies are the node's. They change no setting."""
+    """With `copies`, the defaults for a new top-level name; 0 copies means the node's default. They change no
+    setting.
+    """
     replaces: bool = False
-    """Whatever is there; of what came from elsewhere nothing stays."""
+    """Whether to overwrite existing files. A top-level name that was added from another origin keeps none of its
+    files.
+    """
     mirrors: bool = False
-    """What is there and not among the new files goes into the trash."""
+    """Whether existing files that the source lacks go to the trash."""
     keeps_both: bool = False
-    """A file gets a number in its name rather than replace other content."""
+    """Whether a new file gets a numbered name instead of replacing different content."""
     asked: PolicyChange = field(default_factory=dict)
-    """Settings that the user has given with this write."""
+    """The settings that the user has given with this write."""
     is_explicit: bool = False
-    """A user asks for it now, so unchanged files too outlive earlier removals: see namespace/write/add_wins.py."""
+    """Whether a user requested this add directly. Unchanged files then also survive earlier removals; see
+    write/add_wins.py.
+    """
     left_out: frozenset[str] = frozenset()
-    """Relative paths that the source has, and that are not added. Mirroring leaves them alone."""
+    """The relative paths that exist in the source but are not added. Mirroring does not remove them."""
     newcomers: Mapping[str, int] = field(default_factory=dict)
-    """Relative paths, each with a time: a namesake written before then is another file, not an earlier version."""
+    """Relative paths, each with a time. A row at that path from before that time is another file, not an earlier
+    version.
+    """
 
     def leaves_out(self, path: str) -> bool:
         """Tell whether a relative path is at or below one of `left_out`."""
@@ -42,14 +53,16 @@ class AddTarget:
 
 @dataclass(frozen=True, slots=True)
 class AddOutcome:
+    """The result of an add: the path that was used, and counts of files by what happened to them."""
+
     path: str
     new_count: int = 0
     changed_count: int = 0
     same_count: int = 0
     missing_count: int = 0
-    """Files that are there and were not added: they stay, unless they were to be removed."""
+    """The number of existing files that the source lacks. They stay, unless the add mirrors or replaces."""
     removed_count: int = 0
     moved_aside: Mapping[str, str] = field(default_factory=dict)
-    """The new paths of older files that gave up their names."""
+    """The new path of each older file that gave up its name, by its old path."""
     stored_as: Mapping[str, str] = field(default_factory=dict)
-    """The paths that added files got because their own were taken."""
+    """The path that each added file got because its own was taken, by the requested path."""

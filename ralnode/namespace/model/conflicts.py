@@ -1,5 +1,8 @@
-"""Under which name people see each row, where several nodes have written to one path. Kept in the table (`shown`), so that looking is one
-query."""
+"""Decides under which name each live row is shown, when several nodes have written to one path concurrently.
+
+The result is stored in the `shown` column, so that a lookup is a single query. Every node computes that column for
+itself with `rows.shown`; it is never sent. Merges and local writes call this module after they change rows.
+"""
 
 from __future__ import annotations
 
@@ -16,16 +19,17 @@ CROSS JOIN rows r ON r.parent = t.parent AND r.name = t.name AND r.ended = :neve
 WHERE EXISTS (SELECT 1 FROM rows x WHERE x.shown IS NOT NULL AND x.parent = t.path)
 OR EXISTS (SELECT 1 FROM rows x WHERE x.shown IS NOT NULL AND x.parent >= t.path || '/' AND x.parent < t.path || '0')
 """
+"""Selects the noted paths that have both a live file and rows below them."""
 
 
 def resolve(table: Table, paths: Iterable[str]) -> set[Root]:
-    """Brings what people see up to date at these paths, where rows have come or gone by merging. Returns as `resolve_one`."""
+    """Update the shown names at paths where rows were added or removed. Return the roots that `resolve_one` reports."""
     note_paths(table, paths)
     return resolve_noted(table)
 
 
 def note_paths(table: Table, paths: Iterable[str]) -> None:
-    """Add paths to those that `resolve_noted` will look at in this transaction."""
+    """Queue paths and their ancestors for `resolve_noted`, in the temporary table `touched`."""
     groups = [split(path) for path in paths]
     parents = {parent for parent, _ in groups if parent}
     groups += {split(folder) for parent in parents for folder in (*folders_above(parent), parent)}
@@ -33,7 +37,9 @@ def note_paths(table: Table, paths: Iterable[str]) -> None:
 
 
 def resolve_noted(table: Table) -> set[Root]:
-    """Do `resolve` for the paths given to `note_paths`."""
+    """Resolve the queued paths that have a conflict, and empty the queue. Return the roots that `resolve_one`
+    reports.
+    """
     db = table.db
     several = (
         "SELECT t.parent, t.name FROM touched t CROSS JOIN rows r ON r.parent = t.parent AND r.name = t.name AND r.ended = :never "
@@ -51,7 +57,9 @@ def resolve_noted(table: Table) -> set[Root]:
 
 
 def resolve_one(table: Table, path: str) -> set[Root]:
-    """Returns the contents that may be under another name at the top of the pool now."""
+    """Update the shown names of one path's live rows. Return their roots if the path is top-level, since the engine
+    lists contents by top-level name.
+    """
     rows, (parent, _) = table.live_at(path), split(path)
 
     def is_taken(name: str) -> bool:

@@ -1,4 +1,9 @@
-"""What the rows of the table of names say of contents, as the engine is told it: each content once, as a `Source`."""
+"""Summarises the rows that refer to each content as one `Source`, which is the form that the engine needs.
+
+The engine places blocks and knows nothing of rows. A `Source` gives it a content's sizes, one of its names, and the
+most copies and highest priority that any of its paths asks for. `NamespaceStore` calls this module at start and after
+each change.
+"""
 
 from __future__ import annotations
 
@@ -15,11 +20,11 @@ from ralnode.namespace.model.rows import NEVER, Kind, entry_of, joined, node_of
 from ralnode.namespace.model.table import Table
 
 Position: TypeAlias = tuple[int, int]
-"""The key of a row."""
+"""The primary key of a row, used as a cursor: the writer's local id and the row's number."""
 
 START: Final[Position] = (-1, -1)
 _ROOTS_PER_QUERY: Final = 400
-"""Below what any SQLite allows of variables in one statement."""
+"""A batch size below every SQLite version's limit on variables in one statement."""
 _COLUMNS: Final = (
     "r.root, r.kind, r.parent, r.name, r.size, r.leaves, r.leaf_bytes, r.interiors, r.interior_bytes, r.born, r.writer, "
     "iif(r.parent = '', coalesce(r.shown, e.name), e.name), e.copies, e.priority"
@@ -29,20 +34,22 @@ _BY_ENTRY: Final = (
     "FROM (VALUES {values}) t CROSS JOIN rows r ON r.root = t.column1 CROSS JOIN entries e ON e.id = r.entry "
     "WHERE r.root != x'' GROUP BY r.root, r.entry ORDER BY r.root, last"
 )
-"""One for each entry that a content is in: of the latest row, those before that people see."""
+"""Selects one row for each top-level name that has a content: the newest shown row, or else the newest of all."""
 _IN_ORDER: Final = (
     f"SELECT {_COLUMNS}, r.shown IS NOT NULL, r.number, "
     "(SELECT 1 FROM rows o INDEXED BY by_root WHERE o.root = r.root AND o.root != x'' LIMIT 1 OFFSET 1) "
     "FROM rows r CROSS JOIN entries e ON e.id = r.entry WHERE (r.writer, r.number) > (?, ?) AND r.root != x'' "
     "ORDER BY r.writer, r.number LIMIT ?"
 )
-"""Rows as `_BY_ENTRY` would give them if they are alone with their content, their number, and whether they are not."""
+"""Selects rows in key order. The columns are those of `_BY_ENTRY` up to the count, then the row's number, and whether
+other rows share its content.
+"""
 _TYPES: Final = (bytes, int, str, str, int, int, int, int, int, int, int, str, int, int)
 _ROOT, _PARENT, _NAME, _WRITER, _ENTRY, _COPIES, _PRIORITY, _SHOWN_COUNT = 0, 2, 3, 10, 11, 12, 13, 14
 
 
 def sources_of(table: Table, roots: Iterable[Root]) -> list[Source]:
-    """Return those of these contents that some row has, ascending by root."""
+    """Return a `Source` for each of these roots that some row refers to, in ascending order of root."""
     roots, found, maker = sorted(roots), list[Source](), _SourceMaker(table)
     for start in range(0, len(roots), _ROOTS_PER_QUERY):
         some = roots[start : start + _ROOTS_PER_QUERY]
@@ -52,7 +59,9 @@ def sources_of(table: Table, roots: Iterable[Root]) -> list[Source]:
 
 
 def sources_after(table: Table, position: Position, row_count: int) -> tuple[list[Source], Position | None]:
-    """Return the contents of the next rows, and where to go on; None at the end. A content may come in several calls."""
+    """Return the contents of the rows after a cursor, and the next cursor or None at the end. A content may appear in
+    several calls.
+    """
     rows, maker = table.db.execute(_IN_ORDER, (*position, row_count)).fetchall(), _SourceMaker(table)
     found = [maker.make([row]) for row in rows if not row[-1]]
     found += sources_of(table, {row[_ROOT] for row in rows if row[-1]})
@@ -66,7 +75,9 @@ class _SourceMaker:
         self._has_settings: dict[str, bool] = {}
 
     def make(self, rows: Sequence[Sequence[Any]]) -> Source:
-        """Describe a content by one row of each entry that has it; the last one names it."""
+        """Build a content's `Source` from one row of each top-level name that has it. The last row supplies the
+        name.
+        """
         for row in rows:
             if tuple(map(type, row[: len(_TYPES)])) != _TYPES:  # a large table is read before it has been checked
                 raise DamagedError("a row has a field of the wrong type")
@@ -85,7 +96,7 @@ class _SourceMaker:
         )  # fmt: skip
 
     def _options(self, row: Sequence[Any]) -> tuple[int, int]:
-        """Return the most copies and the highest priority that any path of this entry with this content asks for."""
+        """Return the most copies and highest priority among the content's paths in this row's top-level name."""
         defaults, place = (row[_COPIES], row[_PRIORITY]), row[_PARENT] or row[_NAME]
         if (has_settings := self._has_settings.get(place)) is None:
             has_settings = self._has_settings[place] = bool(self._policies.in_entry(entry_of(place)))

@@ -1,10 +1,11 @@
-"""What the row of a folder means.
+"""Encodes and decodes the rows of folders.
 
-A folder needs no row while something is in it. It gets an *implied* row when something leaves it, so that it stays until it
-is deleted, or to hold an unusual mode.
-S3 knows only keys, so it is told which folders are *vacant* (nothing but implied rows) and which are *marked*
-(a client wrote the key `folder/`). Both stand in the facts, which older releases carry along unread. So does the
-metadata of a marked folder, with a sign before each name.
+A folder needs no row while it contains something. It gets an *implied* row when something leaves it, so that it stays
+until it is deleted, or to store an unusual mode.
+
+S3 has keys but no folders, so its gateway needs two more notions. A folder is *vacant* if it has nothing but implied
+rows, and *marked* if a client wrote the key `folder/`. The implied and marked flags are stored in the row's facts,
+which older releases relay unread. So is the client's metadata of a marked folder, with "+" before each name.
 """
 
 from __future__ import annotations
@@ -17,8 +18,9 @@ from ralnode.namespace.model.rows import Kind, Row, decode_facts, encode_facts
 from ralnode.namespace.model.table import Table
 
 IMPLIED: Final = encode_facts(Facts(meta={"folder": "implied"}))
+"""The facts of an implied folder with the usual mode."""
 _IMPLIED_FIELDS: Final = IMPLIED[1:]
-"""Without the length of the array, since a mode may follow."""
+"""`IMPLIED` without its leading array length, which differs if a mode follows."""
 _MARKED: Final = {"folder": "marked"}
 _GIVEN: Final = "+"
 _CONTENT: Final = (
@@ -30,7 +32,7 @@ _CONTENT_BELOW: Final = (
 
 
 def folder_facts(given: Facts, *, is_marked: bool) -> bytes:
-    """Encode the time and metadata of a folder that somebody made. Raises UsageError if they are too large."""
+    """Encode the time and metadata of an explicitly created folder. Raises UsageError if they are too large."""
     meta = {_GIVEN + name: value for name, value in given.meta.items()} | (_MARKED if is_marked else {})
     facts = Facts(given.mtime_ms, meta=meta)
     try:
@@ -41,17 +43,18 @@ def folder_facts(given: Facts, *, is_marked: bool) -> bytes:
 
 
 def given_facts(stored: Facts) -> Facts:
-    """Return what `folder_facts` was given."""
+    """Recover the time and metadata that were passed to `folder_facts`."""
     meta = {name.removeprefix(_GIVEN): value for name, value in stored.meta.items() if name.startswith(_GIVEN)}
     return Facts(stored.mtime_ms, meta=meta)
 
 
 def is_implied(row: Row | None) -> bool:
-    """Tell whether a folder, given by its row if it has one, came about only by what was put into it."""
+    """Tell whether a folder exists only because something was put into it. `row` is its row, or None if it has none."""
     return row is None or (row.content.kind is Kind.FOLDER and row.facts.startswith(_IMPLIED_FIELDS, 1))
 
 
 def is_marked(row: Row | None) -> bool:
+    """Tell whether a row is a folder whose key an S3 client wrote."""
     return (
         row is not None and row.content.kind is Kind.FOLDER and _MARKED.items() <= decode_facts(row.facts).meta.items()
     )

@@ -1,9 +1,13 @@
-"""What object stores need to know of history beyond its rows. Earlier releases pass all of it on unread.
+"""Stores what S3 versioning needs to know beyond the ordinary rows. Older releases relay all of it unread.
 
-- A *mark* hides a row's version, its end, or both from gateways. It is a hidden row that has ended at birth, is named after
-  its row and kept as long. Marks only accumulate, so they merge in any order.
-- A row that makes an earlier version current again names that *original* at the end of its facts.
-- A deletion of a file that was not there is a blank row that has ended at birth, with the facts `DELETION`.
+- A *mark* (hide marker) hides a row's version, its deletion, or both from gateways. It is a hidden row that has ended
+  at birth, is named after the dot of its row, and is kept as long as that row. Marks only accumulate, so they merge in
+  any order.
+- A row that makes an earlier version current again names that *original* at the end of its facts, so the version keeps
+  its id.
+- A deletion of a file that did not exist is a blank row that has ended at birth, with the facts `DELETION`.
+
+write/version_delete.py writes these rows, and query/timeline.py reads them.
 """
 
 from __future__ import annotations
@@ -22,14 +26,17 @@ MARKS_A_ROW: Final = (
     "EXISTS (SELECT 1 FROM rows m WHERE m.number = CAST(r.name AS INTEGER) "
     f"AND m.writer = (SELECT id FROM writers WHERE '{MARKS}' || lower(hex(writer)) = r.parent))"
 )
-"""Selects the marks whose row still exists. A mark is younger, so fewer gaps delay it, but it must outlast its row."""
+"""Selects the marks whose row still exists. Fewer clock gaps delay a mark's expiry than its older row's, so expiry uses
+this condition to make the mark outlast the row.
+"""
 VERSION: Final = "v"
+"""The suffix of a mark that hides a version. `END` hides the deletion that ended it."""
 END: Final = "e"
 BOTH: Final = VERSION + END
 DELETION: Final = encode_facts(Facts(meta={"row": "deletion"}))
 _NO_FACTS: Final[tuple[object, ...]] = (0, False, "", "", "", [], None)
 _WITH_ORIGINAL: Final = b"\x88"
-"""How an array of eight begins."""
+"""The first byte of a CBOR array of eight elements. The eighth element of the facts names the original."""
 
 
 class Original(NamedTuple):
@@ -40,7 +47,9 @@ class Original(NamedTuple):
 
 
 def original_of(row: Row) -> Original:
-    """Return the row itself unless it names another. Facts that were copied from a row of another time name none."""
+    """Return the id and date of the version that a row restores, or else the row's own. A reference that was merely
+    copied with the facts of a row of another birth time is ignored.
+    """
     if row.facts.startswith(_WITH_ORIGINAL):
         with suppress(ValueError):
             since, writer, number, born = fields.array(fields.array(dagcbor.decode(row.facts), "facts")[7], "it", 4)[:4]
@@ -51,25 +60,30 @@ def original_of(row: Row) -> Original:
 
 
 def with_original(facts: bytes, original: Original, born: int) -> bytes:
-    """Return the facts for a row that is born then and stands for `original`; unchanged if they have no room for that."""
+    """Return facts that name `original`, for a row with the birth time `born`. Return them unchanged if they would grow
+    too large.
+    """
     values = fields.array(dagcbor.decode(facts), "facts")[: len(_NO_FACTS)] if facts else []
     found = dagcbor.encode([*values, *_NO_FACTS[len(values) :], [born, *original.id, original.born]])
     return found if len(found) <= FACTS_BYTES_MAX else facts
 
 
 def mark_path(row: Dot, parts: str) -> str:
+    """Return the hidden path of the mark that hides `parts` (`VERSION`, `END` or `BOTH`) of a row."""
     return f"{MARKS}{row.writer.hex()}/{row.number}.{parts}"
 
 
 def hidden_parts(table: Table, row: Row) -> str:
-    """Return a text that contains `VERSION` and `END` if marks hide them."""
+    """Return a string that contains `VERSION` if a mark hides the row's version, and `END` if one hides its
+    deletion.
+    """
     parent, name = split(mark_path(row.id, ""))
     query = "SELECT name FROM rows WHERE parent = ? AND name > ? AND name < ?"
     return "".join(each for (each,) in table.db.execute(query, (parent, name, f"{name}~")))
 
 
 def is_hidden_sql(part: str) -> str:
-    """Return the condition on `rows r` that a mark hides this part."""
+    """Return the SQL condition that selects the `rows r` of which a mark hides this part."""
     return (
         f"EXISTS (SELECT 1 FROM rows m WHERE m.parent = '{MARKS}' || (SELECT lower(hex(writer)) FROM writers WHERE id = r.writer) "
         f"AND m.name IN (r.number || '.{part}', r.number || '.{BOTH}'))"
@@ -77,7 +91,7 @@ def is_hidden_sql(part: str) -> str:
 
 
 def marked_row(table: Table, mark: Row) -> Row | None:
-    """Return the row that a mark is about; None if it has gone, or this is no mark."""
+    """Return the row to which a mark refers, or None if that row is gone or `mark` is no mark."""
     if not mark.path.startswith(MARKS):
         return None
     writer, _, name = mark.path.removeprefix(MARKS).partition("/")
@@ -86,7 +100,7 @@ def marked_row(table: Table, mark: Row) -> Row | None:
 
 
 def outliving(table: Table) -> Iterator[tuple[Row, int]]:
-    """Yield the marks that would be kept longer than their rows, each with the time that it needs."""
+    """Yield the marks that would be kept longer than their rows, each with the stay in milliseconds that it needs."""
     for mark in list(table.rows("r.parent > :first AND r.parent < :last", first=MARKS, last=f"{MARKS[:-1]}0")):
         if (row := marked_row(table, mark)) and row.kept_until < mark.kept_until:
             yield mark, row.kept_until - mark.ended

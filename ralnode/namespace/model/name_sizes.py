@@ -1,13 +1,17 @@
-"""Estimates the room that a row takes in the table of names, which is what a quota counts for it."""
+"""Estimates the space that a row takes in `names.db`.
+
+Folder quotas (retention.py) charge this size for each row, so that empty files and former names cannot grow without
+limit.
+"""
 
 from __future__ import annotations
 
 from typing import Final
 
 ROW_BYTES: Final = 400
-"""A row with its checksum and its entries in the indexes, apart from its path and its facts."""
+"""The size of a row with its checksum and index entries, excluding its path and facts."""
 PATH_COPIES: Final = 4
-"""A row and its indexes hold its path three or four times."""
+"""How often a path is charged. A row and its indexes store it three or four times."""
 NAME_ALLOWANCE_BYTES: Final = 10_000
 """A quota does not count this many bytes of names, so that a few files can fill it to the byte."""
 NAME_BYTES_SQL: Final = (
@@ -17,5 +21,5 @@ NAME_BYTES_SQL: Final = (
 
 
 def name_bytes(path: str, facts: bytes = b"") -> int:
-    """Return the size of one row, whether it is live or has ended."""
+    """Return the estimated size of one row, whether it is live or has ended."""
     return ROW_BYTES + PATH_COPIES * len(path.encode()) + len(facts)

@@ -1,7 +1,9 @@
-"""Reads the policy of paths from the table of names.
+"""Reads the policy of paths (copies, priority, keep, quota and sync) from the namespace. `WriteBatch.set_policy` writes
+it.
 
-Each setting that a user chose is a hidden row, so settings merge one by one and the latest counts. Below them all lie the
-copies and priority that a top-level name got when it was created, in the table `entries`.
+Each setting that a user chose is a hidden row, so settings merge one by one and the latest write wins. A path inherits
+each setting from the nearest folder that has it. Where no user has set them, copies and priority are the defaults that
+the top-level name got when it was created, which are in the table `entries`.
 """
 
 from __future__ import annotations
@@ -19,7 +21,7 @@ from ralnode.namespace.model.rows import decode_facts, encode_facts, entry_of, f
 from ralnode.namespace.model.table import Table
 
 REVISION: Final = "policy revision"
-"""A local value that grows whenever a setting changes."""
+"""The `meta` key of a local counter that grows whenever a setting changes. It invalidates the cache of settings."""
 _CACHED_ENTRIES_MAX: Final = 1024
 
 
@@ -29,11 +31,12 @@ def row_path(path: str, setting: str) -> str:
 
 
 def row_facts(path: str, value: int) -> bytes:
+    """Encode the facts of a setting's row: the path to which it applies, and its value."""
     return encode_facts(Facts(meta={"path": path, "value": str(int(value))}))
 
 
 def path_in(facts: bytes) -> str:
-    """Return the path that a setting's row is about."""
+    """Return the path to which a setting applies, given the facts of its row."""
     return decode_facts(facts).meta.get("path", "")
 
 
@@ -47,7 +50,7 @@ def needs_no_feature(path: str, change: PolicyChange, policy: Policy) -> bool:
 
 
 class Policies:
-    """The settings as they are now. Make a new one after a change."""
+    """A cached view of the current settings. Create a new instance after a setting changes."""
 
     def __init__(self, table: Table) -> None:
         self._table = table
@@ -57,7 +60,7 @@ class Policies:
         self._by_entry = table.policy_cache[1]
 
     def at(self, path: str, copies: int = 2, priority: int = 0) -> Policy:
-        """Return the policy of a path. `copies` and `priority` count where no user has set them."""
+        """Return the effective policy of a path. `copies` and `priority` apply where no user has set them."""
         values: dict[str, Any] = {"copies": copies, "priority": priority}
         set_at: dict[str, str] = {}
         for where, settings in self.along(path).items():
@@ -69,7 +72,7 @@ class Policies:
         """Return the policy that a file written to this path would get."""
         name = entry_of(path)
         query = "SELECT copies, priority FROM entries WHERE name = ?"
-        top = self._table.shown_at(name)  # it may be shown beside another file, under a name that is no entry
+        top = self._table.shown_at(name)  # a conflict copy's shown name has no record in `entries`
         found = self._table.db.execute(query, (top.path if top else name,)).fetchone()
         is_there = found and (top or self._table.has_below(name))
         return self.at(path, *found) if is_there else self.at(path, default_copies)

@@ -1,7 +1,8 @@
-"""Settings that plugins keep for the whole pool, as hidden rows: every node knows them, and the latest write counts.
+"""Stores the settings that plugins keep for the whole pool. Each is a hidden row, so it replicates and the latest write
+wins.
 
-The rows have the shape of those in access_keys.py, so 636bb0d stores and relays them without reading them. A value may be a
-secret: it lies in the row's facts, never in its path, and no entrance shows hidden rows.
+The rows have the same shape as those of access_keys.py, so release 636bb0d stores and relays them unread. A value may
+be a secret: it is stored in the row's facts, never in its path, and no entrance shows hidden rows.
 """
 
 from __future__ import annotations
@@ -17,9 +18,9 @@ from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 
 SETTINGS_MAX: Final = 4096
-"""Of one owner; they are read as a whole."""
+"""The most settings that one owner may have. They are always read together."""
 VALUE_BYTES_MAX: Final = 2000
-"""What a row's facts leave."""
+"""The largest value that fits into a row's facts."""
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 
 

@@ -1,6 +1,8 @@
-"""How large the table of names may grow: by the limit of rows, and by the capacity of its node.
+"""Limits the size of the namespace itself, by its number of rows and by the capacity of the node. `NamespaceStore`
+applies the limits.
 
-Only new files are refused. Removing needs room as well, but is the way back.
+Only changes that add files are refused. A removal needs space too, but is always allowed because it leads back under
+the limit. The quotas that users set on folders are in retention.py.
 """
 
 from __future__ import annotations
@@ -15,13 +17,17 @@ from ralnode.namespace.model.rows import NEVER
 from ralnode.namespace.model.table import Table
 
 _STORE_BYTES: Final = 3_500_000
-"""What an empty block store takes of the capacity."""
+"""The capacity that an empty block store uses."""
 _FULL_PARTS: Final = 20
-"""A node with less than one part in so many free counts as full, as in the status."""
+"""A node counts as full when less than 1/20 of its capacity is free, as in the status."""
 _RECOUNT_MS: Final = 3_600_000
-"""Counting blank deletions reads the whole trash, which a client must not cause with every request."""
+"""The least time between two counts of blank deletions. A count reads the whole trash, so a client must not cause one
+per request.
+"""
 PEAK_PER_DELTA_BYTE: Final = 7
-"""A row that is sent as 140 bytes takes 420 in the table, and as much in the WAL until it is committed."""
+"""The peak disk use of a merge per byte of its delta. A row that is sent as 140 bytes takes 420 in the table, and as
+much in the WAL until it is committed.
+"""
 
 
 class NamesTooLargeError(RefusedError):
@@ -37,9 +43,11 @@ class NamesTooLargeError(RefusedError):
 
 
 class NamespaceQuota:
-    """Measures one transaction, from when this is made. A capacity of 0 is none; `delta_bytes` are being merged.
+    """Checks one transaction's growth of `names.db` against the node's capacity. Create it before the transaction
+    writes.
 
-    `kept_bytes`: what the node uses now, this table included, and cannot give up to make room.
+    A `capacity_bytes` of 0 means no limit. `delta_bytes` is the size of the delta being merged. `kept_bytes` is the
+    space that the node uses now, including this table, and cannot free.
     """
 
     def __init__(self, table: Table, capacity_bytes: int = 0, delta_bytes: int = 0, kept_bytes: int = 0) -> None:
@@ -59,16 +67,18 @@ class NamespaceQuota:
 
 
 def capacity_needed(usage: Usage, table_bytes: int) -> int:
-    """Return the capacity that a node needs because of its table of names; 0 if the table is not what makes it short."""
+    """Return the capacity that a node needs because of its namespace, or 0 if the namespace causes no shortage."""
     kept_bytes, capacity_bytes = usage.used_bytes - usage.cache_bytes, usage.capacity_bytes
-    if 2 * table_bytes > capacity_bytes:  # it takes most of the node: is there still room for blocks?
+    if 2 * table_bytes > capacity_bytes:  # the table takes most of the node, so check the room left for blocks
         needed_bytes = max(kept_bytes, table_bytes) + max(SWAP_BYTES_MIN, capacity_bytes // _FULL_PARTS)
         return needed_bytes if needed_bytes > capacity_bytes > 0 else 0
-    return kept_bytes if 0 < kept_bytes - capacity_bytes <= 2 * table_bytes else 0  # twice: with its WAL
+    return kept_bytes if 0 < kept_bytes - capacity_bytes <= 2 * table_bytes else 0  # doubled for the WAL
 
 
 def has_more_rows_than(table: Table, limit: int) -> bool:
-    """Tell it without counting where that can be done: each new row takes a number of its writer."""
+    """Tell whether the table has more than `limit` rows. Each new row advances the version vector, which gives an upper
+    bound that usually saves counting.
+    """
     (numbers,) = table.db.execute("SELECT total(seen) FROM writers").fetchone()
     count, numbers_then = table.counted
     if count + numbers - numbers_then <= limit:
@@ -78,9 +88,10 @@ def has_more_rows_than(table: Table, limit: int) -> bool:
 
 
 def admit_blank_deletion(table: Table, now_ms: int) -> bool:
-    """Count one more deletion of a file that is not there, unless `BLANK_DELETIONS_MAX` are kept.
+    """Tell whether a deletion of a nonexistent file may be recorded, and count it if so. The limit is
+    `BLANK_DELETIONS_MAX`.
 
-    Those of other nodes are noticed only by a new count, so each node may add that many.
+    Such deletions on other nodes are noticed only at a recount, so each node may add that many.
     """
     count, counted_ms = table.blank_deletions or (NEVER, -_RECOUNT_MS)
     if count >= limits.BLANK_DELETIONS_MAX and abs(now_ms - counted_ms) >= _RECOUNT_MS:

@@ -1,14 +1,19 @@
-"""Which deleted files and old versions may go, and which must stay. Only reads the table.
+"""Decides which deleted files and old versions may leave the trash early, and enforces the quotas of folders.
 
-1. A row that ends is kept for its path's `keep`.
-2. To make room, trash older than a week may go, but not under a `keep` that a user has set.
-3. Of the versions that a gateway replaced on one UTC day, those between the first and the latest get a day, and may go
-   earlier to make room for the same file. Not under a `keep` that a user has set.
-4. A replaced row is held until a later version has its copies, or the file is deleted. That overrides the rules above.
-5. Making room blanks rows, and never moves the date of the trash.
-6. A quota counts a folder's files, its trash and its names, and makes room only there. It never refuses a deletion.
+This module only reads; `WriteBatch` and files/tree/trash.py act on its answers. The rules are:
 
-Holds and rule 3 are encoded in `until` (rows.py), which all releases merge by taking the minimum.
+1. An ended row is kept for the `keep` setting of its path.
+2. Trash older than a week may be evicted to make room, except under a `keep` that a user has set.
+3. Of the versions that a gateway replaced on one UTC day, those between the first and the latest are *intermediate*.
+   They are kept for one day, and may be evicted earlier to make room for the same file. This does not apply under a
+   `keep` that a user has set.
+4. A replaced row is held until a later version has its replicas, or the file is deleted. This overrides the rules
+   above.
+5. Eviction blanks rows. It never advances the trash date, which is the pool-wide date up to which rows have expired.
+6. A quota counts a folder's files, its trash and its names, and evicts only within that folder. It never refuses a
+   deletion.
+
+encodings.py explains how holds and intermediate versions are stored.
 """
 
 from __future__ import annotations
@@ -28,13 +33,15 @@ from ralnode.namespace.model.rows import DAY_MS, NEVER, STALE_MS, Content, Row, 
 from ralnode.namespace.model.table import Table, within
 
 ENDED: Final = f"r.until < {NEVER} AND r.root != x''"
+"""Selects the trash: the ended `rows r` that still have content."""
 HAS_PRESENT_CONTENT: Final = (
     f"EXISTS (SELECT 1 FROM rows p WHERE p.root = r.root AND p.root != x'' AND p.ended = {NEVER})"
 )
+"""Selects the `rows r` whose content a live row also has."""
 
 
 class Victim(NamedTuple):
-    """A content that may go to make room, and the rows that name it."""
+    """A content that may be evicted to make room, and the rows that refer to it."""
 
     root: Root
     size_bytes: int
@@ -42,7 +49,7 @@ class Victim(NamedTuple):
 
 
 class QuotaUsage(NamedTuple):
-    """What counts against the quota of a folder."""
+    """The bytes that count against the quota of a folder."""
 
     used_bytes: int
     trash_bytes: int
@@ -57,10 +64,14 @@ class Hold(NamedTuple):
     held: Sequence[Row]
     versions: Sequence[Row]
     was_moved: bool
-    """Whether its last version lives on under another name. That version is then held too, until it is confirmed."""
+    """Whether the last version lives on under another name. That version is then held too, until its replicas are
+    confirmed.
+    """
 
     def released_by(self, confirmed: set[Root]) -> list[Row]:
-        """Return the rows of which a later version is among the confirmed contents, or no later version is left."""
+        """Return the held rows that may be released: a later version's content is in `confirmed`, or no later version
+        is left.
+        """
         last = max((row.born for row in self.versions), default=0)
         safe = max((row.born for row in self.versions if row.content.root in confirmed), default=0)
         is_waiting = self.was_moved and safe < last
@@ -68,7 +79,9 @@ class Hold(NamedTuple):
 
 
 def holds(table: Table) -> list[Hold]:
-    """Return all files that have held versions. A mark is held with its row, and is among them once that is released."""
+    """Return a `Hold` for each file with held versions. A hide marker is held with its row, and is listed only once
+    that row is released.
+    """
     by_path: dict[str, list[Row]] = {}
     for row in table.rows(HELD):
         if not ((marked := marked_row(table, row)) and marked.is_held):
@@ -93,7 +106,9 @@ def _hold(table: Table, path: str, held: Sequence[Row]) -> Hold:
 
 
 def overdue(table: Table, now_ms: int) -> list[Row]:
-    """Return the rows whose time is up under a `keep` of less than a day, which the date of the trash cannot tell."""
+    """Return the rows that have outlived a `keep` of less than a day. The trash date moves in whole days, so it cannot
+    expire them in time.
+    """
     policies, found = Policies(table), {}
     for path, settings in policies.within("").items():
         if settings.get("keep_seconds", NEVER) * 1000 < DAY_MS:
@@ -109,7 +124,7 @@ def overdue(table: Table, now_ms: int) -> list[Row]:
 
 
 def would_shorten(table: Table, path: str, keep_seconds: int) -> bool:
-    """Tell whether `overdue` would take trash at or below a path earlier if the path had this `keep`."""
+    """Tell whether giving a path this `keep` would make existing trash at or below it `overdue` earlier."""
     if keep_seconds * 1000 >= DAY_MS or keep_seconds >= Policies(table).at(path).keep_seconds:
         return False
     where, values = within(path)
@@ -117,9 +132,9 @@ def would_shorten(table: Table, path: str, keep_seconds: int) -> bool:
 
 
 def victims(table: Table, now_ms: int, path: str = "", folder: str = "") -> list[Victim]:
-    """Return the contents that may go to make room for a write to `path`, in the order in which they should.
+    """Return the contents that may be evicted to make room for a write to `path`, in the order of eviction.
 
-    With a `folder`, only its rows count. A content is left out if any row that must stay names it too.
+    With a `folder`, only the rows within it count. A content is left out if a row that must stay also refers to it.
     """
     policies, due = Policies(table), {row.id for row in overdue(table, now_ms)}
     stale_ms = table.ages(now_ms).date_before(STALE_MS)
@@ -146,7 +161,7 @@ def victims(table: Table, now_ms: int, path: str = "", folder: str = "") -> list
 
 
 def usage(table: Table, folder: str) -> QuotaUsage:
-    """Return what counts against a folder's quota. Equal contents count once."""
+    """Return the usage that counts against a folder's quota. Equal contents count once."""
     content_bytes, trash_bytes, all_name_bytes = _totals(table, folder)
     charged_bytes = max(0, all_name_bytes - NAME_ALLOWANCE_BYTES)
     return QuotaUsage(content_bytes + charged_bytes, trash_bytes, charged_bytes)
@@ -166,10 +181,11 @@ def _totals(table: Table, folder: str) -> tuple[int, int, int]:
 def room_in_quotas(
     table: Table, policies: Policies, path: str, content: Content, now_ms: int, new_name_bytes: int | None = None
 ) -> list[Row]:
-    """Return the trash that must go for this content to fit every quota over `path`. Raises QuotaError if it cannot.
+    """Return the trash rows to evict so that a content fits every quota above `path`. Raises QuotaError if it cannot
+    fit.
 
-    `new_name_bytes` is the size of the rows that come with it, by default that of one row without facts. Call this with
-    the connection that writes, which keeps an upper bound of each folder's usage, and write the content next.
+    `new_name_bytes` is the size of the new rows, by default that of one row without facts. Call this function with the
+    writing connection, which caches an upper bound of each folder's usage, and write the content next.
     """
     new_name_bytes = name_bytes(path) if new_name_bytes is None else new_name_bytes
     found, bounds, having_content = list[Row](), table.usage_bounds, list[str]()
@@ -191,7 +207,7 @@ def room_in_quotas(
 
 
 class _Charge(NamedTuple):
-    """What a write adds to one folder."""
+    """The bytes that one write adds to one folder."""
 
     path: str
     root: Root
@@ -202,7 +218,9 @@ class _Charge(NamedTuple):
 def _room_in_quota(
     table: Table, charge: _Charge, folder: str, quota_bytes: int, going: set[Root], now_ms: int
 ) -> list[Row]:
-    """Return the trash that must go from one folder, preferring the contents that are `going` for another quota."""
+    """Return the trash rows to evict from one folder, preferring the contents that are already `going` for another
+    quota.
+    """
     content_bytes, trash_bytes, all_name_bytes = _totals(table, folder)
     charged_name_bytes = max(0, all_name_bytes - NAME_ALLOWANCE_BYTES)
     used_bytes = table.usage_bounds[folder] = content_bytes + charged_name_bytes
@@ -223,9 +241,9 @@ def _room_in_quota(
 
 
 class QuotaExcessError(QuotaError):
-    """Holds the figures of a refusal, whose usage includes the rows that its change has written so far.
+    """The figures of a quota refusal. Its usage includes the rows that the refused change had written so far.
 
-    It is only the cause of a plain `QuotaError`, because programs see the name of an error's class.
+    It is raised only as the cause of a plain `QuotaError`, because programs see the name of an error's class.
     """
 
     def __init__(self, path: str, added_bytes: int, folder: str, quota_bytes: int, used: QuotaUsage) -> None:
@@ -274,9 +292,10 @@ def largest_trash(table: Table, limit: int) -> list[Root]:
 
 
 def trash_advice(trash_bytes: int, folder: str = "", *, unfreed_bytes: int = 0) -> str:
-    """Return the sentence for a refusal that says how large the trash is and what empties it; empty without trash.
+    """Return the sentence for a refusal that says how large the trash is and how to empty it, or "" without trash.
 
-    `unfreed_bytes` of it are holes, or blocks that other files have too. They are mentioned if they exceed a tenth.
+    `unfreed_bytes` of the trash would not be freed, being sparse regions or blocks that other files share. They are
+    mentioned if they exceed a tenth.
     """
     command = f"ralnode rm --trash {path_argument(folder)}" if folder else "ralnode rm --trash"
     if trash_bytes and 10 * unfreed_bytes > trash_bytes:

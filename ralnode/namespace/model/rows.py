@@ -1,8 +1,15 @@
-"""Versions of files as rows, and the rules for them. Pure.
+"""The rows of the namespace, and the pure rules for merging and naming them. The rest of the package builds on these
+types.
 
-A row is written once, by one node, under a number of its own; afterwards it can only *end* (replaced, deleted, moved away). Every
-node says up to which number of each writer it has taken in everything. So a row that one side lacks although it has seen its
-number was let go there on purpose, and one whose number it has not seen is news: no common ancestor is needed, and no tombstone.
+The namespace is a CRDT. Each file version is a `Row`, identified by a `Dot`: its writer and a counter. A row's path and
+facts never change; the row can only end (be replaced, deleted or moved away), lose its content and expire. `join`
+merges two copies of a row.
+
+Each node keeps a version vector: for every writer, the number up to which it has seen all changes. If a node lacks a
+row whose dot its vector covers, it dropped that row on purpose. If the vector does not cover the dot, the row is new to
+it. Merging therefore needs neither a common ancestor nor permanent tombstones.
+
+The flags that are encoded in a row's timestamps are explained in encodings.py.
 """
 
 from __future__ import annotations
@@ -22,47 +29,57 @@ from ralnode.namespace.model.encodings import NEVER as NEVER
 from ralnode.namespace.model.encodings import EncodedState
 
 Writer: TypeAlias = bytes
-"""A node, and four bytes that are new whenever it may have forgotten which numbers it has used."""
+"""A node's id followed by four bytes, which are new whenever the node may have forgotten which numbers it has used."""
 WRITER_BYTES: Final = 36
 
 HOUR_MS: Final = 3_600_000
 DAY_MS: Final = 24 * HOUR_MS
 KEEP_MS: Final = 30 * DAY_MS
+"""The default time for which an ended row stays in the trash."""
 STALE_MS: Final = 7 * DAY_MS
-"""What others have deleted longer ago than this, and is still here, goes into the trash from today."""
+"""The age at which trash counts as old. Old trash may be evicted to make room. If a node hears of a deletion this late,
+it gives its own copy of the file a new stay in the trash.
+"""
 AHEAD_MS_MAX: Final = KEEP_MS - STALE_MS
-"""So far the clock of the trash may be ahead of the date: 636bb0d moves it to make room."""
+"""How far the trash date may be ahead of the real date. Release 636bb0d advances it to make room."""
 
 FACTS_BYTES_MAX: Final = 2048
 ORIGIN_BYTES_MAX: Final = 8192
 
 
 class Kind(IntEnum):
+    """The type of thing that a row stores. SQL statements use these numbers literally."""
+
     FILE = 1
     LINK = 2
+    """A symbolic link. Its target is in the row's facts."""
     FOLDER = 3
-    """A folder that may be empty; see folders.py."""
+    """A folder's own row, which lets the folder be empty; see folders.py. Most hidden rows also have this kind."""
     DAG = 4
-    """A folder that came by its CID."""
+    """A folder that was imported by its CID. It is a single row, and its files have no rows of their own."""
 
 
 KINDS: Final = {int(kind): kind for kind in Kind}
 
 
 class Dot(NamedTuple):
+    """The identity of a row or a change: its writer, and the number that this writer gave it."""
+
     writer: Writer
     number: int
 
 
 @dataclass(frozen=True, slots=True)
 class Content:
-    """What a version is made of; for links and folders that somebody made there are no blocks."""
+    """The root and the sizes of a version's DAG. Symbolic links and `Kind.FOLDER` rows have no blocks, and so no
+    root.
+    """
 
     kind: Kind
     root: Root = b""
     size_bytes: int = 0
     dag_bytes: int = 0
-    """Of all its blocks, repeats counted: what IPFS folders say of it."""
+    """The size of all blocks, counting repeated blocks each time. IPFS folders record this size in their links."""
     leaf_count: int = 0
     leaf_bytes: int = 0
     interior_count: int = 0
@@ -70,7 +87,7 @@ class Content:
 
 
 def clamp_time(unix_ms: int) -> int:
-    """The nearest time in the years 1 to 9999: programs are told dates, and there are no others."""
+    """Return the nearest time within the years 1 to 9999, which is the range that clients can be given as a date."""
     return min(max(unix_ms, -62_135_596_800_000), 253_402_300_799_000)
 
 
@@ -85,12 +102,12 @@ def encode_facts(facts: Facts, *, is_folder: bool = False) -> bytes:
     data = dagcbor.encode(values)
     if len(data) > FACTS_BYTES_MAX:
         raise ValueError(f"what is said about the file has more than {FACTS_BYTES_MAX} bytes")
-    _facts_of(values)  # what is written here must be good everywhere
+    _facts_of(values)  # fail here if peers would reject these facts
     return data
 
 
 def decode_facts(data: bytes) -> Facts:
-    """Raises ValueError."""
+    """Decode the facts that are stored in a row. Raises ValueError if they are malformed."""
     return _facts_of(fields.array(dagcbor.decode(data), "the facts", 1)) if data else NO_FACTS
 
 
@@ -122,29 +139,37 @@ def _plain(value: Any, what: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Row(EncodedState):
-    """One version of one file."""
+    """One version of one path."""
 
     id: Dot
     path: str
     content: Content
     facts: bytes
     born: int
-    """Milliseconds, and later than everything that the writer had seen."""
+    """The creation time in Unix milliseconds. It is later than every change that the writer had seen."""
     ended: int = NEVER
+    """The time at which the version was replaced, moved or deleted, or NEVER while the row is live."""
     until: int = NEVER
-    """Until when it is kept after its end, by the clock of the trash; written by whoever ends it."""
+    """The trash date at which the ended row expires, set by the node that ends it. It also encodes flags; see
+    encodings.py.
+    """
     is_conflict_copy: bool = False
-    """It stood beside another file of this name when that was deleted: it never takes the plain name again. On a
-    blank row: it went to make room, so its blocks become cache instead of being deleted."""
+    """The `beside` column. It is set on a conflict copy when the file that had the plain name is deleted, so that the
+    copy never takes that name. On a blank row it means `was_evicted` instead.
+    """
 
     @property
     def sameness(self) -> tuple[int, bytes, bytes]:
-        """Equal where two versions of a path count as one."""
+        """Return a key that is equal for concurrent versions of a path that count as the same file."""
         return self.content.kind, self.content.root, self.facts if self.content.kind is Kind.LINK else b""
 
 
 def join(one: Row, other: Row) -> Row:
-    """The earlier end counts: with the later one the result would hang on whether merging or expiring came first."""
+    """Merge two copies of one row. The result does not depend on their order.
+
+    The earlier end wins; with the later one, the result would depend on whether a node merged or expired first. Blank
+    content wins over full content, so an erased file stays erased.
+    """
     return Row(
         one.id,
         one.path,
@@ -158,7 +183,7 @@ def join(one: Row, other: Row) -> Row:
 
 
 def check_options(copies: Any, priority: Any, origin: Any) -> tuple[int, int, str]:
-    """Of an entry, whoever writes them. Raises ValueError."""
+    """Validate and return the options of a top-level name, from a user or a peer. Raises ValueError."""
     return (
         fields.integer(copies, "the number of copies", COPIES_MAX, 1),
         fields.integer(priority, "the priority", PRIORITY_MAX, -PRIORITY_MAX),
@@ -170,17 +195,18 @@ def check_options(copies: Any, priority: Any, origin: Any) -> tuple[int, int, st
 
 
 def split(path: str) -> tuple[str, str]:
-    """(the folder that it is in, its name there)."""
+    """Split a path into its parent folder and its last name."""
     folder, _, name = path.rpartition("/")
     return folder, name
 
 
 def joined(folder: str, name: str) -> str:
+    """Return the path of a name in a folder. The folder "" is the top of the pool."""
     return f"{folder}/{name}" if folder else name
 
 
 def entry_of(path: str) -> str:
-    """The name at the top of the pool that it belongs to."""
+    """Return the first component of a path. The code calls such a top-level name an entry."""
     return path.partition("/")[0]
 
 
@@ -190,19 +216,22 @@ def is_within(path: str, folder: str) -> bool:
 
 
 def folders_above(path: str) -> list[str]:
+    """Return the paths of all ancestors of a path, from the top down."""
     return [path[:cut] for cut, char in enumerate(path) if char == "/"]
 
 
-# --- what people see --------------------------------------------------------------------------------------------------
+# --- display names ----------------------------------------------------------------------------------------------------
 
 
 def shown(
     rows: Iterable[Row], *, is_folder: bool, machine_of: Callable[[Writer], str], is_taken: Callable[[str], bool]
 ) -> dict[str, list[Row]]:
-    """The rows of one path that are there at one time, by the names under which people see them; several where nodes wrote the same.
+    """Assign display names to the rows that are live at one path at the same time, and return the rows by name.
 
-    Of different contents the newest has the name, a folder before all; the others stand beside it. `is_folder`: something is below
-    this path."""
+    Rows with equal content share a name. A folder gets the plain name, or else the newest content does; the others
+    become conflict copies. `is_folder` says that other rows exist below the path, and `is_taken` tells whether a name
+    is in use in the same folder.
+    """
     groups: dict[tuple[object, bool], list[Row]] = {}
     for row in sorted(rows, key=lambda row: (row.born, row.id), reverse=True):
         groups.setdefault((row.sameness, row.is_conflict_copy), []).append(row)
@@ -225,20 +254,20 @@ def shown(
 
 
 def _conflict_copy_name(row: Row, machine: str, count: int) -> str:
-    """`plan (from attic, 2026-12-17 20.15).odt`, by universal time, since all machines must say the same."""
+    """Return a name such as `plan (from attic, 2026-12-17 20.15).odt`. The time is UTC, so that all nodes agree."""
     when = datetime.fromtimestamp(min(row.born, 1 << 47) / 1000, UTC).strftime("%Y-%m-%d %H.%M")
     return with_remark(split(row.path)[1], f"from {machine}, {when}{f' {count}' if count > 1 else ''}")
 
 
-# --- what the others are told -----------------------------------------------------------------------------------------
+# --- run-length encoding of row numbers -------------------------------------------------------------------------------
 
 
 class Runs:
-    """Numbers that a node still has of one writer, as (first, count) of those that follow each other."""
+    """The run-length encoding of a writer's row numbers: a flat list of (first, count) pairs."""
 
     @staticmethod
     def pack(numbers: Iterable[int]) -> list[int]:
-        """`numbers` ascending."""
+        """Encode numbers, which must be in ascending order."""
         found: list[int] = []
         following = -1
         for number in numbers:
@@ -251,9 +280,10 @@ class Runs:
 
     @staticmethod
     def unpack(packed: Sequence[int]) -> list[tuple[int, int]]:
-        """As (first, last)."""
+        """Decode a packed list into inclusive (first, last) ranges."""
         return [(first, first + count - 1) for first, count in zip(packed[::2], packed[1::2], strict=True)]
 
 
 def node_of(writer: Writer) -> NodeId:
+    """Return the id of the node to which a writer belongs."""
     return writer[:32]

@@ -1,4 +1,17 @@
-"""The tables and indexes of `names.db`, as every release of data format 2 has them. namespace/integrity/checksums.py adds its own."""
+"""The tables and indexes of `names.db`, which are the same in every release of data format 2.
+
+- `rows` holds the file versions, keyed by dot. `shown` is a live row's display name; encodings.py explains `until` and
+  `beside`.
+- `writers` holds the version vector. `seen` is the number up to which all of a writer's changes are here, and `gone` is
+  its latest change whose rows have been dropped.
+- `changes` records which dot ended or altered which row, so that deltas can include those rows.
+- `entries` holds each top-level name's default options, with the time (`said`) and dot of their last change, and totals
+  that the triggers maintain.
+- `meta` holds single values, such as `clock`, the time of the latest change, and `expired`, the trash date.
+- `folders` and `folder_blocks` are local; see service/folder_dags.py.
+
+integrity/checksums.py adds two tables. The text of the statements is compared at each start, so it must not change.
+"""
 
 from __future__ import annotations
 

@@ -1,10 +1,13 @@
-"""Links that share one file or folder, as hidden rows: every node knows them, and a revocation reaches all of them.
+"""Stores the links that share one file or folder, and decides what each link may open. files/tree/shared_links.py
+serves them.
 
-They have a folder of their own, so no release takes one for a key; 636bb0d relays them unread. No secret is here.
+Each link is a hidden row, so links and revocations replicate. The rows have their own folder, so no release mistakes
+one for an access key, and release 636bb0d relays them unread. They contain no secret.
 
-A path does not tell a changed file from another that took its name. So a link opens only what was there when it was made:
-of a file that content, of a folder the rows that were known by then. Changing or moving a file gives it a later row.
-A node's rows become known in the order of their births, so one time for each node tells which these are.
+A path cannot distinguish a changed file from another file that took its name. A link therefore opens only what existed
+when it was made: for a file, that content; for a folder, the rows that were known by then. Changing or moving a file
+gives it a later row. Each node's rows arrive in the order of their births, so one time per node identifies the rows
+that were known.
 """
 
 from __future__ import annotations
@@ -22,24 +25,26 @@ from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 
 LINKS_MAX: Final = 1000
-"""They are listed as a whole."""
+"""The most links that a pool may have. They are always listed together."""
 ID_CHARS: Final = 12
 _SHOWN_BELOW: Final = f"FROM rows r WHERE r.shown IS NOT NULL AND {SUBTREE}"
 
 
 @dataclass(frozen=True, slots=True)
 class SharedLink:
+    """One link, as stored in the facts of its row."""
+
     digest: str
-    """Of its secret, in hex."""
+    """The hash of the link's secret, in hex."""
     pool: str
-    """Stands for the pool's secret under which it was made."""
+    """A value derived from the pool's secret at the time. The link is valid only while that secret is."""
     path: str
     created_unix_ms: int
     expires_unix_ms: int
     content: str = ""
-    """See `LinkTarget.content`."""
+    """The `LinkTarget.content` of the path when the link was made."""
     latest_ms: Mapping[str, int] = field(default_factory=dict)
-    """By node: when its newest row that the link opens was born."""
+    """For each node, the birth time of its newest row that the link opens."""
 
     @property
     def id(self) -> str:
@@ -48,14 +53,16 @@ class SharedLink:
 
 @dataclass(frozen=True, slots=True)
 class LinkTarget:
-    """The entry at a path; or the folder above it that came by its CID, and the `rest` of the path."""
+    """The entry at a path. If the path leads into an imported folder, `entry` is that folder and `rest` is the path
+    within it.
+    """
 
     entry: DirEntry
     rest: str = ""
 
     @property
     def content(self) -> str:
-        """Return what identifies immutable content. It is empty for a folder of rows."""
+        """Return a string that identifies the target's immutable content, or "" for an ordinary folder."""
         root = self.entry.row.content.root if self.entry.row else b""
         return f"{root.hex()} {len(self.rest)}" if root else ""
 
@@ -72,7 +79,9 @@ def link_with_id(txn: ReadTransaction, link_id: str) -> SharedLink | None:
 
 
 def _link_of(row: Row) -> SharedLink | None:
-    """A row that was written again, as by undeleting it, is no link: it names another birth than its own."""
+    """Decode a link's row, or return None if it is invalid. The facts repeat the row's birth time, so a row that was
+    written again, as by an undelete, does not revive a link.
+    """
     meta = decode_facts(row.facts).meta
     with suppress(KeyError, ValueError):
         latest_ms = {node: int(born) for node, born in (each.split(":") for each in meta["latest_ms"].split())}
@@ -86,7 +95,9 @@ def _link_of(row: Row) -> SharedLink | None:
 
 
 def add_link(batch: WriteBatch, asked: SharedLink) -> SharedLink:
-    """Bind a link to what is at its path now, and drop those that have ended. Raises NotFoundError, RefusedError."""
+    """Store a link, bound to what is at its path now, and delete the expired links. Raises NotFoundError and
+    RefusedError.
+    """
     txn = ReadTransaction(batch.table)
     found = _find(txn, asked.path)
     if found is None:
@@ -116,12 +127,14 @@ def _latest_births(txn: ReadTransaction, entry: DirEntry) -> dict[str, int]:
 
 
 def _node_of(row: Row) -> str:
-    """Four bytes tell the nodes of a pool apart, and leave room for dozens in a row's facts."""
+    """Return a short id of a row's node. Four bytes distinguish a pool's nodes, and let dozens fit into a row's
+    facts.
+    """
     return row.id.writer[:4].hex()
 
 
 def _facts_of(link: SharedLink, born: int) -> bytes:
-    """Raises RefusedError."""
+    """Encode a link as facts. Raises RefusedError if it lists too many nodes to fit."""
     latest = " ".join(f"{node}:{born_ms}" for node, born_ms in link.latest_ms.items())
     meta = {name: str(value) for name, value in asdict(link).items()} | {"latest_ms": latest, "born": str(born)}
     try:
@@ -133,7 +146,7 @@ def _facts_of(link: SharedLink, born: int) -> bytes:
 
 
 def remove_link(batch: WriteBatch, link_id: str) -> SharedLink:
-    """Raises NotFoundError."""
+    """Revoke a link and return it. Raises NotFoundError if no link has this id."""
     link = link_with_id(ReadTransaction(batch.table), link_id)
     if link is None:
         raise NotFoundError("there is no such link; see: ralnode link list")
@@ -142,11 +155,14 @@ def remove_link(batch: WriteBatch, link_id: str) -> SharedLink:
 
 
 def is_live(link: SharedLink, pool: str, now_ms: int) -> bool:
+    """Tell whether a link belongs to the pool's current secret and has not expired."""
     return link.pool == pool and now_ms < link.expires_unix_ms
 
 
 def find_through(txn: ReadTransaction, link: SharedLink, rest: str = "") -> LinkTarget | None:
-    """Return what a link opens at the checked path `rest` below it, if anything."""
+    """Return the target that a link opens at the relative path `rest`, or None. The caller must have validated
+    `rest`.
+    """
     top = _find(txn, link.path)
     if top is None or top.content != link.content:
         return None
@@ -168,7 +184,9 @@ def is_shared(txn: ReadTransaction, link: SharedLink, entry: DirEntry) -> bool:
 
 
 def is_shared_row(link: SharedLink, row: Row) -> bool:
-    """A symbolic link is never shared: even its target may tell of other folders."""
+    """Tell whether a row existed when the link was made. Symbolic links are never shared, since their targets may
+    reveal other folders.
+    """
     return row.born <= link.latest_ms.get(_node_of(row), -1) and row.content.kind is not Kind.LINK
 
 

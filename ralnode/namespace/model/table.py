@@ -1,4 +1,8 @@
-"""`names.db`: the rows on disk, and how they are found. What may be done to them is in namespace/write/batch.py and namespace/sync/merge.py."""
+"""`Table` is one SQLite connection to `names.db`, with the basic lookups of rows, writers and `meta` values.
+
+Every `Row` is verified against its checksum as it is read. schema.py describes the tables. Rows are changed by
+write/batch.py and sync/merge.py, within the transactions of `NamespaceStore`.
+"""
 
 from __future__ import annotations
 
@@ -28,17 +32,18 @@ from ralnode.namespace.model.schema import SCHEMA as SCHEMA
 FILE: Final = "names.db"
 MEMORY: Final = ":memory:"
 WAL_BYTES_KEPT: Final = 4200 * 1024
-"""A little more than SQLite fills before a checkpoint."""
+"""The size to which the WAL is trimmed: a little more than SQLite fills before a checkpoint."""
 COLUMNS: Final = (
     "r.writer, r.number, r.parent, r.name, r.kind, r.root, r.size, r.dag, r.leaves, r.leaf_bytes, r.interiors, r.interior_bytes, "
     f"r.facts, r.born, r.ended, r.until, r.beside, {STORED}"
 )
-"""Of `rows r`, as `Table.row` takes them."""
+"""The columns of `rows r` and its stored checksum, in the order that `Table.row` expects."""
 BELOW: Final = "(r.parent = :path OR (r.parent > :path || '/' AND r.parent < :path || '0'))"
-"""Rows below a folder; "0" comes after "/"."""
+"""Selects the rows below the folder `:path`. The range ends at "0" because that character follows "/"."""
 EVERYWHERE: Final = "(:path = :path)"
+"""A condition that is always true. It replaces `BELOW` for the whole pool, and takes the same parameter."""
 SUBTREE: Final = f"r.parent >= :path AND r.parent < :path || '0' AND {BELOW}"
-"""`BELOW` as one range of an index, so that rows come in its order."""
+"""`BELOW` as a single index range, so that rows come in index order."""
 _SCRATCH: Final = (
     "changed(writer INTEGER, number INTEGER, PRIMARY KEY(writer, number)) WITHOUT ROWID",
     "chosen(writer INTEGER, number INTEGER, root BLOB, born INTEGER, step INTEGER, PRIMARY KEY(writer, number)) WITHOUT ROWID",
@@ -68,7 +73,7 @@ def within(path: str) -> tuple[str, dict[str, str]]:
 
 
 class Table:
-    """One connection. Only one thread at a time uses it; a second one may read beside a first that writes."""
+    """One connection to `names.db`, used by one thread at a time. Other connections may read while one writes."""
 
     def __init__(
         self,
@@ -78,14 +83,14 @@ class Table:
         defers_check: bool = False,
         report: Callable[[str], None] = lambda _line: None,
     ) -> None:
-        """Unless `is_reader`, check the whole file and upgrade it; `report` hears of that.
+        """Open the database. Unless `is_reader`, also check the whole file and migrate it, passing progress lines to
+        `report`.
 
-        With `defers_check` the rows are left to the caller, if the checksums are current: see `is_checked`.
-
-        Raises LocalError: the file cannot be opened, or is of a newer version; DamagedError.
+        With `defers_check` and current checksums, checking the rows is left to the caller; see `is_checked`. Raises
+        DamagedError, and LocalError if the file cannot be opened or is of a newer version.
         """
         self.is_checked = True
-        """False until `check_all` has passed. Meanwhile the table must send no news and free no block."""
+        """False until `check_all` has passed. Until then the node must send no delta and free no block."""
         self.ages: Callable[[int], Ages] = Ages
         """Maps the present date to an `Ages`. The default trusts that date; a node installs `ClockGuard.ages` instead."""
         self.folder = Path(place).parent
@@ -114,13 +119,15 @@ class Table:
         self._writers: dict[Writer, int] = {}
         self._writer_of: dict[int, Writer] = {}
         self.policy_cache: tuple[int, dict[str, dict[str, dict[str, int]]]] = (-1, {})
-        """For policy.py: a revision, and its settings by top-level name and path."""
+        """The cache of policy.py: a revision, and that revision's settings by top-level name and path."""
         self.usage_bounds: dict[str, int] = {}
-        """For folders with a quota: what they use at most, so that few writes have to add up their rows."""
+        """An upper bound of the usage of each folder with a quota, so that few writes have to sum up its rows."""
         self.counted: tuple[int, float] = (0, 0)
-        """For quota.py: the rows when they were last counted, and the sum of `seen` then."""
+        """The cache of quota.py: the last count of rows, and the sum of the version vector at that time."""
         self.blank_deletions: tuple[int, int] | None = None
-        """For quota.py: their last count plus those admitted since, and the time of that count."""
+        """The cache of quota.py: the last count of blank deletions plus those admitted since, and the time of that
+        count.
+        """
 
     def _prepare(self, path: Path, report: Callable[[str], None], *, defers_check: bool) -> None:
         self.db.execute("PRAGMA journal_mode = WAL")
@@ -151,8 +158,8 @@ class Table:
         return int(self.db.execute("PRAGMA page_count").fetchone()[0]) * self._page_bytes
 
     def trim_wal(self) -> None:
-        """After a commit, give back the space that a large change took. If somebody is reading, the next call does it."""
-        with suppress(OSError, sqlite3.Error):  # the change stands, and a failing disk is reported by the next
+        """Truncate the WAL after a large commit. If a reader prevents that, a later call does it."""
+        with suppress(OSError, sqlite3.Error):  # the commit stands, and the next one reports a failing disk
             if self._wal is not None and self._wal.stat().st_size > WAL_BYTES_KEPT:
                 (waiting_ms,) = self.db.execute("PRAGMA busy_timeout").fetchone()
                 self.db.execute("PRAGMA busy_timeout = 0")
@@ -164,11 +171,12 @@ class Table:
     # --- small values -----------------------------------------------------------------------------------------------
 
     def value(self, key: str, otherwise: Any = 0) -> Any:
+        """Return a value from the `meta` table, or `otherwise` if it was never set."""
         found = self.db.execute("SELECT value FROM meta WHERE key = ?", (key,)).fetchone()
         return found[0] if found else otherwise
 
     def values(self, *keys: str) -> tuple[int, ...]:
-        """Numbers, in one query; 0 for those that were never set."""
+        """Return several integers from the `meta` table in one query, with 0 for those that were never set."""
         query = "SELECT " + ", ".join(["coalesce((SELECT value FROM meta WHERE key = ?), 0)"] * len(keys))
         return tuple(self.db.execute(query, keys).fetchone())
 
@@ -180,7 +188,7 @@ class Table:
     # --- writers ----------------------------------------------------------------------------------------------------
 
     def number_of(self, writer: Writer, machine: str = "") -> int:
-        """The short number that stands for a writer in this file; made when it is new."""
+        """Return the local integer id of a writer in this file, registering the writer if it is new."""
         if writer not in self._writers:
             self.db.execute("INSERT OR IGNORE INTO writers VALUES(NULL, ?, ?, 0, 0)", (writer, machine))
             (number,) = self.db.execute("SELECT id FROM writers WHERE writer = ?", (writer,)).fetchone()
@@ -196,6 +204,7 @@ class Table:
         self._writer_of.clear()
 
     def writer_of(self, number: int) -> Writer:
+        """Return the writer with this local id. Raises DamagedError if there is none."""
         if number not in self._writer_of:
             found = self.db.execute("SELECT writer FROM writers WHERE id = ?", (number,)).fetchone()
             if found is None:
@@ -204,17 +213,18 @@ class Table:
         return self._writer_of[number]
 
     def machine_of(self, writer: Writer) -> str:
+        """Return the name of a writer's machine, or "" if it is unknown."""
         found = self.db.execute("SELECT machine FROM writers WHERE writer = ?", (writer,)).fetchone()
         return found[0] if found else ""
 
     def version_vector(self) -> dict[Writer, int]:
-        """For every writer the number up to which all is here."""
+        """Return, for each writer, the number up to which this table has seen all changes."""
         return dict(self.db.execute("SELECT writer, seen FROM writers WHERE seen > 0"))
 
     # --- rows -------------------------------------------------------------------------------------------------------
 
     def row(self, found: Sequence[Any]) -> Row:
-        """From COLUMNS. Raises DamagedError."""
+        """Build a `Row` from the values of `COLUMNS`. Raises DamagedError if they do not match their checksum."""
         self.check_row(found)
         row_id, content = Dot(self.writer_of(found[0]), found[1]), Content(KINDS[found[4]], *found[5:12])
         return Row(row_id, joined(found[2], found[3]), content, *found[12:16], bool(found[16]))  # type: ignore[call-arg]
@@ -225,7 +235,7 @@ class Table:
             raise DamagedError("a row does not match its checksum")
 
     def rows(self, where: str, **values: Any) -> Iterator[Row]:
-        """`where`: a condition on `rows r`, with what may follow it."""
+        """Yield the rows that meet `where`, an SQL condition on `rows r` that may end with ORDER BY or LIMIT."""
         for found in self.db.execute(f"SELECT {COLUMNS} FROM rows r WHERE {where}", values):
             yield self.row(found)
 
@@ -234,22 +244,22 @@ class Table:
         return next(self.rows(where, writer=self.number_of(row.writer), number=row.number), None)
 
     def by_numbers(self, writer: Writer, numbers: Sequence[int]) -> Iterator[Row]:
-        """Yield those rows of a writer that are there; at most 500 numbers."""
+        """Return the existing rows of a writer among these numbers. Pass at most 500 numbers."""
         query = f"SELECT {COLUMNS} FROM rows r WHERE r.writer = ? AND r.number IN ({','.join('?' * len(numbers))})"
         return map(self.row, self.db.execute(query, (self.number_of(writer), *numbers)).fetchall())
 
     def live_at(self, path: str) -> list[Row]:
-        """Rows of this very path that have not ended, whatever name they are shown under."""
+        """Return the live rows of exactly this path, whatever names they are shown under."""
         parent, name = split(path)
         where = "r.parent = :parent AND r.name = :name AND r.ended = :never"
         return list(self.rows(where, parent=parent, name=name, never=NEVER))
 
     def ever_at(self, path: str) -> list[Row]:
-        """Return the rows of this very path, ended ones too."""
+        """Return the rows of exactly this path, including ended rows."""
         return [self.row(found) for found in self.db.execute(_EVER_AT, split(path))]
 
     def live_count(self, path: str) -> int:
-        """How many `live_at` finds."""
+        """Return the number of live rows of exactly this path."""
         query = "SELECT count(*) FROM rows WHERE parent = ? AND name = ? AND ended = ?"
         return int(self.db.execute(query, (*split(path), NEVER)).fetchone()[0])
 
@@ -259,12 +269,12 @@ class Table:
         return self.db.execute(_ANY_USE, {"parent": parent, "name": name, "path": path}).fetchone() is None
 
     def shown_at(self, path: str) -> Row | None:
-        """What people see under this name, if it is no folder that only has things in it."""
+        """Return the row that is shown at a path, or None. A folder that contains something may have no row."""
         found = self.db.execute(_SHOWN_AT, split(path)).fetchone()
         return self.row(found) if found else None
 
     def shown_path(self, row: Row) -> str:
-        """Return the path under which people see a live row: not its own if it stands beside another."""
+        """Return the path under which a live row is shown. For a conflict copy it differs from `row.path`."""
         parent, name = split(row.path)
         query = f"SELECT r.shown, {COLUMNS} FROM rows r WHERE r.parent = ? AND r.name = ? AND r.shown IS NOT NULL"
         shown = [(each, self.row(columns)) for each, *columns in self.db.execute(query, (parent, name))]
@@ -276,12 +286,12 @@ class Table:
         return joined(parent, next(twins, name))
 
     def kind_at(self, path: str) -> Kind | None:
-        """Of what `shown_at` finds."""
+        """Return the kind of the row that is shown at a path, or None if there is no such row."""
         found = self.db.execute("SELECT kind FROM rows WHERE parent = ? AND shown = ?", split(path)).fetchone()
         return Kind(found[0]) if found else None
 
     def has_below(self, path: str) -> bool:
-        """Whether something is shown below it."""
+        """Tell whether any row is shown below a path."""
         if not path:
             return self.db.execute("SELECT 1 FROM rows WHERE shown IS NOT NULL LIMIT 1").fetchone() is not None
         return self.db.execute(_ANY_BELOW, {"path": path}).fetchone() is not None
@@ -291,7 +301,7 @@ class Table:
         return self.kind_at(path) is not None or self.has_below(path)
 
     def entry(self, name: str) -> int:
-        """The number of an entry; made when it is new."""
+        """Return the id of a top-level name in the `entries` table, inserting the name if it is new."""
         found = self.db.execute("SELECT id FROM entries WHERE name = ?", (name,)).fetchone()
         if found is None:
             return int(self.db.execute("INSERT INTO entries(name) VALUES(?)", (name,)).lastrowid or 0)

@@ -1,8 +1,8 @@
-"""`TrashExpiry` decides what the passing of time changes in the table of names. Pure.
+"""`TrashExpiry` decides which changes the passing of time calls for in the namespace. It does no IO itself.
 
-The date of the trash is shared by all nodes and never goes back, so it only moves to a date that has certainly passed.
-A machine without peers cannot get its gaps closed (engine/cluster/trusted_time.py). It lets rows go by running time instead, and
-leaves the shared date alone.
+The trash date is the date up to which ended rows have expired. All nodes share it and it never goes back, so it
+advances only to a day that has certainly passed. A machine without peers cannot get its clock gaps confirmed
+(engine/cluster/trusted_time.py). It expires rows by running time instead, and leaves the shared date alone.
 """
 
 from __future__ import annotations
@@ -26,18 +26,25 @@ _AGEING_SECONDS: Final = 3600.0
 
 
 class TrashExpiry:
-    """One for each run of a node. The caller carries out what is `due` in order, and then reports it as `done`."""
+    """The expiry schedule of one run of a node. The caller runs the tasks from `due` in order, and then calls
+    `done`.
+    """
 
     def __init__(self) -> None:
         self._age_at = float("-inf")
         self._redated: tuple[int, int] | None = None
-        """The table's dates after the last re-dating, which may have had to leave rows in the future."""
+        """The table's latest date and trash date after the last re-dating, which may have had to leave rows in the
+        future.
+        """
         self._renewed: Gap | None = None
         self._is_redating = False
         self._waiting_since: float | None = None
-        """Monotonic seconds since which the wait for a lost table has not been counted down."""
+        """The monotonic time, in seconds, at which the wait for a lost table was last counted down."""
 
     def due(self, files: ContentSet, dates: TrustedDates, now: Instant) -> list[ExpiryTask]:
+        """Return the tasks that are due: renewing misdated trash, re-dating future rows, expiring trash, and counting
+        down the wait for a lost table.
+        """
         tasks: list[ExpiryTask] = []
         if dates.misdated != self._renewed:
             tasks.append(partial(NamespaceStore.renew_trash, now_ms=now.unix_ms))
@@ -69,6 +76,7 @@ class TrashExpiry:
         return tasks
 
     def done(self, files: ContentSet, dates: TrustedDates) -> None:
+        """Record that the tasks from the last call of `due` have run."""
         self._renewed = dates.misdated
         if self._is_redating:
             self._redated = (files.latest_ms, files.expired_ms)

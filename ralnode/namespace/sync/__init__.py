@@ -1,1 +1,1 @@
-"""Computes the delta that a peer lacks, and merges the deltas that peers send."""
+"""Computes the delta that a peer lacks, and merges the deltas that peers send. service/peer_sync.py transports them."""

@@ -1,4 +1,8 @@
-"""`DeltaSpool`: news on their way between two tables, in a file without a name, so that not even a kill leaves it behind."""
+"""`DeltaSpool` buffers a delta that is being sent or received, so that a large delta need not fit into memory.
+
+It uses an unnamed temporary file, which not even a killed process leaves behind. service/peer_sync.py keeps one spool
+per transfer.
+"""
 
 from __future__ import annotations
 
@@ -12,13 +16,15 @@ from ralnode.api import LocalError, StorageFullError, UnavailableError
 from ralnode.api.limits import MIB
 
 _BUFFER_BYTES: Final = MIB
-"""Smaller news never touch the disk."""
+"""The size up to which a delta stays in memory and never touches the disk."""
 _UNWRITTEN_BYTES_MAX: Final = 256 * MIB
-"""Kept in memory if the disk refuses: a full machine must still be able to tell a new one its names."""
+"""The most bytes kept in memory if the disk refuses them. A full node must still be able to send its namespace to a new
+one.
+"""
 
 
 class DeltaSpool:
-    """Bytes that are appended, and read by slices. Everything but `len` may block, and any thread may call it."""
+    """An append-only byte buffer that is read by slices. It is thread-safe, and every method but `len` may block."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -33,7 +39,9 @@ class DeltaSpool:
         return self._size_bytes
 
     def append(self, data: bytes) -> None:
-        """Raises StorageFullError, and UnavailableError once it is closed."""
+        """Append bytes. Raises StorageFullError if neither disk nor memory takes them, and UnavailableError after
+        `close`.
+        """
         with self._lock:
             self._check_open()
             self._buffer += data
@@ -56,7 +64,7 @@ class DeltaSpool:
             del self._buffer[:count]
 
     def __getitem__(self, span: slice) -> bytes:
-        """Raises LocalError, and UnavailableError once it is closed."""
+        """Return a range of the bytes. Raises LocalError if the read fails, and UnavailableError after `close`."""
         with self._lock:
             self._check_open()
             start, end, _ = span.indices(self._size_bytes)
@@ -70,7 +78,7 @@ class DeltaSpool:
                 raise LocalError(f"cannot read the list of files back from {self._folder}: {error.strerror}") from error
 
     def close(self) -> None:
-        """Free the space. Whoever still fills or reads it gets an error, and so stops."""
+        """Free the space. A thread that still fills or reads the spool gets an error, which stops it."""
         with self._lock:
             self._is_closed = True
             self._buffer = bytearray()

@@ -1,7 +1,12 @@
-"""What nodes tell each other of the table, and how it is taken in.
+"""Encodes, validates and merges deltas. This is the replication step of the namespace CRDT; `NamespaceStore` calls it.
 
-`frames_for` is everything that another node lacks, from one snapshot, and `merge` takes it in as one transaction: so whoever knows a change
-knows all that its writer had seen. The result is the same in every order and however often it is done.
+`frames_for` reads, from one snapshot, every row that was created or changed beyond a peer's version vector. `merge`
+applies such a delta in one transaction, so a node that has a change also has everything that its writer had seen. A row
+with an unseen dot is inserted, a row that both sides have is joined, and a row that one side has seen but dropped stays
+dropped. The result is the same in any order and for any number of repeats.
+
+A delta is a sequence of CBOR frames, each preceded by its length: a head (see `Delta`), then portions of rows. Rows
+refer to writers by their index in the head, which the code calls a place.
 """
 
 from __future__ import annotations
@@ -57,12 +62,12 @@ from ralnode.namespace.write.batch import WriteBatch
 T = TypeVar("T")
 VERSION: Final = 1
 _PORTION: Final = 500
-"""Rows that are encoded, and read, at once."""
+"""The number of rows that are encoded or decoded together, in one frame."""
 _ELEMENTS_MAX: Final = 4_000_000
-"""In one portion, or in the head, which says of each writer which rows are left."""
+"""The most CBOR elements in one frame. The head may be large, since it can list every writer's remaining rows."""
 _USUAL_PORTION_BYTES: Final = 256 * KIB
 _FRAME_BYTES_MAX: Final = 256 * MIB
-"""Of a portion or the head, which are read whole: as much as 636bb0d takes of all together."""
+"""The largest frame, which is read into memory whole. It equals the limit of release 636bb0d for an entire delta."""
 _WITH_CHANGES: Final = f"SELECT {COLUMNS}, (SELECT group_concat(writer || ' ' || number, ' ') FROM changes WHERE row_writer = r.writer AND row_number = r.number) "
 _BORN: Final = f"{_WITH_CHANGES} FROM rows r WHERE r.writer = ? AND r.number > ?"
 _SINCE: Final = "FROM changes c CROSS JOIN rows r ON r.writer = c.row_writer AND r.number = c.row_number WHERE c.writer = ? AND c.number > ?"
@@ -80,20 +85,22 @@ _JOIN: Final = (
     "WHERE rows.writer = +j.writer AND rows.number = +j.number AND j.is_erased = ?"
 )
 _PLAIN_FACTS: Final = re.compile(rb"\x81\x1b\0\0[^\0].{5}", re.DOTALL)
-"""Only a time of change, as most files have."""
+"""Matches facts that hold only a modification time, as those of most files do. They need no decoding to be
+validated.
+"""
 _ROOT_BYTES_MAX: Final = 128
 _CHANGES_MAX: Final = 10_000
 
 
 def delta_for(table: Table, seen: Mapping[Writer, int]) -> bytes:
-    """Return all of `frames_for` in one piece."""
+    """Return the frames of `frames_for` as one byte string."""
     return b"".join(frames_for(table, seen))
 
 
 def frames_for(table: Table, seen: Mapping[Writer, int]) -> Iterator[bytes]:
-    """Yield all that a node lacks which has seen this much: a head, then the rows in portions.
+    """Yield the frames of the delta for a peer with the version vector `seen`.
 
-    All of it is compared with its checksums. Raises DamagedError, and sqlite3.Error.
+    Every record is verified against its checksum first. Raises DamagedError and sqlite3.Error.
     """
     db = table.db
     for part in (META, WRITERS):
@@ -107,7 +114,7 @@ def frames_for(table: Table, seen: Mapping[Writer, int]) -> Iterator[bytes]:
         times = [time for query in (_LATEST_BORN, _LATEST_CHANGED) for time in db.execute(query, each).fetchone()]
         latest = max(latest, *(time for time in times if type(time) is int))  # a damaged row is refused below
         entries += [[*entry[:5], places[entry[5]], entry[6]] for entry in db.execute(_OPTIONS, each)]
-    # A row that went here after an end which the other has not heard of: only what is left can tell that.
+    # If rows have expired here whose end the peer has not seen, only the list of remaining rows can tell it so.
     held = None
     if seen and any(gone > since[number] for number, _, _, _, gone in writers):
         held = numbers_held(db, places)
@@ -124,6 +131,9 @@ def _rows_since(
     since: Mapping[int, int],
     encode_row: Callable[[Sequence[Any]], list[Any]],
 ) -> Iterator[list[Any]]:
+    """Yield the encoded rows that were created or changed after the numbers in `since`, which are by local
+    writer id.
+    """
     for each in delta:
         count, last = 0, each[1]
         for row in table.db.execute(_BORN, each):
@@ -133,22 +143,22 @@ def _rows_since(
             raise DamagedError("rows are missing")
         for row in table.db.execute(_CHANGED, each) if any(since.values()) else ():
             if row[0] not in since or type(row[1]) is not int or row[1] <= since[row[0]]:  # `encode_row` refuses damage
-                yield encode_row(row)  # the others are among those that were born since
+                yield encode_row(row)  # newer rows are sent by the loop above
 
 
 def _encode_row(table: Table, places: Mapping[int, int], last: Mapping[int, int], row: Sequence[Any]) -> list[Any]:
+    """Verify a stored row, and return it as it is sent, with the dots of the changes that altered it."""
     table.check_row(row)
     words, named = row[18].split() if row[18] else [], list[int]()
     for changer, number in zip(words[::2], words[1::2], strict=False):
-        if (
-            changer.isdecimal() and number.isdecimal() and int(number) <= last.get(int(changer), -1)
-        ):  # else it is damage
+        # `changes` has no checksums, so an impossible record is skipped as damage.
+        if changer.isdecimal() and number.isdecimal() and int(number) <= last.get(int(changer), -1):
             named += places[int(changer)], int(number)
     return [places[row[0]], row[1], joined(row[2], row[3]), *row[4:17], named]
 
 
 def batched(values: Iterable[T], count: int) -> Iterator[list[T]]:
-    """As in itertools, from Python 3.12 on."""
+    """Yield lists of up to `count` values, like `itertools.batched` of Python 3.12."""
     left = iter(values)
     while found := list(islice(left, count)):
         yield found
@@ -161,20 +171,26 @@ def _framed(value: Any) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Delta:
-    """What `delta_for` says. The head is checked, the rows are when they are read."""
+    """A decoded delta. The head is validated at once, and the rows as they are read."""
 
     expired: int
+    """The sender's trash date."""
     latest: int
-    """No row was born or ended later."""
+    """A time after which no row of the delta was born or ended."""
     writers: Sequence[tuple[Writer, str, int, int]]
-    """(writer, machine, seen, gone)"""
+    """The sender's version vector, as (writer, machine, seen, gone); see model/schema.py."""
     entries: Sequence[tuple[str, int, int, str, int, int, int]]
-    """(name, copies, priority, origin, said, place of the writer, number)"""
+    """The changed options of top-level names, as (name, copies, priority, origin, time, writer's index, number)."""
     held: Sequence[Sequence[tuple[int, int]]] | None
+    """For each writer, the (first, last) ranges of the rows that the sender still has. None if the receiver needs no
+    such list.
+    """
     rows: Callable[..., Iterator[tuple[Row, list[tuple[int, int]]]]]
-    """With the changes, as (place of the writer, number). Given a text, it may skip rows without it. Raises PeerError."""
+    """Iterates over the rows, each with its changes as (writer's index, number). Given a string, it may skip rows that
+    do not contain it. Raises PeerError.
+    """
     digest: int | None = None
-    """Of all the sender's rows. 636bb0d sends none."""
+    """The digest of all the sender's rows. Release 636bb0d sends none."""
 
     def is_level_with(self, table: Table) -> bool:
         """Tell whether both sides have seen the same changes, so that their rows must be equal."""
@@ -197,7 +213,7 @@ def _rows_in(
 
 
 class _NoTags(UserDict[int, Any]):
-    """As the `semantic_decoders` of cbor2, it refuses every tag before anything is made of it."""
+    """A `semantic_decoders` mapping for cbor2 that refuses every CBOR tag before it is decoded."""
 
     def __missing__(self, tag: int) -> Any:
         raise ValueError("tags are not used here")
@@ -214,7 +230,8 @@ def _decoded(portion: bytes) -> Any:
 
 
 def read_delta(data: bytes | DeltaSpool, now_ms: int, known_ms: int = 0) -> Delta:
-    """Raises PeerError: malformed, or dated so late that a clock must be wrong.
+    """Decode and validate the head of a delta. Raises PeerError if it is malformed, or dated so late that a clock must
+    be wrong.
 
     `known_ms` is the latest date in this node's table. If it lies in the future, it is the limit instead of `now_ms`,
     because every later change must be dated after it.
@@ -243,7 +260,7 @@ def read_delta(data: bytes | DeltaSpool, now_ms: int, known_ms: int = 0) -> Delt
 
 
 def _portions(data: bytes | DeltaSpool) -> Iterator[bytes]:
-    """At least one. Raises ValueError."""
+    """Yield the frames of a delta, of which there must be at least one. Raises ValueError."""
     at = 0
     while not at or at < len(data):
         size = int.from_bytes(data[at : at + 4], "big")
@@ -260,7 +277,7 @@ def _malformed(error: Exception) -> PeerError:
 
 
 def file_count(data: bytes, now_ms: int) -> int:
-    """How many files are there by these news. Raises PeerError."""
+    """Count the live rows in a delta that are not `Kind.FOLDER`. Raises PeerError."""
     return sum(row.ended == NEVER and row.content.kind is not Kind.FOLDER for row, _ in read_delta(data, now_ms).rows())
 
 
@@ -275,7 +292,7 @@ def _writer(value: Any) -> tuple[Writer, str, int, int]:
 
 
 def read_entry(value: Any, writer_count: int) -> tuple[str, int, int, str, int, int, int]:
-    """Check an entry as it is sent. Raises ValueError."""
+    """Validate and return a top-level name's options as they are sent. Raises ValueError."""
     name, copies, priority, origin, set_ms, writer, number = fields.array(value, "an entry", 7)[:7]
     return (
         check_path(fields.text(name, "a name", 255)),
@@ -287,7 +304,7 @@ def read_entry(value: Any, writer_count: int) -> tuple[str, int, int, str, int, 
 
 
 def read_row(value: Any, writers: Sequence[tuple[Writer, str, int, int]]) -> tuple[Row, list[tuple[int, int]]]:
-    """Check a row as it is sent. Raises ValueError."""
+    """Validate and decode a row as it is sent, and return it with its changes. Raises ValueError."""
     items = fields.array(value, "a row", 17)
     writer, number, path, kind, root, size, dag, leaves, leaf_bytes, interiors, interior_bytes = items[:11]
     facts, born, ended, until, beside, changes = items[11:17]
@@ -324,18 +341,21 @@ def _runs(value: Any) -> list[tuple[int, int]]:
     return runs
 
 
-# --- taking it in -----------------------------------------------------------------------------------------------------
+# --- merging ----------------------------------------------------------------------------------------------------------
 
 
 def merge(batch: WriteBatch, delta: Delta, room: NamespaceQuota | None = None) -> None:
-    """All that either has, less what one of them has let go. Raises NamesTooLargeError if new files exceed `room`."""
+    """Merge a delta: keep the rows of both sides, except those that either has dropped. Raises NamesTooLargeError if
+    new files exceed `room`.
+    """
     _Merge(batch, delta).run(room)
 
 
 def merge_whole(batch: WriteBatch, delta: Delta, gaps: RowSet | None, room: NamespaceQuota | None = None) -> int:
-    """Merge news that hold every row of their sender. They fill `gaps`, and settle what differs without a change.
+    """Merge a delta that holds every row of its sender. Its rows fill `gaps`, and settle differences that no change
+    explains.
 
-    Returns how many files differed in that way.
+    Return the number of files that differed in that way.
     """
     merging = _WholeMerge(batch, delta, gaps)
     merging.run(room)
@@ -344,7 +364,7 @@ def merge_whole(batch: WriteBatch, delta: Delta, gaps: RowSet | None, room: Name
 
 @dataclass(slots=True)
 class _Portion:
-    """What has been decided for some rows, and is written together."""
+    """The pending writes for one portion of rows."""
 
     new: list[tuple[tuple[int, int], Row]] = field(default_factory=list)
     joined: list[tuple[int, ...]] = field(default_factory=list)
@@ -354,20 +374,24 @@ class _Portion:
 
 
 class _Merge:
+    """The state of one merge. `mine` is this node's copy of a row, and `theirs` is the sender's."""
+
     def __init__(self, batch: WriteBatch, delta: Delta) -> None:
         self._batch = batch
         self._table = batch.table
         self._delta = delta
         self._latest = max(self._table.value("clock"), delta.latest)
-        """Never from this machine's own clock, which may be wrong."""
+        """The time of the latest change on either side. It never comes from this machine's clock, which may be
+        wrong.
+        """
         batch.rows.clock = self._latest
         batch.rows.expired = max(batch.rows.expired, delta.expired)
         self._now_ms = max(self._latest, batch.rows.expired)
-        """The date as the pool has it."""
+        """The current date according to the pool's changes."""
         self._seen = self._table.version_vector()
         self._places = [self._table.number_of(writer, machine) for writer, machine, _, _ in delta.writers]
         self._lost: list[Row] = []
-        """Live here until now."""
+        """The files that were live here, and that the sender removed long ago. They get a new stay in the trash."""
         self._add_wins = AddWinsResolver(
             batch, {writer: seen for writer, _, seen, _ in delta.writers}, (row for row, _ in delta.rows(ADDED))
         )
@@ -408,7 +432,9 @@ class _Merge:
         return row.number <= self._seen.get(row.writer, 0)
 
     def _touch_known(self, where: str, values: Mapping[str, Any]) -> None:
-        """Mark the contents of the rows that meet a condition, but not again of those that this merge has brought."""
+        """Report the contents of the matching rows to the engine, except for rows that this merge has inserted and so
+        reported.
+        """
         self._batch.rows.touch_where(f"{where} AND r.number <= (SELECT seen FROM writers WHERE id = r.writer)", values)
 
     def _note(self, row: Row) -> None:
@@ -434,7 +460,7 @@ class _Merge:
 
     def _take(self, mine: Row | None, theirs: Row, changes: Sequence[tuple[int, int]]) -> None:
         if mine is None and self._is_known(theirs.id):
-            return  # let go here
+            return  # this node has dropped the row
         self._add_wins.take(mine, theirs)
         key = self._batch.rows.key(theirs)
         self._note(mine or theirs)
@@ -457,7 +483,9 @@ class _Merge:
         self._portion.joined.append((*key, row.born, row.ended, row.until, int(row.is_conflict_copy), int(is_erased)))
 
     def _flush(self) -> None:
-        """Write what `_take` has decided. Updates go in one statement, since SQLite journals each singly."""
+        """Write what `_take` has decided. Updates go in one statement, since SQLite journals each statement
+        separately.
+        """
         portion, db = self._portion, self._table.db
         self._portion = _Portion()
         self._batch.rows.insert_copies(portion.new)
@@ -471,7 +499,7 @@ class _Merge:
         self._batch.rows.drain(self._batch.touched)
 
     def _drop_missing(self, held: Sequence[Sequence[tuple[int, int]]]) -> None:
-        """Rows whose numbers the other has seen, and which it has not any more."""
+        """Drop the rows whose dots the sender has seen, but which it no longer has."""
         rows = self._batch.rows
         where = f"r.writer = :writer AND r.number BETWEEN :first AND :last ORDER BY r.number LIMIT {_PORTION}"
         for place, (_, _, seen, _), runs in zip(self._places, self._delta.writers, held, strict=True):
@@ -489,7 +517,9 @@ class _Merge:
                     self._flush()
 
     def _take_options(self) -> None:
-        """Take the later default options of each top-level name. Of two written at once, the larger copy count wins."""
+        """Take the later default options of each top-level name. Of two concurrent changes, the larger copy
+        count wins.
+        """
         table, batch = self._table, self._batch
         their_seen = {place: each[2] for place, each in zip(self._places, self._delta.writers, strict=True)}
         for name, copies, priority, origin, set_ms, place, number in self._delta.entries:
@@ -514,6 +544,8 @@ class _Merge:
 
 
 class _WholeMerge(_Merge):
+    """A merge of all the sender's rows, which also repairs gaps and divergence."""
+
     def __init__(self, batch: WriteBatch, delta: Delta, gaps: RowSet | None) -> None:
         self._is_level = delta.is_level_with(batch.table)
         super().__init__(batch, delta)
@@ -542,7 +574,11 @@ class _WholeMerge(_Merge):
         super()._take(mine, theirs, changes)
 
     def _split_dot(self, mine: Row, theirs: Row) -> None:
-        """Give up a number that stands for two versions. A salvaged row yields; otherwise nobody knows which is right."""
+        """Resolve a dot that identifies different versions on the two sides.
+
+        If this table has gaps from a salvage, its row gives way. Otherwise neither is known to be right, so both are
+        written again under new dots, unless they are keys or links.
+        """
         rows = self._batch.rows
         self._note(mine)
         rows.touch(mine.path, mine.content.root)
@@ -566,7 +602,7 @@ class _WholeMerge(_Merge):
 
 
 def is_same_version(one: Row, other: Row) -> bool:
-    """Tell whether two rows agree in what never changes. Erasing empties the content."""
+    """Tell whether two rows agree in the fields that never change. The content of an erased row is not compared."""
     is_erased = any(row.ended != NEVER and row.content == Content(row.content.kind) for row in (one, other))
     return (one.path, one.facts, one.content.kind) == (other.path, other.facts, other.content.kind) and (
         is_erased or one.content == other.content

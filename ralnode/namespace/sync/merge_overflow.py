@@ -1,4 +1,8 @@
-"""`MergeOverflow`: keeps the contents that a large merge has touched on the disk, until the engine is told of them."""
+"""`MergeOverflow` bounds the memory of a large merge.
+
+A merge collects the roots of all contents that it affects, which may be millions. `NamespaceStore.merge` moves them to
+a temporary file, from which the change feed reads them for the engine after the commit.
+"""
 
 from __future__ import annotations
 
@@ -17,16 +21,18 @@ from ralnode.namespace.sync.delta_spool import DeltaSpool
 from ralnode.namespace.write.row_writer import ChangeSummary
 
 _IN_MEMORY_MAX: Final = 10_000
-"""Roots: about 1 MB."""
+"""The most roots that stay in memory, which is about 1 MB."""
 
 
 class MergeOverflow:
+    """The roots that one merge has moved out of memory."""
+
     def __init__(self, folder: Path) -> None:
         self._spool = DeltaSpool(folder)
         self._spans: list[slice] = []
 
     def drain(self, touched: ChangeSummary) -> None:
-        """Empty `touched.roots` if it is large."""
+        """Move `touched.roots` to the spool if there are too many."""
         if len(touched.roots) > _IN_MEMORY_MAX:
             start = len(self._spool)
             self._spool.append(cbor2.dumps(list(touched.roots)))
@@ -34,7 +40,7 @@ class MergeOverflow:
             touched.roots.clear()
 
     def added_to(self, changed: NamesChanged, touched: ChangeSummary) -> NamesChanged:
-        """Return the change with these roots among `untold`, which can then be read only once."""
+        """Return the event with the spooled roots added to `untold`, which can then be iterated only once."""
         if not self._spans:
             return changed
         return replace(changed, untold=chain(self._roots(), changed.untold), untold_erased=touched.erased)

@@ -109,9 +109,8 @@ class _Add:
             batch.set_origin(path, old_origin if keeps_origin else place.origin)
         self._apply_settings()
         if place.is_explicit and self._unchanged:
-            folder_rows = {
-                self._rows[name].id for name in self._wanted_folders() & self._rows.keys()
-            }  # for their modes
+            # The rows of folders are listed too, so that their modes survive.
+            folder_rows = {self._rows[name].id for name in self._wanted_folders() & self._rows.keys()}
             note_added(batch, path, self._unchanged | folder_rows)
         numbers = counts["new"], counts["changed"], counts["same"], counts["missing"], counts["removed"]
         return AddOutcome(path, *numbers, self._moved_aside, self._stored_as)
