@@ -1,4 +1,8 @@
-"""For IPFS tools: Trustless Gateway, Path Gateway and Routing V1 over plain HTTP, on a port apart from the status page."""
+"""The plugin that serves the pool's content to IPFS tools and browsers over HTTP.
+
+It implements three IPFS specifications: Trustless Gateway, Path Gateway and Routing V1. It has its own port, so that
+stored web pages do not share an origin with the status page. Start reading at `app.py`.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""An answer, and how it is sent: with the headers that every answer has, cut short when its body fails, bounded in time.
+"""The IPFS gateway's response type, `Answer`, and the code that sends it over ASGI.
 
-Knows nothing of what is in it.
+Handlers return an `Answer`, and `app.py` passes it to `send_answer`. That adds the CORS headers, streams the body with
+a timeout, and stops when the client disconnects. The module also has helpers for common headers.
 """
 
 from __future__ import annotations
@@ -16,11 +17,11 @@ from urllib.parse import quote
 from starlette.types import Receive, Send
 
 SEND_SECONDS_MAX: Final = 60.0
-"""A reader that takes nothing for so long has gone."""
+"""A client that reads nothing for this long is disconnected."""
 PIECES_IN_A_ROW: Final = 16
-"""Then others get their turn, and it shows whether the client has gone: small pieces at hand delay no one else."""
+"""After this many pieces the sender yields to the event loop, so that other tasks run and a disconnect is noticed."""
 HEADER_CHARS_MAX: Final = 400
-"""Of one header that repeats what was asked: Kubo reads 2 KiB of headers in all."""
+"""The longest value of a header that echoes the request. Kubo reads only 2 KiB of headers in all."""
 _ALWAYS: Final[Mapping[str, str]] = {
     "access-control-allow-origin": "*",
     "access-control-allow-methods": "GET, HEAD, OPTIONS",
@@ -35,19 +36,23 @@ Body = AsyncGenerator[bytes, None]
 
 @dataclass(frozen=True, slots=True)
 class Answer:
+    """An HTTP response whose body is either complete or generated piece by piece."""
+
     status: int
     headers: Mapping[str, str] = field(default_factory=dict)
     body: bytes | Body = b""
     length: int | None = None
-    """Of a body that is generated, if known."""
+    """The size of a generated body in bytes, if it is known."""
 
 
 class CutShortError(Exception):
-    """The body could not be completed. The connection ends without its end, so that the reader notices."""
+    """The body could not be completed. The connection is closed without ending the body, so that the client notices."""
 
 
 def refusal(status: int, reason: str, headers: Mapping[str, str] | None = None) -> Answer:
-    """One line of text. Nothing of what was asked may stand in it unescaped but as text/plain."""
+    """Return a response with one line of plain text. The reason may echo the request only because it is sent as
+    text/plain.
+    """
     found = {"content-type": "text/plain; charset=utf-8", "cache-control": "no-store", **(headers or {})}
     if status in (429, 503):
         found.setdefault("retry-after", "2")
@@ -55,14 +60,16 @@ def refusal(status: int, reason: str, headers: Mapping[str, str] | None = None) 
 
 
 async def not_modified(answer: Answer) -> Answer:
-    """Instead of one that the client has."""
+    """Turn a response into a 304, and close its body."""
     if not isinstance(answer.body, bytes):
         await answer.body.aclose()
     return Answer(304, {name: value for name, value in answer.headers.items() if name != "content-length"})
 
 
 async def begin(headers: Mapping[str, str], body: Body, length: int | None = None, status: int = 200) -> Answer:
-    """Raises what the first step of the body raises, while it can still be answered with a status."""
+    """Return a streaming response after generating its first piece, so that an early error is raised while a status can
+    still report it.
+    """
     first = await anext(body, b"")
 
     async def all_of_it() -> Body:
@@ -77,7 +84,9 @@ async def begin(headers: Mapping[str, str], body: Body, length: int | None = Non
 
 
 async def send_answer(answer: Answer, receive: Receive, send: Send, *, is_head: bool) -> None:
-    """Raises CutShortError when the body fails midway; returns early when the client has gone."""
+    """Send a response, and return early if the client disconnects. Raises CutShortError if the client stalls; errors of
+    the body's generator pass through.
+    """
     start = {"type": "http.response.start", "status": answer.status, "headers": _encode(answer)}
     if isinstance(answer.body, bytes):
         await send(start)
@@ -123,14 +132,16 @@ def _encode(answer: Answer) -> list[tuple[bytes, bytes]]:
 
 
 def disposition(kind: str, name: str) -> str:
-    """`attachment` or `inline` with the name in both forms, RFC 6266: nothing in it can end the header or the quotes."""
+    """Return a Content-Disposition header (RFC 6266) of the kind `attachment` or `inline`. The name is given in ASCII
+    and UTF-8, and cannot break out of the header.
+    """
     safe = "".join(c for c in name if c.isprintable())[:120]
     plain = "".join(c if c.isascii() and c not in '"\\%' else "_" for c in safe)
     return f"{kind}; filename=\"{plain}\"; filename*=UTF-8''{quote(safe.encode('utf-8', 'replace'), safe='')[:360]}"
 
 
 def style_only(style: str) -> str:
-    """The `Content-Security-Policy` for a page with this one `<style>`."""
+    """Return a Content-Security-Policy that allows nothing but this one `<style>` element."""
     digest = base64.b64encode(hashlib.sha256(style.encode()).digest()).decode("ascii")
     return (
         f"default-src 'none'; style-src 'sha256-{digest}'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"

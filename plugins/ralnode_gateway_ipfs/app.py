@@ -1,4 +1,8 @@
-"""The ASGI application: which surface answers a request, what every request passes first, and what errors become."""
+"""The IPFS gateway's ASGI application, which `server.py` serves.
+
+It admits each request through `turns.py`, and passes it to `trustless.py` for blocks and CARs, `pathway.py` for other
+content, or `routing.py`. It turns their errors into HTTP statuses.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +29,7 @@ _METHODS: Final = ("GET", "HEAD", "OPTIONS")
 
 
 class App:
-    """`listening`: where the gateway can be reached, for those who ask."""
+    """The ASGI application. `listening` returns the gateway's ports, which routing answers include."""
 
     def __init__(self, context: Context, options: IpfsOptions, listening: Callable[[], GatewayStatus]) -> None:
         self._node = context.node
@@ -50,7 +54,7 @@ class App:
                 self._log.info("an answer was cut short: %s", error)
 
     async def _answer(self, scope: Scope) -> Answer:
-        is_routing = scope["path"].startswith(PREFIX)  # which wants 501 for a method that it does not have
+        is_routing = scope["path"].startswith(PREFIX)  # Routing V1 requires 501, not 405, for other methods
         if scope["method"] not in _METHODS and not is_routing:
             return refusal(405, "Only GET, HEAD and OPTIONS.", {"allow": ", ".join(_METHODS)})
         if scope["method"] == "OPTIONS":
@@ -80,7 +84,7 @@ class App:
         return refusal(404, "there are /ipfs/CID[/path] and /routing/v1/ here")
 
     async def _content(self, asked: ContentRequest) -> Answer:
-        """What is not here is 412 for a client that wanted only what is cached."""
+        """Answer a request under /ipfs/. With `only-if-cached`, content that is not on this node yields 412."""
         local_only = asked.only_cached or self._options.no_fetch
         try:
             found = await self._in_form(asked, local_only)

@@ -1,5 +1,8 @@
-"""Blocks for one request, from this node, and from the others unless that is forbidden; and the way to them along a path, a
-link at a time: the CID of everything that is crossed is told to the client."""
+"""The access to blocks for one gateway request, and the resolution of a path below a CID.
+
+`View` reads blocks from this node and, unless that is forbidden, from its peers. `resolve_path` follows one link at a
+time, because the client is told every CID on the way.
+"""
 
 from __future__ import annotations
 
@@ -17,12 +20,14 @@ from ralnode.dag.path import Crossing, Resolved, next_link
 from ralnode.dag.trustless import GatewayError
 
 _WINDOW_BYTES: Final = 4 * MIB
-"""Fetched at one time for one request; many are answered at once."""
+"""How much of a file one request fetches at a time. It is small, because many requests run at once."""
 _FOLLOWED = (cids.RAW, cids.DAG_PB, *document.LINKED)
 
 
 class View:
-    """`root`: the DAG that is read, whose holders are asked first."""
+    """The block source of one request. The holders of the DAG `root` are asked first. With `local_only`, no peer is
+    asked.
+    """
 
     def __init__(self, node: NodeApi, root: bytes, *, local_only: bool) -> None:
         self._node = node
@@ -30,16 +35,18 @@ class View:
         self._local_only = local_only
 
     async def one(self, key: bytes) -> bytes:
-        """Raises UnavailableError."""
+        """Return one block, which may be inlined in its key. Raises UnavailableError if it cannot be fetched."""
         inline = cids.identity_data(key)
         return inline if inline is not None else (await self.get([key]))[0]
 
     async def get(self, keys: Sequence[bytes]) -> Sequence[bytes]:
-        """All of them. Raises UnavailableError when one is unavailable."""
+        """Return all these blocks, in order. Raises UnavailableError if any cannot be fetched."""
         return await self._node.blocks(keys, root=self._root, local_only=self._local_only) if keys else ()
 
     async def peek(self, key: bytes) -> bytes | None:
-        """Where this node has it, or could only be told by others what it is: folders of the pool are known to the node that made them."""
+        """Return a block for a folder listing, or None. Peers are asked only for a block that `NodeApi.find` does not
+        know, because the blocks of the pool's own folders exist only on the node that built them.
+        """
         block = await local_block(self._node, key)
         if block is not None or self._local_only or self._node.find(key) is not None:
             return block
@@ -49,12 +56,14 @@ class View:
             return None
 
     def read(self, found: Resolved, span: Span) -> AsyncGenerator[bytes, None]:
-        """Of an opened file. Raises DagError, UnavailableError."""
+        """Stream a byte span of a file. Raises DagError for a malformed block, and UnavailableError for a
+        missing one.
+        """
         return read_file(found, span.start, span.stop - span.start, self.get, _WINDOW_BYTES)
 
 
 async def local_block(node: NodeApi, key: bytes) -> bytes | None:
-    """From this node's own store: one index look-up when it is not there."""
+    """Return a block from this node's own store, or None. A miss costs one index lookup."""
     inline = cids.identity_data(key)
     if inline is not None:
         return inline
@@ -65,7 +74,9 @@ async def local_block(node: NodeApi, key: bytes) -> bytes | None:
 
 
 async def resolve_path(view: View, root: bytes, names: list[bytes]) -> list[bytes]:
-    """The CIDs of the root and of what each link on the path leads to. Raises GatewayError 404, 422 or 501."""
+    """Return the root's CID followed by the CID of each link on the path. Raises GatewayError with 404 for a missing
+    link or block, 422 for a malformed DAG, and 501 for a path that ends inside a document.
+    """
     found, rest = [root], names
     while rest:
         if len(found) > DAG_DEPTH_MAX:  # documents that are nothing but a link take no name
@@ -93,7 +104,9 @@ async def _cross(view: View, cid: bytes, names: list[bytes]) -> Crossing:
 
 
 def _no_block(cid: bytes, names: list[bytes]) -> str:
-    """A part of a document has no CID, so that it could not be verified; the specification has 501 for it."""
+    """Return the reason for refusing a path that ends inside a document. Such a part has no CID and cannot be verified,
+    so the specification prescribes 501.
+    """
     inside = b"/".join(names).decode("utf-8", "replace")
     place = f"/ipfs/{cids.to_text(cid)}"
     return f"{inside!r} is a part of the document {place} and not a link: parts are not served, see {place} instead"

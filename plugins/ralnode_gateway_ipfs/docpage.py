@@ -1,6 +1,7 @@
-"""An IPLD document as a page for people: its DAG-JSON with links that lead on, and ways to download it.
+"""The HTML page that shows an IPLD document to a person: its DAG-JSON with clickable links, and download links.
 
-All of it is text of a stranger: escaped, of bounded length, without scripts; nothing on the page is loaded from anywhere.
+`documents.py` calls `render_page` for browsers. The document is untrusted, so its text is escaped and limited in
+length. The page has no scripts and loads nothing.
 """
 
 from __future__ import annotations
@@ -26,16 +27,20 @@ body{margin:0 auto;padding:1.5rem;max-width:60rem;font:16px/1.5 system-ui,sans-s
 h1{font-size:1.4rem}a{color:var(--link)}nav a{margin-right:1rem}pre{white-space:pre-wrap}
 """
 _TEMPLATE: Final = hashlib.sha256(b"2" + _STYLE.encode()).hexdigest()[:16]
-"""Changes when the page looks different."""
+"""The version of the page's layout, for the ETag. It changes with the style; raise the digit for any other change."""
 SECURITY_POLICY: Final = style_only(_STYLE)
 _LINK: Final = re.compile("(&quot;/&quot;: &quot;)([A-Za-z0-9]+)(?=&quot;)")
-"""In escaped DAG-JSON. Within a text the quotes would have a backslash before them."""
+"""The pattern of a link in HTML-escaped DAG-JSON. It cannot match inside a string, where each quote has a backslash
+before it.
+"""
 _BIDI: Final = frozenset("\u061c\u200e\u200f\u202a\u202b\u202c\u202d\u202e\u2066\u2067\u2068\u2069")
-"""They could let a text look like another."""
+"""The bidirectional control characters, which could make one text look like another."""
 
 
 @dataclass(frozen=True, slots=True)
 class Download:
+    """A download link: its label, and the query string that selects the format."""
+
     label: str
     query: str
 
@@ -45,7 +50,9 @@ def page_etag(cid: bytes) -> str:
 
 
 def render_page(path: str, cid: bytes, block: bytes, downloads: Sequence[Download]) -> bytes:
-    """`path`: as it was asked for. A document that cannot be read has a page, too, which says why."""
+    """Return the page for a block. `path` is the requested path, used as the title. For a malformed document, the page
+    gives the reason.
+    """
     codec, text = cids.codec_of(cid), cids.to_text(cid)
     links = "".join(f'<a href="/ipfs/{text}?{escape(each.query)}">{each.label}</a>' for each in downloads)
     return (
@@ -71,7 +78,7 @@ def _content(codec: int, block: bytes) -> str:
 
 
 def _shown(text: str) -> str:
-    """Escaped; what is invisible, or turns the direction of what follows, is spelt out."""
+    """Escape text for HTML, and write control and bidirectional characters as visible escapes."""
     clean = text.encode("utf-8", "surrogateescape").decode("utf-8", "replace")
     return escape("".join(c if _is_visible(c) else f"\\u{ord(c):04x}" for c in clean))
 

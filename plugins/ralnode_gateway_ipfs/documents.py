@@ -1,6 +1,7 @@
-"""Path Gateway for blocks that are IPLD documents: as they are, in another codec where that is allowed, or as a page.
+"""The Path Gateway's responses for blocks that are IPLD documents, such as DAG-CBOR or DAG-JSON, instead of files.
 
-What they are made of and how they are read says ralnode.dag; dag-pb's logical format, https://ipld.io/specs/codecs/dag-pb/spec/.
+`pathway.py` calls this module to send a block unchanged, converted to another codec, or as an HTML page. The codecs are
+in `ralnode.dag`. A dag-pb block is converted through its logical format: https://ipld.io/specs/codecs/dag-pb/spec/
 """
 
 from __future__ import annotations
@@ -28,18 +29,20 @@ _DOCUMENTS: Final[Mapping[int, tuple[str, tuple[Form, ...]]]] = {
     cids.JSON: ("application/json", (Form.JSON,)),
     cids.CBOR: ("application/cbor", (Form.CBOR,)),
 }
-"""Codec -> its media type, and what may be asked for to get it as it is (IPIP-524)."""
+"""For each codec, its media type and the requested formats that return the block unchanged (IPIP-524)."""
 _TARGETS: Final[Mapping[Form, int]] = {Form.DAG_JSON: cids.DAG_JSON, Form.DAG_CBOR: cids.DAG_CBOR}
 _CONVERTED: Final = (cids.RAW, cids.DAG_PB, *document.LINKED)
 
 
 def is_conversion(asked: ContentRequest, codec: int) -> bool:
-    """Whether it is asked for in a codec that it does not have, and could be given in."""
+    """Tell whether a request asks for another codec, into which a block of this codec can be converted."""
     return codec in _CONVERTED and asked.form in _TARGETS and _TARGETS[asked.form] != codec
 
 
 async def answer_converted(view: View, asked: ContentRequest, cid: bytes, headers: dict[str, str]) -> Answer:
-    """Raises GatewayError, DagError."""
+    """Answer with the block converted to the requested codec. Raises GatewayError if it is unavailable, and DagError if
+    it is malformed.
+    """
     form = asked.form
     headers.update(
         {"etag": f'"{cids.to_text(cid)}.{form.value}"', "content-type": f"application/vnd.ipld.{form.value}"}
@@ -55,8 +58,9 @@ async def answer_converted(view: View, asked: ContentRequest, cid: bytes, header
 async def answer_document(
     view: View, asked: ContentRequest, cid: bytes, headers: dict[str, str], *, converts: bool
 ) -> Answer:
-    """A page to people; the block as it is to clients that ask for its codec or for no format. Raises
-    GatewayError."""
+    """Answer with a page for a browser, and otherwise with the unchanged block. Raises GatewayError if the block is
+    unavailable or another codec is requested.
+    """
     codec = cids.codec_of(cid)
     if asked.wants_page and codec in NAMES:
         return await _page(view, asked, cid, headers, converts=converts)
@@ -97,7 +101,7 @@ def _downloads(codec: int, *, converts: bool) -> list[Download]:
 
 
 def _name(asked: ContentRequest, cid: bytes, kind: str, headers: dict[str, str]) -> None:
-    """And place. What can be read is shown by browsers, the rest is saved."""
+    """Set Content-Disposition and Content-Location. Browsers show JSON inline, and save everything else."""
     ending = "json" if "json" in kind else "cbor" if "cbor" in kind else "bin"
     is_shown = ending == "json" and asked.query.get("download") != "true"
     name = asked.query.get("filename") or f"{cids.to_text(cid)}.{ending}"
@@ -114,7 +118,9 @@ async def _block(view: View, cid: bytes) -> bytes:
 
 
 def convert(codec: int, block: bytes, target: int) -> bytes:
-    """The block in DAG-CBOR or DAG-JSON. Raises DagError when it is malformed, or has another codec than these."""
+    """Encode a block in the `target` codec, DAG-CBOR or DAG-JSON. Raises DagError if the block is malformed or its
+    codec cannot be converted.
+    """
     value = _decode(codec, block)
     return dagcbor.encode(value) if target == cids.DAG_CBOR else dagjson.encode(value)
 

@@ -1,4 +1,7 @@
-"""A file over HTTP: whole or in ranges, streamed with bounded memory, with its type and name."""
+"""The Path Gateway's responses for UnixFS files: whole or in byte ranges, streamed with bounded memory.
+
+`pathway.py` calls `answer_file`. The media type comes from the file's name, or else from its first bytes.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,9 @@ from ralnode_gateway_ipfs.request import ContentRequest
 
 _SNIFF_BYTES: Final = 512
 _TYPES: Final = mimetypes.MimeTypes()
-"""The built-in table only: the same answer on every machine."""
+"""Python's built-in table of media types, without the system's additions, so that every machine gives the same
+answer.
+"""
 _TYPES.add_type("audio/x-wav", ".wav")  # Python 3.14 says audio/vnd.wave, which browsers do not play
 _MAGIC: Final[Sequence[tuple[int, bytes, str]]] = (
     (0, b"\x89PNG\r\n\x1a\n", "image/png"),
@@ -34,17 +39,20 @@ _MAGIC: Final[Sequence[tuple[int, bytes, str]]] = (
     (0, b"fLaC", "audio/flac"),
     (0, b"\0asm", "application/wasm"),
 )
+"""The signatures of file formats: offset, bytes and media type."""
 CHECKED_BYTES_MAX: Final = 256 * 1024
-"""Parsed, it takes twenty times as much. Of larger files only the beginning is looked at."""
+"""The largest file that is parsed to see whether it is JSON, since parsing takes twenty times its size in memory. Of a
+larger file, only the beginning is checked.
+"""
 _BEGINNING_BYTES: Final = 64
 JSON_NAME: Final = "file.json"
-"""Of such a file, for its type."""
+"""The name that stands in for a JSON file's own, so that it gets the JSON media type."""
 
 
 async def answer_file(
     view: View, asked: ContentRequest, found: Resolved, headers: Mapping[str, str], name: str
 ) -> Answer:
-    """`name` decides the type, else what the first bytes look like."""
+    """Answer with a file or the requested ranges of it. `name` decides the media type if its extension is known."""
     size = found.node.size_bytes
     headers = {**headers, "accept-ranges": "bytes", "content-type": await _type(view, found, name)}
     spans = wanted_spans(asked.headers, size, headers["etag"])
@@ -60,7 +68,7 @@ async def answer_file(
 
 
 def answer_bytes(asked: ContentRequest, headers: Mapping[str, str], data: bytes) -> Answer:
-    """Of bytes at hand, the range asked for; all of them without one, or with several."""
+    """Answer with data that is in memory: the requested range, or all of it if there is no range or more than one."""
     spans = wanted_spans(asked.headers, len(data), headers["etag"])
     if len(spans) != 1:
         return Answer(200, headers, data)
@@ -100,7 +108,9 @@ async def _type(view: View, found: Resolved, name: str) -> str:
 
 
 def sniff(start: bytes, *, is_whole: bool) -> str:
-    """A media type by the first bytes; never one that a browser runs but HTML, which has its own origin here."""
+    """Guess a media type from a file's first bytes. HTML is the only result that a browser runs, which is safe because
+    the gateway has its own origin.
+    """
     for offset, magic, kind in _MAGIC:
         if start.startswith(magic, offset):
             return kind
@@ -111,7 +121,7 @@ def sniff(start: bytes, *, is_whole: bool) -> str:
         decoded = text.decode("utf-8")
     except UnicodeDecodeError:
         return "application/octet-stream"
-    if is_whole and decoded.lstrip()[:1] in ("{", "[") and _is_json(start):  # which no other text is by chance
+    if is_whole and decoded.lstrip()[:1] in ("{", "[") and _is_json(start):  # no other text parses as JSON by chance
         return "application/json"
     printable = all(c.isprintable() or c in "\r\n\t\f" for c in decoded)
     return "text/plain; charset=utf-8" if printable else "application/octet-stream"
@@ -126,7 +136,9 @@ def _is_json(content: bytes) -> bool:
 
 
 async def is_json(view: View, found: Resolved, name: bytes) -> bool:
-    """Raises DagError, UnavailableError."""
+    """Tell whether a file is JSON, by its name or else its content. Raises DagError or UnavailableError if it cannot be
+    read.
+    """
     if name.lower().endswith(b".json"):
         return True
     is_small = found.node.size_bytes <= CHECKED_BYTES_MAX

@@ -1,6 +1,7 @@
-"""A directory as a page, written while it is read. Its sizes are those of the links: no child is opened for them.
+"""The HTML listing of a UnixFS directory, which `pathway.py` streams while the directory is read.
 
-Which dag-pb children are folders is looked up, for the first 5,000 of them: rclone wants their links to end with a slash.
+Sizes come from the directory's links, so no child is opened for them. The first 5,000 dag-pb children are opened to see
+whether they are folders, because rclone needs a folder's link to end with a slash.
 """
 
 from __future__ import annotations
@@ -25,10 +26,12 @@ from ralnode_gateway_ipfs.blocks import View
 from ralnode_gateway_ipfs.request import ContentRequest, escape_path
 
 LISTING_CACHE: Final = "public, max-age=604800, stale-while-revalidate=2678400"
-"""Of pages that another release may write in another way."""
+"""The Cache-Control header of generated pages. They are not immutable, because another release may render them
+differently.
+"""
 LOOKED_INTO_MAX: Final = 5000
 _AT_ONCE: Final = 16
-"""Blocks in memory: 32 MiB at most."""
+"""How many child blocks are read at a time, which takes at most 32 MiB."""
 _STYLE: Final = (
     ":root{color-scheme:light dark;--soft:#6b6b6b}@media(prefers-color-scheme:dark){:root{--soft:#a0a0a0}}"
     "body{font:16px/1.5 sans-serif;margin:2em;overflow-wrap:anywhere}h1{font-size:1.3em}td{padding:.1em 1em .1em 0}"
@@ -36,7 +39,7 @@ _STYLE: Final = (
 )
 LISTING_POLICY: Final = style_only(_STYLE)
 _TEMPLATE: Final = hashlib.sha256(b"2" + _STYLE.encode()).hexdigest()[:16]
-"""Changes when the page looks different."""
+"""The version of the page's layout, for the ETag. It changes with the style; raise the digit for any other change."""
 
 
 def listing_etag(cid: bytes) -> str:
@@ -44,7 +47,7 @@ def listing_etag(cid: bytes) -> str:
 
 
 async def write_listing(view: View, asked: ContentRequest, found: Resolved) -> Body:
-    """HTML in pieces. Raises CutShortError."""
+    """Yield the page in pieces. Raises CutShortError if a block of the directory is missing or malformed."""
     path = "/" + asked.path.strip("/")
     title = escape(path.encode("utf-8", "surrogateescape").decode("utf-8", "replace"))
     yield (
@@ -66,7 +69,7 @@ async def write_listing(view: View, asked: ContentRequest, found: Resolved) -> B
 
 
 async def _folders(view: View, entries: list[Entry], opened: int) -> tuple[set[bytes], int]:
-    """CIDs of those that are directories."""
+    """Return the CIDs of the entries that are directories, and the updated count of opened children."""
     wanted = list({entry.cid for entry in entries if cids.codec_of(entry.cid) == cids.DAG_PB})
     wanted = wanted[: max(0, LOOKED_INTO_MAX - opened)]
     found: set[bytes] = set()

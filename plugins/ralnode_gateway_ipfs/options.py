@@ -1,4 +1,6 @@
-"""`[gateway.ipfs]` in the configuration."""
+"""The options of the IPFS gateway, from the table `[gateway.ipfs]` of the configuration file. The docstrings of the
+fields are published in the settings reference.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,8 @@
-"""Path Gateway for /ipfs/: what lies at a path, as a browser wants it. Files, folders, archives and IPLD documents each
-have a file of their own."""
+"""The Path Gateway, which serves the content at /ipfs/CID/PATH in the form that a browser expects.
+
+`answer_path` resolves the path and chooses the response. Files are sent by `files.py`, directory pages by `listing.py`,
+and IPLD documents by `documents.py`. Tar archives are built here.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,9 @@ _INDEX: Final = b"index.html"
 
 
 async def answer_path(node: NodeApi, asked: ContentRequest, *, local_only: bool, converts: bool) -> Answer:
-    """`converts`: from codec to codec, where asked. Raises GatewayError, UnavailableError, DagError."""
+    """Answer a request for content in any format but a raw block or CAR. `converts` allows conversion between codecs.
+    Raises GatewayError, UnavailableError or DagError if the content cannot be served.
+    """
     view = View(node, asked.root, local_only=local_only)
     roots = await resolve_path(view, asked.root, asked.names)
     headers = _headers(asked, roots)
@@ -52,7 +57,9 @@ async def answer_path(node: NodeApi, asked: ContentRequest, *, local_only: bool,
 
 
 def _headers(asked: ContentRequest, roots: list[bytes]) -> dict[str, str]:
-    """Under 2 KiB in all: what repeats a long path is left out."""
+    """Return the common headers. The two that echo the path are left out if they are long, to keep all headers under 2
+    KiB.
+    """
     headers = {"etag": f'"{cids.to_text(roots[-1])}"', "cache-control": IMMUTABLE, "vary": "Accept"}
     path = escape_path(asked.path)
     shown = ",".join(cids.to_text(cid) for cid in roots)
@@ -64,7 +71,9 @@ def _headers(asked: ContentRequest, roots: list[bytes]) -> dict[str, str]:
 
 
 async def _open(view: View, cid: bytes) -> Resolved:
-    """Raises GatewayError 404: no node has the root."""
+    """Read the root block of a file or folder. Raises GatewayError with 404 if no node has it, and 422 if it is not
+    UnixFS.
+    """
     try:
         return await drive(read_node(cid), view.get)
     except UnavailableError as error:
@@ -76,7 +85,7 @@ async def _open(view: View, cid: bytes) -> Resolved:
 async def _file(
     view: View, asked: ContentRequest, found: Resolved, headers: dict[str, str], name: bytes, typed_as: str = ""
 ) -> Answer:
-    """`typed_as`: the name that decides the type, if another one than its own."""
+    """Answer with a file. `typed_as`, if given, decides the media type instead of the file's own name."""
     shown = asked.query.get("filename") or name.decode("utf-8", "replace")
     if asked.query.get("download") == "true":
         headers["content-disposition"] = disposition("attachment", shown or cids.to_text(found.cid))
@@ -88,7 +97,9 @@ async def _file(
 
 
 async def _json(view: View, asked: ContentRequest, found: Resolved, headers: dict[str, str], name: bytes) -> Answer:
-    """A file of JSON as what it is, whatever its name; nothing else of UnixFS is JSON or CBOR (IPIP-524)."""
+    """Answer a request for JSON or CBOR on UnixFS content. Only a file that holds JSON is served, whatever its name;
+    everything else is 406 (IPIP-524).
+    """
     if asked.form is Form.CBOR or not found.node.is_file or not await is_json(view, found, name):
         raise GatewayError(406, f"this is UnixFS and no {asked.form.value}; ?format=raw gives the block")
     headers.update(asked.location())
@@ -96,6 +107,7 @@ async def _json(view: View, asked: ContentRequest, found: Resolved, headers: dic
 
 
 async def _directory(view: View, asked: ContentRequest, found: Resolved, headers: dict[str, str]) -> Answer:
+    """Answer with a folder's index.html or its listing. A path without a final slash is redirected first."""
     if not asked.path.endswith("/"):
         # The path begins with /ipfs/, so it cannot be taken for another host.
         location = escape_path(asked.path) + "/" + (f"?{asked.raw_query}" if asked.raw_query else "")
@@ -130,7 +142,9 @@ async def _tar(view: View, asked: ContentRequest, found: Resolved, headers: dict
 
 
 class Opened:
-    """`Reading` of ralnode.api over blocks of a `View`, which may be told to ask no other node."""
+    """A `Reading` (see `ralnode.api`) for the tar writer. It reads through a `View`, so that it honours
+    `local_only`.
+    """
 
     def __init__(self, view: View, found: Resolved, name: str) -> None:
         node = found.node

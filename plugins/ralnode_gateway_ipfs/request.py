@@ -1,4 +1,8 @@
-"""A request, taken apart once: path, query, headers, and the form in which the content is wanted."""
+"""The parser of requests to the IPFS gateway: path, query, headers, and the format in which the content is wanted.
+
+`app.py` builds one `ContentRequest` for each request under /ipfs/ and passes it to the handlers. `routing.py` uses only
+the helpers for headers and queries.
+"""
 
 from __future__ import annotations
 
@@ -19,11 +23,11 @@ from ralnode.dag.trustless import GatewayError
 
 _QUERY_FIELDS_MAX: Final = 16
 _LOCATION_CHARS_MAX: Final = 200
-"""With a path of this length, too, all headers stay under 2 KiB."""
+"""The longest Content-Location. With it, all headers together still stay under 2 KiB."""
 
 
 class Form(StrEnum):
-    """What `?format=` calls it. FILE: the content itself, a directory as a page."""
+    """A response format, by its name in `?format=`. FILE is the default: a file's content, or a directory's page."""
 
     FILE = "file"
     RAW = "raw"
@@ -48,9 +52,13 @@ TYPES: Final[Mapping[str, Form]] = {
 
 @dataclass(frozen=True, slots=True)
 class ContentRequest:
+    """A parsed request for content. `root` is the CID, and `names` are the path's segments below it. `by_accept` tells
+    whether the Accept header chose `form`.
+    """
+
     method: str
     path: str
-    """Decoded, from `/ipfs/` on."""
+    """The decoded path, beginning with `/ipfs/`."""
     raw_query: str
     query: Mapping[str, str]
     headers: Mapping[str, str]
@@ -69,28 +77,31 @@ class ContentRequest:
 
     @property
     def wants_page(self) -> bool:
-        """Whether a person reads it: a browser says that it takes HTML."""
+        """Whether the client is a browser that accepts HTML and asks for no format or download."""
         is_explicit = "format" in self.query or self.query.get("download") == "true"
         return self.form is Form.FILE and not is_explicit and "text/html" in _accepted(self.headers.get("accept", ""))
 
     @property
     def takes_anything(self) -> bool:
-        """If need be: what it wants most is not the only thing."""
+        """Whether the Accept header chose the format but also allows `*/*` as a fallback."""
         return self.by_accept and "*/*" in _accepted(self.headers.get("accept", ""))
 
     @property
     def has_any(self) -> bool:
-        """`If-None-Match: *`: the client has it in one form or another, if there is such a thing at all."""
+        """Whether the request has `If-None-Match: *`, which asks for 304 if the content exists at all."""
         return self.headers.get("if-none-match", "").strip() == "*"
 
     def has_tag(self, etag: str) -> bool:
-        """Whether `If-None-Match` says that the client has it: answer 304 (RFC 9110 section 13.1.2)."""
+        """Tell whether `If-None-Match` lists this ETag, so that the answer is 304 (RFC 9110, section 13.1.2)."""
         tags = {tag.strip().removeprefix("W/") for tag in self.headers.get("if-none-match", "").split(",")}
         return etag.removeprefix("W/") in tags
 
     def location(self, chosen: Mapping[str, str] = MappingProxyType({})) -> dict[str, str]:
-        """`Content-Location`, the URL that gives every client the same, where `Accept` has taken part in the choice; `chosen`:
-        by it, besides the format. Nothing when it is long."""
+        """Return the Content-Location header: a URL that gives this response whatever a client accepts.
+
+        `chosen` holds further query parameters that the Accept header selected. The result is empty if Accept played no
+        part, or if the URL is too long.
+        """
         accept = self.headers.get("accept", "")
         wanted = {**self.query, "format": self.form.value, **chosen}
         if wanted == self.query and (
@@ -102,7 +113,7 @@ class ContentRequest:
 
 
 def read_headers(scope: Scope) -> dict[str, str]:
-    """Names in lower case; of a repeated one all values, joined as in a list."""
+    """Return the headers with their names in lower case. The values of a repeated header are joined with commas."""
     found: dict[str, str] = {}
     for name, value in scope["headers"]:
         key = name.decode("latin-1").lower()
@@ -112,7 +123,7 @@ def read_headers(scope: Scope) -> dict[str, str]:
 
 
 def read_query(scope: Scope) -> dict[str, str]:
-    """Raises GatewayError for one with too many fields."""
+    """Return the query parameters. Raises GatewayError if there are too many."""
     try:
         return dict(
             parse_qsl(scope["query_string"].decode("latin-1"), keep_blank_values=True, max_num_fields=_QUERY_FIELDS_MAX)
@@ -122,11 +133,13 @@ def read_query(scope: Scope) -> dict[str, str]:
 
 
 def read_content_request(scope: Scope) -> ContentRequest:
-    """Of a path that begins with /ipfs/. Raises GatewayError 400 or 406."""
+    """Parse a request whose path begins with /ipfs/. Raises GatewayError with 400 if it is invalid, and 406 for an
+    unsupported format.
+    """
     path = unquote(scope["raw_path"].decode("latin-1").partition("?")[0], errors="surrogateescape")
     query, headers = read_query(scope), read_headers(scope)
     if scope["method"] == "HEAD":
-        headers.pop("range", None)  # a range of it is not defined (RFC 9110 section 14.2)
+        headers.pop("range", None)  # Range is not defined for HEAD (RFC 9110 section 14.2)
     if headers.get("service-worker", "") == "script":
         raise GatewayError(400, "a service worker cannot be registered under /ipfs/: it would govern all content here")
     text, _, below = path.removeprefix("/ipfs/").partition("/")
@@ -145,7 +158,9 @@ def read_content_request(scope: Scope) -> ContentRequest:
 
 
 def choose_form(query: Mapping[str, str], accept: str) -> tuple[Form, bool]:
-    """(form, whether `Accept` chose it). `?format=` goes first (IPIP-523). Raises GatewayError 406."""
+    """Return the response format, and whether Accept chose it. `?format=` takes precedence (IPIP-523). Raises
+    GatewayError with 406 for an unsupported format.
+    """
     wanted = query.get("format")
     if wanted is not None:
         if wanted == Form.FILE or wanted not in set(Form):
@@ -162,12 +177,12 @@ def choose_form(query: Mapping[str, str], accept: str) -> tuple[Form, bool]:
 
 
 def prefers(accept: str, name: str, to: str) -> bool:
-    """Between two media types, by the `Accept` header."""
+    """Tell whether an Accept header prefers the media type `name` to the type `to`."""
     return next((found for found in _accepted(accept) if found in (name, to)), to) == name
 
 
 def _accepted(accept: str) -> list[str]:
-    """Media types, best first, without those that are not wanted."""
+    """Return the media types of an Accept header, most preferred first, without those of weight zero."""
     found = []
     for part in accept.split(",")[:32]:
         name, *parameters = (piece.strip().lower() for piece in part.split(";"))
@@ -182,5 +197,5 @@ def _accepted(accept: str) -> list[str]:
 
 
 def escape_path(path: str) -> str:
-    """As it stands in a URL; safe in a header and in HTML, whatever the names are."""
+    """Percent-encode a path, so that it is safe in a URL, a header and HTML."""
     return quote(path.encode("utf-8", "surrogateescape"), safe="/!$&'()*+,;=:@-._~".replace("'", "").replace("&", ""))

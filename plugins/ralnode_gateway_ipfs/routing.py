@@ -1,6 +1,7 @@
-"""Routing V1 (https://specs.ipfs.tech/routing/http-routing-v1/): which nodes have the blocks of a CID, and where.
+"""The Routing V1 API, which tells IPFS clients which of the pool's nodes have a CID, and where their gateways are.
 
-An empty answer is 200 (IPIP-513); what is not here is 501. Filters are those of IPIP-484.
+`app.py` passes it the requests under /routing/v1/. An empty result has status 200 (IPIP-513), and an unsupported route
+501. The filters follow IPIP-484. See https://specs.ipfs.tech/routing/http-routing-v1/
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from ralnode_gateway_ipfs.request import prefers, read_headers, read_query
 PREFIX: Final = "/routing/v1/"
 RECORDS_MAX: Final = 100
 HOSTS_MAX: Final = 10
-"""Of one node: Kubo takes no more addresses of a peer."""
+"""The most addresses in one node's record. Kubo accepts no more for a peer."""
 _PROTOCOL: Final = "transport-ipfs-gateway-http"
 _JSON: Final = "application/json"
 _NDJSON: Final = "application/x-ndjson"
@@ -31,13 +32,15 @@ Record = dict[str, Any]
 
 
 class Routing:
+    """The handler of provider and peer lookups."""
+
     def __init__(self, node: NodeApi, options: IpfsOptions, listening: Callable[[], GatewayStatus]) -> None:
         self._node = node
         self._options = options
         self._listening = listening
 
     async def answer(self, scope: Scope) -> Answer:
-        """Raises GatewayError 400 or 501."""
+        """Answer a lookup. Raises GatewayError with 400 for a malformed CID or peer id, and 501 for any other route."""
         kind, _, text = scope["path"].removeprefix(PREFIX).partition("/")
         if scope["method"] not in ("GET", "HEAD") or kind not in ("providers", "peers") or "/" in text:
             raise GatewayError(501, "only GET /routing/v1/providers/CID and /routing/v1/peers/PEER-ID are served here")
@@ -54,19 +57,19 @@ class Routing:
         holders = await self._node.holders(cid)
         if (
             holders is None
-        ):  # no file of its own, but maybe a block of one, or a folder: clients ask for each that they miss
+        ):  # not a file's root, but perhaps a block or folder: clients ask for each block that they lack
             holders = await self._block_holders(cids.to_key(cid))
             if not holders:
                 return []
         me, *others = self._node.nodes()
         having = {holder.id for holder in holders}
-        # This node has what it can fetch, too.
+        # This node counts as a provider of anything that it may fetch from its peers.
         named = [me] if me.id in having or not self._options.no_fetch else []
         return [self._record(node, scope) for node in [*named, *(node for node in others if node.id in having)]]
 
     async def _block_holders(self, key: bytes) -> Sequence[NodeInfo]:
         if cids.identity_data(key) is not None:
-            return self._node.nodes()[:1]  # it is in the CID
+            return self._node.nodes()[:1]  # the data is inlined in the CID
         return await self._node.block_holders(key)
 
     async def _peers(self, text: str, scope: Scope) -> list[Record]:
@@ -77,7 +80,7 @@ class Routing:
         return [self._record(node, scope) for node in self._node.nodes() if node.id == wanted]
 
     def _record(self, node: NodeInfo, scope: Scope) -> Record:
-        """A node that says nothing of a gateway has no address in its record."""
+        """Return a node's peer record. It has no addresses if the node announces no gateway."""
         if node.id == self._node.nodes()[0].id:
             addresses = self._own_addresses(node, scope)
         else:
@@ -85,19 +88,23 @@ class Routing:
         return {"Schema": "peer", "ID": cids.peer_id(node.id), "Addrs": addresses, "Protocols": [_PROTOCOL]}
 
     def _own_addresses(self, me: NodeInfo, scope: Scope) -> list[str]:
-        """First the one at which the client has just reached this node; the others only if it listens there."""
+        """Return the address at which the client reached this node, followed by its other addresses if the gateway
+        listens on them.
+        """
         others = [address.host for address in me.addresses] if me.gateway_port else []
         return _addresses([scope["server"][0], *others], self._listening().port)
 
 
 def _addresses(hosts: Sequence[str], port: int) -> list[str]:
-    """Over plain HTTP: a certificate is for names that no node can know."""
+    """Return the multiaddrs of a gateway. They use plain HTTP, because a node cannot know which names a certificate is
+    for.
+    """
     names = [name for host in dict.fromkeys(hosts) if (name := _name_of(host))][:HOSTS_MAX]
     return [f"{name}/tcp/{port}/http" for name in names if port]
 
 
 def _name_of(host: str) -> str:
-    """How a multiaddr begins; empty for what none can have."""
+    """Return the first part of a multiaddr for a host, or "" if the host cannot be written as one."""
     try:
         return f"/ip{'4' if ipaddress.ip_address(host).version == 4 else '6'}/{host}"
     except ValueError:
@@ -105,7 +112,9 @@ def _name_of(host: str) -> str:
 
 
 def _filtered(record: Record, query: Mapping[str, str]) -> Record | None:
-    """IPIP-484: `!x` takes away, `x` keeps only what has it, `unknown` keeps a record that says nothing."""
+    """Apply the query's filters (IPIP-484), and return None if the record is dropped. `x` keeps matches, `!x` drops
+    matching addresses, and `unknown` keeps a record without addresses or protocols.
+    """
     protocols = _words(query.get("filter-protocols", ""))
     if protocols and not (
         set(protocols) & {p.lower() for p in record["Protocols"]} or _keeps_silent(record, protocols)

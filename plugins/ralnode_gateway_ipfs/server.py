@@ -1,4 +1,8 @@
-"""The gateway as a service, that listens where those are who may read."""
+"""The lifecycle of the IPFS gateway: `IpfsGateway` is the object that the node starts and stops.
+
+It serves the application from `app.py`. The gateway has no authentication, so it listens only on loopback unless the
+pool lets the whole LAN read.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +19,7 @@ CLOSE_SECONDS: Final = 1.0
 
 
 class IpfsGateway:
-    """`Gateway` and `Listening` of ralnode.api: for this machine alone, or for the LAN while every machine there may read."""
+    """The IPFS gateway as a plugin. It implements `Gateway` and `Listening` of `ralnode.api`."""
 
     def __init__(self, context: Context, options: IpfsOptions) -> None:
         check_options(options)
@@ -36,7 +40,7 @@ class IpfsGateway:
 
 
 def check_options(options: IpfsOptions) -> None:
-    """Raises ConfigError."""
+    """Raise ConfigError if a limit in the options is too low."""
     if options.connections_max < 1 or options.requests_max < 1 or options.requests_waiting_max < 0:
         raise ConfigError(
             "[gateway.ipfs] connections_max and requests_max must be at least 1, requests_waiting_max at least 0"

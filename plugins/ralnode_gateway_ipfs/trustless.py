@@ -1,4 +1,8 @@
-"""Trustless Gateway: one raw block, or a CAR. What a request means and which blocks follow says ralnode.dag."""
+"""The Trustless Gateway, which serves one raw block or a CAR archive that the client can verify against the CID.
+
+`app.py` calls `answer_trustless`. `ralnode.dag` interprets a CAR request's parameters and decides which blocks it
+includes.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +27,9 @@ _WRITE_BYTES: Final = 256 * 1024
 
 
 async def answer_trustless(node: NodeApi, asked: ContentRequest, *, local_only: bool) -> Answer:
-    """Raises GatewayError."""
+    """Answer a request for a raw block or a CAR. A HEAD request never fetches from peers. Raises GatewayError if the
+    request is invalid or the block is unavailable.
+    """
     wanted = _parse(asked)
     local_only = local_only or asked.is_head
     view = View(node, asked.root, local_only=local_only)
@@ -65,7 +71,7 @@ def _headers(wanted: GatewayRequest, asked: ContentRequest, roots: list[bytes]) 
 
 
 async def _root_block(node: NodeApi, view: View, wanted: GatewayRequest, *, local_only: bool) -> bytes:
-    """Raises GatewayError 404 when it is unavailable."""
+    """Return the block that the request names. Raises GatewayError with 404 if it is unavailable."""
     block = await local_block(node, wanted.key)
     if block is None and not local_only:
         try:
@@ -78,7 +84,7 @@ async def _root_block(node: NodeApi, view: View, wanted: GatewayRequest, *, loca
 
 
 async def _car(view: View, wanted: GatewayRequest) -> Body:
-    """Ends with CutShortError at a block that is unavailable."""
+    """Yield a CAR in pieces. Raises CutShortError at a block that is unavailable or malformed."""
     yield car.encode_header([wanted.cid])
     try:
         async for step in stream(plan_car(wanted), view.get):
@@ -89,7 +95,9 @@ async def _car(view: View, wanted: GatewayRequest) -> Body:
 
 
 def _writes(step: Emit) -> list[bytes]:
-    """Small sections go together, large ones by themselves."""
+    """Encode a batch of blocks as CAR sections: one piece if the batch is small, and otherwise one piece for each
+    block.
+    """
     sections = [(car.section_prefix(key, len(data)), data) for key, data in step.blocks]
     if sum(len(data) for _, data in sections) <= _WRITE_BYTES:
         return [b"".join(chain.from_iterable(sections))]

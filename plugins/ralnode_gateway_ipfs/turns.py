@@ -1,4 +1,7 @@
-"""Limits how many requests run at a time, and how many of them one client can have. The others wait for a while."""
+"""Admission control for the IPFS gateway: the limit on concurrent requests, and the queue of those that wait.
+
+`app.py` takes a turn for each request. One client may use at most half of the slots and half of the queue.
+"""
 
 from __future__ import annotations
 
@@ -9,11 +12,11 @@ from typing import Final
 from weakref import WeakValueDictionary
 
 WAIT_SECONDS_MAX: Final = 10.0
-"""Kubo waits no longer for the head of an answer."""
+"""The longest wait in the queue. Kubo waits no longer than this for a response's headers."""
 
 
 class _Share:
-    """What one client may have, or all together: answers at one time, places in line."""
+    """The allowance of one client, or of all together: slots for running requests, and free places in the queue."""
 
     def __init__(self, answers: int, places: int) -> None:
         self.answers = asyncio.Semaphore(answers)
@@ -21,7 +24,9 @@ class _Share:
 
 
 class Turns:
-    """A page with a hundred pictures asks for many of them at once, so requests wait before they are refused."""
+    """The limiter of concurrent requests. Requests queue before they are refused, because a page with a hundred
+    pictures asks for many at once.
+    """
 
     def __init__(self, answers_max: int, waiting_max: int) -> None:
         self._all = _Share(answers_max, waiting_max)
@@ -30,7 +35,9 @@ class Turns:
 
     @contextlib.asynccontextmanager
     async def turn(self, client: str) -> AsyncIterator[bool]:
-        """False: it is to try again later. `client`: see `client_of`; an empty one may have everything."""
+        """Hold a slot for the duration of the context. Yield False if the queue is full or the wait times out. `client`
+        comes from `client_of`; an empty value is exempt from the limit for one client.
+        """
         shares = [self._all]
         if client:
             shares.insert(0, self._shares.setdefault(client, _Share(*self._half)))

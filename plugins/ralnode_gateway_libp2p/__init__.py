@@ -1,4 +1,10 @@
-"""For IPFS nodes on the same network: they find this node by themselves and read from it, and it reads from them. libp2p, Bitswap, mDNS, DHT."""
+"""The plugin that makes a node a libp2p peer, so that IPFS nodes such as Kubo and Helia can find it and exchange blocks
+with it.
+
+It has its own small libp2p stack. From the bottom up, that is TCP (`tcp.py`), encryption (`noise.py`), streams
+(`yamux.py`) and the host (`host.py`). Bitswap (`serving.py`, `fetching.py`), mDNS (`discovery.py`) and the DHT
+(`kad*.py`) run on top. Start reading at `gateway.py`, which puts them together.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""A connection to one peer: Noise on TCP, yamux on Noise; and who answers the streams that the peer opens."""
+"""One libp2p connection: Noise encryption over a TCP `Wire`, and yamux streams over that.
+
+`host.py` calls `shake_hands` to set it up. For each stream that the peer opens, the connection negotiates a protocol
+and runs that protocol's handler.
+"""
 
 from __future__ import annotations
 
@@ -27,41 +31,45 @@ from ralnode_gateway_libp2p.yamux import Mux, Stream, Unread
 
 PLAIN_BYTES_MAX: Final = noise.MESSAGE_BYTES_MAX - noise.TAG_BYTES
 Handler: TypeAlias = Callable[["Connection", Stream], Awaitable[None]]
-"""Works with a stream until it is done. What it raises ends the stream, a WireError the connection."""
+"""A coroutine that serves one incoming stream. If it raises, the stream is reset; a WireError or RalnodeError also
+closes the connection.
+"""
 
 
 class Me:
-    """This node as libp2p knows it."""
+    """This node's libp2p identity: its public key, its peer id, and its part of the Noise handshake."""
 
     def __init__(self, identity: Identity) -> None:
         self.key = peerid.key_message(identity.id)
         self.id = peerid.of_key(self.key)
         self.static = X25519PrivateKey.generate()
-        """One for all connections, and new with every start."""
+        """The Noise static key. All connections share it, and it is new after every start."""
         self.payload = noise.make_payload(self.key, identity.sign, self.static, yamux.PROTOCOL)
 
 
 @dataclass(frozen=True, slots=True)
 class Surroundings:
-    """What all connections of a host have in common."""
+    """The state and callbacks that all connections of a host share. `may_speak` tells whether an authenticated peer is
+    allowed.
+    """
 
     me: Me
     handlers: Mapping[str, Handler]
     unread: Unread
     may_speak: Callable[[PeerId], bool]
     on_fault: Callable[[str], None]
-    """A peer has done something wrong, which ended its connection."""
+    """The callback for a protocol violation that ends a connection. It gets the reason."""
 
 
 class Connection:
-    """Made by `establish`. `closed` is done when it is gone."""
+    """An authenticated connection, made by `shake_hands`. The future `closed` resolves to the reason when it ends."""
 
     def __init__(self, wire: Wire, around: Surroundings, place: Place, *, is_dialer: bool) -> None:
         self.place = place
-        """Where the peer's end is, and who it is. That it listens there is certain only if we have dialled."""
+        """The peer's address and id. The peer is known to listen at this address only if this node dialled it."""
         self.is_dialer = is_dialer
         self.protocols: frozenset[str] = frozenset()
-        """What the peer speaks, by its own word; `identified` is set when it has given it."""
+        """The protocols that the peer claims to support. The event `identified` is set once it has sent them."""
         self.listens_at: tuple[Place, ...] = ()
         self.identified = asyncio.Event()
         self.used_at = now()
@@ -80,15 +88,18 @@ class Connection:
         return self.place.peer
 
     async def open(self, protocol: str) -> Stream:
-        """A stream on which this protocol was proposed; `multistream.confirm` reads the answer, before anything else is read. The first
-        message need not wait for it. Raises EndedError."""
+        """Open a stream and propose a protocol on it. The first message may be sent at once, but `multistream.confirm`
+        must read the reply before anything else is read. Raises EndedError if the connection has ended.
+        """
         stream = self._mux.open()
         self.used_at = now()
         await stream.send(multistream.proposal(protocol))
         return stream
 
     async def get_identified(self) -> None:
-        """Returns when the peer has said what it speaks. Raises UnavailableError if it closes the connection instead, or says nothing."""
+        """Wait until the peer has listed its protocols. Raises UnavailableError if it closes the connection or stays
+        silent.
+        """
         identified = asyncio.ensure_future(self.identified.wait())
         try:
             await asyncio.wait(
@@ -104,7 +115,7 @@ class Connection:
         self._wire.cut(reason)
 
     def look_after(self) -> None:
-        """To be called every second: asks whether the peer is still there."""
+        """Ping a silent peer, and close the connection if it stays silent. Call this every second."""
         silent_seconds = now() - self._heard_at
         if silent_seconds > PING_SECONDS + PONG_SECONDS_MAX:
             self.close("the peer does not answer any more")
@@ -114,7 +125,9 @@ class Connection:
     # --- the handshake
 
     async def secure(self, cipher_pair: tuple[noise.Cipher, noise.Cipher], *, has_muxer: bool) -> None:
-        """From now on everything is sealed. Raises WireError, EndedError."""
+        """Start encrypting, and negotiate yamux unless the handshake has settled that. Raises WireError or EndedError
+        if the negotiation fails.
+        """
         self._sealing, self._opening = cipher_pair
         self._wire.hand_over(self._open_messages)
         if not has_muxer:
@@ -148,6 +161,7 @@ class Connection:
         return self._wire.is_full
 
     def _open_messages(self, data: memoryview) -> int:
+        """Decrypt and deliver the complete Noise messages in `data`, and return the number of bytes consumed."""
         self._heard_at = now()
         at = 0
         while len(data) - at >= 2:
@@ -165,7 +179,7 @@ class Connection:
         self.spawn(partial(self._serve, stream), f"libp2p stream {stream.number}")
 
     def spawn(self, work: Callable[[], Awaitable[None]], name: str) -> asyncio.Task[None]:
-        """Ends with the connection at the latest."""
+        """Run `work` in a task that is cancelled when the connection ends."""
         task = asyncio.ensure_future(self._guarded(work))
         task.set_name(name)
         self._tasks.add(task)
@@ -179,7 +193,7 @@ class Connection:
             return
         except WireError as error:
             self.fault(str(error))
-        except RalnodeError as error:  # this node cannot do now what was asked; the peer comes back
+        except RalnodeError as error:  # this node cannot serve the request now; the peer will reconnect
             self.close(str(error))
 
     async def _serve(self, stream: Stream) -> None:
@@ -198,7 +212,7 @@ class Connection:
     # --- its end
 
     def fault(self, reason: str) -> None:
-        """The peer has done something wrong."""
+        """Report a protocol violation by the peer, and close the connection."""
         self._around.on_fault(reason)
         self._mux.go_away()
         self.close(reason)
@@ -213,7 +227,9 @@ class Connection:
 
 
 async def shake_hands(wire: Wire, around: Surroundings, place: Place, *, is_dialer: bool) -> Connection:
-    """`place` has the peer that must be there, if it was dialled. Raises WireError, EndedError, TimeoutError."""
+    """Run the Noise handshake on a new socket, and return the connection. If `place` has a peer id, the peer must prove
+    that id. Raises WireError, EndedError or TimeoutError if the handshake fails.
+    """
     async with asyncio.timeout(HANDSHAKE_SECONDS_MAX):
         if is_dialer:
             await wire.send(multistream.proposal(noise.PROTOCOL))

@@ -1,6 +1,8 @@
-"""Other IPFS nodes on this network: heard of by the mDNS of libp2p, dialled, and dialled again after a lost connection.
+"""The discovery of IPFS nodes on the local network through libp2p's mDNS, and the dialling of those nodes.
 
-https://github.com/libp2p/specs/blob/master/discovery/mdns.md. Kubo dials whom it hears of, at once; js-libp2p does not, so we do.
+`gateway.py` drives `Neighbours`, which announces this node, learns others' addresses, and redials lost connections.
+Kubo dials every peer that it discovers, but js-libp2p does not, so this node dials too. See
+https://github.com/libp2p/specs/blob/master/discovery/mdns.md
 """
 
 from __future__ import annotations
@@ -42,14 +44,16 @@ from ralnode_gateway_libp2p.tcp import now
 SERVICE_TYPE: Final = "_p2p._udp.local."
 _PREFIX: Final = b"dnsaddr="
 _QUERY, _PTR, _TXT, _IN = 0, 12, 16, 1
-"""As RFC 1035 numbers them."""
+"""The DNS codes of a query, two record types and the Internet class (RFC 1035)."""
 _TTL_SECONDS: Final = 120
-"""Kubo does not dial an instance again before this has passed."""
+"""The lifetime of this node's mDNS records. Kubo does not dial the same instance name again within this time."""
 _NAME_CHARS: Final = string.ascii_lowercase + string.digits
 
 
 @dataclass(slots=True)
 class _Known:
+    """A discovered peer: its addresses, the time of the next dial, and whether it has ever been connected."""
+
     places: Sequence[Place]
     dial_at: float
     failure_count: int = 0
@@ -57,12 +61,16 @@ class _Known:
 
 
 class Neighbours:
-    """`open` and `close`, any number of times; `look_after` every second while it is open."""
+    """The mDNS announcer and browser, with the table of discovered peers. It can be opened and closed repeatedly. Call
+    `look_after` every second while it is open.
+    """
 
     def __init__(
         self, host: Host, listen_host: str, rng: random.Random, log: logging.Logger, is_member: Callable[[PeerId], bool]
     ) -> None:
-        """`is_member`: nodes of our own cluster, which need no second connection."""
+        """Start closed. `is_member` recognises the pool's own nodes, which are not dialled because they are connected
+        already.
+        """
         self._host = host
         self._listen_host = listen_host
         self._random = rng
@@ -78,10 +86,12 @@ class Neighbours:
         self._named_at = self._ask_at = 0.0
         self._hurries = False
         self._is_alone = False
-        """This machine has no network: all peers are on it."""
+        """Whether this machine has only loopback addresses, so that every peer must be local."""
 
     async def open(self, *, hurries: bool) -> None:
-        """`hurries`: somebody waits for blocks, so peers are dialled at once. Raises OSError, ZeroconfError without multicast."""
+        """Start browsing. `hurries` means that a fetch is waiting, so peers are dialled without delay. Raises OSError
+        or ZeroconfError if multicast is unavailable.
+        """
         self._hurries = hurries
         interfaces = usable(self._listen_host)
         self._is_alone = all(ip_address(host).is_loopback for host in interfaces.announced)
@@ -90,7 +100,9 @@ class Neighbours:
         self._browser = AsyncServiceBrowser(self._zeroconf.zeroconf, SERVICE_TYPE, handlers=[self._service_changed])
 
     async def announce(self, places: Sequence[Place]) -> None:
-        """Under a new name each time: a name that Kubo knows it does not dial again for two minutes."""
+        """Announce this node's addresses. Each call uses a new instance name, because Kubo does not dial a known name
+        again for two minutes.
+        """
         if self._zeroconf is None:
             return
         former, self._named_at = self._mine, now()
@@ -105,7 +117,9 @@ class Neighbours:
             await (await self._zeroconf.async_unregister_service(former))
 
     async def close(self) -> None:
-        """Says good-bye on the network. If this is cancelled it is done all the same, and the next call waits for it."""
+        """Withdraw the announcement and stop browsing. That work continues if the call is cancelled, and the next call
+        waits for it.
+        """
         browser, self._browser = self._browser, None
         zeroconf, self._zeroconf = self._zeroconf, None
         self._mine = None
@@ -122,14 +136,18 @@ class Neighbours:
     # --- listening
 
     def _service_changed(self, *, name: str, state_change: ServiceStateChange, **_: Any) -> None:
-        """Called by zeroconf on the event loop, for our own announcement too."""
+        """Start a lookup of an announced name. zeroconf calls this on the event loop, also for this node's own
+        announcement.
+        """
         if self._zeroconf is None or state_change is ServiceStateChange.Removed:
             return
         if name not in self._lookups and len(self._lookups) < LOOKUPS_MAX:
             self._lookups[name] = asyncio.create_task(self._look_up(name), name="libp2p mdns look-up")
 
     async def _look_up(self, name: str) -> None:
-        """js-libp2p answers nothing but TXT records, one for each of its addresses: what has come counts, even if the rest is missing."""
+        """Learn the addresses of an instance. js-libp2p sends only TXT records, one for each address, so an incomplete
+        answer is used too.
+        """
         info = AsyncServiceInfo(SERVICE_TYPE, name)
         try:
             if self._zeroconf is not None and not self._cached(name):
@@ -147,14 +165,18 @@ class Neighbours:
         return [place for record in records[:ADDRESSES_MAX] for place in places_of(getattr(record, "text", b""))]
 
     def _ask_around(self) -> None:
-        """js-libp2p speaks only when it is asked; zeroconf asks often only at its start."""
+        """Send an mDNS query. js-libp2p announces itself only when asked, and zeroconf asks often only just after its
+        start.
+        """
         question = DNSOutgoing(_QUERY)
         question.add_question(DNSQuestion(SERVICE_TYPE, _PTR, _IN))
         assert self._zeroconf is not None
         self._zeroconf.zeroconf.async_send(question)
 
     def learn(self, places: Iterable[Place]) -> None:
-        """Where peers say that they listen. Only machines on this network are ever dialled, and never this one for somebody else's word."""
+        """Record the addresses that peers claim. Only addresses on the local network are kept, so that no peer can
+        direct this node to dial elsewhere or itself.
+        """
         found: dict[PeerId, list[Place]] = {}
         for place in places:
             is_near = is_neighbour(place.host) or (self._is_alone and ip_address(place.host).is_loopback)
@@ -169,12 +191,15 @@ class Neighbours:
                 self._known[peer] = _Known(of_peer, self._first_dial_at())
 
     def _first_dial_at(self) -> float:
-        """Kubo dials at the same moment: one connection is enough."""
+        """Return the time of the first dial. A short random delay avoids a second connection, since Kubo dials at the
+        same moment.
+        """
         return now() + (0.0 if self._hurries else self._random.uniform(0.3, 1.0))
 
     # --- dialling
 
     def look_after(self) -> None:
+        """Send a query if one is due, dial the peers that are due, and forget those that have failed too often."""
         moment = now()
         if self._zeroconf is not None and moment >= self._ask_at:
             self._ask_at = moment + ASK_SECONDS
@@ -199,12 +224,12 @@ class Neighbours:
             except UnavailableError as error:
                 self._log.debug("libp2p: %s", error)
         if self._mine is not None and now() - self._named_at > RENAME_SECONDS_MIN:
-            # It may sit behind a firewall, and be able to dial us.
+            # The peer may be behind a firewall. A new announcement prompts it to dial this node instead.
             await self.announce(places_of(self._mine.text or b""))
 
 
 def places_of(text: bytes) -> list[Place]:
-    """From a TXT record. What makes no sense is left out."""
+    """Return the addresses in a TXT record, skipping any that cannot be dialled."""
     places, at = list[Place](), 0
     while at < len(text) and len(places) < ADDRESSES_MAX:
         end = at + 1 + text[at]

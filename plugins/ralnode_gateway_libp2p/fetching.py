@@ -1,7 +1,8 @@
-"""The client of Bitswap: asks peers for blocks, several at once, and checks what comes.
+"""The Bitswap client, which fetches blocks from several IPFS peers at once and verifies them by their hashes.
 
-Who has sent a block is asked for the next ones without a question first; whoever lacks one says so, and another is asked. What nobody of
-them has, all peers are asked about.
+A peer that has sent one block of a DAG is asked for the next blocks directly. If it lacks one, it says so and another
+peer is asked. If no likely peer is left, all peers are asked whether they have the block. `gateway.py` passes incoming
+messages to `Fetching`, and creates a `BitswapClient` for each pull.
 """
 
 from __future__ import annotations
@@ -29,7 +30,9 @@ from ralnode_gateway_libp2p.yamux import Stream
 
 
 class Fetching:
-    """What this node wants of its peers. `take` each message, `add` each connection whose peer speaks Bitswap."""
+    """The blocks that this node wants, and the peers that it can ask. Pass each Bitswap connection to `add`, and each
+    message to `take`.
+    """
 
     def __init__(self) -> None:
         self._peers: dict[Connection, _Peer] = {}
@@ -40,7 +43,7 @@ class Fetching:
         return list(self._peers.values())
 
     def add(self, connection: Connection) -> None:
-        """May be called again."""
+        """Start using a connection, and ask its peer about all wanted blocks. Adding it again has no effect."""
         if connection in self._peers:
             return
         peer = self._peers[connection] = _Peer(connection)
@@ -54,14 +57,16 @@ class Fetching:
             wanted.refused(peer)
 
     async def take(self, connection: Connection, message: Message) -> None:
-        """Raises WireError for a block by a hash that nobody has asked for."""
+        """Process the blocks and presence answers in a message. Raises WireError for a block with an unsupported hash
+        function.
+        """
         peer = self._peers.get(connection)
         if peer is None or not self._wanted:
             return
         for prefix, data in message.blocks:
             block = bytes(data)
             wanted = self._wanted.get(await _key_of(prefix, block))
-            if wanted is not None:  # else it came from somebody else in the meantime
+            if wanted is not None:  # otherwise another peer has already sent it
                 peer.gave_at = now()
                 wanted.came(peer, block)
         for cid in message.there:
@@ -72,7 +77,9 @@ class Fetching:
                 wanted.refused(peer)
 
     async def fetch(self, key: BlockKey, givers: Givers) -> bytes:
-        """Raises UnavailableError."""
+        """Return a block from the peers. Concurrent calls for one key share the request. Raises UnavailableError if no
+        peer offers it in time.
+        """
         wanted = self._wanted.get(key)
         if wanted is None:
             wanted = self._wanted[key] = _Wanted(key)
@@ -87,7 +94,7 @@ class Fetching:
 
 
 async def _key_of(prefix: bytes, block: bytes) -> BlockKey:
-    """Raises WireError for a hash that we do not know."""
+    """Hash a block as its CID prefix says, and return its key. Raises WireError for an unsupported hash function."""
     try:
         if len(block) < QUICK_BYTES:
             return cids.make_like(prefix, block)
@@ -97,38 +104,38 @@ async def _key_of(prefix: bytes, block: bytes) -> BlockKey:
 
 
 class Givers:
-    """Peers that have blocks of one DAG, and probably all of it."""
+    """The peers that have had blocks of one DAG, and so probably have all of it."""
 
     def __init__(self) -> None:
         self.peers: dict[_Peer, None] = {}
         self.late: set[_Peer] = set()
-        """Who has promised a block and not sent it. They are asked last."""
+        """The peers that were asked for a block and did not send it in time. They are asked last."""
         self.question_count = 0
-        """Blocks about which all others were asked, to find more who have this DAG."""
+        """The number of times that all peers were asked about a block, to find more holders of this DAG."""
 
 
 class _Peer:
-    """Somebody who may have blocks; and the stream on which it is asked, open as long as the connection."""
+    """A Bitswap peer, and the long-lived stream on which this node sends its wants to it."""
 
     def __init__(self, connection: Connection) -> None:
         self.connection = connection
         self.asked_count = 0
-        """Blocks that it is to send."""
+        """The number of blocks that are requested from the peer and still outstanding."""
         self.gave_at = 0.0
-        """When the last block came that was wanted."""
+        """The time at which the peer last sent a wanted block."""
         self._wants: dict[BlockKey, Want] = {}
         self._stream: Stream | None = None
         self._is_sending = False
 
     def tell(self, want: Want) -> None:
-        """Wants of the same moment go in one message."""
+        """Queue a want for the peer. Wants that are queued together go out in one message."""
         self._wants[want.cid] = want
         if not self._is_sending and not self.connection.closed.done():
             self._is_sending = True
             self.connection.spawn(self._send, "libp2p wants")
 
     async def _send(self) -> None:
-        """If the stream was reset, once more on a new one."""
+        """Send the queued wants. If the existing stream was reset, try once more on a new stream."""
         try:
             while self._wants:
                 wants, self._wants = self._wants, {}
@@ -146,16 +153,18 @@ class _Peer:
 
 
 class _Wanted:
-    """One block, for all who wait for it."""
+    """The search for one block, shared by all callers that wait for it."""
 
     def __init__(self, key: BlockKey) -> None:
         self.reader_count = 0
         self._key = key
         self._data: bytes | None = None
         self._told: set[_Peer] = set()
-        """Who remembers that we want it."""
+        """The peers that hold a want for this block, and must be sent a cancellation."""
         self._asked: dict[_Peer, float] = {}
-        """Who has not answered, and since when it is to send the block; 0: asked only whether it is there."""
+        """The peers that were asked, each with the time at which the block was requested. The time is 0 if the peer was
+        only asked whether it has the block.
+        """
         self._having: dict[_Peer, None] = {}
         self._lacking: set[_Peer] = set()
         self._news = asyncio.Event()
@@ -170,7 +179,7 @@ class _Wanted:
         self._news.set()
 
     def there(self, peer: _Peer) -> None:
-        """Perhaps only now, after it has refused."""
+        """Record that a peer has the block, even if it said earlier that it did not."""
         self._lacking.discard(peer)
         self._having[peer] = None
         self._news.set()
@@ -206,6 +215,7 @@ class _Wanted:
             self._forget(peer)
 
     async def get(self, peers: dict[Connection, _Peer], givers: Givers) -> bytes:
+        """Ask peers until the block arrives, and return it. Raises UnavailableError if no peer offers it in time."""
         ends_at = now() + LOOKING_SECONDS_MAX
         while self._data is None:
             self._news.clear()
@@ -224,11 +234,13 @@ class _Wanted:
 
     @property
     def _is_promised(self) -> bool:
-        """Whether somebody is to send it."""
+        """Whether the block itself is currently requested from some peer."""
         return any(self._asked.values())
 
     def _ask_next(self, peers: dict[Connection, _Peer], givers: Givers) -> None:
-        """Whoever has the least to do of those that probably have it; else all are asked whether they do."""
+        """Request the block from the least busy peer that probably has it. Ask all peers whether they have it if there
+        is no such peer, or this is one of the DAG's first blocks.
+        """
         probable = dict.fromkeys((*self._having, *givers.peers))
         likely = [peer for peer in probable if peer not in self._lacking and peer.connection in peers]
         if likely:
@@ -239,8 +251,9 @@ class _Wanted:
                 self.ask_whether(peer)
 
     def _give_up_on_the_silent(self, givers: Givers) -> None:
-        """Not yet on those that send other blocks meanwhile. What comes late is still taken; and if nobody else has it, they are asked
-        again."""
+        """Stop waiting for overdue peers, unless they are still sending other blocks. A late block is still accepted,
+        and a late peer is asked again if no other has the block.
+        """
         for peer, asked_at in list(self._asked.items()):
             is_busy = now() - peer.gave_at < SILENT_SECONDS_MAX and now() - asked_at < LATE_SECONDS_MAX
             if asked_at and not is_busy:
@@ -257,12 +270,14 @@ class _Wanted:
 
 
 class BitswapClient:
-    """`BlockClient` of ralnode.api: the blocks of one DAG."""
+    """The source of one DAG's blocks during a pull. It implements `BlockClient` of `ralnode.api`."""
 
     at_once = BLOCKS_AT_ONCE
 
     def __init__(self, fetching: Fetching, begin: Callable[[], Awaitable[None]], end: Callable[[], None]) -> None:
-        """`begin` connects to whom should be asked, before the first block; `end` tells that this client is done."""
+        """Create a client. `begin` connects to peers before the first block, and `end` is called once when the client
+        closes.
+        """
         self._fetching = fetching
         self._begin: asyncio.Future[None] | None = None
         self._connect = begin
@@ -276,7 +291,7 @@ class BitswapClient:
         return await self._fetching.fetch(key, self._givers)
 
     def car(self, _root: BlockKey) -> None:
-        """Bitswap has none."""
+        """Return None, because Bitswap cannot deliver a CAR."""
 
     async def close(self) -> None:
         if self._begin is not None:

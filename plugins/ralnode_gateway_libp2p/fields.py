@@ -1,4 +1,8 @@
-"""Protobuf as libp2p uses it: numbered fields, and messages behind their length. PURE."""
+"""A minimal protobuf reader and writer for the messages of libp2p, Bitswap and the DHT.
+
+Fields are addressed by number, without a schema. A *part* is a length-delimited field. The module also defines
+`WireError`, which the whole plugin raises for a peer's bad input.
+"""
 
 from __future__ import annotations
 
@@ -14,21 +18,28 @@ Buffer: TypeAlias = bytes | memoryview
 
 
 class WireError(ValueError):
-    """A peer sent what the protocol does not allow. Ends its connection, or the stream where that is enough."""
+    """A peer sent something that the protocol does not allow. This ends its connection, or only the stream where that
+    is enough.
+    """
 
 
 class Count:
-    """One for a whole message, however deep its fields are nested."""
+    """The number of fields parsed so far, shared by a message and all its nested messages so that one limit covers
+    them.
+    """
 
     value = 0
 
 
 class Fields:
-    """The fields of one message. A field that is missing is 0 or empty, as protobuf has it; of one that may stand only once and
-    stands more often, the last counts."""
+    """The parsed fields of one message. As in protobuf, a missing field reads as 0 or empty, and the last value of a
+    repeated singular field counts.
+    """
 
     def __init__(self, message: Buffer, count: Count | None = None) -> None:
-        """`count`: of all fields of the message that this one is part of. Raises WireError."""
+        """Parse a message. `count` is the enclosing message's field count, if there is one. Raises WireError if the
+        message is malformed or has too many fields.
+        """
         self._numbers: dict[int, int] = {}
         self._parts: defaultdict[int, list[Buffer]] = defaultdict(list)
         self._count = count or Count()
@@ -60,16 +71,18 @@ class Fields:
         return bytes(parts[-1]) if parts else b""
 
     def inner(self, field: int) -> Sequence[Fields]:
-        """All messages that stand under this number."""
+        """Parse and return all nested messages with this field number."""
         return [Fields(part, self._count) for part in self.parts(field)]
 
     def parts(self, field: int) -> Sequence[Buffer]:
-        """All that stand under this number, not copied."""
+        """Return all length-delimited values with this field number, without copying them."""
         return self._parts.get(field, ())
 
 
 def read_number(message: Buffer, at: int) -> tuple[int, int]:
-    """(number, where it ends). Raises WireError."""
+    """Decode the varint at an offset, and return its value and the offset after it. Raises WireError if it is
+    malformed.
+    """
     try:
         return varint.decode(message, at)
     except DagError as error:
@@ -77,7 +90,7 @@ def read_number(message: Buffer, at: int) -> tuple[int, int]:
 
 
 def put_number(field: int, value: int) -> bytes:
-    """Nothing for 0, which is what a missing field means."""
+    """Encode a varint field. Zero is encoded as nothing, because a missing field means zero."""
     return varint.encode(field << 3) + varint.encode(value) if value else b""
 
 
@@ -86,7 +99,7 @@ def put_part(field: int, value: Buffer) -> bytes:
 
 
 def put_head(field: int, size_bytes: int) -> bytes:
-    """What stands before a part of this size."""
+    """Encode the tag and length that precede a length-delimited field of this size."""
     return varint.encode(field << 3 | 2) + varint.encode(size_bytes)
 
 

@@ -1,4 +1,9 @@
-"""The gateway as a service: open for other IPFS nodes while the LAN may read, and a client of theirs when somebody adds from them."""
+"""The lifecycle of the libp2p plugin: `Libp2pGateway` is the object that the node starts and stops, and it connects all
+the other parts.
+
+It has two jobs. While the pool lets the LAN read, it is *open*: it listens, announces itself and serves blocks. When a
+user adds content from IPFS, it acts as a client and fetches blocks, whether it is open or not.
+"""
 
 from __future__ import annotations
 
@@ -49,7 +54,9 @@ _CLOSED: Final = "this node does not share with its network"
 
 
 class Libp2pGateway:
-    """`Gateway` and `BlockSource` of ralnode.api. With `readers` "members" it neither listens nor announces anything."""
+    """The libp2p peer as a plugin. It implements `Gateway` and `BlockSource` of `ralnode.api`. While `readers` is
+    "members", it neither listens nor announces anything.
+    """
 
     def __init__(self, context: Context, options: Libp2pOptions) -> None:
         self._context = context
@@ -68,16 +75,16 @@ class Libp2pGateway:
         self._idle_since = 0.0
         self._trouble = ""
         self._own: list[Place] = []
-        """Where this node listens, as it was looked up last."""
+        """The addresses at which this node listens, as of the last check."""
         self._looked_at = 0.0
         self._tasks: set[asyncio.Task[None]] = set()
-        """Those that find peers for clients."""
+        """The tasks that find and reconnect peers for running pulls."""
 
     # --- the role
 
     @property
     def url(self) -> str:
-        """Empty while it is closed."""
+        """This node's first multiaddr, or "" while the gateway is closed."""
         return str(self._own[0]) if self._own else ""
 
     async def start(self) -> None:
@@ -116,7 +123,9 @@ class Libp2pGateway:
     # --- open or closed
 
     async def _look_after(self) -> None:
-        """Opens and closes as the owner says, within a second."""
+        """Once a second, open or close the gateway to match the `readers` setting, and do the periodic work of the host
+        and mDNS.
+        """
         while True:
             is_wanted = self._may_lan_read()
             if is_wanted != self._is_open:
@@ -131,7 +140,7 @@ class Libp2pGateway:
             await asyncio.sleep(1.0)
 
     async def _look_at_addresses(self) -> None:
-        """A cable plugged in late, a new lease: others have to be told."""
+        """Restart mDNS if it has failed or this machine's addresses have changed, as after a new DHCP lease."""
         self._looked_at, former = now(), self._own
         self._own = await asyncio.to_thread(self._find_places)
         if self._own != former or self._trouble:
@@ -147,7 +156,9 @@ class Libp2pGateway:
         return bool(self._options.announce) or is_lan(host)
 
     def _may_read(self, connection: Connection) -> bool:
-        """Whoever dialled: we may be a client of somebody far away."""
+        """Tell whether a peer may read blocks. The address is checked even for connections that this node dialled,
+        because a pull may reach a peer outside the LAN.
+        """
         return self._is_open and self._may_connect(connection.place.host)
 
     async def _open(self) -> None:
@@ -155,7 +166,7 @@ class Libp2pGateway:
         cure = "The node runs without it, and tries again"
         try:
             listener = bind_port(host, port, "the libp2p gateway", cure)
-        except LocalError:  # another IPFS node has the port; ours is told to others anyway
+        except LocalError:  # another IPFS node may have the port; any port works, since it is announced
             listener = bind_port(host, 0, "the libp2p gateway", cure)
         await self._host.listen(listener)
         self._looked_at, self._own = now(), self._find_places()
@@ -164,7 +175,9 @@ class Libp2pGateway:
         await self._look()
 
     async def _close(self) -> None:
-        """Nobody who is no member reads from now on, whatever is under way."""
+        """Stop serving at once, including transfers in progress. Connections that this node dialled stay while a pull
+        needs them.
+        """
         self._is_open = False
         self._host.stop_listening()
         self._own = []
@@ -177,7 +190,9 @@ class Libp2pGateway:
         self._log.info("IPFS nodes on this network cannot read any more")
 
     async def _look(self) -> None:
-        """Without multicast peers have to be told where this node is; that is no reason to end."""
+        """Start or restart mDNS. A failure is only logged, because peers can still connect if they are given this
+        node's address.
+        """
         if self._is_looking:
             await self._neighbours.close()
         self._is_looking = True
@@ -192,7 +207,7 @@ class Libp2pGateway:
                 self._log.warning("IPFS nodes are not found by themselves, mDNS cannot be used: %s", error)
 
     async def _leave(self) -> None:
-        """No peers, no mDNS, until somebody fetches again."""
+        """Drop all connections and stop mDNS, until the gateway opens or a pull begins."""
         self._host.drop(self._host.connections, _CLOSED)
         if self._is_looking:
             self._is_looking = False
@@ -202,7 +217,7 @@ class Libp2pGateway:
         return now() - self._idle_since > IDLE_SECONDS_MAX
 
     async def _look_for_news(self) -> None:
-        """What peers have asked for may be here now."""
+        """Recheck the peers' unmet wants whenever the node changes, because the blocks may have arrived."""
         while True:
             with contextlib.suppress(UnavailableError):  # the node is still starting
                 async for _ in self._node.changes():
@@ -213,7 +228,7 @@ class Libp2pGateway:
     # --- who is there
 
     def _find_places(self) -> list[Place]:
-        """Private addresses first: Kubo asks only whom it takes for a machine of its network."""
+        """Return this node's addresses, private ones first, because Kubo asks only peers that it considers local."""
         if not self._host.port:
             return []
         try:
@@ -237,7 +252,9 @@ class Libp2pGateway:
             connection.close("the peer does not say who it is")
 
     def _told(self, connection: Connection) -> None:
-        """A peer has said what it speaks, and where it listens. Servers of the public DHT are met for one question only."""
+        """Use a peer's addresses and protocols after it has identified itself. Connections outside the host's table,
+        made for one DHT query, are ignored.
+        """
         if connection not in self._host.connections:
             return
         found = (place for place in connection.listens_at if place.host == connection.place.host)
@@ -246,6 +263,7 @@ class Libp2pGateway:
             self.fetching.add(connection)
 
     async def _exchange(self, connection: Connection, stream: Stream) -> None:
+        """Handle an incoming Bitswap stream by passing each message to both the client and the server."""
         if self._client_count:
             stream.widen(FETCH_WINDOW_BYTES)
         while (message := await read_message(stream, MESSAGE_BYTES_MAX)) is not None:
@@ -257,7 +275,9 @@ class Libp2pGateway:
     # --- blocks from others
 
     def client(self, root: bytes, places: Sequence[str]) -> BitswapClient:
-        """`BlockSource`. `places`: addresses of peers; none: whoever is on this network."""
+        """Return a block client for one pull. `places` are the multiaddrs of the peers to dial. Without any, peers are
+        sought on the LAN and, if enabled, in the public DHT.
+        """
         self._client_count += 1
         tasks: list[asyncio.Task[None]] = []
 
@@ -285,7 +305,7 @@ class Libp2pGateway:
         return task
 
     async def _search(self, dht: PublicDht, root: bytes) -> None:
-        """Connect to the providers, until cancelled. Each is asked as soon as it is connected."""
+        """Find a root's providers in the public DHT, and stay connected to them until cancelled."""
         try:
             places = [place for peer in await dht.find(cids.multihash(root)) for place in dht.places_of(peer)]
         except UnavailableError as error:
@@ -294,7 +314,9 @@ class Libp2pGateway:
             await asyncio.gather(*map(self._keep_provider, places))
 
     async def _keep_provider(self, place: Place) -> None:
-        """A stranger has named this address: it is dialled again only if the provider was really there."""
+        """Dial a provider. Its address comes from an untrusted peer, so it is redialled only if the provider really was
+        there.
+        """
         with contextlib.suppress(UnavailableError):
             connection = await self._host.dial(place)
             if (connection.place.host, connection.place.port) == (place.host, place.port):
@@ -314,7 +336,7 @@ class Libp2pGateway:
             if connection is not None:
                 await asyncio.shield(connection.closed)
             await asyncio.sleep(RECONNECT_SECONDS)
-            with contextlib.suppress(UnavailableError):  # the fetch tells when its own patience ends
+            with contextlib.suppress(UnavailableError):  # the fetch has its own timeout and reports the failure
                 connection = await self._connect_to(text)
 
     async def _connect_to(self, text: str) -> Connection:

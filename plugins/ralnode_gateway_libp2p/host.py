@@ -1,4 +1,8 @@
-"""`Host`: listens, dials, and has the book of all connections. What connections are used for is up to the handlers."""
+"""The libp2p host, which listens, dials, and keeps the table of open connections within their limits.
+
+`gateway.py` owns the `Host` and gives it a handler for each protocol. `connection.py` implements the individual
+connection.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +36,9 @@ _FAULT_LOG_SECONDS: Final = 60.0
 
 
 class Host:
-    """`close` it at the end. `connected` is called for each new connection."""
+    """The owner of all libp2p connections. The callback `connected` is called for each new connection. Call `close` at
+    the end.
+    """
 
     def __init__(
         self,
@@ -43,23 +49,24 @@ class Host:
         may_connect: Callable[[str], bool],
         may_speak: Callable[[PeerId], bool] = lambda _peer: True,
     ) -> None:
-        """`may_connect`: whether a machine with this IP address may; others are closed before a byte is read. `may_speak`: whether a peer
-        may that has proved who it is."""
+        """Create a host that does not listen yet. `may_connect` filters incoming sockets by IP address before a byte is
+        read. `may_speak` filters peers by id after the handshake has authenticated them.
+        """
         self.me = Me(identity)
         self.connected: Callable[[Connection], None] = lambda _connection: None
         self.port = 0
-        """Where it listens; 0 while it does not."""
+        """The listening port, or 0 while the host does not listen."""
         self.fault_count = 0
-        """Peers that have broken the protocol, each of which lost its connection."""
+        """The number of connections that were closed for protocol violations."""
         self._may_connect = may_connect
         self._log = log
         self._around = Surroundings(self.me, handlers, Unread(), may_speak, self._count_fault)
         self._shared = memoryview(bytearray(RECEIVE_BUFFER_BYTES))
         self._connections: dict[PeerId, list[Connection]] = {}
         self._wires: dict[Wire, str] = {}
-        """All sockets, with the address of the other end."""
+        """All sockets, each with the IP address of its other end."""
         self._unknown: dict[Wire, None] = {}
-        """Those that have not proved who they are."""
+        """The sockets whose handshake has not finished, oldest first."""
         self._accepted = Buckets(1 / ACCEPTED_PER_HOST_SECONDS, ACCEPTED_PER_HOST_BURST)
         self._dials: dict[Place, asyncio.Task[Connection]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
@@ -73,20 +80,20 @@ class Host:
         return [each for both in self._connections.values() for each in both]
 
     def connection(self, peer: PeerId) -> Connection | None:
-        """One to this peer, the newest."""
+        """Return the newest connection to a peer, or None."""
         both = self._connections.get(peer)
         return both[-1] if both else None
 
     # --- listening
 
     async def listen(self, listener: socket.socket) -> None:
-        """At a bound socket, which belongs to this host from now on."""
+        """Accept connections on a bound socket. The host takes ownership of the socket."""
         loop = asyncio.get_running_loop()
         self._server = await loop.create_server(lambda: Wire(self._shared, self._accept), sock=listener, backlog=64)
         self.port = listener.getsockname()[1]
 
     def stop_listening(self) -> None:
-        """Connections that are open stay."""
+        """Stop accepting connections. Open connections stay."""
         if self._server is not None:
             self._server.close()
             self._server, self.port = None, 0
@@ -109,7 +116,9 @@ class Host:
         return is_few and self._accepted.take(host, now())
 
     def _make_room(self) -> bool:
-        """Who has not said who it is goes first, then the connection that was used longest ago."""
+        """Close one socket, and tell whether there was any. An unfinished handshake goes first, and otherwise the least
+        recently used connection.
+        """
         if self._unknown:
             next(iter(self._unknown)).cut("others need the place")
         elif self._connections:
@@ -128,7 +137,9 @@ class Host:
     # --- dialling
 
     async def dial(self, place: Place) -> Connection:
-        """The connection that there is to this peer, else a new one. Raises UnavailableError."""
+        """Return the existing connection to a peer, or dial a new one. Concurrent calls share one attempt. Raises
+        UnavailableError if it fails.
+        """
         found = self.connection(place.peer) if place.peer else None
         if found is not None:
             return found
@@ -150,8 +161,9 @@ class Host:
         return connection
 
     async def dial_apart(self, place: Place) -> Connection:
-        """A connection that is not in the book: for one question to somebody with whom we have nothing else to do. Raises
-        UnavailableError."""
+        """Dial a connection without adding it to the table, as for a single DHT query. The caller must close it. Raises
+        UnavailableError if dialling fails.
+        """
         if len(self._wires) >= CONNECTIONS_MAX and not self._make_room():
             raise UnavailableError(f"cannot connect to {place}: there are {CONNECTIONS_MAX} connections already")
         loop = asyncio.get_running_loop()
@@ -183,7 +195,7 @@ class Host:
         return connection
 
     def _enter(self, connection: Connection) -> None:
-        """Into the book."""
+        """Add a connection to the table. If the peer has too many, close its least recently used connection."""
         same = self._connections.setdefault(connection.peer, [])
         if len(same) >= CONNECTIONS_PER_PEER_MAX:
             min(same, key=lambda each: each.used_at).close("the peer has connected again")
@@ -198,7 +210,7 @@ class Host:
             del self._connections[connection.peer]
 
     def look_after(self) -> None:
-        """To be called every second."""
+        """Check that each connection's peer is alive. Call this every second."""
         for connection in self.connections:
             connection.look_after()
 
@@ -216,7 +228,7 @@ class Host:
             await asyncio.wait(closing, timeout=1.0)
 
     def _count_fault(self, reason: str) -> None:
-        """The log has one line a minute at most, whatever peers do."""
+        """Count a protocol violation, and log at most one line a minute about them."""
         self.fault_count += 1
         if now() - self._fault_logged_at >= _FAULT_LOG_SECONDS:
             self._fault_logged_at = now()

@@ -1,4 +1,8 @@
-"""`Inbox`: bytes that have come and were not taken yet, of a socket or of a stream; and what is read from either."""
+"""The receive buffer that sockets (`tcp.py`) and streams (`yamux.py`) share, and the reading of length-prefixed
+messages.
+
+`Channel` is the interface that both offer, so that protocol code can run on either.
+"""
 
 from __future__ import annotations
 
@@ -15,22 +19,24 @@ class EndedError(Exception):
 
 
 class Channel(Protocol):
-    """Both directions of a socket or of a stream."""
+    """A two-way byte channel: a socket or a stream."""
 
     async def exactly(self, count: int) -> bytes:
-        """Raises EndedError when fewer come."""
+        """Read exactly `count` bytes. Raises EndedError if the channel ends first."""
         ...
 
     async def send(self, data: Buffer) -> None:
-        """Returns when there is room for more. Raises EndedError."""
+        """Send data, and wait until there is room for more. Raises EndedError if the channel has ended."""
         ...
 
 
 class Inbox:
-    """One reader at a time."""
+    """A queue of bytes that were received and not yet read. It supports only one reader at a time."""
 
     def __init__(self, taken: Callable[[int], None] | None = None) -> None:
-        """`taken` is told how many bytes were taken."""
+        """Create an empty inbox. `taken` is called with the size of each piece that `exactly` consumes, for flow
+        control.
+        """
         self._pieces: deque[Buffer] = deque()
         self._taken = taken
         self._waiter: asyncio.Future[None] | None = None
@@ -38,13 +44,13 @@ class Inbox:
         self.size_bytes = 0
 
     def put(self, piece: Buffer) -> None:
-        """Not copied: it may not change afterwards."""
+        """Append received bytes. They are not copied, so the caller must not change them afterwards."""
         self._pieces.append(piece)
         self.size_bytes += len(piece)
         self._wake()
 
     def end(self, reason: str) -> None:
-        """Nothing more will come. What has come can still be taken."""
+        """Mark the end of the input. Buffered bytes can still be read."""
         if self._end is None:
             self._end = reason
             self._wake()
@@ -71,7 +77,7 @@ class Inbox:
         return b"".join(parts)
 
     def rest(self) -> bytes:
-        """All that is there; it is taken."""
+        """Remove and return all buffered bytes."""
         rest = b"".join(self._pieces)
         self._pieces.clear()
         self.size_bytes = 0
@@ -92,7 +98,7 @@ class Inbox:
 
 
 async def read_length(channel: Channel, most: int) -> int:
-    """A varint of at most `most`. Raises WireError, EndedError."""
+    """Read a varint. Raises WireError if it is malformed or exceeds `most`, and EndedError if the channel ends."""
     length = shift = 0
     while True:
         (byte,) = await channel.exactly(1)
@@ -107,7 +113,9 @@ async def read_length(channel: Channel, most: int) -> int:
 
 
 async def read_message(channel: Channel, bytes_max: int) -> bytes | None:
-    """The next one with its length in front; None at the end of the stream. Raises WireError, EndedError when it is cut off."""
+    """Read the next length-prefixed message, or return None at the end of the stream. Raises WireError if it is too
+    long, and EndedError if it is cut off.
+    """
     try:
         length = await read_length(channel, bytes_max)
     except EndedError:

@@ -1,4 +1,8 @@
-"""Messages of the Kademlia DHT, and its distances. PURE. https://github.com/libp2p/specs/blob/master/kad-dht/README.md"""
+"""The wire format and the distance metric of libp2p's Kademlia DHT.
+
+`kad_server.py` uses them for the LAN's DHT, and `kad_client.py` for the public DHT. See
+https://github.com/libp2p/specs/blob/master/kad-dht/README.md
+"""
 
 from __future__ import annotations
 
@@ -17,7 +21,7 @@ from ralnode_gateway_libp2p.peerid import PeerId
 LAN: Final = "/ipfs/lan/kad/1.0.0"
 PUBLIC: Final = "/ipfs/kad/1.0.0"
 CLOSEST_COUNT: Final = 20
-"""k of the specification: so many servers keep a record, and so many peers are in an answer."""
+"""The specification's k: the number of servers that keep a record, and of peers in an answer."""
 _CONNECTED: Final = 1
 
 
@@ -35,6 +39,10 @@ class Peer(NamedTuple):
 
 
 class Message(NamedTuple):
+    """A DHT request or response. `closer` lists servers near the key, and `providers` lists peers that have the
+    block.
+    """
+
     kind: int
     key: bytes = b""
     """A peer id, or the multihash of a block."""
@@ -43,7 +51,7 @@ class Message(NamedTuple):
 
 
 def decode(data: bytes) -> Message:
-    """Raises WireError."""
+    """Parse a DHT message. Raises WireError if it is malformed or its key is too long."""
     fields = Fields(data)
     key = fields.part(2)
     if len(key) > DHT_KEY_BYTES_MAX:
@@ -64,11 +72,14 @@ def encode(message: Message) -> bytes:
 
 @lru_cache(CACHED_MAX)
 def place_of(key: bytes) -> int:
-    """Where a key, or a peer by its id, is in the space of the DHT; the distance of two places is their XOR."""
+    """Return the position of a key or peer id in the DHT's key space. The distance between two positions is
+    their XOR.
+    """
     return int.from_bytes(sha256(key).digest(), "big")
 
 
 def closest(peers: Iterable[Peer], key: bytes, count: int = CLOSEST_COUNT) -> list[Peer]:
+    """Return the `count` peers that are nearest to a key, nearest first."""
     target = place_of(key)
     return sorted(peers, key=lambda peer: place_of(peer.id) ^ target)[:count]
 

@@ -1,6 +1,7 @@
-"""The public DHT, as a client: finds who has a block, and tells others what this cluster has. It never answers there.
+"""The client of the public IPFS DHT, which finds the providers of a block and announces this node as a provider.
 
-What a stranger names is dialled only if it is a public address, so nobody can make this node knock at machines of its network.
+This node never acts as a server in that DHT. Addresses learnt from it are dialled only if they are public, so that a
+stranger cannot make this node probe its own network. `kad_lookup.py` decides which servers to ask.
 """
 
 from __future__ import annotations
@@ -29,22 +30,24 @@ from ralnode_gateway_libp2p.peerid import PeerId
 
 
 class PublicDht:
-    """`entries`: servers where the first lookup begins; later ones begin with those that have answered."""
+    """The DHT client. Lookups begin at the bootstrap servers in `entries`, and at servers that have answered before."""
 
     def __init__(self, host: Host, entries: Sequence[Place]) -> None:
         self._host = host
         self._entries = [Peer(place.peer, (place,)) for place in entries]
         self._seeds: OrderedDict[PeerId, Peer] = OrderedDict()
         self._is_own_network = not any(is_public(place.host) for place in entries)
-        """For trying it out: all addresses are private then."""
+        """Whether all bootstrap servers are private, as in a test network. Private addresses may then be dialled."""
 
     async def find(self, multihash: bytes) -> list[Peer]:
-        """Some of those that say they have this block. Raises UnavailableError when no server can be reached."""
+        """Return some peers that claim to have this block. Raises UnavailableError if no server can be reached."""
         _, providers = await self._walk(multihash, lambda found: len(found) >= DHT_PROVIDERS_ENOUGH)
         return providers
 
     async def provide(self, multihash: bytes, own: Peer, is_member: Callable[[PeerId], bool]) -> bool:
-        """Tells the servers closest to the key. False: a member of our cluster has done so already."""
+        """Announce `own` as a provider to the servers closest to the key. Return False without announcing if another
+        member of the pool already has. Raises UnavailableError if no server accepts it.
+        """
         servers, providers = await self._walk(multihash, lambda found: any(is_member(peer.id) for peer in found))
         if any(is_member(peer.id) for peer in providers):
             return False
@@ -55,7 +58,9 @@ class PublicDht:
         return True
 
     async def _walk(self, key: bytes, is_enough: Callable[[list[Peer]], bool]) -> tuple[Sequence[Peer], list[Peer]]:
-        """(the servers closest to the key, who provides it)."""
+        """Run a lookup until it ends or `is_enough` accepts the providers. Return the closest servers and the
+        providers.
+        """
         lookup, providers = Lookup(key, [*self._entries, *self._seeds.values()]), dict[PeerId, Peer]()
         asked: dict[asyncio.Task[Message], Peer] = {}
         try:
@@ -90,7 +95,9 @@ class PublicDht:
             self._seeds.popitem(last=False)
 
     async def _ask(self, peer: Peer, message: Message) -> Message:
-        """Raises UnavailableError. ADD_PROVIDER has no answer."""
+        """Send one message on a new connection, and return the answer. ADD_PROVIDER gets none, so the request is
+        returned. Raises UnavailableError if the server fails.
+        """
         connection = await self._connect(peer)
         try:
             async with asyncio.timeout(DHT_SECONDS_MAX):
@@ -109,7 +116,7 @@ class PublicDht:
             connection.close("the question was answered")
 
     def places_of(self, peer: Peer) -> list[Place]:
-        """Where it may be dialled."""
+        """Return the first few addresses of a peer that may be dialled."""
         places = [place for place in peer.places if self._is_own_network or is_public(place.host)]
         return [place._replace(peer=peer.id) for place in places[:DHT_DIALS_PER_PEER]]
 

@@ -1,4 +1,7 @@
-"""`Lookup`: the way through a DHT to the servers that are closest to a key. PURE: it says whom to ask, and is told the answers."""
+"""The state machine of an iterative Kademlia lookup, which converges on the servers closest to a key.
+
+It does no IO: `kad_client.py` asks it which servers to query, and reports their answers.
+"""
 
 from __future__ import annotations
 
@@ -10,9 +13,9 @@ from ralnode_gateway_libp2p.kad import CLOSEST_COUNT, Peer, closest
 from ralnode_gateway_libp2p.peerid import PeerId
 
 AT_ONCE: Final = 10
-"""alpha of the specification."""
+"""The specification's alpha: the most queries in flight."""
 KNOWN_MAX: Final = 1000
-"""Servers heard of in one lookup; in the public network it is some 150."""
+"""The most servers that one lookup tracks. In the public network a lookup learns of about 150."""
 
 
 class _State(Enum):
@@ -23,7 +26,7 @@ class _State(Enum):
 
 
 class Lookup:
-    """Over when all of the closest servers that live have answered."""
+    """One lookup. It is over when the closest servers that have not failed have all answered."""
 
     def __init__(self, key: bytes, seeds: Iterable[Peer]) -> None:
         self._key = key
@@ -32,7 +35,7 @@ class Lookup:
         self._hear_of(seeds)
 
     def next(self) -> Sequence[Peer]:
-        """Whom to ask now; each is to be reported as `answered` or `failed`."""
+        """Return the servers to query now. Report each of them to `answered` or `failed`."""
         asked_count = sum(state is _State.ASKED for state in self._states.values())
         waiting = [peer for peer in self._living() if self._states[peer.id] is _State.HEARD_OF]
         chosen = waiting[: max(0, AT_ONCE - asked_count)]
@@ -51,7 +54,7 @@ class Lookup:
         return all(self._states[peer.id] is _State.ANSWERED for peer in self._living())
 
     def closest(self) -> Sequence[Peer]:
-        """Of those that have answered."""
+        """Return those of the closest servers that have answered."""
         return [peer for peer in self._living() if self._states[peer.id] is _State.ANSWERED]
 
     def _living(self) -> Sequence[Peer]:

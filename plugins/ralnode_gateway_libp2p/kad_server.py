@@ -1,6 +1,7 @@
-"""The DHT of this network, as a server: Kubo keeps connections to such, and finds through us who has what.
+"""The server of the LAN's DHT. Kubo keeps its connections to such servers, and asks them who has a block.
 
-Its table is simply who is connected and serves this DHT too: on one network these are all there are.
+The routing table is simply the set of connected peers that serve this DHT too, since on one network there are no
+others. This node names itself as a provider of the pool's blocks. `gateway.py` registers the handler.
 """
 
 from __future__ import annotations
@@ -39,7 +40,9 @@ class _Provider(NamedTuple):
 
 
 class Providers:
-    """Who says that they have a block. What is over the bounds goes oldest first. Time is an argument."""
+    """The provider records that peers have announced, by multihash. The oldest are evicted at the limits. Callers pass
+    the time in seconds.
+    """
 
     def __init__(self) -> None:
         self._of: OrderedDict[bytes, dict[PeerId, _Provider]] = OrderedDict()
@@ -65,7 +68,7 @@ class Providers:
 
 
 class LanDht:
-    """`handle` is for streams of `kad.LAN`."""
+    """The DHT server. `handle` is the handler for streams of the protocol `kad.LAN`."""
 
     def __init__(
         self,
@@ -83,7 +86,7 @@ class LanDht:
         self._own_places = own_places
 
     async def handle(self, connection: Connection, stream: Stream) -> None:
-        """One answer a message; Kubo sends several on one stream."""
+        """Serve the requests on a stream in order. Kubo sends several on one stream."""
         while self._may_read(connection) and (data := await read_message(stream, DHT_MESSAGE_BYTES_MAX)) is not None:
             await self._pace.wait(connection.peer, len(data))
             asked = kad.decode(data)
@@ -95,7 +98,9 @@ class LanDht:
                 return
 
     def _add(self, connection: Connection, asked: Message) -> None:
-        """A peer speaks for itself alone, and it is where it has said before. It is not answered."""
+        """Store a provider record. A peer may announce only itself, with the addresses from its identify message. No
+        answer is sent.
+        """
         if any(peer.id == connection.peer for peer in asked.providers):
             self.providers.add(asked.key, Peer(connection.peer, connection.listens_at), now())
 
@@ -110,6 +115,8 @@ class LanDht:
         return Message(asked.kind, asked.key, closer, providers)
 
     async def _is_here(self, multihash: bytes) -> bool:
-        """The DHT knows blocks by their hash alone, whatever they contain."""
+        """Tell whether this node or the pool has a block. The DHT's key has no codec, so both raw and dag-pb are
+        tried.
+        """
         keys = [prefix + multihash for prefix in (_RAW, _DAG_PB) if cids.is_hash(prefix + multihash)]
         return any(await self._node.held(keys)) or any(self._node.pooled(keys))

@@ -1,4 +1,6 @@
-"""What one peer wants of this node, and in which order. PURE."""
+"""The Bitswap want list of one peer, as this node's server keeps it. `serving.py` uses it to decide which blocks to
+look up and send next. The module does no IO.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +12,9 @@ from ralnode_gateway_libp2p.message import Want
 
 
 class Ledger:
-    """A want is *new* until it was looked up. If its block is here it is *ready* to be sent; if not it is remembered."""
+    """One peer's wants. A want is *new* until it has been looked up. It is then *ready* if the block can be sent, or
+    *remembered* in case the block arrives later.
+    """
 
     def __init__(self) -> None:
         self._new: dict[bytes, Want] = {}
@@ -21,7 +25,9 @@ class Ledger:
         return len(self._new) + len(self._ready) + len(self._remembered)
 
     def take(self, wants: Iterable[Want], *, is_full: bool = False) -> None:
-        """Who wants too much is answered about the newest: peers repeat what they lack."""
+        """Apply a peer's wants and cancellations; `is_full` replaces the whole list. Beyond the limit the oldest wants
+        are dropped, which is safe because peers repeat what they still lack.
+        """
         if is_full:
             for each in (self._new, self._ready, self._remembered):
                 each.clear()
@@ -35,7 +41,7 @@ class Ledger:
                     del oldest[next(iter(oldest))]
 
     def new(self) -> Sequence[Want]:
-        """All that nobody has looked up. What has become of each is told by `ready` or `remember`; else it is forgotten."""
+        """Remove and return the new wants. Pass each back to `ready` or `remember`, or else it is forgotten."""
         new, self._new = self._new, {}
         return list(new.values())
 
@@ -43,17 +49,19 @@ class Ledger:
         self._ready[want.cid] = want
 
     def next(self, count: int) -> Sequence[Want]:
-        """The most urgent blocks that are ready; they are forgotten."""
+        """Remove and return up to `count` ready wants, highest priority first."""
         chosen = nlargest(count, self._ready.values(), key=lambda want: want.priority)
         for want in chosen:
             del self._ready[want.cid]
         return chosen
 
     def remember(self, want: Want) -> None:
-        """It is not here, but may come."""
+        """Keep a want whose block is missing now, but may arrive."""
         self._remembered[want.cid] = want
 
     def look_again(self) -> None:
-        """What was remembered is new once more. The peer knows that it was not here: only good news are sent."""
+        """Make the remembered wants new again. The peer already knows that the blocks were missing, so it gets no
+        second refusal.
+        """
         self._new |= {cid: want._replace(wants_refusal=False) for cid, want in self._remembered.items()}
         self._remembered.clear()

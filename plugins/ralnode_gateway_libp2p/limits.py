@@ -1,4 +1,8 @@
-"""Every bound of the libp2p gateway: value, unit in the name, reason. What a peer sends is held against these, and costs it its connection."""
+"""The limits and timeouts of the libp2p plugin, each with its reason where that is not obvious.
+
+A peer whose message exceeds a size limit loses its connection. Many values are chosen to suit Kubo, the most common
+IPFS implementation.
+"""
 
 from typing import Final
 
@@ -8,26 +12,28 @@ from ralnode.api.limits import KIB, MIB
 
 CONNECTIONS_MAX: Final = 64
 CONNECTIONS_PER_HOST_MAX: Final = 8
-"""As many as Kubo takes from one address."""
+"""The most connections with one IP address, the same as Kubo accepts."""
 CONNECTIONS_PER_PEER_MAX: Final = 2
-"""Both sides may dial at the same time."""
+"""The most connections with one peer. It is two because both sides may dial at the same time."""
 HANDSHAKE_SECONDS_MAX: Final = 10.0
 ACCEPTED_PER_HOST_BURST: Final = 16
 ACCEPTED_PER_HOST_SECONDS: Final = 5.0
-"""After so many new connections of one address, one more in this time."""
+"""After the burst, one IP address may open one more connection in each period of this length."""
 DIAL_SECONDS_MAX: Final = 5.0
-"""A machine of the LAN answers at once, or is off."""
+"""The timeout for a TCP connection. A machine on the LAN answers at once unless it is off."""
 PING_SECONDS: Final = 15.0
 PONG_SECONDS_MAX: Final = 10.0
-"""Without an answer the connection is dead: a cable was pulled."""
+"""A connection is considered dead if a ping gets no answer for this long."""
 STUCK_SECONDS_MAX: Final = 60.0
-"""A peer that takes nothing of what waits for it is cut off; Kubo gives up after two minutes."""
+"""A peer that reads nothing for this long is disconnected. Kubo gives up after two minutes."""
 RECEIVE_BUFFER_BYTES: Final = 256 * KIB
-"""One for all connections: each copies only what is cut off at its end."""
+"""The size of the one receive buffer that all connections share. Each keeps only a copy of its incomplete last
+message.
+"""
 FLUSH_BYTES: Final = 128 * KIB
-"""Gathered before they are written; less is written at the end of a turn of the event loop."""
+"""Queued output is written as soon as it reaches this size, and otherwise in the event loop's next iteration."""
 WRITE_BUFFER_BYTES: Final = MIB
-"""Waiting in the socket's buffer; more is written once there is room."""
+"""The high-water mark of a socket's write buffer, above which senders wait."""
 
 # --- streams
 
@@ -35,121 +41,134 @@ LINE_BYTES_MAX: Final = KIB
 PROPOSALS_MAX: Final = 16
 NEGOTIATE_SECONDS_MAX: Final = 10.0
 STREAMS_PER_PEER_MAX: Final = 512
-"""Kubo opens one for each block that it sends, and a refused one is a lost block: they pile up while we are busy."""
+"""The most streams that a peer may have open on a connection. Kubo opens one for each block that it sends, they pile up
+while this node is busy, and a refused stream is a lost block.
+"""
 WINDOW_BYTES: Final = 256 * KIB
-"""What yamux grants each stream at first."""
+"""The initial window of each yamux stream."""
 FETCH_WINDOW_BYTES: Final = MIB
-"""While we fetch: a block is up to 2 MiB, and its sender would wait for us four times."""
+"""The window of a Bitswap stream during a pull. A block can be 2 MiB, so a small window would stall its sender
+repeatedly.
+"""
 FRAME_BYTES_MAX: Final = 16 * MIB
-"""Of yamux; Kubo sends 64 KiB."""
+"""The largest yamux frame. Kubo sends frames of 64 KiB."""
 SEND_WINDOW_BYTES_MAX: Final = 64 * MIB
-"""What a peer may grant us; Kubo grants 16 MiB."""
+"""The largest window that a peer may grant. Kubo grants 16 MiB."""
 UNREAD_BYTES_MAX: Final = 128 * MIB
-"""Received on all connections together, and in no complete message yet. Beyond it, who has more than its share of it is cut off."""
+"""The limit on received bytes of all connections that are not yet part of a complete message. Above it, a connection
+with more than `UNREAD_SHARE_BYTES` of them is closed.
+"""
 UNREAD_SHARE_BYTES: Final = 4 * MIB
 
 # --- messages
 
 KEY_BYTES_MAX: Final = 2 * KIB
-"""A public key of RSA with 8,192 bits has 1,062."""
+"""The largest public key. An 8,192-bit RSA key takes 1,062 bytes."""
 IDENTIFY_BYTES_MAX: Final = 8 * KIB
 IDENTIFY_MESSAGES_MAX: Final = 10
 ADDRESSES_MAX: Final = 32
-"""Of one peer."""
+"""The most addresses that are kept for one peer."""
 PROTOCOLS_MAX: Final = 256
 FIELDS_MAX: Final = 20_000
-"""In one message, 3,000 wants for example, which take 30 ms. 4 MiB could hold two million."""
+"""The most protobuf fields in one message. That allows about 3,000 wants, which take 30 ms to parse; 4 MiB could
+otherwise hold two million fields.
+"""
 CACHED_MAX: Final = 1024
-"""Addresses and peer ids that were worked out before. Each takes some 400 bytes."""
+"""The size of the caches of parsed addresses and hashed peer ids. An entry takes about 400 bytes."""
 
 # --- Bitswap
 
 MESSAGE_BYTES_MAX: Final = 4 * MIB
 CID_BYTES_MAX: Final = 168
-"""As Kubo has it."""
+"""The longest CID, the same as in Kubo."""
 WANTS_PER_PEER_MAX: Final = 1024
 LOOKUPS_PER_SECOND: Final = 5000.0
 LOOKUPS_BURST: Final = 20_000.0
-"""A busy Kubo tells us everything it looks for."""
+"""The burst of wants that one peer may send. It is large, because a busy Kubo broadcasts everything that it
+looks for.
+"""
 QUESTION_BYTES: Final = 45
-"""Of one want."""
+"""The approximate size of one encoded want."""
 NEWS_SECONDS: Final = 2.0
-"""Between two looks for what peers have asked for in vain."""
+"""The shortest time between two rechecks of the peers' unmet wants."""
 BLOCKS_PER_TURN: Final = 4
-"""Read for one peer at one time, and sent before the next are read."""
+"""How many blocks are read for one peer at a time. They are sent before more are read."""
 PEERS_READING_MANY: Final = 8
-"""If more peers read at the same time, each gets one block in its turn."""
+"""While at least this many peers are being served, each gets only one block in its turn."""
 MEMBER_DELAY_SECONDS: Final = 0.2
-"""Before this node says that it has a block which only other members have: they are to be quicker."""
+"""The delay before this node offers a block that only other members of the pool hold, so that they can answer first."""
 MEMBER_READS_MAX: Final = 4
-"""Blocks fetched from other members at one time for one peer."""
+"""The most blocks that are fetched from other members at a time for one peer."""
 MEMBER_SECONDS_MAX: Final = 10.0
-"""For one of them; then the peer is told that it is not here, and may ask somebody else."""
+"""The timeout for fetching one block from other members. The peer is then told that the block is missing, and can ask
+elsewhere.
+"""
 RETRY_SECONDS: Final = 2.0
-"""After a block could not be fetched from any member."""
+"""The pause before another attempt at a block that no member could supply."""
 ANSWER_BYTES: Final = 256 * KIB
-"""Blocks in one message; a larger block has one of its own."""
+"""The most block data in one message. A larger block gets its own message."""
 
 # --- fetching
 
 QUICK_BYTES: Final = 64 * KIB
-"""Larger messages are read, and larger blocks hashed, in a thread."""
+"""From this size on, messages are parsed and blocks are hashed in a thread."""
 BLOCKS_AT_ONCE: Final = 32
-"""Asked for at one time: 64 MiB at most."""
+"""How many blocks one pull requests at a time, which takes at most 64 MiB."""
 LOOKING_SECONDS_MAX: Final = 30.0
-"""For the first peer that has a block; then there is none."""
+"""How long to wait for any peer to offer a block, before it counts as unavailable."""
 RECONNECT_SECONDS: Final = 5.0
-"""Before a peer that was named or found for a fetch is dialled again. Kubo lets one address in no more often."""
+"""The pause before a pull redials a lost peer. Kubo accepts connections from one address no more often."""
 SILENT_SECONDS_MAX: Final = 10.0
-"""Then another peer is asked as well."""
+"""If a peer sends no wanted block for this long, another peer is asked as well."""
 LATE_SECONDS_MAX: Final = 30.0
-"""For one block, even if the peer sends others: 64 MiB over a bad Wi-Fi."""
+"""The longest wait for one block from a peer that is sending others. It allows for 64 MiB over poor Wi-Fi."""
 QUESTIONS_MAX: Final = 16
-"""Blocks of a DAG about which all peers are asked, to find everybody who has it."""
+"""For this many blocks of a DAG, all peers are asked, in order to find all its holders."""
 
 # --- neighbours
 
 ADDRESS_SECONDS: Final = 10.0
-"""Between two looks at the addresses of this machine, and at whether mDNS can be used now."""
+"""The interval between checks of this machine's addresses, and between attempts to restart a failed mDNS."""
 KNOWN_PEERS_MAX: Final = 256
 LOOKUPS_MAX: Final = 16
 LOOKUP_SECONDS: Final = 3.0
 ASK_SECONDS: Final = 10.0
-"""Between two questions of 40 bytes for everybody, as js-libp2p has it."""
+"""The interval between mDNS queries, the same as in js-libp2p. A query is 40 bytes."""
 DIALS_MAX: Final = 4
 REDIAL_SECONDS: Final = 10.0
-"""Kubo lets one address in every 5 s."""
+"""The step by which the pause between dials grows. Kubo accepts one connection from an address every 5 s."""
 REDIAL_SECONDS_MAX: Final = 25.0
-"""A machine that is switched on again is found within this time."""
+"""The longest pause between dials, so that a machine that is switched on again is found within this time."""
 RENAME_SECONDS_MIN: Final = 60.0
+"""The shortest time before a failed dial leads to a new mDNS announcement."""
 FAILURES_MAX: Final = 100
-"""In a row, 40 minutes long: then a peer is forgotten until it is heard of again."""
+"""After this many failed dials in a row, about 40 minutes, a peer is forgotten until it is announced again."""
 FAILURES_UNMET_MAX: Final = 3
-"""For one that was never met: whoever invents peers makes us knock no more often."""
+"""The same limit for a peer that was never connected. It is low, so that invented peers cause few dials."""
 PIECE_BYTES_MIN: Final = 32 * KIB
-"""Smaller pieces of what has come are copied: they would keep a whole message of Noise in memory."""
+"""Received pieces below this size are copied, because a view would keep a whole Noise message in memory."""
 IDLE_SECONDS_MAX: Final = 60.0
-"""Without a reader from outside, connections are closed so long after the last fetch."""
+"""While the gateway is closed to readers, connections are dropped this long after the last pull."""
 
 # --- DHT
 
 DHT_MESSAGE_BYTES_MAX: Final = 256 * KIB
-"""20 peers with 32 addresses each take 40 KB."""
+"""The largest DHT message. 20 peers with 32 addresses each take 40 KB."""
 DHT_KEY_BYTES_MAX: Final = 80
 DHT_PEERS_MAX: Final = 40
-"""Taken from an answer: twice as many as there should be."""
+"""The most peers that are taken from one list in an answer, twice as many as there should be."""
 PROVIDED_MAX: Final = 100_000
-"""50 MB. A Kubo that is alone with us tells us everything it has."""
+"""The most provider records, about 50 MB. A Kubo with no other DHT peer announces all its blocks to this node."""
 PROVIDERS_PER_KEY_MAX: Final = 20
 PROVIDERS_SECONDS_MAX: Final = 48 * 3600.0
 DHT_SECONDS_MAX: Final = 10.0
-"""For one question to a server of the public DHT."""
+"""The timeout for one query to a server of the public DHT."""
 DHT_DIALS_PER_PEER: Final = 2
 DHT_PROVIDERS_ENOUGH: Final = 10
 DHT_SEEDS_MAX: Final = 128
-"""Servers that have answered before, where a lookup begins."""
+"""How many responsive servers are remembered as starting points for lookups."""
 PROVIDE_AGAIN_SECONDS: Final = 22 * 3600.0
-"""Servers forget after 48 h, and addresses after 24 h."""
+"""The interval at which a root is announced again. Servers forget records after 48 h, and addresses after 24 h."""
 PROVIDE_PAUSE_SECONDS: Final = 1.0
-"""Between two roots: 10,000 of them take 2 % of a core."""
+"""The pause between announcing two roots. With it, 10,000 roots take 2 % of a core."""
 PROVIDE_RETRY_SECONDS: Final = 60.0

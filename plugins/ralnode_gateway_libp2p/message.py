@@ -1,4 +1,8 @@
-"""Messages of Bitswap 1.2. PURE. https://specs.ipfs.tech/bitswap-protocol/"""
+"""The wire format of Bitswap 1.2, the protocol with which IPFS peers request and send blocks.
+
+`gateway.py` decodes incoming messages, and `fetching.py` and `serving.py` encode outgoing ones. See
+https://specs.ipfs.tech/bitswap-protocol/
+"""
 
 from __future__ import annotations
 
@@ -13,34 +17,40 @@ from ralnode_gateway_libp2p.limits import CID_BYTES_MAX
 
 PROTOCOL: Final = "/ipfs/bitswap/1.2.0"
 _V0_PREFIX: Final = bytes((0, cids.DAG_PB, cids.SHA2_256, 32))
-"""Kubo waits for ever for a block that comes with the prefix of the other version."""
+"""The prefix of a block that was requested by a CIDv0. Kubo waits for ever if a block comes with the other version's
+prefix.
+"""
 
 
 class Want(NamedTuple):
+    """One entry of a want list: a request for a block, or the cancellation of one."""
+
     cid: bytes
-    """In the version that was asked for: the answer has to repeat it."""
+    """The CID in the version that the peer used, which the answer must repeat."""
     priority: int = 1
     is_cancel: bool = False
     is_have: bool = False
-    """Only whether it is there."""
+    """Whether the sender asks only if the block is available, and not for its data."""
     wants_refusal: bool = True
-    """To be told that it is not."""
+    """Whether the sender wants an explicit answer if the block is missing."""
 
 
 class Message(NamedTuple):
+    """A decoded Bitswap message."""
+
     wants: Sequence[Want] = ()
     is_full: bool = False
-    """These wants take the place of all earlier ones."""
+    """Whether these wants replace all earlier wants of the sender."""
     blocks: Sequence[tuple[bytes, Buffer]] = ()
-    """Each behind its prefix, not checked."""
+    """Pairs of CID prefix and data. The data has not been verified."""
     there: Sequence[bytes] = ()
-    """What the sender has, …"""
+    """The CIDs of blocks that the sender has."""
     not_there: Sequence[bytes] = ()
-    """… and what it has not."""
+    """The CIDs of blocks that the sender lacks."""
 
 
 def decode(message: bytes) -> Message:
-    """Raises WireError."""
+    """Parse a message. Raises WireError if it is malformed or exceeds a limit."""
     fields = Fields(memoryview(message))
     wantlists, blocks, presences = (fields.inner(number) for number in (1, 3, 4))
     return Message(
@@ -68,12 +78,16 @@ def encode_wants(wants: Iterable[Want]) -> bytes:
 
 
 def encode_presence(cid: bytes, *, is_there: bool) -> bytes:
-    """Part of a message; any number of them may follow each other."""
+    """Encode the statement that a block is available or missing. Any number of these can be concatenated into a
+    message.
+    """
     return put_part(4, put_part(1, cid) + put_number(2, not is_there))
 
 
 def block_head(cid: bytes, size_bytes: int) -> bytes:
-    """What stands before the bytes of a block in a message; any number of blocks may follow each other."""
+    """Encode the bytes that precede a block's data in a message. Any number of heads with their blocks can be
+    concatenated.
+    """
     prefix = put_part(1, _V0_PREFIX if cids.is_v0(cid) else cids.head(cid))
     data = put_head(2, size_bytes)
     return put_head(3, len(prefix) + len(data) + size_bytes) + prefix + data

@@ -1,7 +1,7 @@
-"""Addresses as libp2p writes them, as bytes and as text: of all kinds only TCP at an IP address, with or without a peer id. PURE.
-The same few come again and again, so they are cached.
+"""The text and binary forms of multiaddrs, libp2p's network addresses, as the type `Place`.
 
-https://github.com/multiformats/multiaddr
+Only TCP addresses are supported, with or without a peer id. The binary conversions are cached, because the same few
+addresses recur. See https://github.com/multiformats/multiaddr
 """
 
 from __future__ import annotations
@@ -20,18 +20,18 @@ from ralnode_gateway_libp2p.peerid import PeerId
 _IP4, _TCP, _IP6, _P2P = 4, 6, 41, 421
 _NAME: Final = re.compile(r"[A-Za-z0-9.-]{0,250}[A-Za-z]")
 _BYTES_MAX: Final = 80
-"""An IPv6 address with its port and a peer id takes 63."""
+"""The longest binary address that is parsed. An IPv6 address with a port and a peer id takes 63 bytes."""
 _IP_BYTES: Final = {_IP4: 4, _IP6: 16}
 
 
 class Place(NamedTuple):
-    """Where a peer listens."""
+    """The TCP address of a peer. `str` gives its multiaddr."""
 
     host: str
-    """An IP address; a name only if a user wrote it."""
+    """An IP address, or a DNS name if the address was parsed from text."""
     port: int
     peer: PeerId = b""
-    """Who must be there; empty: whoever is."""
+    """The peer id that is expected at this address. If it is empty, any peer is accepted."""
 
     def __str__(self) -> str:
         kind = "ip6" if ":" in self.host else "ip4" if self.host[-1:].isdigit() else "dns"
@@ -39,7 +39,9 @@ class Place(NamedTuple):
 
 
 def parse(text: str) -> Place:
-    """Raises ValueError for everything that cannot be dialled: QUIC, WebSockets, relays."""
+    """Parse a multiaddr from text. Raises ValueError for anything that cannot be dialled, such as QUIC, WebSockets and
+    relays.
+    """
     parts = text.rstrip("/").split("/")
     if len(parts) not in (5, 7) or parts[0] or parts[3] != "tcp" or parts[5:6] not in ([], ["p2p"], ["ipfs"]):
         raise ValueError(f"{text[:200]!r} is not like /ip4/192.168.1.10/tcp/4001/p2p/12D3KooW…")
@@ -55,14 +57,14 @@ def parse(text: str) -> Place:
 
 @lru_cache(CACHED_MAX)
 def encode(place: Place) -> bytes:
-    """Of a place with an IP address."""
+    """Return the binary form of a place, whose host must be an IP address."""
     ip = ipaddress.ip_address(place.host.partition("%")[0])
     head = bytes((_IP4 if ip.version == 4 else _IP6,)) + ip.packed + bytes((_TCP,)) + place.port.to_bytes(2, "big")
     return head + (varint.encode(_P2P) + varint.encode(len(place.peer)) + place.peer if place.peer else b"")
 
 
 def decode(data: bytes) -> Place | None:
-    """None for what cannot be dialled. Raises WireError for what is cut off."""
+    """Parse a binary multiaddr, or return None if it cannot be dialled. Raises WireError if it is truncated."""
     return _decode(data) if len(data) <= _BYTES_MAX else None
 
 
@@ -83,13 +85,13 @@ def _decode(data: bytes) -> Place | None:
     if code != _P2P:
         return None
     length, at = read_number(data, at)
-    if at + length != len(data):  # more behind it is a relay's
+    if at + length != len(data):  # further components mean a relay address
         return None if at + length < len(data) else _cut_off()
     return Place(host, port, peerid.check(bytes(data[at:]))) if port else None
 
 
 def is_public(host: str) -> bool:
-    """Whether this address, or name, is one of the internet."""
+    """Tell whether a host is a global IP address. A DNS name counts as public."""
     try:
         return ipaddress.ip_address(host.partition("%")[0]).is_global
     except ValueError:

@@ -1,4 +1,8 @@
-"""multistream-select 1.0: two sides agree on the protocol of a connection or stream. https://github.com/multiformats/multistream-select"""
+"""multistream-select 1.0, with which the two ends of a libp2p connection or stream agree on its protocol.
+
+The side that opens sends a `proposal` and then calls `confirm`. The other side calls `answer`. See
+https://github.com/multiformats/multistream-select
+"""
 
 from __future__ import annotations
 
@@ -18,12 +22,14 @@ class NotSpokenError(WireError):
 
 
 def proposal(protocol: str) -> bytes:
-    """What the side that opens sends, and its first message may follow at once. `confirm` reads the answer."""
+    """Return the bytes that propose a protocol. The protocol's first message may follow them at once."""
     return _line(_HEADER) + _line(protocol)
 
 
 async def confirm(channel: Channel, protocol: str) -> None:
-    """Raises NotSpokenError, WireError, EndedError."""
+    """Read the reply to a proposal. Raises NotSpokenError if the peer refuses it, WireError for an invalid reply, and
+    EndedError if the channel ends.
+    """
     await _expect_header(channel)
     answer = await _read_line(channel)
     if answer == _REFUSAL:
@@ -33,7 +39,9 @@ async def confirm(channel: Channel, protocol: str) -> None:
 
 
 async def answer(channel: Channel, spoken: Container[str]) -> str:
-    """The other side proposes until something is spoken here. Raises WireError, EndedError."""
+    """Refuse the peer's proposals until one is in `spoken`, and return that protocol. Raises WireError for bad input or
+    too many proposals, and EndedError if the channel ends.
+    """
     await _expect_header(channel)
     await channel.send(_line(_HEADER))
     for _ in range(PROPOSALS_MAX):

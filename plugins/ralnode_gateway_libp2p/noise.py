@@ -1,6 +1,8 @@
-"""Noise XX with X25519, ChaCha20-Poly1305 and SHA-256, and what libp2p puts into it. PURE.
+"""The Noise XX handshake and ciphers that secure libp2p connections, with X25519, ChaCha20-Poly1305 and SHA-256.
 
-https://noiseprotocol.org/noise.html, https://github.com/libp2p/specs/blob/master/noise/README.md
+The module also builds and checks libp2p's handshake payload, which ties the Noise key to a peer id. It does no IO;
+`connection.py` carries the messages. See https://noiseprotocol.org/noise.html and
+https://github.com/libp2p/specs/blob/master/noise/README.md
 """
 
 from __future__ import annotations
@@ -27,7 +29,9 @@ _SIGNED: Final = b"noise-libp2p-static-key:"
 
 
 class Cipher:
-    """One direction. Nonces count up from 0, so messages cannot be lost, repeated or swapped."""
+    """The cipher of one direction. Nonces count up from 0, so a lost, repeated or reordered message fails to decrypt.
+    `bound` is the associated data.
+    """
 
     def __init__(self, key: bytes) -> None:
         self._cipher = ChaCha20Poly1305(key)
@@ -37,7 +41,7 @@ class Cipher:
         return self._cipher.encrypt(self._nonce(), plain, bound)
 
     def open(self, sealed: Buffer, bound: bytes | None = None) -> bytes:
-        """Raises WireError."""
+        """Decrypt the next message. Raises WireError if it fails authentication."""
         try:
             return self._cipher.decrypt(self._nonce(), sealed, bound)
         except (InvalidTag, ValueError):
@@ -62,7 +66,7 @@ class Handshake:
         self._their_ephemeral = self.their_static = b""
 
     def write(self, payload: bytes = b"") -> bytes:
-        """The next message of this side."""
+        """Return this side's next handshake message, carrying `payload`."""
         out = b""
         if self._step < 2:
             own = self._ephemeral.public_key().public_bytes_raw()
@@ -77,7 +81,9 @@ class Handshake:
         return out + self._seal(payload)
 
     def read(self, message: bytes) -> bytes:
-        """The payload of the other side's next message. Raises WireError."""
+        """Process the other side's next handshake message, and return its payload. Raises WireError if it is
+        invalid.
+        """
         if self._step < 2:
             self._their_ephemeral, message = _cut(message, _KEY_BYTES)
             self._mix_hash(self._their_ephemeral)
@@ -91,7 +97,7 @@ class Handshake:
         return self._open(message)
 
     def split(self) -> tuple[Cipher, Cipher]:
-        """For what this side sends, and for what it receives."""
+        """Return the ciphers for sending and for receiving, once the handshake is complete."""
         first, second = map(Cipher, _derive(self._chain, b""))
         return (first, second) if self._is_dialer else (second, first)
 
@@ -118,21 +124,23 @@ class Handshake:
 
 
 class Proof(NamedTuple):
-    """What the other side has proved."""
+    """The verified content of a peer's handshake payload."""
 
     peer: PeerId
     muxers: tuple[bytes, ...]
-    """That it speaks; where both have named one, none is negotiated."""
+    """The stream multiplexers that the peer supports. If both sides name the same one, it needs no negotiation."""
 
 
 def make_payload(key: bytes, sign: Callable[[bytes], bytes], static: X25519PrivateKey, muxer: str) -> bytes:
-    """Proves that the owner of the peer's `key` uses this static key."""
+    """Return the handshake payload, whose signature proves that the owner of the identity `key` uses this static
+    key.
+    """
     signature = sign(_SIGNED + static.public_key().public_bytes_raw())
     return put_part(1, key) + put_part(2, signature) + put_part(4, put_part(2, muxer.encode()))
 
 
 def check_payload(payload: bytes, static: bytes) -> Proof:
-    """Raises WireError."""
+    """Verify that a peer's payload signs its static key. Raises WireError if it does not."""
     fields = Fields(payload)
     key = fields.part(1)
     peerid.verify(key, fields.part(2), _SIGNED + static)
@@ -140,7 +148,7 @@ def check_payload(payload: bytes, static: bytes) -> Proof:
 
 
 def _derive(chain: bytes, data: bytes) -> tuple[bytes, bytes]:
-    """HKDF with two outputs, as section 4.3 has it."""
+    """Run HKDF with two outputs, as in section 4.3 of the Noise specification."""
     secret = hmac.digest(chain, data, "sha256")
     first = hmac.digest(secret, b"\x01", "sha256")
     return first, hmac.digest(secret, first + b"\x02", "sha256")

@@ -1,4 +1,6 @@
-"""`[gateway.libp2p]` in the configuration."""
+"""The options of the libp2p plugin, from the table `[gateway.libp2p]` of the configuration file, and their parsing. The
+docstrings of the fields are published in the settings reference.
+"""
 
 from __future__ import annotations
 
@@ -41,21 +43,25 @@ class Libp2pOptions:
             raise ConfigError('[gateway.libp2p] announce is for the public DHT: set dht = "public", too')
 
     def allowed(self) -> frozenset[PeerId]:
-        """Empty: everybody. Raises ConfigError."""
+        """Return the ids of the peers that may connect; an empty set allows all. Raises ConfigError for a
+        malformed id.
+        """
         try:
             return frozenset(map(peerid.parse, self.peers))
         except ValueError as error:
             raise ConfigError(f"[gateway.libp2p] peers: {error}") from None
 
     def entries(self) -> list[Place]:
-        """Raises ConfigError."""
+        """Return the bootstrap servers. Raises ConfigError if an address is malformed or lacks a peer id."""
         found = _places("bootstrap", self.bootstrap)
         if not all(place.peer for place in found):
             raise ConfigError("[gateway.libp2p] bootstrap: an address ends with /p2p/ and the id of the server")
         return found
 
     def reachable_at(self) -> list[Place]:
-        """Raises ConfigError."""
+        """Return the addresses to announce in the public DHT. Raises ConfigError if one is malformed or is a DNS
+        name.
+        """
         found = _places("announce", self.announce)
         if any(str(place).startswith("/dns/") for place in found):
             raise ConfigError("[gateway.libp2p] announce: an IP address, such as /ip4/203.0.113.7/tcp/4002")

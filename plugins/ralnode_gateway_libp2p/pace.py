@@ -1,4 +1,8 @@
-"""`Pace`: how much one peer may ask. Whoever asks more is read from later, so that nothing piles up here."""
+"""The rate limit on each peer's Bitswap and DHT requests.
+
+The stream handlers call `Pace.wait` after each message. A peer that asks too fast is simply read more slowly, so its
+requests do not pile up in memory.
+"""
 
 from __future__ import annotations
 
@@ -14,11 +18,15 @@ _LOOK_SECONDS: Final = 0.1
 
 
 class Pace:
+    """A token bucket for each peer, counted in wants."""
+
     def __init__(self) -> None:
         self._buckets = Buckets(LOOKUPS_PER_SECOND, LOOKUPS_BURST)
 
     async def wait(self, peer: PeerId, size_bytes: int) -> None:
-        """After a message of this size without its blocks, whatever is in it, and before the next one is read."""
+        """Charge a peer for a message, and wait until its bucket allows that. `size_bytes` excludes any blocks, and
+        serves to estimate the number of wants.
+        """
         count = min(1 + size_bytes // QUESTION_BYTES, int(LOOKUPS_BURST))
         while not self._buckets.take(peer.hex(), now(), count):  # noqa: ASYNC110 - no event: time fills it
             await asyncio.sleep(_LOOK_SECONDS)

@@ -1,6 +1,7 @@
-"""Peer ids, and the keys of four kinds that they stand for. PURE.
+"""libp2p peer ids: their derivation from public keys, their text form, and the verification of peers' signatures.
 
-https://github.com/libp2p/specs/blob/master/peer-ids/peer-ids.md. A peer id in this plugin is the multihash, as bytes.
+In this plugin a peer id is the multihash of a public key, as bytes. A node's own key is Ed25519; peers may also use
+RSA, secp256k1 or ECDSA. See https://github.com/libp2p/specs/blob/master/peer-ids/peer-ids.md
 """
 
 from __future__ import annotations
@@ -23,13 +24,13 @@ PeerId: TypeAlias = bytes
 
 _ED25519_KEY: Final = bytes.fromhex("08011220")
 _INLINE_BYTES_MAX: Final = 42
-"""Shorter keys are their own hash."""
+"""An encoded key up to this size is inlined in the peer id instead of being hashed."""
 _RSA, _ED25519, _SECP256K1, _ECDSA = range(4)
 _RSA_BITS: Final = range(2048, 8193)
 
 
 def key_message(node: NodeId) -> bytes:
-    """A node's Ed25519 key as libp2p writes keys."""
+    """Return a node's Ed25519 public key in libp2p's protobuf encoding."""
     return _ED25519_KEY + node
 
 
@@ -48,7 +49,7 @@ def to_text(peer: PeerId) -> str:
 
 
 def parse(text: str) -> PeerId:
-    """From `12D3Koo…`, `Qm…`, or a CID. Raises ValueError."""
+    """Parse a peer id from base58 (`12D3Koo…`, `Qm…`) or a CID. Raises ValueError if the text is neither."""
     if text.startswith(("1", "Qm")):
         return check(base58.decode(text))
     cid = cids.parse(text)
@@ -56,7 +57,7 @@ def parse(text: str) -> PeerId:
 
 
 def check(peer: bytes) -> PeerId:
-    """Raises WireError for what is no peer id."""
+    """Return the bytes as a peer id. Raises WireError if they are not a valid one."""
     is_inline = peer[:1] == b"\0" and 2 <= len(peer) <= _INLINE_BYTES_MAX + 2 and peer[1] == len(peer) - 2
     if not is_inline and not (peer[:2] == bytes((cids.SHA2_256, 32)) and len(peer) == 34):
         raise WireError("this is no peer id")
@@ -64,7 +65,7 @@ def check(peer: bytes) -> PeerId:
 
 
 def verify(message: bytes, signature: bytes, signed: bytes) -> None:
-    """Whether the owner of this key has signed that. Raises WireError when not."""
+    """Raise WireError unless `signature` is a valid signature of `signed` by the encoded public key in `message`."""
     if len(message) > KEY_BYTES_MAX:
         raise WireError(f"a key of {len(message)} bytes")
     fields = Fields(message)

@@ -1,4 +1,8 @@
-"""Tells the public DHT which files and folders this cluster has, one after the other, again and again: servers forget."""
+"""The task that announces the roots of the pool's files and folders in the public DHT.
+
+It announces one root at a time through `kad_client.py`, and repeats this because DHT servers expire their records.
+`gateway.py` runs it only if the option `announce` is set.
+"""
 
 from __future__ import annotations
 
@@ -19,19 +23,21 @@ from ralnode_gateway_libp2p.tcp import now
 
 
 class Provider:
-    """Members that do this share the work: each has an order of its own, and leaves out what another one has provided."""
+    """The announcer on one node. Members of a pool share the work: each takes the roots in a different order, and skips
+    those that another member has announced.
+    """
 
     def __init__(self, dht: PublicDht, node: NodeApi, me: PeerId, places: Sequence[Place], log: logging.Logger) -> None:
-        """`places`: where this node can be reached from the internet."""
+        """Create an announcer. `places` are the addresses at which the internet can reach this node."""
         self._dht = dht
         self._node = node
         self._own = Peer(me, tuple(places))
         self._log = log
         self._provided: dict[Root, float] = {}
-        """Root -> when."""
+        """The time at which each root was last announced."""
 
     async def run(self, is_open: Callable[[], bool]) -> None:
-        """Never returns. Does nothing while others may not read."""
+        """Announce the roots that are due, until cancelled. Nothing is announced while `is_open` returns False."""
         while True:
             for root in await self._due() if is_open() else ():
                 try:

@@ -1,6 +1,8 @@
-"""What every libp2p node answers: identify, which says who one is and what one speaks, its push, and ping.
+"""The basic protocols that every libp2p peer answers: identify, identify push and ping.
 
-https://github.com/libp2p/specs/blob/master/identify/README.md, https://github.com/libp2p/specs/blob/master/ping/ping.md
+With identify, peers tell each other their addresses and supported protocols. `gateway.py` registers the handlers, and
+asks each new connection. See https://github.com/libp2p/specs/blob/master/identify/README.md and
+https://github.com/libp2p/specs/blob/master/ping/ping.md
 """
 
 from __future__ import annotations
@@ -31,8 +33,9 @@ _PING_BYTES: Final = 32
 
 
 class Identify:
-    """`spoken`: the protocols that this node answers; `addresses`: where it listens now, private ones first, since Kubo asks only those for
-    blocks that it takes for machines of its own network."""
+    """Both sides of the identify protocol. `spoken` lists this node's protocols. `addresses` returns its current
+    addresses, private ones first, because Kubo asks only peers that it considers local for blocks.
+    """
 
     def __init__(
         self,
@@ -41,7 +44,9 @@ class Identify:
         addresses: Callable[[], Sequence[Place]],
         told: Callable[[Connection], None],
     ) -> None:
-        """`told` is called whenever a peer has said something of itself: Kubo names some protocols only a while after its start."""
+        """Create the service. `told` is called after every identify or push from a peer, because Kubo adds some
+        protocols only a while after its start.
+        """
         self._told = told
         self._me = me
         self._spoken = spoken
@@ -52,7 +57,9 @@ class Identify:
         return {IDENTIFY: self._tell, PUSH: self._take, PING: _ping}
 
     async def ask(self, connection: Connection) -> None:
-        """Who is there. Raises WireError, EndedError, TimeoutError."""
+        """Ask a peer to identify itself, and record the answer on the connection. Raises WireError, EndedError or
+        TimeoutError if that fails.
+        """
         stream = await connection.open(IDENTIFY)
         try:
             async with asyncio.timeout(NEGOTIATE_SECONDS_MAX):
@@ -77,7 +84,7 @@ class Identify:
         )
 
     async def _take(self, connection: Connection, stream: Stream) -> None:
-        """Kubo spreads it over several messages."""
+        """Read a peer's addresses and protocols, which Kubo may spread over several messages."""
         protocols, places = set[str](), list[Place]()
         for _ in range(IDENTIFY_MESSAGES_MAX):
             message = await read_message(stream, IDENTIFY_BYTES_MAX)

@@ -1,4 +1,8 @@
-"""Answers what peers want over Bitswap: blocks of this node, and of the other members when this node is asked."""
+"""The Bitswap server, which answers the wants of IPFS peers.
+
+It sends blocks from this node's store, and fetches a block from other members of the pool if only they hold it.
+`gateway.py` passes it each incoming message, and `ledger.py` keeps each peer's wants.
+"""
 
 from __future__ import annotations
 
@@ -28,12 +32,14 @@ from ralnode_gateway_libp2p.yamux import Stream
 
 
 class Serving:
-    """`take` each message of a peer. For those who may not read, nothing is here."""
+    """The server for all peers. Pass each message to `take`. To a peer that may not read, every block appears to be
+    missing.
+    """
 
     def __init__(self, node: NodeApi, may_read: Callable[[Connection], bool]) -> None:
         self.may_read = may_read
         self.reading_count = 0
-        """Peers for which blocks are read or sent now."""
+        """The number of peers for which blocks are being read or sent now."""
         self.node = node
         self._clients: dict[Connection, _Client] = {}
 
@@ -48,13 +54,13 @@ class Serving:
         client.take(message)
 
     def look_again(self) -> None:
-        """Something new may be here."""
+        """Recheck all unmet wants, because new blocks may have arrived."""
         for client in self._clients.values():
             client.look_again()
 
 
 class _Client:
-    """One peer's wants."""
+    """The wants of one peer, and the task (`run`) that answers them."""
 
     def __init__(self, serving: Serving, connection: Connection) -> None:
         self._serving = serving
@@ -64,7 +70,7 @@ class _Client:
         self._awake = asyncio.Event()
         self._sending = asyncio.Lock()
         self._stream: Stream | None = None
-        """Open while there is something to send: its window grows with time."""
+        """The outgoing stream. It stays open while there is more to send, because its window grows with use."""
         self._members = asyncio.Semaphore(MEMBER_READS_MAX)
         self._from_members: dict[bytes, asyncio.Task[None]] = {}
 
@@ -141,7 +147,9 @@ class _Client:
             self._serving.reading_count -= 1
 
     async def _send_later(self, presences: Sequence[bytes]) -> None:
-        """The members that have these blocks are to be quicker, if the peer is connected to them as well."""
+        """Offer blocks that only other members hold, after a delay. If the peer is connected to those members too, they
+        answer first.
+        """
         await asyncio.sleep(MEMBER_DELAY_SECONDS)
         await self._send(presences)
 
@@ -161,12 +169,12 @@ class _Client:
                 asyncio.get_running_loop().call_later(RETRY_SECONDS, self.look_again)
             finally:
                 if self._from_members.get(want.cid) is asyncio.current_task():
-                    del self._from_members[want.cid]  # what is being sent is not cancelled any more
+                    del self._from_members[want.cid]  # a block that is being sent can no longer be cancelled
             await self._send_found([(want, block)])
         self._awake.set()
 
     async def _send_found(self, found: Sequence[tuple[Want, bytes | None]]) -> None:
-        """Small blocks share a message."""
+        """Send blocks, or a refusal for each that is None. Small blocks share a message."""
         parts, size = list[bytes](), 0
         for want, block in found:
             if size + len(block or b"") > ANSWER_BYTES:
@@ -177,7 +185,7 @@ class _Client:
         await self._send(parts)
 
     async def _send(self, parts: Sequence[bytes]) -> None:
-        """One message, given in parts; if the stream was reset, once more on a new one."""
+        """Send the parts as one message. If the existing stream was reset, try once more on a new stream."""
         if not parts:
             return
         async with self._sending:
@@ -210,7 +218,7 @@ class _Client:
 
 
 def _joined(parts: Sequence[bytes]) -> Iterable[bytes]:
-    """With the length in front; a large block is not copied."""
+    """Return a message with its length prefix, as pieces to send. A large last part is not copied."""
     size = sum(map(len, parts))
     length = varint.encode(size)
     return [b"".join((length, *parts))] if size < ANSWER_BYTES else [b"".join((length, *parts[:-1])), parts[-1]]

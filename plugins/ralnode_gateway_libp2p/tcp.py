@@ -1,4 +1,8 @@
-"""A TCP connection, read into one buffer that all connections share: an idle one takes next to no memory."""
+"""The TCP layer below a libp2p connection, as an asyncio protocol with write batching and back pressure.
+
+All sockets read into one shared buffer, so an idle connection takes almost no memory. `host.py` creates each `Wire`,
+and `connection.py` runs Noise on it.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +16,15 @@ from ralnode_gateway_libp2p.inbox import EndedError, Inbox
 from ralnode_gateway_libp2p.limits import FLUSH_BYTES, STUCK_SECONDS_MAX, WRITE_BUFFER_BYTES
 
 Sink: TypeAlias = Callable[[memoryview], int]
-"""Takes what has come, and returns how much of it; it gets the rest again with what follows. What it keeps it has to copy. Raises WireError."""
+"""A consumer of received bytes, which returns how many it has used. It gets the rest again together with later bytes,
+and must copy whatever it keeps. It raises WireError for bad input.
+"""
 
 
 class Wire(asyncio.BufferedProtocol):
-    """First a `Channel` for the handshake; after `hand_over` everything that comes goes to a sink."""
+    """One TCP socket. It serves as a `Channel` during the handshake. After `hand_over`, all received bytes go to a
+    sink.
+    """
 
     def __init__(self, shared: memoryview, on_connected: Callable[[Wire], None]) -> None:
         self._shared = shared
@@ -25,9 +33,9 @@ class Wire(asyncio.BufferedProtocol):
         self._sink: Sink = self._keep
         self._on_connected = on_connected
         self.on_lost: Callable[[str], None] = lambda _reason: None
-        """Called when the connection is gone."""
+        """The callback for the end of the connection, which gets the reason."""
         self.on_fault: Callable[[str], None] = self.cut
-        """Called when the sink refuses what has come; has to close it."""
+        """The callback for input that the sink rejects. It must close the connection."""
         self._out: list[Buffer] = []
         self._out_bytes = 0
         self._room = asyncio.Event()
@@ -79,7 +87,9 @@ class Wire(asyncio.BufferedProtocol):
         await self.ready()
 
     def write(self, *pieces: Buffer) -> None:
-        """Without waiting: who sends much calls `ready` first. Small pieces of the same moment go to the network together."""
+        """Queue data without waiting; a bulk sender should await `ready` first. Small pieces from the same loop
+        iteration are written together.
+        """
         if not self._out:
             asyncio.get_running_loop().call_soon(self._flush)
         self._out += pieces
@@ -93,24 +103,24 @@ class Wire(asyncio.BufferedProtocol):
             self.transport.writelines(out)
 
     async def ready(self) -> None:
-        """Returns when the socket's buffer has room. Raises EndedError."""
+        """Wait until the socket's buffer has room. Raises EndedError if the connection is closing."""
         await self._room.wait()
         if self.transport.is_closing():
             raise EndedError(self._reason)
 
     @property
     def is_full(self) -> bool:
-        """Whether the peer takes too little of what waits for it."""
+        """Whether the write buffer is full, because the peer reads too slowly."""
         return not self._room.is_set()
 
     def hand_over(self, sink: Sink) -> None:
-        """What has come already goes there first."""
+        """Send all received bytes to `sink` from now on, beginning with those that are already buffered."""
         self._sink = sink
         self._read_on()
         self._take(memoryview(self._inbox.rest()))
 
     def cut(self, reason: str) -> None:
-        """Closes it at once; what waits to be sent is lost."""
+        """Close the socket at once, discarding unsent data."""
         if not self.transport.is_closing():
             self._reason = reason
             self.transport.abort()
@@ -129,12 +139,12 @@ class Wire(asyncio.BufferedProtocol):
         self._rest = bytes(data[used:])
 
     def _keep(self, data: memoryview) -> int:
-        """Until the next step of the handshake asks for it."""
+        """Buffer handshake bytes, and pause reading until the next step asks for them."""
         self._inbox.put(bytes(data))
         self.transport.pause_reading()
         return len(data)
 
 
 def now() -> float:
-    """Seconds, by the clock of the event loop."""
+    """Return the event loop's time in seconds."""
     return asyncio.get_running_loop().time()

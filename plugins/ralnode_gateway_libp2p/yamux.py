@@ -1,6 +1,7 @@
-"""yamux: many streams over one connection, each with a window of its own. https://github.com/hashicorp/yamux/blob/master/spec.md
+"""yamux, which carries many streams over one connection, each with its own flow-control window.
 
-`Mux` holds one side. It is fed what comes, and writes frames through a function; it knows neither sockets nor encryption.
+`Mux` is one end. `connection.py` feeds it decrypted bytes and sends the frames that it writes, so this module knows
+neither sockets nor encryption. See https://github.com/hashicorp/yamux/blob/master/spec.md
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from ralnode_gateway_libp2p.limits import (
 
 PROTOCOL: Final = "/yamux/1.0.0"
 BODY_BYTES_MAX: Final = 65_507
-"""With its header it makes exactly one message of Noise."""
+"""The largest body of a frame that is sent. With its header, it fills exactly one Noise message."""
 DATA, WINDOW, PING, GO_AWAY = range(4)
 SYN, ACK, FIN, RST = 1, 2, 4, 8
 _HEADER: Final = struct.Struct(">BBHII")
@@ -38,50 +39,50 @@ class Header(NamedTuple):
     flags: int
     stream: int
     length: int
-    """Of the data that follow; for other kinds a value."""
+    """The size of a data frame's body. In other frames it is a window increment, a ping value or an error code."""
 
 
 class Link(Protocol):
-    """What a mux writes to."""
+    """The connection to which a `Mux` writes its frames."""
 
     @property
     def is_full(self) -> bool:
-        """Whether the peer takes too little of what waits for it."""
+        """Whether the write buffer is full, because the peer reads too slowly."""
         ...
 
     def write_frame(self, frame: bytes) -> None: ...
 
     async def ready(self) -> None:
-        """Returns when there is room for more. Raises EndedError."""
+        """Wait until there is room to write. Raises EndedError if the connection has ended."""
         ...
 
 
 @dataclass(slots=True)
 class Unread:
-    """Bytes of all connections that have come, and are in no complete message yet."""
+    """The count of bytes, over all connections, that were received but are not yet part of a complete message."""
 
     total_bytes: int = 0
 
 
 class Stream:
-    """A `Channel`. Whoever works with it calls `close` at the end, or `reset` when something went wrong."""
+    """One stream, which implements `Channel`. Its user must finish with `close`, or with `reset` after an error."""
 
     def __init__(self, mux: Mux, number: int, flags: int) -> None:
         self.number = number
         self._mux = mux
         self._flags = flags
-        """To be sent with the next frame."""
+        """The flags to send with the next frame."""
         self._inbox = Inbox(self._taken)
         self._window_bytes = self._granted_bytes = WINDOW_BYTES
         self._taken_bytes = 0
-        """Since the window was renewed."""
+        """The bytes read since the last window update."""
         self._joining_bytes = 0
-        """Taken for a message that is not complete."""
+        """The bytes consumed by a read that has not finished yet."""
         self._may_send_bytes = WINDOW_BYTES
         self._room = asyncio.Event()
         self._room.set()
         self._end: str | None = None
-        """Why nothing can be sent any more."""
+        """The reason why nothing more can be sent, or None while the stream is writable."""
 
     # --- reading
 
@@ -93,7 +94,7 @@ class Stream:
             self._joining_bytes = 0
 
     def widen(self, window_bytes: int) -> None:
-        """Lets the peer send so much before we have taken it."""
+        """Raise the receive window to `window_bytes`, so that the peer can send that much ahead of the reader."""
         more, self._window_bytes = window_bytes - self._window_bytes, max(window_bytes, self._window_bytes)
         if more > 0:
             self._grant(more)
@@ -112,7 +113,9 @@ class Stream:
     # --- writing
 
     async def send(self, data: Buffer) -> None:
-        """Raises EndedError. Returns when all of it is on its way; a peer that takes nothing holds it up."""
+        """Send data, waiting for the peer's window and for room in the socket. There is no timeout. Raises EndedError
+        if the stream ends.
+        """
         left = memoryview(data)
         while left:
             await self._mux.link.ready()
@@ -127,18 +130,18 @@ class Stream:
             left = left[len(part) :]
 
     def end(self) -> None:
-        """Nothing more will be sent."""
+        """Close the sending direction. The peer's data can still be read."""
         if self._end is None:
             self._frame(WINDOW, flags=FIN)
             self._close("this side has ended the stream")
 
     def close(self) -> None:
-        """Ends this side; what the peer still sends is thrown away."""
+        """Close the sending direction, and discard whatever the peer still sends."""
         self.end()
         self.fail("this side has closed the stream")
 
     def reset(self) -> None:
-        """Tells the peer that what was sent is not all."""
+        """Abort the stream, which tells the peer that the data is incomplete."""
         if self._end is None or not self._inbox.is_ended:
             self._frame(WINDOW, flags=RST)
             self.fail("this side has reset the stream")
@@ -150,7 +153,7 @@ class Stream:
     # --- what the mux tells
 
     def receive(self, body: Buffer) -> None:
-        """Raises WireError."""
+        """Buffer data from the peer. Raises WireError if it exceeds the window or the limit on unread bytes."""
         self._granted_bytes -= len(body)
         if self._granted_bytes < 0:
             raise WireError("a stream has more than its window")
@@ -170,7 +173,7 @@ class Stream:
         self._forget_if_over()
 
     def fail(self, reason: str) -> None:
-        """Both directions have ended; nothing is told to the peer. What has come is lost."""
+        """End both directions without telling the peer, and discard unread data."""
         self._inbox.end(reason)
         self._mux.count_unread(-self._inbox.size_bytes)
         self._inbox.rest()
@@ -187,10 +190,12 @@ class Stream:
 
 
 class Mux:
-    """One side of a connection. What the peer does wrong raises WireError from `feed`: then the connection is to be closed."""
+    """One end of a multiplexed connection. `feed` raises WireError for a protocol violation, after which the connection
+    must be closed.
+    """
 
     def __init__(self, link: Link, unread: Unread, accept: Callable[[Stream], None], *, is_dialer: bool) -> None:
-        """`accept` is called with each stream that the peer opens."""
+        """Create an end without streams. `accept` is called with each stream that the peer opens."""
         self.link = link
         self.streams: dict[int, Stream] = {}
         self._unread = unread
@@ -198,11 +203,11 @@ class Mux:
         self._accept = accept
         self._next = 1 if is_dialer else 2
         self._head = b""
-        """The beginning of a header that was cut off."""
+        """The bytes of an incomplete frame header."""
         self._body_bytes = 0
-        """Of the present frame, still to come, …"""
+        """The bytes of the current frame's body that are still to come."""
         self._reading: Stream | None = None
-        """… for this stream; None: to be thrown away."""
+        """The stream that gets the current frame's body, or None to discard it."""
         self._at_end = 0
 
     def open(self) -> Stream:
@@ -211,14 +216,14 @@ class Mux:
         return stream
 
     def ping(self) -> None:
-        """Whatever comes then shows that the peer is there."""
+        """Send a ping. The reply is not tracked, because any received data shows that the peer is alive."""
         self.write(PING, SYN, 0)
 
     def go_away(self) -> None:
         self.write(GO_AWAY, 0, 0, length=_PROTOCOL_ERROR)
 
     def fail(self, reason: str) -> None:
-        """The connection is gone."""
+        """End all streams, because the connection is gone."""
         for stream in list(self.streams.values()):
             stream.fail(reason)
 
@@ -226,12 +231,16 @@ class Mux:
         self.link.write_frame(b"".join((_HEADER.pack(0, kind, flags, stream, len(body) or length), body)))
 
     def _reply(self, kind: int, flags: int, stream: int, length: int = 0) -> None:
-        """From the reading path, which cannot wait: a peer that takes nothing gets no answers either."""
+        """Send a control frame from the receive path. That path cannot wait, so the frame is dropped if the write
+        buffer is full.
+        """
         if not self.link.is_full:
             self.write(kind, flags, stream, length=length)
 
     def count_unread(self, count: int) -> None:
-        """Raises WireError when it is too much."""
+        """Adjust the count of unread bytes. Raises WireError if the total is over its limit and this connection has
+        more than its share.
+        """
         self._unread_bytes += count
         self._unread.total_bytes += count
         if count > 0 and self._unread.total_bytes > UNREAD_BYTES_MAX and self._unread_bytes > UNREAD_SHARE_BYTES:
@@ -240,7 +249,7 @@ class Mux:
     # --- reading
 
     def feed(self, data: Buffer) -> None:
-        """In pieces of any size, not changed afterwards."""
+        """Process received bytes, in pieces of any size. The caller must not change them afterwards."""
         view = memoryview(data)
         while view:
             if self._body_bytes:
@@ -295,7 +304,9 @@ class Mux:
             stream.receive_end()
 
     def _opened(self, number: int) -> Stream | None:
-        """None: refused, since it has too many. Streams that were opened at the same moment may come in any order."""
+        """Accept a stream that the peer opens, or refuse it and return None if the peer has too many. Stream numbers
+        may arrive out of order.
+        """
         if number % 2 == self._next % 2 or number in self.streams:
             raise WireError("a stream with a number that it cannot have")
         if sum(each % 2 == number % 2 for each in self.streams) >= STREAMS_PER_PEER_MAX:

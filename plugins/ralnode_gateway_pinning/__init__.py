@@ -1,6 +1,8 @@
-"""IPFS Pinning Service API: "pin to my NAS" for IPFS Desktop and `ipfs pin remote`. Content is pulled from IPFS nodes, or over HTTP.
+"""The plugin that implements the IPFS Pinning Service API, so that IPFS Desktop and `ipfs pin remote` can pin content
+to the pool.
 
-https://ipfs.github.io/pinning-services-api-spec/ (version 1.0.0, frozen)
+`app.py` accepts pins, `book.py` stores them, and `worker.py` pulls their content from IPFS nodes or HTTP gateways. See
+https://ipfs.github.io/pinning-services-api-spec/ (version 1.0.0, frozen).
 """
 
 from __future__ import annotations

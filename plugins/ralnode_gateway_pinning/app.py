@@ -1,4 +1,8 @@
-"""The five calls of the Pinning Service API over a Starlette application, for those who have its bearer token."""
+"""The HTTP application of the pinning service: list, add, show, replace and remove pins.
+
+Every call needs the service's bearer token. Pins are stored in the `Book`, and the `Worker` pulls their content in the
+background. `server.py` puts the three together.
+"""
 
 from __future__ import annotations
 
@@ -29,19 +33,22 @@ from ralnode_gateway_pinning.query import Query
 from ralnode_gateway_pinning.worker import Worker
 
 CHARS_MIN: Final = 16
+"""The shortest token that is accepted."""
 BODY_BYTES_MAX: Final = 64 * 1024
 BODY_SECONDS_MAX: Final = 30.0
 _Answer = Callable[[Request], Awaitable[Response]]
 
 
 def load_token(path: Path, *, may_make: bool) -> str:
-    """Raises ConfigError."""
+    """Read the bearer token from a file, which is created if it is missing and `may_make` is set. Raises ConfigError if
+    the file is missing, unreadable or open to other users, or the token is too short.
+    """
     try:
         token = path.read_text(encoding="ascii").strip()
     except FileNotFoundError:
         if not may_make:
             raise ConfigError(f"[gateway.pinning] token_file = {str(path)!r} does not exist") from None
-        token = secrets.token_hex(24)  # no dash in front: it is typed as an argument
+        token = secrets.token_hex(24)  # hex never starts with a dash, which would look like an option
         atomic_write(path, f"{token}\n".encode(), may_replace=False)
     except (OSError, UnicodeDecodeError) as error:
         raise ConfigError(f"[gateway.pinning] the token in {path} cannot be read: {error}") from None
@@ -53,13 +60,16 @@ def load_token(path: Path, *, may_make: bool) -> str:
 
 
 def is_authorized(header: str, token: str) -> bool:
-    """Whether an Authorization header has the token. There is no bound on wrong ones: 16 characters cannot be guessed, and one that
-    counted all guessers together would lock the owner out."""
+    """Tell whether an Authorization header carries the token. Failures are not rate-limited: 16 characters cannot be
+    guessed, and a shared limit would let guessers lock the owner out.
+    """
     scheme, _, given = header.partition(" ")
     return scheme.lower() == "bearer" and hmac.compare_digest(given.strip().encode(), token.encode())
 
 
 class PinningApp:
+    """The ASGI application with the five calls of the API."""
+
     def __init__(self, node: NodeApi, book: Book, worker: Worker, token: str, options: PinningOptions) -> None:
         self._node = node
         self._book = book
@@ -81,6 +91,8 @@ class PinningApp:
         await self._app(scope, receive, send)
 
     def _answer(self, work: _Answer) -> _Answer:
+        """Wrap a handler with the token check and the conversion of errors into JSON responses."""
+
         async def answer(request: Request) -> Response:
             try:
                 if not is_authorized(request.headers.get("authorization", ""), self._token):
@@ -110,7 +122,7 @@ class PinningApp:
         return JSONResponse(self._told(await self._asked_for(request), request))
 
     async def _replace(self, request: Request) -> Response:
-        """The new pin first; the old one's content is removed once no other pin needs it."""
+        """Accept the new pin first, and then remove the old pin's content unless another pin needs it."""
         old = await self._asked_for(request)
         answer = await self._accept(request, old)
         await self._let_go(old)
@@ -125,6 +137,7 @@ class PinningApp:
     # --- what they share --------------------------------------------------------------------------------------------
 
     async def _accept(self, request: Request, old: Pin | None) -> Response:
+        """Store the pin in the request's body, replacing `old` if given, and queue its pull."""
         wish = read_wish(await _body(request))
         client = request.client.host if request.client else ""
         created_ms = self._book.created.next_ms(int(time.time() * 1000))
@@ -140,10 +153,12 @@ class PinningApp:
         return pin
 
     async def _let_go(self, pin: Pin) -> None:
-        """With the last pin of a content the name goes that pins have given it; what else has that content stays."""
+        """Stop a pin's pull. If it is the last pin of its content, remove the paths that pins created; other files with
+        that content stay.
+        """
         await self._worker.forget(pin.request_id)
         if not await self._book.others_of(pin):
-            with suppress(NotFoundError):  # it has not come yet, or somebody has removed it
+            with suppress(NotFoundError):  # the content has not arrived yet, or a user has removed it
                 await self._node.command("rm", {"path": pin.wish.path})
             if path := await self._book.former_path(pin):
                 await self._remove_if_unchanged(path, pin)
@@ -156,7 +171,9 @@ class PinningApp:
             await self._node.command("rm", {"path": path})
 
     def _told(self, pin: Pin, request: Request) -> dict[str, Any]:
-        """`delegates` must not be empty, and must be addresses of a peer; this one is asked over HTTP, not dialled."""
+        """Return a pin's PinStatus object. The specification requires at least one peer address in `delegates`, so this
+        service's own HTTP address is given.
+        """
         host, port = request.url.hostname or "localhost", request.url.port or self._options.port
         kind = "ip6" if ":" in host else "ip4" if host.replace(".", "").isdigit() else "dns"
         me = cids.peer_id(self._node.nodes()[0].id)

@@ -1,4 +1,8 @@
-"""The pins of this node in an SQLite file of their own. A change is durable before it is acknowledged."""
+"""The store of this node's pins, in their own SQLite file.
+
+`app.py` adds, finds and removes pins, and `worker.py` updates their state. A change is durable when its method returns.
+The tables are defined in `schema.py`.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,7 @@ _COLUMNS: Final = "request_id, cid, name, origins, meta, state, created_ms, clie
 
 
 class Book:
-    """`open` first, `close` last."""
+    """The database of pins. Call `open` first and `close` last."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -44,7 +48,7 @@ class Book:
         return int((await self._rows("SELECT count(*) FROM pins"))[0][0])
 
     async def add(self, pin: Pin, instead_of: str | None = None) -> None:
-        """`instead_of` goes in the same transaction."""
+        """Store a pin, and delete the pin with the request id `instead_of` in the same transaction."""
         wish = pin.wish
         if instead_of is not None:
             await self._db.execute("DELETE FROM pins WHERE request_id = ?", (instead_of,))
@@ -62,7 +66,7 @@ class Book:
         return _pin(found[0]) if found else None
 
     async def find(self, query: Query) -> tuple[int, list[Pin]]:
-        """(how many there are, the newest of them)."""
+        """Return the number of matching pins, and the newest of them up to the query's limit."""
         matching = f"FROM pins WHERE {query.where}"
         ((count,),) = await self._rows(f"SELECT count(*) {matching}", *query.values)
         order = "ORDER BY created_ms DESC, request_id LIMIT ?"
@@ -70,21 +74,21 @@ class Book:
         return int(count), [_pin(row) for row in rows]
 
     async def unfinished(self) -> list[Pin]:
-        """The oldest first."""
+        """Return the pins that are queued or being pulled, oldest first."""
         rows = await self._rows(
             f"SELECT {_COLUMNS} FROM pins WHERE state IN ('queued', 'pinning') ORDER BY created_ms"  # noqa: S608 - constants
         )
         return [_pin(row) for row in rows]
 
     async def others_of(self, pin: Pin) -> int:
-        """How many more pins of the same content there are."""
+        """Return the number of other pins with the same content."""
         rows = await self._rows(
             "SELECT count(*) FROM pins WHERE key = ? AND request_id != ?", cids.to_key(pin.wish.root), pin.request_id
         )
         return int(rows[0][0])
 
     async def former_path(self, pin: Pin) -> str:
-        """Return the name that a pin of data format 1 gave this content in the pool; empty if none did."""
+        """Return the path under which data format 1 stored this pin's content, or "" if there is none."""
         rows = await self._rows("SELECT path FROM former_paths WHERE key = ?", cids.to_key(pin.wish.root))
         return str(rows[0][0]) if rows else ""
 
@@ -93,6 +97,7 @@ class Book:
         await self._db.commit()
 
     async def note(self, request_id: str, state: State, details: str) -> None:
+        """Update a pin's state and the text that explains it."""
         await self._db.execute(
             "UPDATE pins SET state = ?, details = ? WHERE request_id = ?", (state.value, details[:1000], request_id)
         )

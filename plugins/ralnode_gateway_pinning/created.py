@@ -1,4 +1,8 @@
-"""Unique `created` times. Clients page by them, so one of two pins with the same time could be skipped."""
+"""The clock that gives each pin a unique `created` time.
+
+Clients page through pins by that time, so one of two pins with equal times could be skipped. `Book` loads the clock
+when it opens.
+"""
 
 from __future__ import annotations
 
@@ -6,14 +10,16 @@ import aiosqlite
 
 
 class CreatedClock:
-    """Hands out times that only grow, also when the machine's clock is set back."""
+    """A source of strictly increasing times in milliseconds, even if the machine's clock is set back."""
 
     def __init__(self, last_ms: int) -> None:
         self._last_ms = last_ms
 
     @classmethod
     async def load(cls, db: aiosqlite.Connection) -> CreatedClock:
-        """Continue after the newest stored pin; first move equal times apart, keeping the order of the listing."""
+        """Return a clock that continues after the newest stored pin. Equal times in the database are first moved apart,
+        keeping the listing's order.
+        """
         clock, moved = cls(0), []
         oldest_first = "SELECT request_id, created_ms FROM pins ORDER BY created_ms, request_id DESC"
         for request_id, stored_ms in await db.execute_fetchall(oldest_first):
@@ -25,6 +31,6 @@ class CreatedClock:
         return clock
 
     def next_ms(self, now_ms: int) -> int:
-        """Return `now_ms`, or the first millisecond after the last time that was handed out."""
+        """Return `now_ms`, or one millisecond after the previous result if that is later."""
         self._last_ms = max(now_ms, self._last_ms + 1)
         return self._last_ms

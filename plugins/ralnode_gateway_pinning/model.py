@@ -1,4 +1,8 @@
-"""A pin as requests bring it and as answers tell it: strict in, complete out. No IO."""
+"""The data types of the pinning service, with the validation of requests and the JSON of responses.
+
+A `Wish` is what a client sends (the specification's Pin object), and a `Pin` adds the service's state (PinStatus). The
+module does no IO.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +23,7 @@ META_BYTES_MAX: Final = 16 * 1024
 
 
 class RefusedRequestError(Exception):
-    """`status` and the specification's `reason`; the text is for people."""
+    """A refused request, with its HTTP `status` and the specification's `reason` code. The message is for people."""
 
     def __init__(self, status: int, reason: str, details: str) -> None:
         super().__init__(details)
@@ -28,7 +32,7 @@ class RefusedRequestError(Exception):
 
 
 class State(StrEnum):
-    """As in the specification."""
+    """The status of a pin, as the specification names it."""
 
     QUEUED = "queued"
     PINNING = "pinning"
@@ -38,10 +42,12 @@ class State(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Wish:
-    """What is to be pinned."""
+    """A client's request to pin content. `root` is the parsed CID, and `origins` are multiaddrs that may have the
+    content.
+    """
 
     cid: str
-    """As it was written in the request, so that it is found again by the same text."""
+    """The CID as the client wrote it, so that responses repeat the same text."""
     root: bytes
     name: str
     origins: tuple[str, ...]
@@ -49,24 +55,24 @@ class Wish:
 
     @property
     def path(self) -> str:
-        """In the pool: the same for all pins of this content, whatever they are called."""
+        """The content's path in the pool. All pins of the same content share it, whatever their names."""
         return f"pins/{cids.to_text(cids.to_key(self.root))}"
 
 
 @dataclass(frozen=True, slots=True)
 class Pin:
-    """One line of the book."""
+    """A stored pin. `details` explains its state to the user."""
 
     request_id: str
     wish: Wish
     state: State
     created_ms: int
     client: str
-    """The address that asked."""
+    """The IP address that sent the request."""
     details: str
 
     def answer(self, delegates: Sequence[str]) -> dict[str, Any]:
-        """PinStatus."""
+        """Return the pin as the specification's PinStatus object."""
         pin = {
             "cid": self.wish.cid,
             "name": self.wish.name,
@@ -81,7 +87,7 @@ class Pin:
 
 
 def read_wish(body: bytes) -> Wish:
-    """From a request's body. Raises RefusedRequestError 400."""
+    """Parse and validate a request body. Raises RefusedRequestError with 400 if it is invalid."""
     try:
         found = json.loads(body)
     except (ValueError, RecursionError):
@@ -97,7 +103,7 @@ def read_wish(body: bytes) -> Wish:
 
 
 def read_cid(text: str) -> bytes:
-    """Raises RefusedRequestError 400."""
+    """Parse a CID. Raises RefusedRequestError with 400 if it is malformed, or its codec is neither raw nor dag-pb."""
     try:
         root = cids.parse(text)
     except ValueError as error:
@@ -108,7 +114,9 @@ def read_cid(text: str) -> bytes:
 
 
 def read_meta(found: Any) -> Mapping[str, str]:
-    """Raises RefusedRequestError 400."""
+    """Validate a `meta` object. Raises RefusedRequestError with 400 if it is too large or has values that are not
+    strings.
+    """
     if found is None:
         return {}
     if not isinstance(found, dict) or not all(isinstance(value, str) for value in found.values()):
@@ -136,12 +144,14 @@ def _origins(found: Any) -> tuple[str, ...]:
 
 
 def timestamp(unix_ms: int) -> str:
-    """RFC 3339 with milliseconds, UTC."""
+    """Format a time as RFC 3339, in UTC with milliseconds."""
     return datetime.fromtimestamp(unix_ms / 1000, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
 def read_timestamp(text: str, name: str) -> float:
-    """Parse a time into Unix milliseconds, whole ones exactly. Raises RefusedRequestError 400."""
+    """Parse the parameter `name` into Unix milliseconds; whole milliseconds stay exact. Raises RefusedRequestError with
+    400 if it is not a time.
+    """
     try:
         found = datetime.fromisoformat(text.replace(" ", "+"))  # a plus that was not escaped in the query
     except ValueError:

@@ -1,4 +1,6 @@
-"""`[gateway.pinning]` in the configuration."""
+"""The options of the pinning service, from the table `[gateway.pinning]` of the configuration file. The docstrings of
+the fields are published in the settings reference.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,8 @@
-"""Where content of a pin may be pulled from: its origins, whoever has it, the machine that asked, configured gateways.
+"""The list of sources from which `worker.py` tries to pull a pin's content.
 
-A request decides only which machine is asked for content that it names by hash; what may be asked is the owner's choice.
+In order, they are the IPFS nodes among the request's origins, any IPFS node that has the content, the HTTP origins, the
+client's own gateway, and the configured gateways. Origins are untrusted, so the options decide which addresses may be
+contacted. An origin can never name this machine or a cloud's metadata service.
 """
 
 from __future__ import annotations
@@ -17,30 +19,36 @@ from ralnode_gateway_pinning.options import PinningOptions
 _FAMILIES: Final = {"dns": socket.AF_UNSPEC, "dns4": socket.AF_INET, "dns6": socket.AF_INET6}
 _HOME: Final = tuple(map(ipaddress.ip_network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7")))
 _WORLD: Final = ipaddress.IPv6Network("2000::/3")
-"""All that is routed between networks in IPv6 today; the rest embeds IPv4 addresses or is special."""
+"""IPv6's global unicast range. Other ranges embed IPv4 addresses or have special uses."""
 _METADATA: Final = frozenset(
     map(ipaddress.ip_address, ("fd00:ec2::254", "fd20:ce::254", "fd00:42::42", "168.63.129.16", "192.0.0.192"))
 )
-"""Clouds tell a machine its own secrets there. 169.254.169.254 is in no network that is allowed."""
+"""The addresses at which clouds serve a machine its own secrets. 169.254.169.254 needs no entry, because it lies in no
+allowed network.
+"""
 _NAME_ADDRESSES_MAX: Final = 4
 _PEERS_MAX: Final = 32
 """A request has at most 20 origins; a name may lead to several addresses."""
 
 
 class Place(NamedTuple):
-    """One `pull`."""
+    """One source, as the arguments of one call of `NodeApi.pull`."""
 
     where: tuple[str, ...]
-    """The URL of a gateway, addresses of IPFS nodes, or `ipfs`: whoever has it."""
+    """A gateway's URL, the multiaddrs of IPFS nodes, or `ipfs` for any node that has the content."""
     address: str = ""
-    """The one that is dialled, whatever the URL's name leads to by then. Empty for the owner's own gateways."""
+    """The IP address to connect to, whatever the URL's name resolves to by then. It is empty for configured gateways
+    and IPFS nodes.
+    """
 
     def __str__(self) -> str:
         return "the IPFS nodes that the request names" if self.where[0].startswith("/") else self.where[0]
 
 
 async def places(origins: Sequence[str], client: str, options: PinningOptions) -> list[Place]:
-    """Each once, in the order in which they are asked."""
+    """Return the sources in the order in which to try them, without duplicates. `client` is the IP address that sent
+    the request.
+    """
     named: list[Place] = []
     for origin in origins if options.origins != "none" else ():
         named += await _of_origin(origin, allows_any=options.origins == "any")
@@ -55,8 +63,9 @@ async def places(origins: Sequence[str], client: str, options: PinningOptions) -
 
 
 async def _of_origin(multiaddr: str, *, allows_any: bool) -> list[Place]:
-    """Of a multiaddr over TCP that ends in http, https or tls/http, maybe with a peer id behind, or in a peer id; none for all
-    others."""
+    """Return the allowed sources for one origin. Only a TCP multiaddr counts: an HTTP gateway if it ends in http, https
+    or tls/http, before an optional peer id, or an IPFS node if it has only a peer id.
+    """
     parts = multiaddr.strip("/").split("/")
     peer = parts[-1] if len(parts) > 2 and parts[-2] == "p2p" else ""
     parts = parts[:-2] if peer else parts
@@ -76,7 +85,9 @@ async def _of_origin(multiaddr: str, *, allows_any: bool) -> list[Place]:
 
 
 async def _addresses(kind: str, name: str, *, allows_any: bool) -> list[str]:
-    """Names are looked up here and never again: the next answer may be another one (DNS rebinding)."""
+    """Return the IP addresses of a multiaddr's host. A name is resolved only if any origin is allowed, and only here,
+    because a second lookup could give another answer (DNS rebinding).
+    """
     if kind not in _FAMILIES:
         return [name] if kind in ("ip4", "ip6") and (":" in name) == (kind == "ip6") else []
     if not allows_any:
@@ -91,7 +102,9 @@ async def _addresses(kind: str, name: str, *, allows_any: bool) -> list[str]:
 
 
 def _is_allowed(text: str, *, allows_any: bool) -> bool:
-    """Machines at home and, if the owner wants it, in the world; never this one."""
+    """Tell whether an origin's address may be contacted: a private address or, with `allows_any`, a public one, but
+    never this machine.
+    """
     try:
         address = ipaddress.ip_address(text)
     except ValueError:

@@ -1,4 +1,4 @@
-"""`GET /pins?…`: filters, order and paging, from the request to SQL. No IO."""
+"""The translation of the filters and limit of `GET /pins` into an SQL condition, which `Book.find` runs."""
 
 from __future__ import annotations
 
@@ -18,10 +18,13 @@ _MATCHES: Final[Mapping[str, str]] = {
     "partial": "instr(name, ?) > 0",
     "ipartial": "instr(folded, ?) > 0",
 }
+"""The SQL condition for each way of matching a name. The column `folded` holds the case-folded name."""
 
 
 class Query:
-    """`where` and `values` for SQL, and `limit`. Raises RefusedRequestError 400 for what is not understood."""
+    """A parsed query: the SQL condition `where`, its parameters `values`, and `limit`. The constructor raises
+    RefusedRequestError with 400 for an invalid parameter.
+    """
 
     def __init__(self, asked: Mapping[str, str]) -> None:
         self._parts: list[str] = []

@@ -1,4 +1,6 @@
-"""The tables of `pins.sqlite`, and their migrations."""
+"""The tables of `pins.sqlite` and the migrations from their older versions. `Book.open` calls `prepare` before it uses
+the database.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +25,9 @@ CREATE INDEX pins_by_key ON pins (key);
 _FORMER_PATHS: Final = """
 CREATE TABLE IF NOT EXISTS former_paths (key BLOB PRIMARY KEY, path TEXT NOT NULL) WITHOUT ROWID;
 """
-"""Version 1 stored pinned content under the pin's name, not in `pins/`. That name goes with the last pin."""
+"""The table of the paths that version 1 created. It stored content under the pin's name instead of in `pins/`. Such a
+path is removed with the content's last pin.
+"""
 _DROP_IS_OURS: Final = f"""
 {_FORMER_PATHS}
 INSERT OR IGNORE INTO former_paths SELECT key, coalesce(nullif(name, ''), cid) FROM pins WHERE is_ours;
@@ -34,6 +38,7 @@ ALTER TABLE pins RENAME TO old;
 INSERT INTO pins SELECT request_id, cid, key, name, folded, origins, meta, state, created_ms, client, details FROM old;
 DROP TABLE old;
 """  # noqa: S608 - constants
+"""The migration from version 1, which replaces the column `is_ours` with the table `former_paths`."""
 
 
 def _read_version(connection: sqlite3.Connection) -> int:
@@ -55,7 +60,9 @@ SCHEMA: Final = Schema(
 
 
 def prepare(path: Path) -> None:
-    """Create or upgrade the database. Blocks. Raises StorageError and sqlite3.Error."""
+    """Create or upgrade the database. This blocks, so call it in a thread. Raises StorageError or sqlite3.Error if the
+    file cannot be used.
+    """
     check_version(path, SCHEMA)
     with closing(sqlite3.connect(database_uri(path), uri=True, isolation_level=None)) as connection:
         path.chmod(0o600)

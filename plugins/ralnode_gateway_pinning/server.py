@@ -1,4 +1,8 @@
-"""The pinning service as a listener, the book and the worker beside it."""
+"""The lifecycle of the pinning service: `PinningGateway` is the object that the node starts and stops.
+
+It loads the token, opens the database of pins, starts the worker that pulls content, and serves the application from
+`app.py`.
+"""
 
 from __future__ import annotations
 
@@ -21,8 +25,9 @@ CLOSE_SECONDS: Final = 1.0
 
 
 class PinningGateway:
-    """`Gateway` of ralnode.api. A port that is taken is reported by `wait`: the node comes up without this service, and the
-    supervision tries again."""
+    """The pinning service as a `Gateway` of `ralnode.api`. A taken port or a bad certificate is raised by `wait`
+    instead of `start`, so the node comes up without this service and its supervisor retries.
+    """
 
     def __init__(self, context: Context, options: PinningOptions) -> None:
         check_options(options)
@@ -89,7 +94,7 @@ class PinningGateway:
 
 
 def check_options(options: PinningOptions) -> None:
-    """Raises ConfigError."""
+    """Raise ConfigError if an option has an invalid value."""
     for name in ("port", "client_port"):
         if not 0 <= getattr(options, name) <= 65_535:
             raise ConfigError(f"[gateway.pinning] {name} = {getattr(options, name)} is not a port")

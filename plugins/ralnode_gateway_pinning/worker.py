@@ -1,4 +1,8 @@
-"""Pulls what is pinned, a few at a time, oldest first; goes on after a restart; tries again until it gives up."""
+"""The background work of the pinning service: pulling each pin's content into the pool.
+
+A few pins are pulled at a time, oldest first, from the sources that `places.py` lists. A failed pull is retried with
+growing pauses until `give_up_minutes` have passed. Unfinished pins resume after a restart.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,7 @@ RETRY_SECONDS_MAX: Final = 300.0
 
 
 class Worker:
-    """`start`, `add` and `forget` belong to one event loop."""
+    """The owner of one task for each unfinished pin. All its methods must be called on the same event loop."""
 
     def __init__(self, node: NodeApi, book: Book, options: PinningOptions, log: logging.Logger) -> None:
         self._node = node
@@ -40,7 +44,9 @@ class Worker:
         task.add_done_callback(lambda _task: self._tasks.pop(pin.request_id, None))
 
     async def forget(self, request_id: str) -> None:
-        """Ends its pull; what has come stays in the store until it is asked for again."""
+        """Cancel a pin's pull and wait for it to end. Blocks that have arrived stay in the store, where a later pull
+        can use them.
+        """
         task = self._tasks.pop(request_id, None)
         if task is not None:
             task.cancel()
@@ -96,7 +102,9 @@ class Worker:
         self._node.note("warning", f"the pin {pin.wish.cid} has failed: {reason}")
 
     async def _pull(self, pin: Pin) -> str | None:
-        """What went wrong everywhere; None when it is here. Raises what no other place would cure."""
+        """Try each source in turn. Return None once the content is in the pool, or else all the reasons for failure. An
+        error that no other source could cure, such as a full pool, is raised.
+        """
         troubles = []
         try:
             if await self._node.name(pin.wish.root, pin.wish.path):

@@ -1,8 +1,8 @@
 """The walk that turns the pool's tree of folders into S3's flat, sorted list of keys.
 
 `keys` returns one page, with prefixes and delimiters applied; `lists.py` formats it. A folder appears as a key that
-ends in `/` if it is *marked* (written as an S3 object), or if it is empty and was made explicitly. A *vacant* folder
-(see `Item.is_vacant`) is skipped.
+ends in `/` if it is *marked* (written as an S3 object), or if it is empty and was made explicitly. A *vacant* folder,
+which existed only for files that have since gone, is skipped.
 """
 
 from __future__ import annotations

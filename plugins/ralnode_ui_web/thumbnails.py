@@ -1,5 +1,5 @@
 """The thumbnail service behind `content.py`. It returns a thumbnail from the node's cache, or has `decoders.py` make
-and then caches it.
+one and caches the result.
 
 Thumbnails are keyed by CID. There is no access check here, because the caller has already opened the file.
 """
