@@ -60,11 +60,9 @@ class NamespaceStore:
         `NamesChanged.untold`.
         """
         self.capacity_bytes: Callable[[], int] = lambda: 0
-        """Returns the disk space that the node may use; 0 means no limit."""
+        """A function that returns the disk space that the node may use; 0 means no limit."""
         self.kept_bytes: Callable[[], int] = lambda: 0
-        """Returns the used space that the node cannot free; see `NamespaceQuota`. It limits only this node's own
-        writes.
-        """
+        """A function that returns the used space that the node cannot free. It limits only this node's own writes."""
         self.size_bytes = 0
         """The size of `names.db` at the last commit."""
         self.is_full = False

@@ -1,1 +1,6 @@
-"""Detects damage to `names.db` and repairs it."""
+"""Detects damage to `names.db` and repairs it.
+
+Damage must not spread: a peer would take a missing row for a deliberate removal. checksums.py and verification.py
+detect damage, salvage.py rebuilds the file, and repair_state.py tracks what must still come from peers.
+service/integrity_guard.py drives them.
+"""

@@ -1,7 +1,9 @@
-"""A checksum for each record of `names.db`, and a running digest of each table, written in the transaction of the change.
+"""Maintains a checksum for each record of `names.db`, and a digest of each table: the XOR of its checksums.
 
-They stand in tables of their own, and temporary triggers keep them, so that 636bb0d can still use the file. Whatever it
-writes leaves the part `_FOREIGN` of the digests other than 0, and the checksums are then made anew.
+Both are written in the transaction of the change. They are stored in separate tables and maintained by temporary
+triggers, so that release 636bb0d can still use the file. A write by that release leaves the digest `_FOREIGN` nonzero,
+and all checksums are then recomputed at the next start. `Table` installs the triggers, and verification.py does the
+comparisons.
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ from ralnode.api.migrations import Migration, Schema, run_script
 
 
 class DamagedError(LocalError):
-    """The table of names is not as it was written."""
+    """The content of `names.db` differs from what was written. `finding` says how."""
 
     def __init__(self, finding: str, what: str = "the table of names is damaged") -> None:
         super().__init__(f"{what}: {finding}")
@@ -45,19 +47,23 @@ class Part(NamedTuple):
 
 
 _FOREIGN: Final = 0
+"""The number of the pseudo-digest that counts the writes of releases without checksums."""
 ROWS: Final = 1
+"""The part number of the table `rows` in `sums` and `digests`."""
 META: Final = Part(2, "meta", ("key", "value"))
 WRITERS: Final = Part(3, "writers", ("id", "writer", "machine", "seen", "gone"))
 ENTRIES: Final = Part(4, "entries", ("id", "name", "copies", "priority", "origin", "said", "writer", "number"))
 PARTS: Final = (META, WRITERS, ENTRIES, Part(5, "folders", ("id", "path", "time", "root")))
-"""`changes` and `folder_blocks` need none: an index repeats each of their columns."""
+"""The small tables with checksums. `changes` and `folder_blocks` need none, since an index repeats each of their
+columns.
+"""
 ROW_FIELDS: Final = (
     "number", "parent", "name", "kind", "root", "size", "dag", "leaves", "leaf_bytes", "interiors", "interior_bytes",
     "facts", "born", "ended", "until", "beside",
 )  # fmt: skip
-"""With the writer, what is equal on all nodes."""
+"""The columns that a row's checksum covers, besides its writer. They are equal on all nodes."""
 UNREADABLE: Final = -1
-"""Stands for the checksum of values that no record can have."""
+"""The checksum of values that no valid record can have."""
 _ROW_NUMBERS: Final = struct.Struct(">15q")
 _EMPTY_HASH: Final = blake2b(digest_size=6)
 _MISMATCH: Final = "a record does not match its checksum"
@@ -69,7 +75,7 @@ def checksum(*values: Any) -> int:
 
 
 def row_checksum(writer: Any, values: Sequence[Any]) -> int:
-    """Return the checksum of a row, from its writer's whole name and its `ROW_FIELDS`."""
+    """Return the checksum of a row, from its full 36-byte writer and its `ROW_FIELDS`."""
     return _checksum_of_fields(writer, *values)
 
 
@@ -105,7 +111,9 @@ def _row_place(alias: str) -> str:
 
 
 def _local(alias: str) -> str:
-    """Return the SQL for a copy of the fields that each node works out for itself. Mostly it is a small number."""
+    """Return the SQL for a compact copy of `entry` and `shown`, which each node computes for itself. It is usually a
+    small integer.
+    """
     return f"iif({alias}.shown IS NULL, -{alias}.entry, iif({alias}.shown = {alias}.name, {alias}.entry, {alias}.entry || '/' || {alias}.shown))"
 
 
@@ -116,7 +124,7 @@ def _stored(alias: str) -> str:
 STORED: Final = _stored("r")
 """The checksum that was stored with `rows r`."""
 COMPUTED: Final = _row_checksum("r")
-"""The checksum that the fields of `rows r` have."""
+"""The checksum computed from the fields of `rows r`."""
 INTACT: Final = f"require({COMPUTED} IS {STORED})"
 """A condition that raises an error for a damaged row, for queries that read only some columns of `rows r`."""
 TABLES: Final = f"""
@@ -125,7 +133,9 @@ CREATE TABLE digests(part INTEGER PRIMARY KEY, title TEXT NOT NULL, digest INTEG
 CREATE TRIGGER writer_comes AFTER INSERT ON writers BEGIN UPDATE digests SET digest = digest + 1 WHERE part = {_FOREIGN}; END;
 CREATE TRIGGER writer_goes AFTER DELETE ON writers BEGIN UPDATE digests SET digest = digest + 1 WHERE part = {_FOREIGN}; END;
 """
-"""Every start of 636bb0d that changes anything adds or removes a writer. `keep_current` takes back our own counts."""
+"""The tables of checksums and digests. Every run of release 636bb0d that changes anything adds or removes a writer,
+which the two triggers count. `keep_current` cancels the counts that this release causes.
+"""
 
 
 def add_functions(db: sqlite3.Connection) -> None:
@@ -142,7 +152,7 @@ def _require(is_true: int) -> int:
 
 
 def digest_of(db: sqlite3.Connection, part: int = ROWS) -> int:
-    """Return the XOR of a part's checksums, as it was kept with each change."""
+    """Return the stored digest of a table: the XOR of its checksums, as updated by each change."""
     found = db.execute("SELECT digest FROM digests WHERE part = ?", (part,)).fetchone()
     return found[0] if found and type(found[0]) is int else UNREADABLE
 
@@ -152,9 +162,11 @@ def _xor(part: str, value: str) -> str:
 
 
 def keep_current(db: sqlite3.Connection) -> None:
-    """Make this connection keep the checksums, and refuse to change or delete a record that does not match its own.
+    """Install the triggers by which this connection maintains the checksums, and refuses to change or delete a damaged
+    record.
 
-    New rows go into the view `new_rows`, with their checksum: a function in a trigger would make SQLite journal each.
+    New rows are inserted into the view `new_rows` with their checksum, because a function call in a trigger would make
+    SQLite journal each insert.
     """
     columns = ("writer", "number", "entry", *ROW_FIELDS[1:], "shown")
     refuse = f"SELECT RAISE(FAIL, '{_MISMATCH}') WHERE"

@@ -1,6 +1,8 @@
-"""`names.high_water_file`: how far `names.db` had got at its last commit, so that an older table is recognised.
+"""Records the version vector and row digest of the last commit in `names.witness`, a small file beside `names.db`.
 
-It is overwritten after each commit and never synced. A power cut can thus leave it behind the table, but never ahead.
+`NamespaceStore` compares the two at start to notice a database that was replaced by an older copy, and salvage.py uses
+the digest to tell whether it found all rows. The file is overwritten after each commit and never synced. A power cut
+can therefore leave it behind the database, but never ahead.
 """
 
 from __future__ import annotations
@@ -22,23 +24,29 @@ from ralnode.namespace.model.table import Table
 
 FILE: Final = "names.witness"
 _HEAD: Final = struct.Struct(">II")
-"""The length and the CRC-32 of what follows: the digest of the rows, then the counters."""
+"""The length and CRC-32 of the body, which holds the digest of the rows and then the version vector."""
 _DIGEST_BYTES: Final = 8
 _COUNTER: Final = struct.Struct(f">{WRITER_BYTES}sQ")
 
 
 class HighWaterMark(NamedTuple):
+    """The row digest and the version vector of a commit. They are None and empty if no mark could be read."""
+
     digest: int | None
     seen: Mapping[Writer, int]
 
 
 class HighWaterMarkFile:
+    """The file `names.witness` in one data folder."""
+
     def __init__(self, folder: Path) -> None:
         self._path = folder / FILE
         self._written = b""
 
     def read(self) -> HighWaterMark:
-        """Return what was written last; nothing if the file is missing or damaged. Raises LocalError for a passing error."""
+        """Return the last mark, or an empty one if the file is missing or damaged. Raises LocalError for a transient
+        read error.
+        """
         try:
             data = self._path.read_bytes()
         except OSError as error:
@@ -55,7 +63,9 @@ class HighWaterMarkFile:
         return HighWaterMark(None, {})
 
     def write(self, table: Table) -> None:
-        """Record the table's state after a commit. That stands even if this fails, as on a full disk."""
+        """Record the table's state after a commit. Errors such as a full disk are ignored, since the commit stands
+        anyway.
+        """
         with suppress(OSError, OverflowError, struct.error, table.db.Error):
             counters = b"".join(_COUNTER.pack(*each) for each in table.version_vector().items())
             body = digest_of(table.db).to_bytes(_DIGEST_BYTES) + counters
@@ -68,7 +78,7 @@ class HighWaterMarkFile:
                 self._written = body
 
     def _open(self) -> int:
-        """Create the file only beside its table, and so never in the mount point of a disk that has gone."""
+        """Open the file. Create it only if `names.db` is there, and so never in the mount point of a missing disk."""
         try:
             return os.open(self._path, os.O_WRONLY | os.O_NOFOLLOW)
         except FileNotFoundError:

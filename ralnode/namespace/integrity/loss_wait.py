@@ -1,6 +1,7 @@
-"""After the whole table was lost, a node frees no block until a peer sends the old rows, or for 30 days.
+"""Keeps a node from freeing blocks after its whole namespace was lost, until a peer sends the old rows or 30 days pass.
 
-The 30 days must pass both in running time and in the dates of the changes, so no jump of the clock ends the wait.
+Without rows, every block would look unused. The 30 days must pass both in running time and in the dates of the changes,
+so no jump of the clock ends the wait. The state is in the `meta` table, and `NamespaceStore` updates it.
 """
 
 from __future__ import annotations
@@ -13,9 +14,11 @@ from ralnode.namespace.model.rows import KEEP_MS
 from ralnode.namespace.model.table import Table
 
 LOST: Final = "lost"
-"""The date of the loss; 0 if nothing was lost."""
+"""The `meta` key of the date of the loss, which is 0 if nothing was lost."""
 REMAINING: Final = "loss wait"
-"""The running time in milliseconds that must still pass. Releases before 0.3.0 did not record it."""
+"""The `meta` key of the running time, in milliseconds, that must still pass. Releases before 0.3.0 did not
+record it.
+"""
 
 
 def begin(table: Table, lost_ms: int) -> None:

@@ -1,7 +1,8 @@
-"""Reads the records of a damaged SQLite file page by page, so a lost header, schema or interior page hides nothing.
+"""Reads the records of a damaged SQLite file page by page, without SQLite, for salvage.py.
 
-Follows https://www.sqlite.org/fileformat2.html, sections 1.3 to 2.1. What cannot be read is passed over; which table a
-record belongs to, and whether it is right, is for the caller to find out.
+A lost header, schema or interior page therefore hides no record. The parser follows
+https://www.sqlite.org/fileformat2.html, sections 1.3 to 2.1. It skips whatever it cannot read. The caller must find out
+to which table a record belongs, and whether it is intact.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ _UNREADABLE: Final = (IndexError, ValueError, struct.error)
 
 
 class Pages:
-    """An open database file, without a WAL."""
+    """The pages of an open database file. Its WAL is ignored."""
 
     def __init__(self, file: BinaryIO) -> None:
         self._descriptor = file.fileno()
@@ -63,6 +64,7 @@ class Pages:
         return free - used
 
     def _cell(self, page: bytes, at: int) -> tuple[int | None, bytes]:
+        """Return a cell's rowid, or None in an index, and its payload including overflow pages."""
         size, at = _varint(page, at + 4 if page[0] == _INDEX_INTERIOR else at)
         rowid, at = _varint(page, at) if page[0] == _TABLE_LEAF else (None, at)
         most = self._size - 35 if page[0] == _TABLE_LEAF else (self._size - 12) * 64 // 255 - 23
@@ -82,12 +84,14 @@ class Pages:
 
 
 def _cells(page: bytes) -> Set[int]:
+    """Return the distinct offsets of the cells in a B-tree page."""
     start = 12 if page[0] in (_INDEX_INTERIOR, _TABLE_INTERIOR) else 8
     count = min(int.from_bytes(page[3:5]), (len(page) - start) // 2)
     return dict.fromkeys(struct.unpack_from(f">{count}H", page, start)).keys()
 
 
 def _varint(data: bytes, at: int) -> tuple[int, int]:
+    """Decode a variable-length integer, and return it with the offset after it."""
     value = 0
     for place in range(at, at + 8):
         value = value << 7 | data[place] & 0x7F
@@ -97,6 +101,7 @@ def _varint(data: bytes, at: int) -> tuple[int, int]:
 
 
 def _serial_types(payload: bytes) -> tuple[list[int], int]:
+    """Return the column types in a record's header, and the offset of its body."""
     end, at = _varint(payload, 0)
     if payload[at:end].isascii():
         return list(payload[at:end]), end

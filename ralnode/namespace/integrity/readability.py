@@ -1,7 +1,8 @@
-"""Tells a damaged database from one that cannot be read at the moment.
+"""Distinguishes a damaged database from one that is temporarily unreadable, so that a failing disk does not trigger a
+salvage.
 
 SQLite reports a read that fails with EIO as SQLITE_CORRUPT, and its integrity check lists every failed read as a
-finding. So before a database counts as damaged, its files must be shown to answer. Everything here blocks.
+finding. A database therefore counts as damaged only after its files are shown to be readable. All functions here block.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ def require_readable(path: Path, descriptor: int | None = None) -> None:
 
 
 def read_or_skip(descriptor: int, size_bytes: int, offset: int) -> bytes:
-    """Read from a file, and return nothing for a bad sector. Raises OSError for every other failure."""
+    """Read from a file, and return b"" for a bad sector. Raises OSError for every other failure."""
     with suppress(OSError):  # only an error that repeats can be a bad sector
         return os.pread(descriptor, size_bytes, offset)
     try:

@@ -1,7 +1,9 @@
-"""What a damaged or set-back table is known to lack, kept in `meta` until a peer has sent it.
+"""Tracks what a damaged or rolled-back namespace is known to lack, until a peer has sent it.
 
-*Holes* are numbers that the table has seen, but whose rows it may have lost. A peer would take them for removals, so a
-table with holes sends no news. *Wanted* are the counters that it must reach to have everything again.
+*Gaps* are dots that the version vector covers, but whose rows may have been lost. A peer would take their absence for
+removals, so a table with gaps sends no delta. The *wanted* vector is the version vector that the table must reach to be
+complete again. This state is kept in the `meta` table. salvage.py records it, and `NamespaceStore` updates it at each
+merge.
 """
 
 from __future__ import annotations
@@ -20,21 +22,26 @@ from ralnode.namespace.model.table import Table
 from ralnode.namespace.write.batch import WriteBatch
 
 GAPS: Final = "holes"
+"""The `meta` key of the gaps, as a `RowSet`."""
 OPTIONS_AMONG: Final = "options among"
-"""Beside holes: the numbers under which lost options may have been written."""
+"""The `meta` key of the dots under which the lost options of top-level names may have been written."""
 ENDED: Final = "ended"
-"""Rows above a counter that was set back, of which this table knew that they had ended."""
+"""The `meta` key of the dots that were known to have ended when the version vector was lowered below them."""
 WANTED: Final = "wanted"
 OPTIONS_LOST: Final = "options lost"
+"""The `meta` key of the top-level names whose default copies and priority were lost."""
 DIFFERING: Final = "differing"
+"""The `meta` key of the number of files that differed from a peer's at equal version vectors."""
 FLAGS: Final = (WANTED, OPTIONS_LOST, DIFFERING)
-"""Each is 0 while there is nothing to tell the owner."""
+"""The `meta` keys that cause a warning to the owner while they are not 0."""
 
 
 @dataclass(frozen=True, slots=True)
 class RowSet:
+    """A set of dots, which can be stored in the `meta` table as ranges."""
+
     runs: Mapping[Writer, Sequence[tuple[int, int]]]
-    """Ascending (first, last) for each writer that has any."""
+    """The ascending, inclusive (first, last) ranges of each writer that has any."""
 
     def __contains__(self, row: Dot) -> bool:
         runs = self.runs.get(row.writer, ())
@@ -52,7 +59,7 @@ class RowSet:
 
 
 def missing_runs(taken: Iterable[tuple[int, int]], first: int, last: int) -> list[tuple[int, int]]:
-    """Return the runs of numbers from `first` to `last` that none of these runs has."""
+    """Return the ranges of numbers from `first` to `last` that no range in `taken` covers."""
     found = []
     for begin, end in sorted([*taken, (last + 1, last + 1)]):
         if first < begin <= last + 1:
@@ -66,9 +73,11 @@ def has_gaps(table: Table) -> bool:
 
 
 def close_gaps(batch: WriteBatch, filled_by: Sequence[tuple[Writer, str, int, int]]) -> None:
-    """Make the counters true again, after all rows of a peer with these writers were merged.
+    """Make the version vector true again, after all rows of a peer were merged. `filled_by` is that peer's
+    `Delta.writers`.
 
-    Where that peer has not seen a hole, the counter goes back to before it. Another peer then sends the rest as news.
+    Where the peer has not seen a gap either, the writer's counter is lowered to before the gap. Another peer then sends
+    the rest in an ordinary delta.
     """
     table = batch.table
     if (gaps := RowSet.load(table, GAPS)) is None:
@@ -92,7 +101,9 @@ def close_gaps(batch: WriteBatch, filled_by: Sequence[tuple[Writer, str, int, in
 
 
 def _name_machines(table: Table, writers: Sequence[tuple[Writer, str, int, int]]) -> set[str]:
-    """Take the lost names of machines from a peer. Returns the paths of conflict copies, which are named after them."""
+    """Restore lost machine names from a peer's writers. If any were restored, return the paths of the conflict copies,
+    which are named after machines.
+    """
     query = "UPDATE writers SET machine = ? WHERE writer = ? AND machine = ''"
     if table.db.executemany(query, [(machine, writer) for writer, machine, _, _ in writers]).rowcount > 0:
         return {row.path for row in table.rows("r.shown != r.name")}
@@ -100,9 +111,9 @@ def _name_machines(table: Table, writers: Sequence[tuple[Writer, str, int, int]]
 
 
 def _set_back(batch: WriteBatch, writer: Writer, seen: int) -> list[Row]:
-    """Lower a writer's counter, and give what lies above it numbers of this node. Returns the live rows among that.
+    """Lower a writer's counter to `seen`, and rewrite its rows above that under this node's dots. Return the live ones.
 
-    Where the originals come back, equal versions of a file count as one.
+    If the originals come back from a peer, equal versions of a file count as one.
     """
     table, rows = batch.table, batch.rows
     values = {"writer": table.number_of(writer), "seen": seen}
@@ -111,7 +122,7 @@ def _set_back(batch: WriteBatch, writer: Writer, seen: int) -> list[Row]:
     rows.changed.difference_update(map(rows.key, later))
     for row in later:
         rows.insert_copy(key := rows.next_key(), row)
-        if row.ended != NEVER:  # so that its expiry is told
+        if row.ended != NEVER:  # so that peers hear of its expiry
             rows.changed.add(key)
     above = "WHERE writer = :writer AND number > :seen"
     rows.changed_entries.update(entry for (entry,) in table.db.execute(f"SELECT id FROM entries {above}", values))
@@ -147,12 +158,14 @@ def end_returned(batch: WriteBatch) -> None:
 
 
 def beyond(counters: Mapping[Writer, int], seen: Mapping[Writer, int]) -> dict[Writer, int]:
-    """Return those counters that are higher than in `seen`."""
+    """Return the entries of the version vector `counters` that are higher than in `seen`."""
     return {writer: number for writer, number in counters.items() if number > seen.get(writer, 0)}
 
 
 def want(table: Table, counters: Mapping[Writer, int], *, also_if_seen: bool = False) -> None:
-    """Record that the table once had these counters. `also_if_seen`: they are holes."""
+    """Record that the table must reach this version vector again. With `also_if_seen`, which is for gaps, numbers that
+    it has already reached are recorded too.
+    """
     if new := counters if also_if_seen else beyond(counters, table.version_vector()):
         wanted = _wanted(table)
         table.set_value(WANTED, json.dumps({each.hex(): n for each, n in (wanted | beyond(new, wanted)).items()}))
@@ -170,7 +183,7 @@ def want_options(table: Table, names: Iterable[str], writers: Mapping[Writer, in
 
 
 def end_wait_if_complete(table: Table) -> None:
-    """End the wait for whatever a merge has brought back."""
+    """Clear the wanted vector and the list of lost options, if a merge has brought back what they name."""
     if (wanted := _wanted(table)) and not has_gaps(table) and not beyond(wanted, table.version_vector()):
         table.set_value(WANTED, 0)
     if table.value(OPTIONS_LOST) and not _lack_options(table):
@@ -183,7 +196,7 @@ def _lack_options(table: Table) -> bool:
 
 
 def note_differing(batch: WriteBatch, count: int) -> None:
-    """Record that a merge has found this many files different at equal counters."""
+    """Record that a merge found `count` files that differed although the version vectors were equal."""
     if count:
         batch.table.set_value(DIFFERING, batch.table.value(DIFFERING) + count)
         batch.touched.notes.append(
@@ -193,6 +206,6 @@ def note_differing(batch: WriteBatch, count: int) -> None:
 
 
 def accept(table: Table) -> None:
-    """End all warnings. Holes stay, so nothing that is missing here is removed elsewhere."""
+    """Clear all warnings about lost rows. The gaps stay, so that rows missing here are not removed on other nodes."""
     for key in ("lost", *FLAGS):
         table.set_value(key, 0)

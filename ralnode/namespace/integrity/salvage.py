@@ -1,6 +1,8 @@
-"""Makes a new `names.db` from every good record of a damaged one, which is kept aside. Everything here blocks.
+"""Opens a node's `names.db`, and rebuilds it from its intact records if it is damaged. The damaged file is kept under
+another name.
 
-What is found is merged into an empty table like a peer's news. What is not found is recorded as in repair_state.py.
+page_reader.py finds the records. The intact ones are merged into an empty table like a peer's delta, and
+repair_state.py records what is missing so that peers can supply it. All functions here block.
 """
 
 from __future__ import annotations
@@ -42,14 +44,17 @@ from ralnode.namespace.sync.merge import Delta, is_same_version, merge, read_ent
 from ralnode.namespace.write.batch import WriteBatch
 
 UNCHECKED_FILE: Final = f"{FILE}-unchecked"
-"""Left by a start that ended before its table was checked. Damage may be why, so the next start checks first."""
+"""A marker that exists while the check of the table is deferred. If a start finds it, damage may have ended the last
+run, so that start checks first.
+"""
 _CHECKED_AT_ONCE_BYTES_MAX: Final = 16 * MIB
-"""40,000 rows, which take under a second."""
+"""The largest file whose check is never deferred: about 40,000 rows, which take under a second."""
 _BUILDING: Final = f"{FILE}.new"
 _ENDINGS: Final = ("-wal", "-shm", "")
 _HEADER: Final = b"\x02\x02\x00\x40\x20\x20"
 """Bytes 18 to 23 of every file in WAL mode. With others SQLite may read it, but never write."""
 _NUMBERS: Final = ("clock", "expired", "lost", loss_wait.REMAINING, repair_state.DIFFERING)
+"""The `meta` keys whose values are integers."""
 _ROW, _SUM, _PAIR = (False, 19), (False, 5), (False, 2)
 _WRITER, _ENTRY, _DIGEST = (True, 5), (True, 10), (True, 3)
 """The shapes of records, as page_reader.py names them. Pairs are those of `meta`, and of two indexes."""
@@ -154,17 +159,18 @@ def _checkpoint(path: Path) -> None:
 
 @dataclass(slots=True)
 class _Sums:
-    """The checksums that were found of one part, by (id, number), and its digest."""
+    """The checksums that were recovered for one table, by (id, number), and that table's digest."""
 
     found: dict[tuple[Any, Any], Any] = field(default_factory=dict)
     digest: Any = None
 
     @property
     def are_whole(self) -> bool:
+        """Tell whether all checksums were recovered, judging by the digest."""
         return bool(_xor(self.found.values()) == self.digest)
 
     def allows(self, key: tuple[Any, Any], computed: int) -> bool:
-        """Tell whether a record matches its checksum, or that checksum may be what is lost."""
+        """Tell whether a record matches its checksum, or no checksum was recovered for it."""
         return bool(self.found.get(key, computed) == computed)
 
 
@@ -173,7 +179,9 @@ def _xor(sums: Iterable[Any]) -> int:
 
 
 class _Remains:
-    """What can be trusted of a damaged file: a record that matches its checksum, or all of a part that match its digest."""
+    """The trustworthy records of a damaged file. A record is trusted if it matches its checksum, or if its whole table
+    matches the digest.
+    """
 
     def __init__(self, pages: Pages, high_water_mark: HighWaterMark) -> None:
         self._found: dict[tuple[bool, int], list[list[Any]]] = {each: [] for each in (_PAIR, _WRITER, _ENTRY, _DIGEST)}
@@ -188,7 +196,9 @@ class _Remains:
             sums.digest = digests.get(number)
         has_sums = high_water_mark.digest is not None or any(each.found or each.digest for each in self._sums.values())
         self._is_checked = has_sums and not digests.get(0)
-        """False for the file of an earlier release, where only what is malformed can be told from the rest."""
+        """Whether the file has current checksums. In a file of an earlier release, only malformed records can be
+        recognised as damaged.
+        """
         self._meta: dict[str, Any] = {}
         for key, value in self._good(META, [each for each in self._found[_PAIR] if _is_meta(*each)]):
             self._meta.setdefault(key, value)  # `meta` begins earlier in the file
@@ -208,6 +218,7 @@ class _Remains:
         return [each for each in records if sums.allows((each[0], 0), checksum(*each))]
 
     def _read_rows(self, pages: Pages, high_water_mark: HighWaterMark) -> None:
+        """Recover the rows, and set `is_whole` if a stored digest proves that none is missing."""
         sums, computed, doubtful = self._sums[ROWS], dict[Dot, int](), dict[Dot, Row]()
         are_sums_whole = self._is_checked and _xor(sums.found.values()) in (sums.digest, high_water_mark.digest)
         for _, (number_of_writer, number, _entry, *values, _shown) in pages.records({_ROW}):
@@ -231,7 +242,7 @@ class _Remains:
                 self.rows = rows
                 break
         self._expected = [key for key in sums.found if type(key[1]) is int] if are_sums_whole else None
-        """The keys of all rows that there were, if that is known."""
+        """The keys of all rows that the table had, or None if they are unknown."""
 
     def write(self, table: Table, me: Writer, machine: str) -> None:
         """Fill an empty table. Each row that has ended counts as changed by `me`, which replaces the lost `changes`."""
@@ -262,7 +273,7 @@ class _Remains:
         self._record_lack(table, {each[0]: each[2] for each in writers if each[2]}, {each[0] for each, _ in entries})
 
     def _has_forgotten(self, key: str) -> bool:
-        """Tell whether a value of `meta` is damaged that was not 0."""
+        """Tell whether a `meta` value was lost, and its checksum shows that it was not 0."""
         unset = checksum(key, 0)
         return key not in self._meta and self._sums[META.number].found.get((key, 0), unset) != unset
 
@@ -279,7 +290,9 @@ class _Remains:
     def _counters(
         self, entries: Iterable[tuple[tuple[Any, ...], Writer | None]], machines: dict[bytes, str]
     ) -> list[tuple[Writer, str, int, int]]:
-        """Return the writers. One whose record is damaged gets the highest number that it is known to have reached."""
+        """Return the writers as in `Delta.writers`. A writer whose record is damaged gets the highest number that it is
+        known to have reached.
+        """
         seen = dict(self._high_water_mark.seen) if self._digest == self._high_water_mark.digest else {}
         reached = [*self.rows, *((writer, each[6]) for each, writer in entries if writer), *self._expected_ids()]
         for writer, number in reached:
@@ -296,11 +309,12 @@ class _Remains:
         )
 
     def _record_lack(self, table: Table, seen: Mapping[Writer, int], good_entries: set[str]) -> None:
+        """Record the new table's gaps, its wanted version vector and its lost options."""
         named = {entry_of(row.path) for row in self.rows.values() if not row.path.startswith(HIDDEN)}
         repair_state.want_options(table, named - good_entries, seen)
         had_gaps = self._meta.get(repair_state.GAPS) or self._has_forgotten(repair_state.GAPS)
         runs: dict[Writer, list[tuple[int, int]]] = {}
-        if had_gaps or (not self.is_whole and self._expected is None):  # nobody can tell the lost from the expired
+        if had_gaps or (not self.is_whole and self._expected is None):  # lost and expired rows look alike
             taken = _runs_of(self.rows)
             runs = {
                 writer: repair_state.missing_runs(taken.get(writer, ()), 1, number) for writer, number in seen.items()
@@ -322,7 +336,7 @@ def _runs_of(rows: Iterable[Dot]) -> dict[Writer, list[tuple[int, int]]]:
 
 
 def _is_meta(key: Any, value: Any) -> bool:
-    """Tell a pair of `meta` from most of the index of entries."""
+    """Tell whether a two-column record belongs to `meta`. Most records of the index of `entries` fail this test."""
     if key in (repair_state.GAPS, repair_state.ENDED, repair_state.WANTED, repair_state.OPTIONS_LOST):
         return value == 0 or type(value) is str
     return key in _NUMBERS and type(value) is int and 0 <= value < NEVER
@@ -338,7 +352,7 @@ def _is_writer(record: list[Any]) -> bool:
 
 
 def _row(writer: Writer, number: Any, values: list[Any]) -> Row | None:
-    """Return the row of these values, if any peer would accept it."""
+    """Return the row with these values, or None if a peer would reject it."""
     parent, name, *rest = values
     if type(parent) is str and type(name) is str:
         with suppress(ValueError):

@@ -1,4 +1,8 @@
-"""Compares `names.db` with its checksums and digests. Everything here blocks, and raises DamagedError or sqlite3.Error."""
+"""Verifies `names.db` against its schema, checksums and digests.
+
+`Table` runs these checks when it opens the file, `NamespaceDb.check` runs them in the background, and sync/merge.py
+uses some before it sends a delta. The checks block, and raise DamagedError or sqlite3.Error.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +29,7 @@ from ralnode.namespace.model import schema
 from ralnode.namespace.model.rows import Runs
 
 _DAMAGE_TEXTS: Final = ("checksum", "user-defined function")
-"""These errors come from the triggers that keep the checksums."""
+"""Parts of the error messages that the checksum triggers and SQL functions cause."""
 _TOTALS: Final = """
 SELECT 1 FROM entries e WHERE (file_count, size_bytes) IS NOT (
     SELECT count(*), coalesce(sum(size), 0) FROM rows WHERE entry = e.id AND shown IS NOT NULL AND kind != 3) LIMIT 1
@@ -33,7 +37,9 @@ SELECT 1 FROM entries e WHERE (file_count, size_bytes) IS NOT (
 
 
 def damage_in(error: BaseException) -> DamagedError | None:
-    """Translate an error of SQLite that comes from the content of the file. It may quote that, even in broken UTF-8."""
+    """Return a DamagedError if the file's content caused an SQLite error, or else None. The message is escaped, since
+    it may quote damaged bytes.
+    """
     is_too_big = getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_TOOBIG
     is_known = is_damage(error) or is_too_big or isinstance(error, UnicodeDecodeError)
     if is_known or any(text in str(error) for text in _DAMAGE_TEXTS):
@@ -42,7 +48,7 @@ def damage_in(error: BaseException) -> DamagedError | None:
 
 
 def check_all(db: sqlite3.Connection) -> None:
-    """Read every page and record. Beside a writer, call it within a transaction."""
+    """Verify every page and record. If another connection may write, call this within a transaction."""
     check_structure(db)
     check_parts(db)
     writers = dict(db.execute("SELECT id, writer FROM writers"))
@@ -74,7 +80,9 @@ def check_side_tables(db: sqlite3.Connection) -> None:
 
 
 def check_version(db: sqlite3.Connection) -> None:
-    """Tell a flipped bit in the version from a later release, which is left alone: that has other tables too."""
+    """Raise DamagedError if the schema version is one flipped bit away from ours. A later release's file passes, since
+    its tables differ too.
+    """
     is_near = (read_user_version(db) % 2**32 ^ schema.VERSION).bit_count() == 1
     if is_near and _definitions(db) in (_expected(schema.TABLES), _expected(schema.TABLES + checksums.TABLES)):
         raise DamagedError("its version is wrong")
@@ -87,7 +95,9 @@ def check_part(db: sqlite3.Connection, part: Part) -> None:
 
 
 def numbers_held(db: sqlite3.Connection, writers: Iterable[int]) -> list[list[int]]:
-    """Return the numbers of each writer's rows as packed runs, if together they match the digest."""
+    """Return the numbers of each writer's rows as packed `Runs`. Raises DamagedError unless all rows together match the
+    digest.
+    """
     digest = 0
 
     def numbers(writer: int) -> Iterator[int]:

@@ -20,8 +20,8 @@ class AddTarget:
     """The source of the files: a `machine_mark` followed by a local path such as `/home/ann/photos`."""
     copies: int = 0
     priority: int = 0
-    """With `copies`, the defaults for a new top-level name; 0 copies means the node's default. They change no
-    setting.
+    """The default priority of a new top-level name. `copies` is its default copy count, or 0 for the node's. Neither
+    changes a setting.
     """
     replaces: bool = False
     """Whether to overwrite existing files. A top-level name that was added from another origin keeps none of its

@@ -83,6 +83,7 @@ def until_offset_ms(*, is_held: bool, is_rewritten: bool = False) -> int:
 # --- SQL conditions. A unary + keeps SQLite from using that column's index, where another index is better. ------------
 
 LIVE_OR_HELD: Final = f"r.until >= {HOLD_MS}"
+"""Selects the rows that cannot expire now. NEVER is larger than `HOLD_MS`, so live rows match too."""
 HELD: Final = f"r.until < {NEVER} AND {LIVE_OR_HELD}"
 HELD_UNINDEXED: Final = f"+r.until BETWEEN {HOLD_MS} AND {NEVER - 1}"
 REWRITTEN: Final = f"(r.until - r.ended) % 1000 = {REWRITTEN_MS}"
@@ -95,7 +96,7 @@ SUCCESSOR_LASTS: Final = f"(s.ended = {NEVER} OR (s.until - s.ended) % 1000 != {
 # --- SQL expressions and assignments ----------------------------------------------------------------------------------
 
 HOLD_OFFSET: Final = f"iif(until >= {HOLD_MS}, {HOLD_MS}, 0)"
-"""The part of an ended row's `until` that encodes its hold."""
+"""The part of an ended row's `until` that encodes its hold: `HOLD_MS` or 0."""
 RELEASE_HOLD: Final = f"until = until - {HOLD_MS}"
 CLEAR_REWRITTEN: Final = f"until = until - {REWRITTEN_MS}"
 BLANK: Final = "root = x'', size = 0, dag = 0, leaves = 0, leaf_bytes = 0, interiors = 0, interior_bytes = 0"

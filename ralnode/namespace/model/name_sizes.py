@@ -11,7 +11,7 @@ from typing import Final
 ROW_BYTES: Final = 400
 """The size of a row with its checksum and index entries, excluding its path and facts."""
 PATH_COPIES: Final = 4
-"""How often a path is charged. A row and its indexes store it three or four times."""
+"""The factor by which a path's length is charged. A row and its indexes store the path three or four times."""
 NAME_ALLOWANCE_BYTES: Final = 10_000
 """A quota does not count this many bytes of names, so that a few files can fill it to the byte."""
 NAME_BYTES_SQL: Final = (

@@ -31,7 +31,7 @@ much in the WAL until it is committed.
 
 
 class NamesTooLargeError(RefusedError):
-    """The table of names would not fit the capacity of this node."""
+    """The namespace would not fit the capacity of this node."""
 
     def __init__(self, needed_bytes: int, capacity_bytes: int) -> None:
         super().__init__(

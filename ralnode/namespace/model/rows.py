@@ -41,7 +41,7 @@ STALE_MS: Final = 7 * DAY_MS
 it gives its own copy of the file a new stay in the trash.
 """
 AHEAD_MS_MAX: Final = KEEP_MS - STALE_MS
-"""How far the trash date may be ahead of the real date. Release 636bb0d advances it to make room."""
+"""The most by which the trash date may be ahead of the real date. Release 636bb0d advances it to make room."""
 
 FACTS_BYTES_MAX: Final = 2048
 ORIGIN_BYTES_MAX: Final = 8192

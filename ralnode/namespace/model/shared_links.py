@@ -44,7 +44,7 @@ class SharedLink:
     content: str = ""
     """The `LinkTarget.content` of the path when the link was made."""
     latest_ms: Mapping[str, int] = field(default_factory=dict)
-    """For each node, the birth time of its newest row that the link opens."""
+    """The birth time of each node's newest row that the link opens."""
 
     @property
     def id(self) -> str:

@@ -90,7 +90,7 @@ class Table:
         DamagedError, and LocalError if the file cannot be opened or is of a newer version.
         """
         self.is_checked = True
-        """False until `check_all` has passed. Until then the node must send no delta and free no block."""
+        """Whether `check_all` has passed. Until then the node must send no delta and free no block."""
         self.ages: Callable[[int], Ages] = Ages
         """Maps the present date to an `Ages`. The default trusts that date; a node installs `ClockGuard.ages` instead."""
         self.folder = Path(place).parent

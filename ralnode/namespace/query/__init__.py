@@ -1,1 +1,1 @@
-"""Read-only queries of the namespace."""
+"""Read-only queries of the namespace: listings, history, the trash, searches and totals. Start with queries.py."""

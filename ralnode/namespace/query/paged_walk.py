@@ -1,7 +1,8 @@
-"""Searches and counts below a folder in steps of bounded work, so that other questions get their turn in between.
+"""Searches and counts below a folder in steps of bounded work, so that other queries can run between the steps.
 
-A walk takes the names in a folder, then each of its subfolders. It keeps no state: a step returns the place where the
-next begins, as `FOLDER/NAME` for the names after that one, and "" at the end.
+A walk visits the names in a folder, then each subfolder, through a `View` (views.py). It keeps no state: each step
+returns the cursor for the next, as `FOLDER/NAME` for the names after that one, or "" at the end.
+files/tree/name_finder.py drives the steps.
 """
 
 from __future__ import annotations
@@ -17,9 +18,9 @@ from ralnode.namespace.query.queries import DirEntry
 from ralnode.namespace.query.views import NameRange, View
 
 STEP_NAMES_MAX: Final = 10_000
-"""Some tens of milliseconds."""
+"""The work limit of one step, in names. It takes some tens of milliseconds."""
 _FOLDER_NAMES: Final = 20
-"""Entering a folder costs as much as so many names."""
+"""The cost of entering a folder, in names."""
 
 Totals = dict[str, tuple[int, int]]
 """The number and the bytes of files, by folder."""
@@ -27,6 +28,8 @@ Totals = dict[str, tuple[int, int]]
 
 @dataclass(frozen=True, slots=True)
 class Walk:
+    """The scope of a walk: its top folder, the cursor to start at, and the most levels to descend or None for all."""
+
     top: str
     start: str = ""
     depth: int | None = None
@@ -36,13 +39,16 @@ class Walk:
         return len(path.split("/")) - bool(self.top) - self.top.count("/") if path else 0
 
     def is_read(self, folder: str) -> bool:
+        """Tell whether the depth limit allows listing this folder."""
         return self.depth is None or self.level(folder) < self.depth
 
 
 def find_step(
     view: View, walk: Walk, pattern: Pattern, limit: int, visit: Callable[[NameRange], None] = lambda _stretch: None
 ) -> tuple[list[DirEntry], str]:
-    """Return the next entries whose names match, and the place after them. Only conflict copies may exceed `limit`."""
+    """Return the next entries whose names match, and the next cursor. Only conflict copies may exceed `limit`. `visit`
+    gets each range of names that was examined.
+    """
     found: list[DirEntry] = []
     work, place = 0, walk.start
     for stretch, end in _stretches(view, walk):
@@ -65,7 +71,7 @@ def find_step(
 
 
 def count_step(view: View, walk: Walk, totals: Totals, depth: int, work_max: int) -> tuple[str, int]:
-    """Add the next files to the totals of their folders down to `depth`. Return the place after them, and the work done."""
+    """Add the next files to the totals of their folders, down to `depth`. Return the next cursor and the work done."""
     work, place = 0, walk.start
 
     def add(folder: str, count: int, size_bytes: int) -> None:
@@ -86,7 +92,9 @@ def count_step(view: View, walk: Walk, totals: Totals, depth: int, work_max: int
 
 
 def _stretches(view: View, walk: Walk) -> Iterator[tuple[NameRange, str]]:
-    """Yield every stretch from the start on, with the place after it. Each folder has at least one."""
+    """Yield each range of names from the walk's start on, with the cursor after it. Each folder has at least one
+    range.
+    """
     folder, _, after = walk.start.rpartition("/") if walk.start else (walk.top, "", "")
     while True:
         stretch = view.stretch(folder, after) if walk.is_read(folder) else NameRange(folder, after, [])
@@ -100,6 +108,7 @@ def _stretches(view: View, walk: Walk) -> Iterator[tuple[NameRange, str]]:
 
 
 def _next_folder(view: View, walk: Walk, folder: str) -> str:
+    """Return the folder that follows this one in depth-first order, or "" at the end of the walk."""
     after = ""
     while True:
         name = view.subfolder_after(folder, after) if walk.is_read(folder) else ""

@@ -1,4 +1,6 @@
-"""Matches names against what people search for, in any case and either spelling of accents. Pure."""
+"""Matches file names against a user's search text, ignoring case and Unicode normalisation. The searches in
+paged_walk.py use it.
+"""
 
 from __future__ import annotations
 
@@ -19,9 +21,11 @@ class Pattern:
         has_wildcard = bool(re.search(r"[*?[]", text))
         self._shell = re.compile(translate(_folded(text))) if has_wildcard else None
         self._by_letter = re.compile(translate(normalize("NFC", text)), re.IGNORECASE) if has_wildcard else None
-        """Folding makes two letters of `ß`, which one `?` must still match."""
+        """The shell pattern for names that are not case-folded. Folding turns `ß` into two letters, which one `?` must
+        still match.
+        """
         self._parts = re.sub(r"[*?]|\[.*\]|\[", " ", _folded(text), flags=re.DOTALL).split()
-        """What every match contains."""
+        """The literal fragments that every match must contain."""
 
     def matches(self, name: str) -> bool:
         folded = _folded(name)
@@ -32,7 +36,7 @@ class Pattern:
         return bool(self._shell.match(folded) or self._by_letter.match(normalize("NFC", name)))
 
     def among(self, names: Sequence[str]) -> list[str]:
-        """Return the names that match. Most lists have none, which one look at all their text shows."""
+        """Return the names that match. Most lists have no match, which one scan of their joined text shows."""
         if not all(map(_folded("/".join(names)).__contains__, self._parts)):
             return []
         return list(filter(self.matches, names))

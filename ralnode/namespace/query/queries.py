@@ -1,4 +1,9 @@
-"""Questions to the table: what is there now, what was there at a time, which versions there are."""
+"""`ReadTransaction` answers the common queries: what exists now, what existed at a past time, and which versions a path
+has.
+
+`NamespaceDb.read` passes one to its callers. Unless a method says otherwise, paths are the shown ones, so a conflict
+copy appears under its own name.
+"""
 
 from __future__ import annotations
 
@@ -29,11 +34,11 @@ from ralnode.namespace.query.trash_summary import TOGETHER_MS, Deleted, list_del
 
 @dataclass(frozen=True, slots=True)
 class DirEntry:
-    """A file or folder as people see it."""
+    """A file or folder under the path at which it is shown."""
 
     path: str
     row: Row | None
-    """None: a folder that is there because something is in it."""
+    """The entry's row, or None for a folder that exists only because it contains something."""
 
     @property
     def name(self) -> str:
@@ -46,7 +51,9 @@ class DirEntry:
 
 @dataclass(frozen=True, slots=True)
 class Version:
-    """`what`: added, changed, renamed or deleted. `other`: of what was renamed, the name before or after."""
+    """One event in a file's history. `what` is "added", "changed", "renamed" or "deleted". For a rename, `other` is the
+    name before or after.
+    """
 
     row: Row
     what: str
@@ -56,18 +63,22 @@ class Version:
 
 
 class ReadTransaction:
-    """May use a connection of its own, beside the one that writes."""
+    """The queries on one connection, which may be separate from the writing one. It does not begin an SQL transaction
+    itself.
+    """
 
     def __init__(self, table: Table) -> None:
         self.table = table
 
     def stat(self, path: str) -> DirEntry | None:
-        """None: nothing is there."""
+        """Return the file or folder at a path, or None if nothing is there."""
         found = self.table.shown_at(path) if path else None
         return DirEntry(path, found) if found is not None or not path or self.table.has_below(path) else None
 
     def everything(self, folder: str = "") -> Iterator[tuple[str, Row]]:
-        """All files in a folder at any depth, and folders that somebody made, by the names that people see; in the order of paths."""
+        """Yield the shown path and row of each file and each folder row below a folder, at any depth. Listing the whole
+        pool omits hidden rows.
+        """
         found = self.table.db.execute(
             f"SELECT r.shown, {COLUMNS} FROM rows r WHERE r.shown IS NOT NULL AND {BELOW if folder else EVERYWHERE}",
             {"path": folder},
@@ -77,32 +88,37 @@ class ReadTransaction:
                 yield joined(row[2], name), self.table.row(row)
 
     def origin(self, path: str) -> str:
-        """From where the entry that this is in was added."""
+        """Return the machine and local path from which a path's top-level name was added, or ""."""
         found = self.table.db.execute("SELECT origin FROM entries WHERE name = ?", (entry_of(path),)).fetchone()
         return found[0] if found else ""
 
     def files_in(self, folder: str) -> dict[str, Row]:
-        """By the names that people see; those of its folders are left out."""
+        """Return the rows directly in a folder, by shown name. Subfolders without a row are left out."""
         found = self.table.db.execute(
             f"SELECT r.shown, {COLUMNS} FROM rows r WHERE r.parent = ? AND r.shown IS NOT NULL", (folder,)
         )
         return {name: self.table.row(row) for name, *row in found}
 
     def below(self, path: str) -> Iterator[tuple[str, Row]]:
-        """Yield a file, or everything in a folder but the rows of implied folders."""
+        """Yield the shown paths and rows at and below a path, except the rows of implied folders."""
         found = self.table.shown_at(path) if path else None
         if found is not None and not is_implied(found):
             yield path, found
         yield from (each for each in self.everything(path) if not is_implied(each[1]))
 
     def page(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[DirEntry]:
-        """What is in a folder, from `start` on, itself included, in the byte order of `name` for files and `name/` for folders.
-        A page costs what it returns, not what the folder holds."""
+        """List up to `limit` entries of a folder, beginning at `start` inclusive.
+
+        The order is the byte order of `name` for files and `name/` for folders. The cost depends on the page's size,
+        not on the folder's.
+        """
         with closing(self._in_order(folder, start)) as items:
             return list(islice((each for each in items if not each.path.startswith(HIDDEN)), limit))
 
     def _in_order(self, folder: str, start: str) -> Generator[DirEntry, None, None]:
-        """`a/` comes after `a-b`: a folder waits until no name follows that comes before it."""
+        """Yield a folder's entries in the order of `page`. `a/` sorts after `a-b`, so each subfolder is held back until
+        no earlier name can follow.
+        """
         name, _, rest = start.partition("/")
         start = name + "0" if rest else start  # "0" comes after "/"
         waiting: list[DirEntry] = []
@@ -121,14 +137,16 @@ class ReadTransaction:
         yield from reversed(waiting)
 
     def _files(self, folder: str, start: str) -> Generator[DirEntry, None, None]:
-        """And folders with a row, in the order of their names."""
+        """Yield the entries of a folder that have a row, including subfolders, in the order of their names."""
         query = f"SELECT r.shown, {COLUMNS} FROM rows r WHERE r.parent = ? AND r.shown >= ? ORDER BY r.shown"
         with closing(self.table.db.execute(query, (folder, start))) as rows:
             for name, *row in rows:
                 yield DirEntry(joined(folder, name), self.table.row(row))
 
     def _folders(self, folder: str, start: str) -> Generator[DirEntry, None, None]:
-        """Those with something in them, in the order of their names, some twice: one look into the index each."""
+        """Yield the nonempty subfolders in the order of their names, some of them twice. Each costs one index
+        lookup.
+        """
         prefix = f"{folder}/" if folder else ""
         at, end = prefix + start, f"{folder}0" if folder else None
         condition = "parent >= ?" + (" AND parent < ?" if end else " AND parent != ''")
@@ -141,7 +159,9 @@ class ReadTransaction:
     # --- time -------------------------------------------------------------------------------------------------------
 
     def at(self, path: str, time_ms: int) -> Sequence[Row]:
-        """List what was at and below a path then, in the order of paths. Conflict copies have the path that people saw."""
+        """List the rows that were live at and below a path at a time, sorted by path. Conflict copies have the path
+        under which they were shown.
+        """
         parent, name = split(path)
         where = f"r.born <= :time AND r.ended > :time AND ((r.parent = :parent AND r.name = :name) OR {BELOW if path else EVERYWHERE})"
         by_path: dict[str, list[Row]] = {}
@@ -167,7 +187,9 @@ class ReadTransaction:
     def shown_then(
         self, rows: list[Row], time_ms: int, is_taken: Callable[[str], bool], *, is_folder: bool, exact: str = ""
     ) -> list[Row]:
-        """Give the rows that one path had at a time the paths under which they were shown; `exact` was asked for by name."""
+        """Return the rows that one path had at a time, with the paths under which they were shown. `exact` is the path
+        that was requested by name.
+        """
         rows = [
             replace(row, is_conflict_copy=False)
             if row.is_conflict_copy and (row.path == exact or not self._was_conflict_copy(row, time_ms))
@@ -186,19 +208,23 @@ class ReadTransaction:
         return [replace(twins[0], path=joined(parent, name)) for name, twins in names.items()]
 
     def deleted_last(self, path: str) -> list[Row]:
-        """What was deleted last at and below a path, and is not there now. File managers delete a folder file by file: whatever went within a
-        minute of the next counts as one."""
+        """Return the rows of the latest deletion at and below a path, for files that do not exist now. File managers
+        delete a folder file by file, so removals within a minute of each other count as one deletion.
+        """
         return next(self.deletions(path), [])
 
     def deletions(self, path: str, *, with_displaced: bool = False) -> Iterator[list[Row]]:
-        """Yield `deleted_last`, and then each deletion before it. `with_displaced`: also files whose name a folder has now."""
+        """Yield the rows of each deletion as `deleted_last` does, newest first. `with_displaced` includes files whose
+        name a folder has taken.
+        """
         return _together(list(self._gone(path, with_displaced=with_displaced)))
 
     def _gone(self, path: str, *, with_displaced: bool) -> Iterator[Row]:
-        """Rows that have ended, of paths where nothing is now, the latest first; not of what was moved away: there the old name has ended and the
-        new one begun in one change."""
+        """Yield the ended rows of paths where nothing is now, newest first. Moved files are left out: their old row
+        ended in the change that created the new one.
+        """
 
-        @lru_cache(maxsize=1024)  # equal files ask the same
+        @lru_cache(maxsize=1024)  # files with equal content repeat the query
         def was_moved(root: bytes, ended: int) -> bool:
             query = "SELECT 1 FROM rows WHERE root = ? AND root != x'' AND born = ?"
             return self.table.db.execute(query, (root, ended)).fetchone() is not None
@@ -218,7 +244,7 @@ class ReadTransaction:
                 yield row
 
     def versions_below(self, path: str) -> Sequence[Row]:
-        """All versions of a file, or of all that is or was in a folder."""
+        """List all versions that still have content, of a file or of everything that is or was in a folder."""
         parent, name = split(path)
         found = self.table.rows(
             f"(r.root != x'' OR r.kind = 2) AND ((r.parent = :parent AND (r.name = :name OR r.shown = :name)) OR {BELOW})",
@@ -234,7 +260,7 @@ class ReadTransaction:
         return sorted((row for row in files if row.content.root), key=lambda row: row.born, reverse=True)
 
     def history(self, path: str, limit: int, until_ms: int | None = None) -> list[Version]:
-        """The newest first, without the changes after `until_ms`."""
+        """List up to `limit` changes at and below a path, newest first, leaving out those after `until_ms`."""
         rows = [row for row in self.versions_below(path) if not row.path.startswith(HIDDEN)]
         lives: dict[str, list[Row]] = {}
         for row in sorted(rows, key=lambda row: row.born):
@@ -257,7 +283,9 @@ class ReadTransaction:
         return [self._explained(each, links) for _, each in latest]
 
     def _explained(self, version: Version, links: LinkMoves) -> Version:
-        """Add who wrote a version, and whether it is a rename. That reads all rows with its content."""
+        """Return the event with its author's machine, and as a rename if it was one. This reads all rows with the same
+        content.
+        """
         row, what = version.row, version.what
         is_link, other = row.content.kind is Kind.LINK, ""
         if what == "deleted":
@@ -268,23 +296,26 @@ class ReadTransaction:
         return Version(row, "renamed" if other else what, machine, other, version.is_mode_change)
 
     def _moved(self, condition: str, row: Row, time: int) -> str:
-        """From where, or to where, a row went in the change of that time."""
+        """Return the path from or to which a row was moved in the change at `time`, or ""."""
         if not row.content.root:
             return ""
         found = self.table.rows(f"r.root = :root AND r.root != x'' AND {condition}", root=row.content.root, time=time)
         return next((each.path for each in found if each.path != row.path), "")
 
     def deleted(self, folder: str, limit: int) -> list[Deleted]:
-        """See `list_deleted`."""
+        """List up to `limit` deleted files and folders below a folder, newest first."""
         return list_deleted(self.table, folder, limit)
 
     def trash_bytes(self) -> int:
-        """What is kept for old versions and deleted files alone."""
+        """Return the size of the contents that only old versions and deleted files have."""
         return trash_bytes(self.table)
 
 
 class LinkMoves:
-    """For one question to the table. It reads all rows once, when it is first asked about a link."""
+    """Finds the other name of a symbolic link that was moved. A link has no root, so no index can find it.
+
+    An instance serves one query. It scans all rows once, when it is first asked about a link.
+    """
 
     def __init__(self, table: Table) -> None:
         self._table = table
@@ -321,12 +352,14 @@ def _is_mode_change(earlier: Row, row: Row) -> bool:
 
 
 def _comes_before(path: str, folder: str) -> bool:
-    """Of a path that comes after that of a folder: whether it is the same, or comes before `folder/`."""
+    """Tell whether a path, which does not sort before `folder`, equals it or sorts before `folder/`."""
     return path.startswith(folder) and path[len(folder) : len(folder) + 1] < "/"
 
 
 def _together(rows: Sequence[Row]) -> Iterator[list[Row]]:
-    """Group rows that have ended, the latest first, where each went within a minute of the next; of each path the newest."""
+    """Group ended rows, given newest first, into deletions: runs in which each ended within a minute of the next. Only
+    each path's newest row is kept.
+    """
     seen, group = set[str](), list[Row]()
     for row, earlier in zip_longest(rows, rows[1:]):
         if row.path not in seen:

@@ -1,6 +1,9 @@
-"""History as gateways show it: the versions and deletions of one file, and the names in a folder that have any. Only reads.
+"""Presents history as S3 versioning needs it: the versions and deletions of one file, and the names in a folder that
+have any.
 
-The deletion of a file has no row. It is worked out from a row that ended while no other of its path went on.
+A file's deletion has no row of its own. It is inferred from a row that ended while no other row of its path continued.
+Versions and deletions with a hide marker (model/hide_markers.py) are left out. files/tree/versions.py calls this
+module, which only reads.
 """
 
 from __future__ import annotations
@@ -19,11 +22,13 @@ _KEPT: Final = (
     f"FROM rows r INDEXED BY by_place WHERE kind = {Kind.FILE} AND (root != x'' OR facts = x'{DELETION.hex()}') "
     f"AND (ended = {NEVER} OR NOT ({is_hidden_sql(VERSION)} AND {is_hidden_sql(END)}))"
 )
-"""Live rows too: a search for ended ones alone would read all live rows in between, for every page."""
+"""Selects the file rows that gateways can see. It includes live rows, because a search for ended rows alone would scan
+all live rows in between, for every page.
+"""
 
 
 class Step(NamedTuple):
-    """The beginning of a row, or its end."""
+    """One event in a file's timeline: the version that a row stores, or the deletion that ended the row."""
 
     row: Row
     is_deletion: bool
@@ -38,7 +43,9 @@ class Step(NamedTuple):
 
 
 def timeline(table: Table, path: str) -> list[Step]:
-    """List what holds for a file now, and then its past, newest first. Without a file the first is a deletion."""
+    """List a file's current state and then its past, newest first. If no file is there now, the first step is a
+    deletion.
+    """
     if path.startswith(HIDDEN):
         return []
     rows, shown = [row for row in table.ever_at(path) if row.content.kind is Kind.FILE], table.shown_at(path)
@@ -51,14 +58,14 @@ def timeline(table: Table, path: str) -> list[Step]:
         key=lambda step: (step.row == shown and not step.is_deletion, step.time_ms, step.is_deletion, step.id),
         reverse=True,
     )
-    if steps and not (present or steps[0].is_deletion):  # what followed it has gone, or two machines have disagreed
+    if steps and not (present or steps[0].is_deletion):  # the successor has expired, or writes were concurrent
         last = Step(steps[0].row, True)
         steps = [last, *(step for step in steps if step != last)]
     return steps
 
 
 def deletion(table: Table, path: str) -> Step | None:
-    """Return the first step of a timeline if it is a deletion, mostly without reading the others."""
+    """Return the first step of a timeline if it is a deletion, usually without reading the other steps."""
     if path.startswith(HIDDEN) or table.kind_at(path) is Kind.FILE:
         return None
     parent, name = split(path)
@@ -80,7 +87,7 @@ def visible(table: Table, rows: Iterable[Row]) -> list[Row]:
 
 
 def _is_twin(row: Row, shown: Row) -> bool:
-    """Tell whether another machine has written the same at the same time."""
+    """Tell whether a row is a concurrent live duplicate of the shown row."""
     return (
         row.ended == NEVER
         and row != shown
@@ -89,7 +96,7 @@ def _is_twin(row: Row, shown: Row) -> bool:
 
 
 def _deleted(rows: Sequence[Row]) -> Iterator[Row]:
-    """Yield the rows of one path after whose end it had no file. What was erased leaves no deletion."""
+    """Yield the rows of one path after whose end the path had no file. An erased row leaves no deletion."""
     yield from (row for row in rows if _is_deletion(row))
     last: Row | None = None
     for row in sorted((row for row in rows if not _is_deletion(row)), key=lambda row: (row.born, row.id)):
@@ -123,7 +130,9 @@ def _files(table: Table, folder: str, start: str) -> Iterator[str]:
 
 
 def _folders(table: Table, folder: str, start: str) -> Iterator[str]:
-    """The index has `a` before `a-b`, but `a/` comes after `a-b/`: a folder waits until the search has passed its place."""
+    """Yield `name/` for each subfolder with kept files, in order. The index has `a` before `a-b`, but `a/` sorts after
+    `a-b/`, so each folder is held back until the scan has passed its place.
+    """
     prefix, ask = joined(folder, ""), table.db.execute
     earlier = (start[:cut] for cut, char in enumerate(start) if cut and char <= "/" and "/" not in start[:cut])
     waiting = {f"{name}/" for name in earlier if ask(f"SELECT 1 {_KEPT} AND parent = ?", (prefix + name,)).fetchone()}

@@ -1,4 +1,6 @@
-"""Counts the files at and below a path for the answers of removals and moves, in SQL: there may be millions."""
+"""Counts the files at and below a path, for the summaries that removals, moves and restores report. It counts in SQL,
+since there may be millions.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +12,9 @@ from ralnode.namespace.model.table import BELOW, SUBTREE, Table
 
 
 def shown_totals(table: Table, path: str, condition: str = "r.kind != 3") -> tuple[int, int]:
-    """Return the number and the bytes of the files that people see at and below a path."""
+    """Return the number and total size of the shown rows at and below a path. The default condition leaves out folder
+    rows.
+    """
     parent, name = split(path)
     sizes = f"SELECT r.size FROM rows r WHERE r.shown IS NOT NULL AND {condition} AND"
     count, size_bytes = table.db.execute(
@@ -21,7 +25,7 @@ def shown_totals(table: Table, path: str, condition: str = "r.kind != 3") -> tup
 
 
 def version_totals(table: Table, path: str) -> tuple[int, int]:
-    """Return how many paths at and below one have versions, and the bytes of their different contents."""
+    """Return how many paths at and below a path have versions, and the total size of their distinct contents."""
     parent, name = split(path)
     at = f"(r.parent = :parent AND r.name = :name) OR (r.parent = :parent AND r.shown = :name) OR {BELOW}"
     count, size_bytes = table.db.execute(
@@ -34,7 +38,7 @@ def version_totals(table: Table, path: str) -> tuple[int, int]:
 
 
 def later_count(table: Table, path: str, time_ms: int) -> int:
-    """Return the number of files below a folder whose paths had none at a time."""
+    """Return the number of files below a folder whose paths had no file at `time_ms`."""
     then = "SELECT 1 FROM rows t WHERE t.parent = r.parent AND t.name = r.name AND t.born <= :time AND t.ended > :time"
     where = f"r.shown IS NOT NULL AND r.kind != 3 AND r.born > :time AND {SUBTREE} AND NOT EXISTS ({then})"
     return int(
@@ -43,7 +47,7 @@ def later_count(table: Table, path: str, time_ms: int) -> int:
 
 
 def counts_by_nearest(table: Table, paths: Iterable[str], condition: str = "r.kind != 3") -> dict[str, int]:
-    """Return for each of these paths the number of files at and below it that are below no nearer one."""
+    """Count the files at and below these paths, attributing each file only to the nearest of them."""
     totals = {path: shown_totals(table, path, condition)[0] for path in paths}
     counts = dict(totals)
     for path, count in totals.items():
@@ -53,9 +57,11 @@ def counts_by_nearest(table: Table, paths: Iterable[str], condition: str = "r.ki
 
 
 def keep_times(table: Table, path: str) -> tuple[int, ...]:
-    """Return the different values of `keep` of the files at and below a path; without files, that of the path."""
+    """Return the distinct `keep` settings, in seconds, of the files at and below a path. Without files, return the
+    path's own.
+    """
     policies, top = Policies(table), table.shown_at(path)
-    own = top.path if top else path  # files that stand beside each other share their settings
+    own = top.path if top else path  # conflict copies share the settings of their path
     below = {each for each, settings in policies.within(path).items() if "keep_seconds" in settings} - {path}
     counts = counts_by_nearest(table, {path, *below}) if below else {}
     paths = [own if each == path else each for each, count in counts.items() if count] or [own]

@@ -1,4 +1,8 @@
-"""Sums up the trash for its listing: one query over the rows that have ended, and no object for each."""
+"""Summarises the trash: the listing of deleted files, the trash's size, and the space that emptying it frees.
+
+The listing takes one query over the ended rows, and builds no `Row` for each, since there may be millions.
+`ReadTransaction` and the removal commands call this module.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +19,7 @@ from ralnode.namespace.model.rows import NEVER, folders_above, joined
 from ralnode.namespace.model.table import BELOW, EVERYWHERE, Table, within
 
 TOGETHER_MS: Final = 60_000
-"""File managers delete a folder file by file: whatever went within this time of the next counts as one."""
+"""Removals within this time of each other count as one deletion, because file managers delete a folder file by file."""
 _SHOWN: Final = "SELECT 1 FROM rows s WHERE s.shown IS NOT NULL AND"
 _LAST_ROWS: Final = f"""
 WITH last AS (
@@ -32,9 +36,11 @@ THEN 0 ELSE NOT (
     EXISTS ({_SHOWN} s.parent = last.parent AND s.shown = last.name) OR EXISTS ({_SHOWN} s.parent = path)
     OR EXISTS ({_SHOWN} s.parent >= path || '/' AND s.parent < path || '0')) END
 """
-"""Of each path the row that ended last, unless it was moved or the path is in use, with the ends of its versions.
+"""Selects each path's last ended row, with the end times of all its versions, unless the file was moved or the path is
+in use.
 
-With NOT in place of CASE, SQLite would search the whole list for a NULL each time."""
+With NOT in place of CASE, SQLite would search the whole list for a NULL each time.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +57,7 @@ class Deleted:
 
 @dataclass(slots=True)
 class _Sum:
-    """The files at or below one path that went at one time."""
+    """The totals of the files at or below one path that were deleted at the same time."""
 
     example: str
     file_count: int = 0
@@ -61,9 +67,9 @@ class _Sum:
 
 
 def list_deleted(table: Table, folder: str, limit: int) -> list[Deleted]:
-    """List what was in a folder at any depth and is not now, the latest first; a folder that has gone wholly is one.
+    """List the deleted files below a folder, at any depth, newest first. A folder that is gone entirely is one item.
 
-    What was moved is not among it: in one change the old name has ended and the new one begun.
+    Moved files are left out: their old row ended in the change that created the new one.
     """
     lines: dict[str, dict[int, _Sum]] = {}
     found = table.db.execute(_LAST_ROWS.format(where=BELOW if folder else EVERYWHERE), {"path": folder})
@@ -107,13 +113,13 @@ def note_trash(table: Table, folder: str) -> None:
 
 
 def freed_bytes(table: Table) -> int:
-    """Return the size of those contents of `note_trash` that no row has any more."""
+    """Return the size of the contents that `note_trash` remembered and that no row refers to any more."""
     is_named = "EXISTS (SELECT 1 FROM rows r WHERE r.root = s.root AND r.root != x'')"
     return int(table.db.execute(f"SELECT total(size) FROM sizes s WHERE NOT {is_named}").fetchone()[0])
 
 
 def trash_bytes(table: Table) -> int:
-    """Return what is kept for old versions and deleted files alone."""
+    """Return the size of the contents that only old versions and deleted files have."""
     contents = f"SELECT root, max(size) AS size FROM rows r WHERE {ENDED} GROUP BY +root"
     return int(
         table.db.execute(f"SELECT total(size) FROM ({contents}) r WHERE NOT {HAS_PRESENT_CONTENT}").fetchone()[0]

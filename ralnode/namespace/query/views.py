@@ -1,4 +1,8 @@
-"""The names as they are now, or were at a time, read one stretch of one folder at a time. Changes nothing."""
+"""Reads the namespace as it is now or as it was at a past time, one bounded range of one folder at a time.
+
+`View` and `PastView` have the same interface, so paged_walk.py can search and count in either. The code calls a
+`NameRange` a stretch.
+"""
 
 from __future__ import annotations
 
@@ -15,26 +19,29 @@ from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 
 @dataclass(frozen=True, slots=True)
 class NameRange:
-    """Names that follow each other in one folder."""
+    """A run of consecutive names in one folder."""
 
     folder: str
     after: str
-    """Empty in the first stretch of a folder."""
+    """The name after which the range begins, or "" for the first range of a folder."""
     names: list[str]
 
     @property
     def values(self) -> dict[str, str]:
+        """Return the SQL parameters that select this range."""
         return {"folder": self.folder, "after": self.after, "last": self.names[-1] if self.names else ""}
 
 
 class View:
-    """The names as they are now."""
+    """The namespace as it is now."""
 
     STRETCH_NAMES_MAX: ClassVar[int] = 5000
     _THERE: ClassVar[str] = "r.shown IS NOT NULL"
     _NAME: ClassVar[str] = "r.shown"
     _ONCE: ClassVar[str] = ""
-    """One row is shown under a name, but several may have had it at a time."""
+    """"DISTINCT" where several rows may have one name, as at a past time. At present only one row is shown under a
+    name.
+    """
 
     def __init__(self, txn: ReadTransaction, time_ms: int = 0) -> None:
         self._txn = txn
@@ -46,7 +53,7 @@ class View:
         return self._txn.table.db.execute(query, {"time": self._time_ms, **values}).fetchall()
 
     def stretch(self, folder: str, after: str) -> NameRange:
-        """Read the next names. A folder is among them only if it has a row."""
+        """Read the next range of names in a folder. A subfolder is included only if it has a row."""
         where = f"{self._THERE} AND r.parent = :folder AND {self._NAME} > :after"
         part = f"SELECT {self._ONCE} {self._NAME} AS name FROM rows r WHERE {where} ORDER BY 1 LIMIT {self.STRETCH_NAMES_MAX}"
         values = {"time": self._time_ms, "folder": folder, "after": after}
@@ -54,7 +61,7 @@ class View:
         return NameRange(folder, after, sorted(names.split("/")) if names else [])
 
     def subfolder_after(self, folder: str, after: str) -> str:
-        """Return the next name of a folder in this one that has something in it, or ""."""
+        """Return the name of the first nonempty subfolder after the name `after`, or ""."""
         prefix = f"{folder}/" if folder else ""
         where = f"{self._THERE} AND r.parent >= :at {'AND r.parent < :end' if folder else ''} ORDER BY r.parent LIMIT 1"
         at = f"{prefix}{after}\x01"
@@ -77,13 +84,13 @@ class View:
         return self._txn.stat(path)
 
     def matching(self, stretch: NameRange, pattern: Pattern) -> Iterator[tuple[str, DirEntry]]:
-        """Yield the entries whose names match, each with the name of the stretch that it stands at."""
+        """Yield the entries in a range whose names match, each with the name in the range that it belongs to."""
         for name in pattern.among(stretch.names):
             if entry := self.stat(joined(stretch.folder, name)):
                 yield name, entry
 
     def totals(self, stretch: NameRange) -> tuple[int, int]:
-        """Return the number and the bytes of the files."""
+        """Return the number and total size of the files in a range."""
         where = f"{self._in_stretch} AND r.kind != {Kind.FOLDER}"
         if not stretch.folder:
             where += f" AND substr(r.name, 1, {len(HIDDEN)}) != '{HIDDEN}'"
@@ -93,7 +100,7 @@ class View:
         return count, int(size_bytes)
 
     def folder_rows(self, stretch: NameRange) -> list[tuple[str, int, int]]:
-        """Return path, kind and size of the folders that have a row: made by somebody, or come by their CID."""
+        """Return the path, kind and size of each folder in a range that has a row, including imported folders."""
         where = f"{self._in_stretch} AND r.kind IN ({Kind.FOLDER}, {Kind.DAG})"
         found = self._ask(f"{self._ONCE} {self._NAME}, r.kind, r.size", where, **stretch.values)
         paths = ((joined(stretch.folder, name), kind, size_bytes) for name, kind, size_bytes in found)
@@ -101,7 +108,7 @@ class View:
 
 
 class PastView(View):
-    """The names as they were at a time, as far as their versions are kept."""
+    """The namespace as it was at a past time, as far as its versions are still kept."""
 
     STRETCH_NAMES_MAX = 1000
     _THERE = f"r.born <= :time AND r.ended > :time AND (+r.root != x'' OR r.kind IN ({Kind.LINK}, {Kind.FOLDER}))"
@@ -127,4 +134,5 @@ class PastView(View):
 
 
 def view_of(txn: ReadTransaction, time_ms: int | None) -> View:
+    """Return the view at a past time, or the present view if `time_ms` is None."""
     return View(txn) if time_ms is None else PastView(txn, time_ms)

@@ -1,1 +1,3 @@
-"""The node's access to the table of names. Adding, reading and the tree are built on it."""
+"""The asyncio services through which a node reads, changes, synchronises and repairs its namespace. Start with
+database.py.
+"""

@@ -1,4 +1,7 @@
-"""Hands changes of the table of names to the engine, large ones in parts that hold up neither the event loop nor much memory."""
+"""`ChangeFeed` passes the namespace's committed changes to the engine as events. `NamespaceDb` owns it.
+
+Large changes are split into parts, so that they neither block the event loop nor take much memory.
+"""
 
 from __future__ import annotations
 
@@ -14,12 +17,14 @@ from ralnode.namespace.model.content_refs import Position
 from ralnode.namespace.store import NamespaceStore
 
 PART_CONTENTS_MAX: Final = 1000
-"""The engine takes 20 ms for so many on a slow core."""
+"""The most contents in one event. The engine takes 20 ms for that many on a slow core."""
 _PART_LEAVES_MAX: Final = 50_000
 
 
 class ChangeFeed:
-    """Its methods are called while no other change is made. `in_writer` runs a function in the thread of the table."""
+    """The source of the engine's namespace events. The caller must hold off other changes during each call. `in_writer`
+    runs a function in the table's writer thread.
+    """
 
     def __init__(
         self,
@@ -29,7 +34,9 @@ class ChangeFeed:
         on_failure: Callable[[], None],
     ) -> None:
         self.has_failed = False
-        """Contents could not be read, so the engine must not take any block for unused until all are told again."""
+        """Whether some contents could not be read. The engine must then treat no block as unused until all contents are
+        sent again.
+        """
         self._names = names
         self._in_writer = in_writer
         self._emit_event = emit
@@ -37,7 +44,9 @@ class ChangeFeed:
         names.inline_contents_max = PART_CONTENTS_MAX
 
     async def emit(self, changed: NamesChanged) -> None:
-        """Tell a change that is durable. Its counters come last: peers take them as the word that all of it is known here."""
+        """Send a committed change to the engine. Its version vector goes last, because peers take that as proof that
+        this node knows the whole change.
+        """
         await self.emit_contents(changed.untold, changed.untold_erased)
         blocks = changed.blocks
         if len(parts := list(_in_parts(blocks))) > 1:
@@ -50,7 +59,7 @@ class ChangeFeed:
         self._emit_event(replace(changed, blocks=blocks, untold=(), untold_erased=(), is_incomplete=is_incomplete))
 
     async def emit_contents(self, roots: Iterable[Root], erased: Iterable[Root] = ()) -> None:
-        """Tell what has become of these contents. Those `erased` that have gone were deleted for good."""
+        """Send the current state of these contents. Those in `erased` that no row has are reported as erased."""
         try:
             for each, are_erased in ((iter(erased), True), (iter(roots), False)):
                 while part := set(islice(each, PART_CONTENTS_MAX)):
@@ -61,7 +70,9 @@ class ChangeFeed:
             self._fail()
 
     async def emit_next_contents(self, position: Position) -> Position | None:
-        """Tell the contents of the next rows. Return where to go on; None when there are no more, or they cannot be read."""
+        """Send the contents of the rows after a cursor. Return the next cursor, or None at the end or if they cannot be
+        read.
+        """
         try:
             sources, following = await self._in_writer(partial(self._names.sources_after, position, PART_CONTENTS_MAX))
         except RalnodeError:

@@ -1,4 +1,10 @@
-"""`NamespaceDb`: the table of names in a thread of its own. The engine hears of every change in the order in which they became durable."""
+"""`NamespaceDb` is the node's asynchronous interface to its namespace. Every read, write and merge of a running node
+goes through it.
+
+It runs the synchronous `NamespaceStore` in a writer thread, and commits concurrent writes together. Queries, outgoing
+deltas and integrity checks each have their own thread and connection. The engine receives every change through the
+`ChangeFeed`, in commit order.
+"""
 
 from __future__ import annotations
 
@@ -42,19 +48,23 @@ T = TypeVar("T")
 _READER: Final = "names read"
 _REPAIR_POLL_SECONDS: Final = 0.2
 _AT_ONCE_MAX: Final = 256
-"""Changes that wait for the disk together."""
+"""The most changes in one group commit."""
 _INSTRUCTIONS: Final = 1_000_000
-"""SQLite instructions between two looks whether a check is still wanted: a few milliseconds."""
+"""The SQLite instructions between two tests of whether a running check should stop. They take a few milliseconds."""
 
 
 class _Work(NamedTuple):
+    """A queued change, with the future that receives its result."""
+
     run: Callable[[WriteBatch], Any]
     blocks: Sequence[Listed]
     done: asyncio.Future[Any]
 
 
 class NamespaceDb:
-    """`run` is an essential service; `emit` hands an event to the engine at once."""
+    """The namespace of a running node. `run` must be running as an essential service, and `emit` must hand an event to
+    the engine at once.
+    """
 
     def __init__(
         self,
@@ -65,11 +75,11 @@ class NamespaceDb:
         monitor: FolderMonitor | None = None,
     ) -> None:
         self.change_count = 0
-        """Grows whenever the table may have changed, before that is answered."""
+        """A counter that grows whenever the table may have changed, before the change's caller is answered."""
         self.is_damaged = asyncio.Event()
-        """Set from the first sign of damage until `repair`. No news are sent meanwhile."""
+        """Set from the first sign of damage until `repair` succeeds. No deltas are sent meanwhile."""
         self.is_checked = asyncio.Event()
-        """Set once the whole table has been read since the start, or repaired. News wait for it."""
+        """Set once the whole table has been verified or repaired since the start. Outgoing deltas wait for it."""
         if names.table.is_checked:
             self.is_checked.set()
         self._store = names
@@ -106,7 +116,9 @@ class NamespaceDb:
         self.judge_ages_by(self._ages)
 
     def judge_ages_by(self, ages: Callable[[int], Ages]) -> None:
-        """Set `Table.ages` for all connections, also after a repair. It is called in their threads."""
+        """Set `Table.ages` for the writing and the querying connection, also after a repair. `ages` is called in their
+        threads.
+        """
         self._ages = self._store.table.ages = self._txn.table.ages = ages
 
     def _close_all(self) -> None:
@@ -118,7 +130,7 @@ class NamespaceDb:
             self._descriptor = None
 
     async def close(self) -> None:
-        """What was begun ends before, but for news that are being sent or merged."""
+        """Close the table after the work in progress has finished. Deltas that are being sent or merged are aborted."""
         for spool in list(self._spools):
             spool.close()
         async with self._lock:
@@ -129,7 +141,7 @@ class NamespaceDb:
             await asyncio.to_thread(self._close_all)
 
     async def run(self) -> None:
-        """Never returns. Changes that come while the disk is busy become durable together."""
+        """Commit queued changes until cancelled. Changes that arrive while the disk is busy are committed together."""
         while True:
             await self._has_waiting.wait()
             self._has_waiting.clear()
@@ -151,8 +163,11 @@ class NamespaceDb:
         resolve_all([work.done for work in works], results)
 
     async def change(self, work: Callable[[WriteBatch], T], blocks: Sequence[Listed] = ()) -> T:
-        """One change, durable on return, and known to the engine. `blocks`: of contents that have come with it. Raises what `work`
-        raises, nothing changed, or LocalError."""
+        """Run `work` as one change, and return its result once the change is durable and the engine has it.
+
+        `blocks` lists the blocks of the contents that the change adds. If `work` raises, nothing is changed. Raises
+        LocalError if the disk fails.
+        """
         if self._monitor.is_stalled:
             raise LocalError("the table of names cannot be written: its disk does not answer. Nothing was changed")
         done: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
@@ -166,13 +181,17 @@ class NamespaceDb:
         return await self._ballast.retry_when_full(partial(self.change, work))
 
     async def merge(self, data: bytes | DeltaSpool, asked: Mapping[bytes, int] | None = None) -> NamesChanged:
-        """What another node has said; see `NamespaceStore.merge`. Raises PeerError, nothing changed."""
+        """Merge a peer's delta, also on a full disk; see `NamespaceStore.merge`. If it raises PeerError, nothing is
+        changed.
+        """
         merge = partial(self._change_and_emit, partial(self._store.merge, data, self._clock().unix_ms, asked))
-        # The news may be a removal that frees this disk. Other news must not use up all of the ballast.
+        # The delta may be a removal that frees this disk. Other deltas must not use up all the reserve files.
         return await self._ballast.retry_when_full(merge, kept_count=len(BALLAST_FILES) // 2)
 
     async def load(self) -> None:
-        """Tell all contents to an engine that is loading. Changes go on in between. If some cannot be read, wait for `repair`."""
+        """Send all contents to an engine that is loading, allowing changes between the parts. If some cannot be read,
+        wait for `repair`.
+        """
         position: Position | None = START
         while position is not None:
             async with self._lock:
@@ -192,7 +211,7 @@ class NamespaceDb:
             await self._in(self._writer, work)
 
     async def between_changes(self, work: Callable[[], None]) -> None:
-        """Call `work` while no change is half told."""
+        """Call `work` at a moment when the engine has received no change only in part."""
         async with self._lock:
             work()
 
@@ -201,7 +220,7 @@ class NamespaceDb:
         await self._change_and_emit(partial(task, self._store))
 
     async def compact(self) -> None:
-        """See `NamespaceStore.compact`. Changes wait meanwhile."""
+        """Shrink `names.db` if enough of it is unused and it is not damaged. Changes wait meanwhile."""
 
         async def run() -> None:
             async with self._lock:
@@ -211,11 +230,13 @@ class NamespaceDb:
         await self._shielded(run())
 
     async def accept_loss(self) -> None:
-        """See `NamespaceStore.accept_loss`."""
+        """Stop waiting for lost rows and clear the warnings about them, at the owner's request."""
         await self._change_and_emit(partial(self._store.accept_loss, self._clock().unix_ms))
 
     def limit_to(self, capacity_bytes: Callable[[], int], kept_bytes: Callable[[], int]) -> None:
-        """Refuse new files with which the table would exceed this capacity; see `Room`. Both are called in a thread."""
+        """Refuse new files with which the table would exceed this capacity; see `NamespaceQuota`. Both functions are
+        called in the writer thread.
+        """
         self._store.capacity_bytes, self._store.kept_bytes = capacity_bytes, kept_bytes
 
     @property
@@ -232,7 +253,7 @@ class NamespaceDb:
             raise too_many_rows()
 
     async def finish_check(self) -> None:
-        """Do the check that the start has put off, if it has. Raises LocalError."""
+        """Run the integrity check if the start deferred it. Raises LocalError."""
         if self.is_checked.is_set():
             return
         try:
@@ -251,7 +272,7 @@ class NamespaceDb:
                 (self._folder / UNCHECKED_FILE).unlink()
 
     async def check(self) -> None:
-        """Read the whole table from the file, beside changes, and set `is_damaged` if it is. Raises LocalError."""
+        """Verify the whole file while changes go on, and set `is_damaged` if it is damaged. Raises LocalError."""
 
         def work() -> None:
             self._monitor.check_folder()
@@ -264,9 +285,10 @@ class NamespaceDb:
             await self._reading(self._checker, work)
 
     async def repair(self, known: ContentSet, log_event: Callable[[str, str], None]) -> None:
-        """Open the table anew, salvaged if need be, and tell the engine how it differs from `known`. Everybody waits.
+        """Reopen the table, salvaging it if necessary, and send the engine the differences from `known`. All other
+        access waits.
 
-        Raises LocalError. The table may then be closed, and answers nothing until a later repair succeeds.
+        Raises LocalError. The table may then be closed, and refuses all access until a later repair succeeds.
         """
         names, lines = self._store, list[tuple[str, str]]()
 
@@ -284,7 +306,7 @@ class NamespaceDb:
             self._is_readable.clear()
             try:
                 for thread in (self._reader, self._delta_sender, self._checker):
-                    await self._in(thread, lambda: None, needs_table=False)  # what they have begun ends first
+                    await self._in(thread, lambda: None, needs_table=False)  # wait for the thread's current work
                 found = await self._in(self._writer, reopen, needs_table=False)
             finally:
                 self.change_count += 1
@@ -296,7 +318,7 @@ class NamespaceDb:
             await self._feed.emit_contents(known.roots[number] for number in known.known.numbers())
             while position is not None:
                 position = await self._feed.emit_next_contents(position)
-            if not self._feed.has_failed:  # only now: the status says what is missing once this is told
+            if not self._feed.has_failed:  # only now can the status say what is missing
                 self.is_damaged.clear()
             entries = {**dict.fromkeys(known.entries), **found.entries}
             entries = {name: entry for name, entry in entries.items() if entry != known.entries.get(name)}
@@ -308,7 +330,7 @@ class NamespaceDb:
         return await self._run_and_emit(partial(self._changing, work))
 
     async def _run_and_emit(self, work: Callable[[], Awaitable[NamesChanged]]) -> NamesChanged:
-        """Go on also when nobody waits any more: the engine has to hear of what the disk has."""
+        """Run a change and emit its event, even if the caller is cancelled: the engine must learn of every commit."""
 
         async def run() -> NamesChanged:
             async with self._lock:
@@ -327,7 +349,7 @@ class NamespaceDb:
     def _ended(self, task: asyncio.Task[Any]) -> None:
         self._under_way.discard(task)
         if not task.cancelled():
-            task.exception()  # whoever waits has it
+            task.exception()  # marks it as retrieved; a waiting caller gets it too
 
     def new_spool(self) -> DeltaSpool:
         """Return an empty spool on the disk of the table. The caller closes it, unless `close` comes first."""
@@ -335,15 +357,16 @@ class NamespaceDb:
         return spool
 
     async def delta_for(self, seen: Mapping[bytes, int]) -> bytes:
-        """Return all of `write_delta` in one piece."""
+        """Return the whole delta for a peer with the version vector `seen`, as one byte string."""
         frames: list[bytes] = []
         await self.write_delta(seen, frames.append)
         return await asyncio.to_thread(b"".join, frames)
 
     async def write_delta(self, seen: Mapping[bytes, int], write: Callable[[bytes], None]) -> None:
-        """Hand what a node lacks that has seen this much to `write`, in a thread. Changes go on meanwhile.
+        """Pass the delta for the version vector `seen` to `write`, frame by frame, in a thread. Changes go on
+        meanwhile.
 
-        Raises PeerError during a repair, and what `write` raises.
+        Raises PeerError during a repair, and whatever `write` raises.
         """
         if not self.is_damaged.is_set():
             await self.is_checked.wait()
@@ -359,17 +382,21 @@ class NamespaceDb:
         await self._reading(self._delta_sender, lambda: self._store.write_delta(seen, self._delta_table, write))
 
     async def agrees_with(self, data: bytes | DeltaSpool) -> bool | None:
-        """See `NamespaceStore.agrees_with`."""
+        """Tell whether the sender of a merged delta has the same rows. Return None if one side has seen more
+        changes.
+        """
         async with self._lock:
             return await self._in(self._writer, partial(self._store.agrees_with, data))
 
     async def version_vector(self) -> Mapping[bytes, int]:
-        """Return the counters to ask a peer with."""
+        """Return the version vector to send in a request for a delta. It is empty while the table has gaps."""
         async with self._lock:
             return await self._in(self._writer, self._store.version_vector_for_request)
 
     async def read(self, question: Callable[[ReadTransaction], T]) -> T:
-        """Beside changes that are under way, and with all that were answered."""
+        """Run a query in the reader thread. It does not wait for changes in progress, and sees every change that has
+        returned.
+        """
         async with self._monitor.unless_stalled(_READER):
             return await self._reading(self._reader, lambda: question(self._txn))
 
@@ -385,7 +412,9 @@ class NamespaceDb:
             self.change_count += 1
 
     async def _in(self, thread: Workers, work: Callable[[], T], *, needs_table: bool = True) -> T:
-        """What has begun runs to its end, also when nobody waits any more."""
+        """Run `work` in one of the table's threads, and note any damage. Work that has begun finishes even if the
+        caller is cancelled.
+        """
         if self._is_closed:
             raise UnavailableError("this node is stopping")
         try:
@@ -395,7 +424,7 @@ class NamespaceDb:
             raise
 
     def _monitored(self, work: Callable[[], T], *, needs_table: bool) -> T:
-        """Do work on the table in this thread. It raises DamagedError only if the disk answers."""
+        """Run `work` in this thread under the disk monitor. DamagedError is passed on only if the disk is readable."""
         if needs_table and self._descriptor is None:
             raise LocalError("the table of names is closed until it can be repaired. See `ralnode status`")
         try:
@@ -412,7 +441,7 @@ class NamespaceDb:
 
 
 def resolve_all(futures: Sequence[asyncio.Future[T]], results: Sequence[T | Exception]) -> None:
-    """Gives each future its result or its error, unless it was cancelled."""
+    """Give each future its result or its exception, unless it is already done or cancelled."""
     for future, result in zip(futures, results, strict=True):
         if future.done():
             continue
@@ -424,7 +453,7 @@ def resolve_all(futures: Sequence[asyncio.Future[T]], results: Sequence[T | Exce
 
 @contextmanager
 def _translated_errors() -> Iterator[None]:
-    """What SQLite says of a disk, and of names that nobody can have."""
+    """Translate SQLite's errors, and encoding errors from invalid names, into ralnode's errors."""
     try:
         yield
     except sqlite3.Error as error:

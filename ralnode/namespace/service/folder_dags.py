@@ -1,7 +1,8 @@
-"""The CID of a folder: made from the table when somebody asks, the same that `ipfs add` gives. Its blocks are cache.
+"""Builds the UnixFS DAG of a folder on demand, so that the folder has the same CID that `ipfs add` would give it.
 
-What was made is remembered by path and time, as long as those versions are kept: blocks that the store has evicted are made again when
-somebody asks for them, also another node. A folder that came by its CID is no work for this module: its blocks are copies.
+The namespace stores files, not directory blocks, so these blocks are only cached. The node remembers each built folder
+by path and time for as long as those versions are kept. If the store evicts a block, it is rebuilt when a reader or a
+peer asks for it. Folders that were imported by CID do not concern this module, since their blocks are replicas.
 """
 
 from __future__ import annotations
@@ -37,7 +38,9 @@ from ralnode.namespace.write.batch import WriteBatch
 
 
 class _Entry(NamedTuple):
-    """What a folder's block says of a file; of 100,000 whole rows most of the time would go into making them."""
+    """The fields of a row that a directory block needs. Building full `Row` objects would take most of the time in a
+    large folder.
+    """
 
     parent: str
     name: str
@@ -53,22 +56,25 @@ _NONE: Final = np.empty(0, np.uint64)
 
 
 class FolderDags:
-    """`load` first."""
+    """The folder DAGs that this node has built. Call `load` before any other method."""
 
     def __init__(self, storage: Storage, namespace_db: NamespaceDb) -> None:
         self._storage = storage
         self._namespace_db = namespace_db
         self._made: Keys = _NONE
-        """Blocks that can be made again, ascending."""
+        """The sorted short keys of the blocks that can be rebuilt."""
         self._lock = asyncio.Lock()
 
     async def load(self) -> None:
+        """Read from the table which blocks can be rebuilt."""
         self._made = await self._namespace_db.read(_remembered)
 
     async def cid_of(self, path: str, *, stores: bool = True) -> Root:
-        """Of a folder that people see; empty: of everything. 100,000 files take two seconds of a thread.
+        """Build a folder's DAG and return its root. The path "" is the whole pool. 100,000 files take two seconds in a
+        thread.
 
-        Without `stores` its blocks take no room until somebody reads them."""
+        Without `stores`, the blocks take no space until somebody reads them.
+        """
         time_ms, entries = await self._namespace_db.read(partial(_now, path=path))
         root, blocks = await asyncio.to_thread(_build, path, entries)
         if stores:
@@ -79,19 +85,19 @@ class FolderDags:
         return root
 
     async def roots(self) -> Sequence[Root]:
-        """Of the folders that were made here and can be made again."""
+        """Return the roots of the folders that were built here and can be rebuilt."""
         return await self._namespace_db.read(
             lambda txn: [r for (r,) in txn.table.db.execute("SELECT DISTINCT root FROM folders")]
         )
 
-    # --- for those who ask for blocks -------------------------------------------------------------------------------
+    # --- requests for blocks ------------------------------------------------------------------------------------------
 
     def can_make(self, keys: Keys) -> npt.NDArray[np.bool_]:
-        """Which of them, in any order, are blocks of folders that were made here."""
+        """Return a mask of the keys whose blocks can be rebuilt. The keys need not be sorted."""
         return within(keys, self._made)
 
     def vouch(self, question: bytes, answer: bytes) -> bytes:
-        """The engine's answer about blocks, with those that can be made again."""
+        """Extend the engine's answer to a have request with the blocks that can be rebuilt."""
         keys = decode_request(question).keys
         if not self.can_make(keys).any():
             return answer
@@ -99,7 +105,9 @@ class FolderDags:
         return encode_response(replace(found, there=found.there | self.can_make(keys)))
 
     async def restore(self, keys: Keys) -> bool:
-        """Makes those of these blocks again, in any order, that were evicted. False: none is of a folder that was made here."""
+        """Rebuild the evicted blocks among these keys, which need not be sorted. Return False if no key belongs to a
+        folder built here.
+        """
         if not self.can_make(keys).any():
             return False
         async with self._lock:
@@ -107,7 +115,7 @@ class FolderDags:
             for path, time_ms in await self._namespace_db.read(partial(_places_of, keys=lacking)):
                 await self._make_again(path, time_ms, lacking)
             lost = await self._lacking(lacking)
-            if len(lost):  # something of that time was deleted for good
+            if len(lost):  # a file of that time has been erased
                 await self._namespace_db.change(partial(_forget, keys=lost))
                 self._made = self._made[~within(self._made, lost)]
         return True
@@ -117,7 +125,9 @@ class FolderDags:
         return ours[~within(ours, distinct(cids.short_keys(await self._storage.find(ours))))]
 
     async def _make_again(self, path: str, time_ms: int, lacking: Keys) -> None:
-        """As it was then; or as it is now, if names clashed then: which ones people saw is known of the present alone."""
+        """Rebuild a folder as it was at `time_ms`. If that yields no lacking block, try the present state, since the
+        names of conflict copies are stored only for the present.
+        """
         for list_entries in (partial(_then, time_ms=time_ms), _now):
             _, entries = await self._namespace_db.read(partial(list_entries, path=path))
             _, blocks = await asyncio.to_thread(_build, path, entries)
@@ -135,8 +145,8 @@ class FolderDags:
 
 
 def _now(txn: ReadTransaction, path: str) -> tuple[int, list[_Entry]]:
-    """(the time in the table's clock, what is there)."""
-    txn.table.db.execute("BEGIN")  # both of one moment
+    """Return the time of the table's latest change, and the folder's entries at that moment."""
+    txn.table.db.execute("BEGIN")  # read both from one snapshot
     try:
         return txn.table.value("clock"), _entries(txn, path, "r.shown", "r.shown IS NOT NULL")
     finally:
@@ -149,7 +159,7 @@ def _then(txn: ReadTransaction, path: str, time_ms: int) -> tuple[int, list[_Ent
 
 
 def _entries(txn: ReadTransaction, path: str, name: str, condition: str) -> list[_Entry]:
-    """Everything in a folder, at any depth; the oldest first."""
+    """Return the entries below a folder that meet a condition, at any depth, oldest first."""
     where = f"{condition} AND {BELOW if path else EVERYWHERE} ORDER BY r.born"
     query = f"SELECT {INTACT}, r.parent, {name}, {_COLUMNS} FROM rows r WHERE {where}"
     rows = txn.table.db.execute(query, {"path": path})
@@ -157,7 +167,7 @@ def _entries(txn: ReadTransaction, path: str, name: str, condition: str) -> list
 
 
 def root_of(files: Sequence[NewFile], profile: Profile) -> Root:
-    """Return the CID that a folder of these files would have. Blocks."""
+    """Return the CID that a folder of these files would have. The computation blocks the calling thread."""
     entries = [
         _Entry("", file.path, each.kind, each.root, each.dag_bytes, each.size_bytes, file.facts)
         for file in files
@@ -191,13 +201,13 @@ def _remembered(txn: ReadTransaction) -> Keys:
 
 
 def _places_of(txn: ReadTransaction, keys: Keys) -> list[tuple[str, int]]:
-    """Path and time of the folders that these blocks are of."""
+    """Return the path and time of each remembered folder to which these blocks belong."""
     query = "SELECT path, time FROM folder_blocks JOIN folders ON id = folder WHERE key = ?"
     return list({place: None for key in _signed(keys) for place in txn.table.db.execute(query, key)})
 
 
 def _remember(batch: WriteBatch, path: str, time_ms: int, root: Root, keys: Keys) -> None:
-    """Blocks that older folders have, too, are made as part of this one from now on."""
+    """Record a built folder. Blocks that it shares with older folders are rebuilt from this one in future."""
     db = batch.table.db
     folder = db.execute("INSERT INTO folders VALUES(NULL, ?, ?, ?)", (path, time_ms, root)).lastrowid
     db.executemany(f"INSERT OR REPLACE INTO folder_blocks VALUES(?, {folder})", _signed(keys))
@@ -209,5 +219,5 @@ def _forget(batch: WriteBatch, keys: Keys) -> None:
 
 
 def _signed(keys: Keys) -> list[tuple[int]]:
-    """As SQLite has integers."""
+    """Return the keys as SQL parameters, converted to SQLite's signed 64-bit integers."""
     return [(key,) for key in keys.view(np.int64).tolist()]

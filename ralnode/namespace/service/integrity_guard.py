@@ -1,4 +1,8 @@
-"""`IntegrityGuard`: repairs the table of names when damage shows, compares it with the peers', and reports what is missing."""
+"""`IntegrityGuard` is the background service that keeps a node's namespace sound.
+
+It repairs `names.db` when `NamespaceDb` finds damage, compares the rows with each peer after that peer starts, and
+reports missing rows or a lack of space as problems in the node's status.
+"""
 
 from __future__ import annotations
 
@@ -18,13 +22,15 @@ from ralnode.namespace.service.folder_dags import FolderDags
 from ralnode.namespace.service.peer_sync import NamespaceSync
 
 _LOOK_SECONDS: Final = 5.0
-"""Between two looks for peers that have started since their names were compared."""
+"""The interval between checks for peers that have restarted, and the first pause before a failed repair is retried."""
 _RETRY_SECONDS: Final = 60.0
-"""Before a comparison is tried again, or damage that is found again is repaired."""
+"""The pause before a comparison is retried, or before recurring damage is repaired again."""
 
 
 class IntegrityGuard:
-    """`repair_when_damaged` and `compare_after_starts` are essential services. `log_event` takes a level and a line."""
+    """The repair service. `repair_when_damaged` and `compare_after_starts` run as essential services. `log_event` takes
+    a level and a line.
+    """
 
     def __init__(
         self,
@@ -45,13 +51,15 @@ class IntegrityGuard:
         namespace_db.limit_to(lambda: engine.usage.capacity_bytes, self._kept_bytes)
 
     def _kept_bytes(self) -> int:
-        """Return what a lone node cannot give up for names. In a pool they come first, and copies move away."""
+        """Return the space that a lone node cannot give up to the namespace. With peers it is 0, since replicas can
+        move away.
+        """
         usage, made = self._engine.usage, self._engine.made
         is_alone = made is not None and len(made.view.nodes) == 1
         return usage.used_bytes - usage.cache_bytes - self._engine.files.trash_bytes if is_alone else 0
 
     def _needed_bytes(self) -> int:
-        """Return the capacity that the names call for, if that is more than the node has; else 0."""
+        """Return the capacity that the namespace requires if that is more than the node has, or else 0."""
         usage, table_bytes = self._engine.usage, self._namespace_db.size_bytes
         if refusal := self._sync.too_large():
             return refusal.needed_bytes if refusal.needed_bytes > usage.capacity_bytes else 0
@@ -62,6 +70,7 @@ class IntegrityGuard:
         return capacity_needed(usage, table_bytes)
 
     def problems(self) -> Iterator[Problem]:
+        """Yield the namespace's current problems, for the node record."""
         files = self._engine.files
         if self._namespace_db.is_damaged.is_set():
             yield Problem(NAMES_DAMAGED, is_transient=True)
@@ -116,7 +125,9 @@ class IntegrityGuard:
                 await self._folders.load()
 
     async def compare_after_starts(self) -> None:
-        """Never returns. Tables with equal counters exchange nothing, so a difference would otherwise never show."""
+        """Compare row digests with each peer once per start of that peer, until cancelled. Nodes with equal version
+        vectors exchange nothing, so a difference would otherwise never show.
+        """
         starts: dict[NodeId, int] = {}
         retry_at: dict[NodeId, float] = {}
         while True:

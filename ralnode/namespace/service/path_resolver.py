@@ -1,4 +1,9 @@
-"""Resolves a typed path to its stored spelling, also inside a folder that came by its CID. Changes nothing."""
+"""Resolves a path that a user typed to the Unicode spelling under which it is stored. Entrances call this before they
+use a path.
+
+model/spelling.py resolves the names that have rows. This module continues inside folders that were imported by CID, for
+which it reads blocks.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +24,9 @@ from ralnode.namespace.service.database import NamespaceDb
 
 
 async def resolve_path(db: NamespaceDb, get: Get, path: str, *, with_trash: bool = False) -> str:
-    """Return a path as it is stored, by the rule of `spelling.resolve`. Raises UnavailableError."""
+    """Return a path as it is stored: for each name the exact match, or else the only equivalent one. Raises
+    UnavailableError.
+    """
     if path.startswith("./"):  # as a shell completes it; `./` alone must not come to mean the whole pool
         path = re.sub(r"^(\./+)+", "", path) or path
     if spelling.has_one_spelling(path):
@@ -47,7 +54,9 @@ def dag_path(path: str) -> list[bytes]:
 
 
 def _resolve_in_table(reading: ReadTransaction, path: str, with_trash: bool) -> tuple[str, Root, str]:
-    """Return the resolved path; if it leads into a folder that came by CID, that folder, its root and the rest."""
+    """Return (resolved path, b"", ""). If the path leads into an imported folder, return that folder, its root and the
+    remaining path instead.
+    """
     path = spelling.resolve(reading.table, path, with_trash=with_trash)
     for folder in () if FORBIDDEN_IN_NAMES.search(path) else folders_above(path):
         row = reading.table.shown_at(folder)

@@ -1,7 +1,11 @@
-"""What nodes lack of each other's tables of names: asked for in pieces, through the exchange of state.
+"""The protocol by which nodes pull deltas of the namespace from each other, over the transport's `sync` exchange.
 
-Both sides keep the news in a spool. A request ends with `True` if the asker can wait, and an answer does if the news are
-not ready yet. 636bb0d sends neither, and ignores the first.
+The requester sends its version vector. The responder writes the delta into a spool, gives it a number, and returns it
+in pieces. The requester collects the pieces in its own spool and merges them. If the row digests then differ at equal
+version vectors, it pulls all rows.
+
+A request ends with `True` if the requester can poll, and an answer does if the delta is not ready yet. Release 636bb0d
+sends neither flag, and ignores the first.
 """
 
 from __future__ import annotations
@@ -28,35 +32,42 @@ from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.sync.delta_spool import DeltaSpool
 
 VERSION: Final = 1
-"""Each active feature raises it by one in requests, so that a node without the feature neither asks nor answers."""
+"""The protocol version. Each active feature raises it by one in requests, so that a node without the feature can
+neither pull nor answer.
+"""
 TYPE_NAMES: Final = 4
-"""Beside the types of engine/cluster/sync_messages.py and engine/replication/have.py."""
+"""The message type, distinct from those in engine/cluster/sync_messages.py and engine/replication/have.py."""
 PIECE_BYTES: Final = 4 * limits.MIB
 _ANSWER_SECONDS: Final = 5.0
-"""After so long an asker that can wait is told to ask again, well before any transport gives up."""
+"""The time after which a requester that can poll is told to ask again, well before any transport times out."""
 _PAUSE_SECONDS: Final = 0.1
 _READY_SECONDS_MAX: Final = 3600.0
-"""For a peer to make its news ready. Five million rows take a few minutes, after those of other askers."""
+"""The longest wait for a peer to prepare its delta. Five million rows take a few minutes, after the deltas for other
+requesters.
+"""
 _ABANDONED_SECONDS: Final = 2 * SYNC_SECONDS_MAX
-"""News that nobody has asked for in this time are dropped."""
+"""The time after which a delta that nobody has asked for is dropped."""
 _SPOOLS_MAX: Final = 8
 _WHOLE_SECONDS: Final = 600.0
-"""Between two requests for all rows of a peer whose digest differs: it may be the one that has to give way. And
-before names that did not fit are fetched again."""
+"""The least time between two pulls of all rows from a peer whose digest differs, since that peer may be the one to
+correct itself. It is also the pause before a delta that did not fit is fetched again.
+"""
 _SEEN: Final = struct.Struct(f">{WRITER_BYTES}sQ")
 
 
 def is_request(body: bytes) -> bool:
+    """Tell whether a `sync` message is a request for a delta."""
     return body[2:3] == bytes([TYPE_NAMES])
 
 
 def encode_request(seen: Mapping[bytes, int], number: int = 0, offset: int = 0, version: int = VERSION) -> bytes:
+    """Encode a request: for a new delta beyond `seen` if `number` is 0, or else for that delta's piece at `offset`."""
     packed = b"".join(_SEEN.pack(*each) for each in sorted(seen.items()))
     return dagcbor.encode([version, TYPE_NAMES, packed, number, offset, True])
 
 
 def decode_request(body: bytes) -> tuple[Mapping[bytes, int], int, int]:
-    """Raises ValueError."""
+    """Return a request's version vector, delta number and offset. Raises ValueError if it is malformed."""
     _, _, packed, number, offset = fields.array(dagcbor.decode(body), "the request", 5)[:5]
     packed = fields.binary(packed, "the numbers seen", limits.SYNC_BYTES_MAX)
     if len(packed) % _SEEN.size:
@@ -70,7 +81,7 @@ def _can_wait(request: bytes) -> bool:
 
 @dataclass(slots=True)
 class _Offer:
-    """News for one asker, from when it asks until it has the last piece."""
+    """The delta for one requester, kept from its first request until it has the last piece."""
 
     number: int
     spool: DeltaSpool
@@ -79,7 +90,9 @@ class _Offer:
 
 
 class NamespaceSync:
-    """Asks, for the engine, and answers."""
+    """The client and server of the protocol. It pulls deltas when the engine says so, and answers the requests of
+    peers.
+    """
 
     def __init__(
         self,
@@ -97,14 +110,16 @@ class NamespaceSync:
         self._numbers = itertools.count(1)
         self._offers: dict[NodeId, _Offer] = {}
         self._first_pull = asyncio.Lock()
-        """A new node meets all peers at once, and needs the whole table from only one."""
+        """Serialises pulls into an empty table. A new node meets all peers at once, and needs the whole table from only
+        one.
+        """
         self._whole_at: dict[NodeId, float] = {}
         self._pull_count = 0
         self._too_large: dict[NodeId | None, tuple[NamesTooLargeError, float]] = {}
-        """Why the last merge of a peer's names was refused, and when to try again."""
+        """The error and the monotonic time of the next try, for each peer whose last delta did not fit."""
 
     def too_large(self) -> NamesTooLargeError | None:
-        """Return why the names of others were refused lately, unless the capacity has been raised since."""
+        """Return the error of a delta that recently did not fit, unless the capacity has been raised since."""
         self._too_large = {
             peer: (error, retry_at)
             for peer, (error, retry_at) in self._too_large.items()
@@ -115,7 +130,7 @@ class NamespaceSync:
 
     @property
     def is_busy(self) -> bool:
-        """Tell whether names are being pulled."""
+        """Tell whether a pull is in progress."""
         return self._pull_count > 0
 
     @property
@@ -123,6 +138,7 @@ class NamespaceSync:
         return VERSION + len(self._active_features())
 
     def begin(self, effect: PullNames) -> None:
+        """Start the pull that the engine requests. The engine gets a `NamesPulled` event when it ends."""
         self._tasks.spawn("names", self._pull(effect.peer))
 
     async def _pull(self, peer: Peer) -> None:
@@ -135,9 +151,11 @@ class NamespaceSync:
         await self._inbox.put(NamesPulled(peer.id, reason))
 
     async def pull(self, peer: Peer) -> bool:
-        """Merge a peer's news, and all its rows if the digests differ. Raises RalnodeError, OSError and TimeoutError.
+        """Merge a peer's delta, and then all its rows if the digests differ. Raises RalnodeError, OSError and
+        TimeoutError.
 
-        Returns False if the digests could not be compared, since the peer has not seen all that is here.
+        Return False if the comparison must be repeated: the version vectors still differ, or all rows were pulled too
+        recently.
         """
         assert peer.id is not None
         self._pull_count += 1
@@ -192,7 +210,9 @@ class NamespaceSync:
             del body, piece  # not to hold two pieces while the next comes
 
     async def answer(self, peer: NodeId, body: bytes) -> bytes:
-        """Raises PeerError for a malformed request."""
+        """Answer a peer's request with the next piece of its delta. Raises PeerError if the request is malformed, stale
+        or of another version.
+        """
         try:
             seen, number, offset = decode_request(body)
         except ValueError as error:
@@ -209,7 +229,7 @@ class NamespaceSync:
                 raise PeerError("what this request goes on with is not here any more")
             if is_ready := offer.fill_task.done():
                 offer.fill_task.result()
-            if body[1] != self._version:  # checked last: a feature may have been activated while the news were read
+            if body[1] != self._version:  # checked last: a feature may have been activated meanwhile
                 raise PeerError(
                     TURNED_AWAY if body[1] < self._version else "a feature of the pool is not active here yet"
                 )
@@ -234,7 +254,9 @@ class NamespaceSync:
         return self._offers[peer]
 
     def _first_to_drop(self) -> NodeId | None:
-        """Return the earliest asker if too many spools are on the disk. Small news do not count: all peers ask for them at once."""
+        """Return the earliest requester if too many large spools exist. Small deltas do not count, since all peers
+        request them at once.
+        """
         large = [peer for peer, offer in self._offers.items() if len(offer.spool) > PIECE_BYTES]
         return large[0] if len(large) >= _SPOOLS_MAX else None
 
@@ -244,12 +266,14 @@ class NamespaceSync:
         if offer.expiry is not None:
             offer.expiry.cancel()
         if not offer.fill_task.cancel() and not offer.fill_task.cancelled():
-            offer.fill_task.exception()  # the asker has it, or has gone
+            offer.fill_task.exception()  # the requester got the error, or has gone
         offer.spool.close()
 
 
 def _read_answer(body: bytes, offset: int) -> tuple[int, int, bytes | None]:
-    """Return the number and length of the news, and their piece at `offset`: None if they are not ready. Raises PeerError."""
+    """Return a delta's number, its total length, and its piece at `offset` or None if it is not ready. Raises
+    PeerError.
+    """
     try:
         version, kind, number, total, piece, *more = fields.array(dagcbor.decode(body), "the answer", 5)
         if (version, kind) != (VERSION, TYPE_NAMES):
@@ -257,7 +281,7 @@ def _read_answer(body: bytes, offset: int) -> tuple[int, int, bytes | None]:
         if more and more[0] is True and not offset:
             return fields.integer(number, "the number", low=1), 0, None
         left_bytes = fields.integer(total, "the length") - offset
-        if len(fields.binary(piece, "the piece", PIECE_BYTES)) != min(PIECE_BYTES, left_bytes):  # so it ends
+        if len(fields.binary(piece, "the piece", PIECE_BYTES)) != min(PIECE_BYTES, left_bytes):  # ensures progress
             raise ValueError("a piece has a wrong length")
         return fields.integer(number, "the number"), total, piece
     except ValueError as error:

@@ -182,7 +182,7 @@ class Delta:
     entries: Sequence[tuple[str, int, int, str, int, int, int]]
     """The changed options of top-level names, as (name, copies, priority, origin, time, writer's index, number)."""
     held: Sequence[Sequence[tuple[int, int]]] | None
-    """For each writer, the (first, last) ranges of the rows that the sender still has. None if the receiver needs no
+    """The (first, last) ranges of the rows that the sender still has, for each writer. None if the receiver needs no
     such list.
     """
     rows: Callable[..., Iterator[tuple[Row, list[tuple[int, int]]]]]

@@ -1,4 +1,8 @@
-"""What `ralnode add` may replace: the same files again from the same place, and nothing else without being asked."""
+"""Writes the rows for an add whose content is already stored, and decides what the add may replace.
+
+Unless the `AddTarget` allows more, an add may only update files that came from the same place on the same machine.
+`add` does all of this in one change; large_add.py splits the work for very large folders.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +40,9 @@ MARK_END: Final = " "
 
 
 def machine_mark(node: NodeInfo) -> str:
-    """Two machines may have one name: `0123456789ab attic:`."""
+    """Return the prefix of an origin, such as `0123456789ab attic:`. It includes the node's id, since two machines may
+    have one name.
+    """
     return f"{node.id.hex()[:12]}{MARK_END}{node.name}:"
 
 
@@ -46,35 +52,41 @@ def is_same_origin(one: str, other: str) -> bool:
 
 
 def is_other_machine(origin: str, node: NodeInfo) -> bool:
-    """Tell whether an origin names a machine, and not this one."""
+    """Tell whether an origin names a machine other than this node."""
     return bool(re.match(r"[0-9a-f]{12} ", origin)) and not origin.startswith(node.id.hex()[:12])
 
 
 def _nameless(origin: str) -> str:
-    """Without the name in its `machine_mark`: a machine may get another one."""
+    """Return an origin without the machine's name, which may change."""
     return re.sub(r"^([0-9a-f]{12}) .*?:/", r"\1:/", origin)
 
 
 @dataclass(frozen=True, slots=True)
 class NewFile:
-    """`path` below what is added; empty for a single file."""
+    """One file or folder to add. `path` is relative to the add's target, and is empty for a single file."""
 
     path: str
     content: Content
     facts: bytes = b""
     is_known: bool = False
-    """It was not read: its content is that of a version which is there."""
+    """Whether the content was taken from an existing version, without reading the file."""
 
 
 def add(batch: WriteBatch, files: Sequence[NewFile], place: AddTarget) -> AddOutcome:
-    """Give files their paths. Raises RefusedError when something else is there, UsageError for names that cannot be."""
+    """Write the rows for these files at a target. Raises RefusedError if other files are in the way, and UsageError for
+    invalid names.
+    """
     batch.check_name(place.path)
     return _Add(batch, files, place).run()
 
 
 class _Add:
+    """The state of one add while it is matched against the existing rows."""
+
     _UNRELATED_FILES_MIN = 2
-    """If so many files meet a row, and none is equal, they are taken for other files and not for new versions."""
+    """If at least this many added files meet an existing file and none is equal, they count as other files and not as
+    new versions.
+    """
 
     def __init__(self, batch: WriteBatch, files: Sequence[NewFile], place: AddTarget) -> None:
         self._batch, self._table, self._files, self._place = batch, batch.table, files, place
@@ -85,7 +97,7 @@ class _Add:
         if (top := self._table.shown_at(self._path)) is not None:
             self._rows[self._path] = top
         self._before = {name: row for name, row in self._rows.items() if not folders.is_implied(row)}
-        """What was there, less the rows that an added file has been matched with."""
+        """The existing rows by shown path, minus those that an added file has been matched with."""
         self._newcomers = {} if place.replaces or place.mirrors else place.newcomers
         self._counts = Counter[str]()
         self._unchanged: set[Dot] = set()
@@ -137,7 +149,7 @@ class _Add:
         return is_empty and not self._is_single and not ReadTransaction(self._table).origin(self._path)
 
     def _clear_other_kind(self) -> None:
-        """Make way for a folder in the place of a file, or the reverse."""
+        """Remove or move aside a file where a folder is added, or a folder where a file is added."""
         was_single = self._table.kind_at(self._path) not in (None, Kind.FOLDER)
         if not self._before or was_single == self._is_single:
             return
@@ -206,7 +218,8 @@ class _Add:
 
     def _has_facts(self, row: Row, file: NewFile) -> bool:
         """Tell whether a row needs no update. Earlier releases stored no mode: only a private one is worth a new row."""
-        if row.facts == file.facts or folders.is_marked(row):  # it holds tags and CORS rules; its mode is set apart
+        # a marked folder holds tags and CORS rules, and its mode is set separately
+        if row.facts == file.facts or folders.is_marked(row):
             return True
         facts = decode_facts(file.facts)
         is_untouched = file.is_known or self._place.newcomers.get(file.path, NEVER) <= row.born
@@ -249,13 +262,15 @@ class _Add:
 
 
 def _is_free_for(batch: WriteBatch, path: str, file: NewFile) -> bool:
-    """Nothing is there, or the same content."""
+    """Tell whether a path is unused, or already has this file's content."""
     row = batch.table.shown_at(path)
     return not batch.table.has_below(path) if row is None else row.content.root == file.content.root
 
 
 def _check_known(batch: WriteBatch, named: Sequence[tuple[str, NewFile]]) -> None:
-    """Raises RefusedError: somebody has deleted one for good meanwhile, and its blocks are going."""
+    """Raise RefusedError if content that was not read again has been erased meanwhile, since its blocks are being
+    deleted.
+    """
     query = "SELECT 1 FROM rows WHERE root = ? AND root != x'' LIMIT 1"
     for name, file in named:
         if file.is_known and batch.table.db.execute(query, (file.content.root,)).fetchone() is None:
@@ -263,7 +278,8 @@ def _check_known(batch: WriteBatch, named: Sequence[tuple[str, NewFile]]) -> Non
 
 
 def _check(batch: WriteBatch, place: AddTarget, before: dict[str, bytes], named: Sequence[tuple[str, NewFile]]) -> None:
-    if "/" in place.path:  # into a folder: only what is there already as it is, or what is new
+    """Raise RefusedError if the add would replace other files. `before` has the existing roots by path."""
+    if "/" in place.path:  # within a folder, each file must be new or unchanged
         other = next((name for name, file in named if before.get(name, file.content.root) != file.content.root), "")
         if other:
             raise RefusedError(

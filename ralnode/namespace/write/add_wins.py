@@ -1,8 +1,11 @@
-"""Lets an explicit add outlive an earlier removal that its machine had not heard of.
+"""Implements add-wins: an explicit add survives an earlier removal that its node had not yet heard of.
 
-An add does not rewrite the rows of unchanged files. It lists their numbers in a *note*, a hidden row that has ended at birth.
-A node that has such a row live, and then hears that it ended before the note was written, writes it again. Whoever has seen a
-note dates its changes later, so a later removal wins. Earlier releases pass notes on unread.
+An add does not rewrite the rows of unchanged files. It lists their dots in a *note*, a hidden row that has ended at
+birth. If a node has a listed row live, and a merge shows that the row ended before the note was written, the node
+writes the file again. A node that has seen a note dates its own changes later, so a later removal wins.
+
+add_rules.py writes the notes, and sync/merge.py runs `AddWinsResolver`. model/encodings.py lists the three kinds of
+note. Older releases relay notes unread.
 """
 
 from __future__ import annotations
@@ -33,7 +36,7 @@ from ralnode.namespace.write.batch import WriteBatch
 
 _KEPT_MS: Final = 366 * DAY_MS
 _NUMBERS_MAX: Final = 90
-"""In one note: 45 runs fit a row's facts however large their numbers are."""
+"""The most integers in one note. Their 45 runs fit into a row's facts however large the numbers are."""
 
 
 class _Note:
@@ -62,7 +65,9 @@ class _Note:
 
 
 def note_added(batch: WriteBatch, path: str, unchanged: set[Dot]) -> None:
-    """Record that an add to a path has found these rows unchanged, and retire the notes that say no more than that."""
+    """Record that an add to a path found these rows unchanged. Earlier notes that the new one covers are shortened to a
+    day.
+    """
     name = blake2b(path.encode(), digest_size=16).hexdigest()
     where = "r.parent = :parent AND r.name = :name AND r.until > r.ended + :day"
     earlier = list(batch.table.rows(where, parent=ADDED, name=name, day=DAY_MS))
@@ -71,14 +76,16 @@ def note_added(batch: WriteBatch, path: str, unchanged: set[Dot]) -> None:
 
 
 class AddWinsResolver:
-    """Collects what one merge does to rows, and then writes again those that an add still wants."""
+    """Collects the removals in one merge, and then writes again the files that a later add has listed."""
 
     def __init__(self, batch: WriteBatch, sender_seen: Mapping[Writer, int], coming: Iterable[Row]) -> None:
-        """Call before the merge changes anything. `coming`: rows of the sender, among them all its notes."""
+        """Create the resolver before the merge changes anything. `coming` are rows of the delta, and must include all
+        its notes.
+        """
         query = "SELECT coalesce(max(born), 0) FROM rows WHERE entry = (SELECT id FROM entries WHERE name = ?)"
         (here_ms,) = batch.table.db.execute(query, (ADDED,)).fetchone()
         self._added_ms = max(here_ms, max((row.born for row in coming if row.path.startswith(ADDED)), default=0))
-        """Rows that ended later than the last add need not be remembered."""
+        """The time of the latest note. Rows that ended after it need not be remembered."""
         self._batch = batch
         self._sender_seen = sender_seen
         expired = batch.table.db.execute("SELECT writer, gone FROM writers WHERE gone > 0").fetchall()
@@ -88,7 +95,7 @@ class AddWinsResolver:
         self._ended_twice: list[tuple[Dot, int, int]] = []
 
     def take(self, mine: Row | None, theirs: Row) -> None:
-        """Record a row of the sender, with this node's copy of it."""
+        """Record a row of the delta, with this node's copy of it or None."""
         if mine is None:
             if self._is_sender_late and split(theirs.path)[0] == ADDED:
                 self._late_notes.append(theirs)
@@ -104,7 +111,7 @@ class AddWinsResolver:
             self._ended.append((mine, 0))
 
     def finish(self) -> set[Dot]:
-        """Write the rows and notes that the merge calls for, and return the rows that live on."""
+        """Write the rows and notes that the merge calls for. Return the dots of the rows that were written again."""
         revived = self._revive() if self._ended else set()
         if self._ended_twice:
             self._note_later_removals()
@@ -157,6 +164,7 @@ class AddWinsResolver:
 
 
 def _latest(notes: Sequence[_Note], row: Dot) -> int:
+    """Return the time of the latest note that lists a row, or 0."""
     return max((note.row.born for note in notes if note.lists(row)), default=0)
 
 

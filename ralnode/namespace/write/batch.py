@@ -1,4 +1,10 @@
-"""What a node does to its own table: one `WriteBatch` is one change, with one number that the others can ask for."""
+"""`WriteBatch` has the operations by which a node changes its own namespace: put, delete, move, erase, restore and
+settings.
+
+One batch is one atomic change, which peers receive as a whole. `NamespaceStore` creates the batch and passes it to the
+caller's function. The batch applies the rules for names, quotas, conflict copies and retention, and writes rows through
+`RowWriter`.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +47,7 @@ from ralnode.namespace.write.row_writer import RowWriter
 
 @dataclass(frozen=True, slots=True)
 class WriteRules:
-    """What a node's configuration, and the releases in its pool, mean for its changes."""
+    """The node's default copy count, and a test of whether all releases in the pool support settings on any path."""
 
     default_copies: int = 2
     has_path_policy: Callable[[], bool] = lambda: True
@@ -51,7 +57,9 @@ DEFAULT_RULES = WriteRules()
 
 
 class WriteBatch:
-    """Within a transaction that the caller has begun; `rows.finish` gives the change its number."""
+    """One change, within a transaction that the caller has begun. The caller ends it with `rows.finish`, which assigns
+    its dot.
+    """
 
     def __init__(self, table: Table, me: Writer, now_ms: int, rules: WriteRules = DEFAULT_RULES) -> None:
         self.table = table
@@ -61,17 +69,17 @@ class WriteBatch:
         self.touched = self.rows.touched
         self._ended_roots: set[Root] = set()
         self._claimed: set[str] = set()
-        """Top-level names that have their default options."""
+        """The top-level names that are known to have their default options."""
         self._is_restoring = False
         self._are_names_free = False
         self._is_keeping_depth = False
-        """A move is under way that takes no path deeper, so the depth limit does not apply."""
+        """Whether a move is in progress that makes no path deeper, so that the depth limit does not apply."""
         self.has_added = False
-        """Whether a user's write has made rows, which the limits of namespace/model/quota.py apply to."""
+        """Whether a user's write has created rows. The limits in model/quota.py apply only then."""
         self._emptied: set[str] = set()
-        """Paths that were there when this change began, and may be gone now."""
+        """The paths that existed when this change began, and that it may have removed."""
         self._folders: set[str] = set()
-        """Found to be folders, or free, in this change."""
+        """The paths that this change has found to be folders or unused."""
 
     @property
     def clock(self) -> int:
@@ -90,12 +98,17 @@ class WriteBatch:
         is_separate: bool = False,
         is_new: bool = False,
     ) -> Dot:
-        """A new version of a file, or a new one. It replaces what is shown at this path and nothing else. `keeps`: what was there gets
-        its full time, however often the file is replaced today. `is_separate`: it has nothing to do with the other files of this change.
-        `is_new`: it gets a row even if the same is there.
+        """Write a new version at a path, replacing only what is shown there. Return the dot of the row that is now
+        shown.
 
-        Returns the row that is shown there now. Raises, before it changes anything, BadNameError, QuotaError
-        and OccupiedError: a folder is there, or a file where a folder is needed."""
+        - `keeps`: the replaced version gets its full time in the trash, however often the file is replaced today.
+        - `is_separate`: the file is unrelated to the other files of this change, so it must not look like a move of one
+          of them.
+        - `is_new`: a row is written even if an equal one is there.
+
+        Raises BadNameError, QuotaError and OccupiedError before it changes anything. OccupiedError means that a folder
+        is at the path, or a file is where a folder is needed.
+        """
         if (written := self.put_if_unused(path, content, facts, is_separate=is_separate)) is not None:
             return written
         before, count = self.table.shown_at(path), self.table.live_count(path)
@@ -156,7 +169,9 @@ class WriteBatch:
             self.put(path, Content(Kind.FOLDER), facts, keeps=True)
 
     def put_new(self, path: str, content: Content, facts: bytes = b"") -> None:
-        """Where nothing is, and no folder above is a file: the caller knows that. Raises QuotaError."""
+        """Write a row without checking what is there. The caller must know that the path is unused and no ancestor is a
+        file. Raises QuotaError.
+        """
         self._admit(path, content, facts)
         self.rows.insert_live(path, content, facts)
 
@@ -202,7 +217,9 @@ class WriteBatch:
 
     @contextmanager
     def restoring(self) -> Iterator[None]:
-        """Put back files that the pool already has: they keep their options, and no quota refuses them."""
+        """Within this context, writes put back files that the pool already has. They keep their options, and no quota
+        refuses them.
+        """
         self._is_restoring = True
         try:
             yield
@@ -210,7 +227,9 @@ class WriteBatch:
             self._is_restoring = False
 
     def check_free(self, path: str, kind: Kind, before: Row | None) -> bool:
-        """Raise OccupiedError as `put` does. Returns whether a vacant folder has to give way."""
+        """Raise OccupiedError as `put` does. `before` is the row shown at the path. Return whether a vacant folder must
+        be removed first.
+        """
         is_folder = before.content.kind is Kind.FOLDER if before is not None else self.table.has_below(path)
         is_in_the_way = kind is not Kind.FOLDER and is_folder
         if is_in_the_way and not folders.is_vacant(self.table, path, before):
@@ -232,19 +251,21 @@ class WriteBatch:
                 self._folders.add(folder)
 
     def check_name(self, path: str) -> None:
-        """Raises BadNameError."""
+        """Raise BadNameError unless the path is valid."""
         try:
             check_path(path)
         except ValueError as error:
             raise BadNameError(f"{path[:200]!r} cannot be a name: {error}. Nothing was changed") from None
 
     def delete(self, path: str) -> None:
-        """A file, or a folder with all that is in it; into the trash. Raises NotFoundError."""
+        """Move a file, or a folder with everything in it, to the trash, and release its holds. Raises NotFoundError."""
         self.unlink(path)
         self.release(retention.held_within(self.table, path))
 
     def unlink(self, path: str) -> None:
-        """End the rows at and below a path whose files live on, so holds stay. Raises NotFoundError."""
+        """End the rows at and below a path but keep their holds, as for files that live on elsewhere. Raises
+        NotFoundError.
+        """
         found = self.table.shown_at(path)
         if found is None and not self.table.has_below(path):
             raise NotFoundError(f"there is no file or folder {path!r}. Nothing was changed")
@@ -262,12 +283,14 @@ class WriteBatch:
         self._keep_folder(split(path)[0])
 
     def _keep_folder(self, path: str) -> None:
-        """Give a row to a folder that something has left. Even if it is not empty: another node may be removing the rest."""
+        """Give an implied row to a folder that something has left. A nonempty folder gets one too, since another node
+        may be removing the rest.
+        """
         if path and not path.startswith(HIDDEN) and self.table.kind_at(path) is None:
             self.rows.insert_live(path, Content(Kind.FOLDER), folders.IMPLIED)
 
     def _flag_conflict_copies(self, paths: Iterable[str]) -> None:
-        """What stood beside one of these must not take the name that is free now."""
+        """Flag the conflict copies of these paths, so that they do not take a name that has become free."""
         for path in paths:
             parent, name = split(path)
             found = self.table.db.execute(
@@ -281,8 +304,11 @@ class WriteBatch:
             self.rows.changed.update(found)
 
     def move(self, old: str, new: str, *, may_shorten: bool = True) -> None:
-        """Nobody is asked: the end of the old names and the new ones are one change. Takes the options along. What somebody else
-        changes meanwhile stays under the old name. `may_shorten`: see `carry_settings`. Raises NotFoundError, RefusedError."""
+        """Move a file or folder with its settings, by ending the old rows and writing new ones in one change.
+
+        No peer is consulted, so a concurrent write elsewhere stays under the old name. For `may_shorten`, see
+        `carry_settings`. Raises NotFoundError and RefusedError.
+        """
         self._is_keeping_depth = new.count("/") <= old.count("/")
         try:
             with self.without_name_charge():  # they are charged together, before anything changes
@@ -301,7 +327,7 @@ class WriteBatch:
             top_bytes = name_bytes(new, top.facts) if top else 0
             self._charge(new, Content(Kind.FOLDER), top_bytes + bulk_move.listed_name_bytes(self.table, old, new))
         self.take_options_along(old, new, may_shorten=may_shorten)
-        self.unlink(old)  # what it holds stays held: the file is not deleted
+        self.unlink(old)  # holds stay, since the file is not deleted
         is_plain = has_below and bulk_move.is_plain(self.table, self.policies, old, new)
         if top is not None:
             self.put(new, top.content, top.facts, keeps=True)
@@ -321,9 +347,10 @@ class WriteBatch:
                 self._write_settings(path, dict.fromkeys(sorted(settings.keys() - {"keep_seconds"})))
 
     def carry_settings(self, target: str, settings: PolicyChange, *, may_shorten: bool = True) -> None:
-        """Give a moved path its settings, except a `keep` that would cut short the trash that is already there.
+        """Give a moved path its settings, except a `keep` that would cut short the trash that is already at the target.
 
-        Without `may_shorten`, as for keys of programs, neither one that is shorter than what a user has set for the target.
+        Without `may_shorten`, as for a program's access key, a `keep` that is shorter than one a user has set for the
+        target is left out too.
         """
         keep_seconds, there, reason = settings.get("keep_seconds"), self.policies.at(target), ""
         if keep_seconds is not None and retention.would_shorten(self.table, target, keep_seconds):
@@ -338,12 +365,16 @@ class WriteBatch:
         self._write_settings(target, settings)
 
     def seen_below(self, folder: str) -> list[tuple[str, Row]]:
-        """Everything in a folder, under the names that people see."""
+        """List the rows below a folder, at any depth, with their shown paths."""
         return list(ReadTransaction(self.table).everything(folder))
 
     def erase(self, path: str) -> list[Root]:
-        """For good, with all versions and what is in the trash: the blocks are free at once, the rows stay as long as any other so that
-        everybody hears of it. What others have written beside it stays. Raises NotFoundError."""
+        """Delete a path for good, with all its versions and its trash, and return the affected roots. Raises
+        NotFoundError.
+
+        The blocks can be freed at once. The blank rows stay as long as other ended rows, so that every node hears of
+        the erase. Conflict copies of the path stay.
+        """
         parent, name = split(path)
         found = self.table.shown_at(path)
         twins = twins_of(self.table, found) if found else []
@@ -361,12 +392,14 @@ class WriteBatch:
         return [root for (root,) in self.table.db.execute("SELECT root FROM chosen WHERE root != x''")]
 
     def empty_trash(self, folder: str = "") -> int:
-        """Erase all that has ended at or below a path, held or not. Returns how many versions of files."""
+        """Erase all ended rows at and below a path, held or not. Return the number of versions erased."""
         where, values = within(folder)
         return self._blank(f"{retention.ENDED} AND {where}", values)
 
     def evict(self, rows: Sequence[Row], room_for: str = "") -> None:
-        """Blank rows that namespace/model/retention.py lets go. Their blocks become cache: an undelete may be under way elsewhere."""
+        """Blank the rows that model/retention.py has chosen to make room. Their blocks become cache, since an undelete
+        may be in progress elsewhere.
+        """
         self.rows.update(rows, encodings.EVICT)
         sizes = {row.content.root: row.content.size_bytes for row in rows}
         self.touched.add_roots(sizes)
@@ -377,14 +410,14 @@ class WriteBatch:
             )
 
     def release(self, rows: Sequence[Row]) -> None:
-        """End the hold on these versions, for good."""
+        """Release the holds on these versions. A released hold never returns."""
         current = (self.table.by_id(row.id) for row in rows if row.is_held)
         self.rows.update([row for row in current if row and row.is_held], RELEASE_HOLD)
 
     def _blank(self, where: str, values: Mapping[str, str]) -> int:
         """Erase the ended rows that meet a condition, release their holds, and return how many there were.
 
-        A row that is blank and not held must not meet it.
+        The condition must not match a row that is blank and not held, or that row would be counted twice.
         """
         count = 0
         # Assigning `until` rewrites its index even if it stays the same, which is a third of the time.
@@ -395,10 +428,10 @@ class WriteBatch:
         return count
 
     def bring_back(self, rows: Sequence[tuple[str, Row]]) -> None:
-        """Old versions become the newest."""
+        """Write old versions again as the current ones, each at the path given with it."""
         for path, row in rows:
             if row.content.kind is Kind.DAG and self.table.has_below(path):
-                self.delete(path)  # it has become rows since
+                self.delete(path)  # the imported folder has been expanded into rows since
             facts = keep_private(row.facts, row.content.kind, self.table.shown_at(path))
             with self.restoring():
                 self.put(path, row.content, facts, keeps=True)
@@ -406,7 +439,7 @@ class WriteBatch:
     # --- options ----------------------------------------------------------------------------------------------------
 
     def claim(self, name: str, copies: int = 0, priority: int = 0) -> None:
-        """Give a top-level name its default options if it is new: these, or this node's."""
+        """Give a new top-level name its default options. A `copies` of 0 means this node's default."""
         is_exempt = self._is_restoring or (name.startswith(HIDDEN) and not copies)
         if not (name in self._claimed or name in self._emptied or is_exempt or self.table.exists(name)):
             self.set_options(name, copies or self._rules.default_copies, priority, "")
@@ -424,7 +457,7 @@ class WriteBatch:
         if not change:
             return
         top = self.table.shown_at(path)
-        path = top.path if top else path  # files that stand beside each other share their settings
+        path = top.path if top else path  # conflict copies share the settings of their path
         before = self.policies.for_write(path, self._rules.default_copies)
         if self._rules.has_path_policy() or before.set_at:
             self._write_settings(path, change)
@@ -480,9 +513,9 @@ class WriteBatch:
             self.rows.touch_where("r.entry = :entry", {"entry": entry})
 
     def take_options_along(self, old: str, new: str, *, may_shorten: bool = True) -> None:
-        """Give a new top-level name the copies and priority of the path that its files come from.
+        """Give a new top-level name the default copies and priority of the path that its files come from.
 
-        What is shown beside another file has that file's settings, and takes those along too.
+        A conflict copy has the settings of its original path, and takes those along too.
         """
         if (top := self.table.shown_at(old)) is not None and top.path != old:
             old = top.path
@@ -518,7 +551,9 @@ class WriteBatch:
         self.end(rows, until_offset_ms(is_held=is_other, is_rewritten=is_rewrite))
 
     def end(self, rows: Sequence[Row], extra_ms: int = 0) -> None:
-        """End live rows. Each stays for a day at least, since its end needs time to get round."""
+        """End live rows, adding `extra_ms` from `until_offset_ms` to their `until`. Each stays at least a day, so that
+        its end can reach all nodes.
+        """
         ended = []
         for row in rows:
             until = self.kept_until(row.path) + extra_ms
@@ -532,7 +567,9 @@ class WriteBatch:
         self.rows.changed.update(map(self.rows.key, rows))
 
     def _end_below(self, folder: str, *, erases: bool = False) -> int:
-        """End the live rows below a folder as `end` does, and return how many. `erases`: only files, and blank them."""
+        """End the live rows below a folder as `end` does, and return how many. With `erases`, end only rows with
+        content, and blank them.
+        """
         count, live = 0, f"{SUBTREE} AND +r.ended = {NEVER}" + (" AND +r.root != x''" if erases else "")
         with_keep = (path for path, settings in self.policies.within(folder).items() if "keep_seconds" in settings)
         for path in sorted({*with_keep, folder}, key=len, reverse=True):  # the nearest setting counts
@@ -556,8 +593,11 @@ class WriteBatch:
         return max(DAY_MS, self.policies.at(path).keep_seconds * 1000) if self.policies.along(path) else KEEP_MS
 
     def keep_in_trash(self, rows: Sequence[Row], latest_ms: int) -> None:
-        """What others have removed long ago, and was still here: from today on it can be brought back for 30 days. `latest_ms`: no change is
-        known that is later."""
+        """Write ended copies of rows, so that they can be restored for at least 30 days from `latest_ms`, the latest
+        known change.
+
+        This protects files that other nodes removed long ago, and files that were removed under a wrong clock.
+        """
         for row in rows:
             ended = max(latest_ms, row.born + 1)  # content that ends when it begins would count as moved
             times = row.born, ended, max(latest_ms, self.rows.expired) + max(KEEP_MS, self._kept_ms(row.path)), 0

@@ -1,4 +1,8 @@
-"""Lists the rows that a move takes along in the temporary table `moving`, and decides whether they can move in bulk."""
+"""Supports `WriteBatch.move` for folders, which may hold millions of rows.
+
+It lists the rows to move in the temporary table `moving`, and decides whether one SQL statement can move them all
+(`RowWriter.insert_moved`) or each needs its own `put`.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +21,7 @@ _PAGE: Final = 500
 
 
 def list_below(table: Table, folder: str) -> bool:
-    """List what is shown below a folder, and tell whether there is any."""
+    """Fill `moving` with the rows that are shown below a folder, and tell whether there are any."""
     table.db.execute("DELETE FROM moving")
     query = (
         "INSERT INTO moving SELECT NULL, r.writer, r.number, r.shown FROM rows r INDEXED BY by_shown "
@@ -42,7 +46,9 @@ def listed_name_bytes(table: Table, old: str, new: str) -> int:
 
 
 def is_plain(table: Table, policies: Policies, old: str, new: str) -> bool:
-    """Tell whether no listed row needs a decision of its own: it replaces nothing, meets no setting, and its name is good."""
+    """Tell whether the listed rows can move in bulk: none replaces anything, meets a setting or a new quota, or gets an
+    invalid path.
+    """
     if not table.is_unused(new):
         return False
     if any(is_within(normalize("NFC", path), normalize("NFC", new)) for path in policies.within("")):

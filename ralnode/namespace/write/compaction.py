@@ -1,4 +1,6 @@
-"""Shrinks `names.db` after many rows have gone. SQLite reuses free pages, but never returns them by itself."""
+"""Shrinks `names.db` after many rows have gone. SQLite reuses free pages, but never returns them by itself.
+`NamespaceStore.compact` calls this module.
+"""
 
 from __future__ import annotations
 

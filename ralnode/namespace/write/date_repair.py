@@ -1,7 +1,8 @@
-"""Repairs what this machine wrote while its clock was wrong, once the time is confirmed.
+"""Repairs the rows that this machine wrote while its clock was wrong. `NamespaceStore` calls it once the time is
+confirmed.
 
-Rows from the future get earlier dates, since no peer would take them. This is the only change that is ever made to a
-stored date. Rows from the past keep their dates; what was deleted then gets its time in the trash again.
+Rows from the future get earlier dates, since no peer would accept them. No other local change rewrites the time of a
+birth or an end. Rows from the past keep their dates, but the files that were deleted then get a new stay in the trash.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from ralnode.namespace.write.batch import WriteBatch
 _ENDED_BY = (
     "EXISTS (SELECT 1 FROM changes c WHERE c.row_writer = r.writer AND c.row_number = r.number AND c.writer IN ({}))"
 )
+"""Selects the `rows r` that one of the writers in the placeholder has changed."""
 
 
 def future_rows(table: Table, limit_ms: int, nodes: Set[NodeId]) -> tuple[str, int]:
@@ -58,9 +60,10 @@ def redate(batch: WriteBatch, now_ms: int, limit_ms: int, nodes: Set[NodeId]) ->
 
 
 def _exempt_from_thinning(batch: WriteBatch, where: str) -> None:
-    """Remove the mark of a rewritten version from these rows, or versions of many days would be thinned out as those of one.
+    """Clear the rewritten flag of these rows. Otherwise versions of many days would be thinned out like those of one
+    day (rule 3 in model/retention.py).
 
-    A row whose successor leaves the trash before it keeps the mark, without which it would then seem deleted.
+    A row whose successor leaves the trash before it keeps the flag, without which it would then seem deleted.
     """
     successor = "SELECT 1 FROM rows s WHERE s.parent = r.parent AND s.name = r.name AND s.born = r.ended"
     marked = f"{where} AND {REWRITTEN} AND EXISTS ({successor} AND {SUCCESSOR_LASTS})"

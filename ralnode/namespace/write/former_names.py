@@ -1,8 +1,9 @@
-"""Drops former names before their time, once the owner has deleted their files for good.
+"""Drops former names early, after the owner has erased their files, to free the space that they take in the table and
+in quotas.
 
 A former name is a row that has ended and has no content. It normally stays as long as the trash, so that a machine
-which was away learns that the file was erased. If the row has gone by then, that machine puts its own copy of the file
-into the trash instead. Peers drop the rows as they do after an expiry, so this needs no feature.
+which was offline learns that the file was erased. If the row has gone by then, that machine puts its own copy of the
+file into the trash instead. Peers drop the rows as they do after an expiry, so this works with all releases.
 """
 
 from __future__ import annotations

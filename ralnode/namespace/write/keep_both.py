@@ -1,4 +1,6 @@
-"""Two different files want one name: one of them gets another, and neither becomes an old version."""
+"""Finds another name when two different files need the same path, so that neither becomes an old version of the other.
+Adds use it (add_rules.py).
+"""
 
 from __future__ import annotations
 
@@ -37,7 +39,7 @@ def free_path(table: Table, path: str, content: Content, facts: bytes) -> str:
 
 
 def has_content(row: Row | None, content: Content, facts: bytes) -> bool:
-    """Tell whether a row has these bytes, or this link target. Dates and permissions do not count."""
+    """Tell whether a row has this content, or this symbolic link's target. Dates and permissions do not count."""
     if row is None or (row.content.kind, row.content.root) != (content.kind, content.root):
         return False
     return content.kind is not Kind.LINK or decode_facts(row.facts).target == decode_facts(facts).target

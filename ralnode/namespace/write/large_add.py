@@ -1,7 +1,9 @@
-"""An add that is too large for one change: it is checked as a whole, written part by part, and settled in the end.
+"""`LargeAdd` writes an add that is too large for one change: it checks all parts, writes them in turn, and finally
+handles the files that the source lacks.
 
-Each part decides as `adding.add` does, but looks only at the rows of its own files. Nothing is removed before all parts are
-written, so an add that stops half-way has lost nothing, and the same add again completes it. One change may write several parts.
+Each part follows the rules of `add_rules.add`, but reads only the rows of its own files. Missing files are removed only
+after all parts are written, so an interrupted add loses nothing, and repeating it completes it. One change may write
+several parts.
 """
 
 from __future__ import annotations
@@ -30,11 +32,15 @@ _PAGE_ENTRIES: Final = 2000
 
 
 class LargeAdd:
-    """One folder. Call `needs_check`, `check` for each part if that says so, `write` for each part, and `settle` until it is done."""
+    """The state of one large add of a folder, across several changes.
+
+    Call `needs_check`, and if it returns True, `check` for each part. Then call `write` for each part, `end_parts`, and
+    `settle` until it returns True.
+    """
 
     def __init__(self, place: AddTarget, *, has_files: bool) -> None:
         self.part_count = 0
-        """Of those written."""
+        """The number of parts written so far."""
         self._place, self._asked_path, self._has_files = place, place.path, has_files
         self._was_there = self._is_other = False
         self._unchecked_count = 0
@@ -42,12 +48,14 @@ class LargeAdd:
         self._moved_aside: dict[str, str] = {}
         self._stored_as: dict[str, str] = {}
         self._wanted = array("q")
-        """Hashes of the paths that are added. One that collides only stays."""
+        """The hashes of the added paths. A collision merely keeps a file that could have been removed."""
         self._kept: set[str] = set()
-        """What was moved aside, and is not missing."""
+        """The new paths of files that were moved aside, which must not count as missing."""
         self._spared_folders: set[str] = set()
         self._to_visit: list[tuple[str, str | None]] = []
-        """Folders, each with the last name seen in it; None once all in it is settled."""
+        """The folders that `settle` must still visit, each with the last name handled, or None once only the folder
+        itself remains.
+        """
 
     @property
     def outcome(self) -> AddOutcome:
@@ -56,7 +64,9 @@ class LargeAdd:
         return AddOutcome(self._place.path, new, changed, same, missing, removed, self._moved_aside, self._stored_as)
 
     def needs_check(self, names: ReadTransaction) -> bool:
-        """Tell whether a part may be refused for what is there. Raises RefusedError."""
+        """Tell whether existing files could cause a part to be refused. Raises RefusedError if an empty source would be
+        mirrored.
+        """
         place = self._place
         if not _has_rows(names.table, place.path):
             return False
@@ -80,7 +90,9 @@ class LargeAdd:
             part.check_kinds()
 
     def write(self, batch: WriteBatch, files: Sequence[NewFile], newcomers: dict[str, int]) -> AddOutcome:
-        """Give the files of the next part their paths, and return what came of these. Raises as `adding.add`."""
+        """Write the rows of the next part, and return that part's outcome. Raises the same errors as
+        `add_rules.add`.
+        """
         is_first, names = not self.part_count, ReadTransaction(batch.table)
         if is_first:
             self._begin(batch)
@@ -99,7 +111,7 @@ class LargeAdd:
         return outcome
 
     def settle(self, batch: WriteBatch) -> bool:
-        """Count or delete some of what the source does not have. Return whether that was all."""
+        """Count or delete the next batch of existing files that the source lacks. Return whether all are done."""
         place, left_count = self._place, _PAGE_ENTRIES
         while self._to_visit and left_count > 0:
             left_count -= 1 + self._visit(batch, *self._to_visit.pop())
@@ -108,7 +120,7 @@ class LargeAdd:
         return not self._to_visit
 
     def end_parts(self) -> None:
-        """Prepare for `settle`. Blocking."""
+        """Sort the hashes of the added paths for `settle`. This blocks the calling thread."""
         np.frombuffer(self._wanted, np.int64).sort()
         self._to_visit = [(self._place.path, "")] if self._was_there else []
 
@@ -170,7 +182,7 @@ class LargeAdd:
 
 
 class _Part(_Add):
-    """Some files of a folder, with the rows at their paths and above them."""
+    """One part of a large add: some files of the folder, with the existing rows at and above their paths."""
 
     _UNRELATED_FILES_MIN = 1  # the others may be in other parts; in doubt both are kept
 
@@ -189,13 +201,17 @@ class _Part(_Add):
         self._unchanged, self._moved_aside, self._stored_as = set(), {}, {}
 
     def check(self, *, has_others: bool) -> None:
-        """Raise RefusedError unless all that is there is the same. `has_others`: more is there than is added."""
+        """Raise RefusedError if the part would replace other files. `has_others` says that the target has more files
+        than the add.
+        """
         before = {name: self._before[name].content.root for name, _ in self._named if name in self._before}
         is_refused = has_others and "/" not in self._path
         _check(self._batch, self._place, {} if is_refused else before, self._named)
 
     def check_kinds(self) -> None:
-        """Raise OccupiedError where a file has become a folder, or the reverse. The top one gives way by itself."""
+        """Raise OccupiedError where a file has become a folder, or the reverse. The target itself is exempt, since
+        `write` clears it.
+        """
         if self._table.kind_at(self._path) in (None, Kind.FOLDER):
             for name, file in self._named:
                 if name not in self._rows or self._rows[name].content.kind is not file.content.kind:

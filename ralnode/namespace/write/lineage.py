@@ -1,4 +1,8 @@
-"""Finds the other rows that hold the same file, which a removal has to take along. Changes no row."""
+"""Finds the other rows that hold the same file, which `WriteBatch` must remove together with it.
+
+These are concurrent duplicates (*twins*) and, for an erase, also the file's rows from before a move and the imported
+folders that contained it. An erase collects them in the temporary table `chosen`. No row is changed here.
+"""
 
 from __future__ import annotations
 
@@ -14,11 +18,14 @@ from ralnode.namespace.model.rows import (
 from ralnode.namespace.model.table import Table
 
 CHOSEN: Final = "(r.writer, r.number) IN (SELECT writer, number FROM chosen)"
+"""Selects the `rows r` that are listed in `chosen`."""
 _CHOOSE: Final = "INSERT OR IGNORE INTO chosen SELECT r.writer, r.number, r.root, r.born"
 
 
 def twins_of(table: Table, row: Row) -> list[Row]:
-    """Return all live rows of its path with the same content: nodes have written the same."""
+    """Return the live rows that are shown as one file with this row, including itself. Several exist if nodes wrote
+    equal content concurrently.
+    """
     return [
         each
         for each in table.live_at(row.path)
@@ -27,21 +34,25 @@ def twins_of(table: Table, row: Row) -> list[Row]:
 
 
 def choose(table: Table, rows: Sequence[Row], where: str, values: Mapping[str, Any]) -> bool:
-    """Begin the temporary table `chosen` with these rows and those that meet a condition. Tell whether there are any."""
+    """Reset `chosen` to these rows and those that meet a condition. Tell whether there are any."""
     table.db.execute("DELETE FROM chosen")
     _add(table, rows)
     return bool(table.db.execute(f"{_CHOOSE}, 0 FROM rows r WHERE {where}", values).rowcount or rows)
 
 
 def choose_expanded_folders(table: Table, path: str) -> None:
-    """Add the folders above a path that came by their CID, from when they became chosen rows: its content is in them, too."""
+    """Add the imported folders above a path that were expanded into chosen rows, since their DAGs contain the
+    file too.
+    """
     above = map(split, folders_above(path))
     where = f"r.parent = :parent AND r.name = :name AND r.kind = 4 AND r.ended < {NEVER} AND r.ended IN (SELECT born FROM chosen)"
     _add(table, [row for parent, name in above for row in table.rows(where, parent=parent, name=name)])
 
 
 def choose_rows_before_moves(table: Table) -> None:
-    """Add the rows that the chosen had before they were moved: there the old name has ended and the new one begun in one change."""
+    """Add the rows that the chosen files had before each move. In a move, the old row ends when the new one with the
+    same root is born.
+    """
     latest = "FROM chosen WHERE step = :step AND root != x''"
     query = (
         f"{_CHOOSE}, :step + 1 FROM (SELECT DISTINCT root {latest}) t CROSS JOIN rows r ON r.root = t.root "

@@ -1,7 +1,8 @@
-"""Restores a path from the trash, or to its state at a past time, within one transaction.
+"""Restores a path from the trash, or to its state at a past time, within one `WriteBatch`.
 
-A file that came later goes to the trash only on request, and never if it may be all that is left of a file of that time.
-Where a file has taken the name of a folder, or the reverse, it stays, the name is reported, and all else comes back.
+A file that was created later goes to the trash only on request, and never if it may be all that is left of a file of
+that time. Where a file has taken the name of a folder, or the reverse, it stays and its name is reported; everything
+else is restored.
 """
 
 from __future__ import annotations
@@ -20,20 +21,24 @@ from ralnode.namespace.write.batch import WriteBatch
 
 @dataclass(frozen=True, slots=True)
 class Restored:
+    """The result of a restore. `rows` are the restored versions, and `trashed` the later files that went to the
+    trash.
+    """
+
     rows: Sequence[Row]
     later: Sequence[str] = ()
-    """Files that came later, and stay."""
+    """The files that were created later, and stay."""
     trashed: Sequence[str] = ()
     lost: Sequence[str] = ()
-    """Files whose version of that time is known to be gone."""
+    """The files whose version of that time is known to be gone."""
     may_be_incomplete: bool = False
-    """Versions of that time may have expired, which leaves no trace."""
+    """Whether versions of that time may have expired, which leaves no trace."""
     taken: Sequence[str] = ()
-    """Names that did not come back, since a file is where a folder was, or the reverse."""
+    """The names that were not restored, because a file is where a folder was, or the reverse."""
 
 
 def restore_deleted(batch: WriteBatch, path: str) -> Restored:
-    """Bring back what was last deleted at and below a path. A deletion of which nothing can come back is passed over."""
+    """Restore the latest deletion at and below a path. A deletion of which nothing can be restored is skipped."""
     rows, taken = list[Row](), set[str]()
     for deletion in ReadTransaction(batch.table).deletions(path, with_displaced=True):
         rows, names = _without_conflicts(batch.table, deletion)
@@ -54,7 +59,9 @@ def restore_deleted(batch: WriteBatch, path: str) -> Restored:
 
 
 def _without_conflicts(table: Table, deleted: Sequence[Row]) -> tuple[list[Row], set[str]]:
-    """Return the rows that can come back, and the names that keep the others out. Among them, what went later wins."""
+    """Return the rows that can be restored, and the names that block the others. If two rows conflict, the one deleted
+    later wins.
+    """
     files, folders, taken = dict[str, Row](), set[str](), set[str]()
     for row in sorted(deleted, key=lambda row: (row.ended, row.path), reverse=True):
         above = [each for each in folders_above(row.path) if each not in folders]
@@ -71,7 +78,7 @@ def _without_conflicts(table: Table, deleted: Sequence[Row]) -> tuple[list[Row],
 
 
 def _was_expanded(table: Table, row: Row) -> bool:
-    """Tell whether this is a folder that came by its CID, and ended by becoming rows."""
+    """Tell whether a row is an imported folder that ended by being expanded into a row per file."""
     where = f"{BELOW} AND r.born = :time LIMIT 1"
     return row.content.kind is Kind.DAG and bool(list(table.rows(where, path=row.path, time=row.ended)))
 
@@ -79,9 +86,10 @@ def _was_expanded(table: Table, row: Row) -> bool:
 def restore_as_of(
     batch: WriteBatch, path: str, time_ms: int, *, trash_later: bool, skipped: Set[str] = frozenset()
 ) -> Restored:
-    """Make the versions of a time current; change nothing if none can be. Raises OccupiedError and RefusedError.
+    """Make the versions of a past time current, or change nothing if none can be. Raises OccupiedError and
+    RefusedError.
 
-    Whatever is at one of the `skipped` paths stays as it is.
+    With `trash_later`, files that were created later go to the trash. The `skipped` paths stay as they are.
     """
     txn = ReadTransaction(batch.table)
     wanted = {row.path: row for row in txn.at(path, time_ms) if row.path not in skipped}
@@ -127,7 +135,7 @@ def restore_as_of(
 
 
 class _Past:
-    """The history of the files at and below a path, and its gaps at one time."""
+    """The history of the files at and below a path, and which of their versions at one time are gone."""
 
     def __init__(self, batch: WriteBatch, path: str, time_ms: int) -> None:
         self._batch = batch

@@ -1,4 +1,8 @@
-"""`RowWriter`: numbers, inserts, updates and expires the rows of one change. The rules for paths are in batch.py."""
+"""`RowWriter` numbers, inserts, updates and expires the rows of one change. `WriteBatch` and merges write through it.
+
+It keeps the CRDT's books: each new row gets the writer's next dot, and each altered row is recorded in `changes` so
+that deltas include it. It also collects the affected contents for the engine. The rules for paths are in batch.py.
+"""
 
 from __future__ import annotations
 
@@ -16,20 +20,24 @@ from ralnode.namespace.model.rows import NEVER, Content, Dot, Row, Writer, entry
 from ralnode.namespace.model.table import BELOW, Table
 
 RowKey = tuple[int, int]
+"""The primary key of a row: its writer's local id and its number."""
 Times = tuple[int, int, int, int]
+"""A row's columns `born`, `ended`, `until` and `beside`."""
 _FETCHED_AT_ONCE = 1000
 _INSERT = f"INSERT OR FAIL INTO new_rows VALUES({', '.join('?' * 20)})"
-"""Any error rolls the whole transaction back. Without OR FAIL, SQLite journals ten pages a row to undo it singly."""
+"""The statement that inserts a row. Any error rolls back the whole transaction; without OR FAIL, SQLite would journal
+ten pages per row to undo it alone.
+"""
 
 
 @dataclass(slots=True)
 class ChangeSummary:
-    """What a transaction has changed, for those who keep the blocks."""
+    """The contents and top-level names that a transaction has affected, from which the engine's event is built."""
 
     roots: dict[Root, None] = field(default_factory=dict)
-    """In the order of their rows, in which they are read again faster than in that of a set."""
+    """The affected contents, as an ordered set. They are read back faster in the order of their rows."""
     erased: set[Root] = field(default_factory=set)
-    """Deleted for good."""
+    """The contents of rows that were deleted for good."""
     entries: set[int] = field(default_factory=set)
     notes: list[str] = field(default_factory=list)
     """Lines for the event log."""
@@ -45,27 +53,30 @@ class ChangeSummary:
 
 
 class RowWriter:
-    """Works within a transaction that the caller has begun; `finish` gives the change its number."""
+    """The row operations of one change, within a transaction that the caller has begun and ends with `finish`."""
 
     def __init__(self, table: Table, me: Writer, now_ms: int) -> None:
         self.table = table
         self.touched = ChangeSummary()
         self.drain: Callable[[ChangeSummary], None] = lambda _touched: None
-        """Called between the parts of a large change. It may move `touched.roots` elsewhere."""
+        """A hook that is called between the parts of a large change. It may move `touched.roots` out of memory."""
         clock, self.expired = table.values("clock", "expired")
         self.clock: int = max(clock + 1, now_ms)
         self._writer, self._me = me, table.number_of(me)
         (self._before,) = table.db.execute("SELECT seen FROM writers WHERE id = ?", (self._me,)).fetchone()
         self._number = self._before
         self.changed: set[RowKey] = set()
-        """Rows that have ended, or were marked."""
+        """The keys of the existing rows that this change has ended or altered."""
         self._has_changed_many = False
-        """There are more of them in the temporary table `changed`."""
+        """Whether the temporary table `changed` lists more such rows."""
         self.changed_entries: set[int] = set()
-        """Entries whose options are new."""
+        """The ids of the top-level names whose options this change has set."""
         self._entries: dict[str, int] = {}
 
     def finish(self) -> None:
+        """Record the altered rows and options under this change's dot, and advance the version vector. An empty change
+        takes no dot.
+        """
         last = max(self._number, self._before + 1)
         if not (self.changed or self._has_changed_many or self.changed_entries or self._number > self._before):
             return
@@ -89,15 +100,18 @@ class RowWriter:
         return self._me, self._number
 
     def insert_live(self, path: str, content: Content, facts: bytes) -> Dot:
+        """Insert a live row with a new dot, shown under its own name, and return that dot."""
         self.insert(self.next_key(), path, content, facts, (self.clock, NEVER, NEVER, 0), split(path)[1])
         return Dot(self._writer, self._number)
 
     def insert_copy(self, key: RowKey, row: Row) -> None:
-        """Insert a row that was written elsewhere or before. The caller resolves clashes at its path."""
+        """Insert a row that was written elsewhere or earlier, under this key. The caller resolves conflicts at its
+        path.
+        """
         self.insert_copies([(key, row)])
 
     def insert_copies(self, rows: Sequence[tuple[RowKey, Row]]) -> None:
-        """Do `insert_copy` for each."""
+        """Insert several rows as `insert_copy` does."""
         records = []
         for key, row in rows:
             times = (row.born, row.ended, row.until, int(row.is_conflict_copy))
@@ -171,17 +185,17 @@ class RowWriter:
         self.changed.update(keys)
 
     def shorten(self, rows: Iterable[Row], kept_ms: int) -> None:
-        """Keep these rows for at most so long after their end. Holds stay."""
+        """Limit the stay of these rows in the trash to `kept_ms` after their end. Holds stay."""
         longer = [row for row in rows if row.is_kept_longer_than(kept_ms)]
         self.update(longer, f"until = ended + {kept_ms} + {HOLD_OFFSET}")
 
     def drop(self, rows: Sequence[RowKey]) -> None:
-        """Without a trace."""
+        """Delete rows and their records in `changes`, leaving no tombstone."""
         self.table.db.executemany("DELETE FROM changes WHERE row_writer = ? AND row_number = ?", rows)
         self.table.db.executemany("DELETE FROM rows WHERE writer = ? AND number = ?", rows)
 
     def touch(self, path: str, root: Root) -> int:
-        """Returns the entry's number."""
+        """Note a path's top-level name and a content as affected. Return the id of that name in `entries`."""
         name = entry_of(path)
         if name not in self._entries:
             self._entries[name] = self.table.entry(name)
@@ -195,13 +209,17 @@ class RowWriter:
         return self.table.number_of(row.id.writer), row.id.number
 
     def expire(self, until: int) -> None:
-        """Move the date of the trash forward, and delete the rows that were kept until then. All nodes adopt that date."""
+        """Advance the trash date to `until`, and delete the rows that expire by then. All nodes adopt that date when
+        they merge.
+        """
         self.expired = max(until, self.expired)
         self.table.set_value("expired", self.expired)
         self._delete_due(f"r.until < {NEVER} AND r.until <= :expired", {"expired": self.expired})
 
     def expire_aged(self, ages: Ages) -> None:
-        """Delete the rows that have had their time in the trash, not counting gaps. The date of the trash stays."""
+        """Delete the rows that have had their time in the trash, not counting clock gaps. The trash date does
+        not move.
+        """
         skipped = " + ".join(f"max(0, min({gap.size_ms}, {gap.end_ms} - r.ended))" for gap in ages.gaps) or "0"
         due = f"r.until < {NEVER} AND r.until <= :now AND r.until + {skipped} <= :now"
         for kind in (f"r.parent NOT GLOB '{MARKS}*'", f"r.parent GLOB '{MARKS}*' AND NOT {MARKS_A_ROW}"):
@@ -226,7 +244,7 @@ class RowWriter:
         )
 
     def _forget_folders(self, due: str, values: Mapping[str, int]) -> None:
-        """Of whose CIDs this node has made the blocks: they cannot be made again without what expires now."""
+        """Forget the folder DAGs (service/folder_dags.py) that cannot be rebuilt without the expiring rows."""
         below = BELOW.replace(":path", "f.path")
         was_there = f"{due} AND r.born <= f.time AND r.ended > f.time AND (f.path = '' OR {below})"
         db = self.table.db

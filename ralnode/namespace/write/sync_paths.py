@@ -1,4 +1,9 @@
-"""Finds out whether a change has touched a path with `sync`. Changes nothing."""
+"""Finds out whether a change has touched a path with the `sync` setting, under which a write returns only once it has
+all its replicas.
+
+files/tree/access.py calls this module within the change's batch. It only reads, and is unrelated to the exchange of
+deltas in sync/.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +21,7 @@ _BORN_OR_ENDED: Final = (
 
 
 def synced_path(batch: WriteBatch) -> str | None:
-    """Return one path with `sync` at which this change has written or ended a row."""
+    """Return one path with the `sync` setting at which this change has written or ended a row, or None."""
     db, policies = batch.table.db, Policies(batch.table)
     for entry in batch.touched.entries:
         found = db.execute("SELECT name FROM entries WHERE id = ?", (entry,)).fetchone()

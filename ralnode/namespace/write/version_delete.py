@@ -1,4 +1,10 @@
-"""What a key for programs may do to history: add deletions, and hide steps from gateways. No row is kept a moment less."""
+"""The changes that S3 versioning makes to a file's history: adding a deletion (a delete marker), and deleting single
+versions.
+
+A program's access key must not destroy history. A deleted version is therefore only hidden from gateways
+(model/hide_markers.py), and its row is kept as long as before. query/timeline.py defines the steps that these functions
+choose from.
+"""
 
 from __future__ import annotations
 
@@ -33,12 +39,13 @@ a client empty a full folder version by version. The limit stops one that delete
 def add_deletion(batch: WriteBatch, path: str) -> Step | None:
     """Delete the file at a path if there is one, and return the new deletion. Raises BadNameError.
 
-    None: no file is there, and too many such deletions or names are kept. They end no row, so no other node misses one.
+    Return None if no file is there and too many such deletions or names are kept. Such a deletion ends no row, so no
+    other node misses it.
     """
     batch.check_name(path)
     if (row := batch.table.shown_at(path)) and row.content.kind is Kind.FILE:
         batch.delete(path)
-        if found := deletion(batch.table, path):  # none if it stood beside another file, whose name it has
+        if found := deletion(batch.table, path):  # none for a conflict copy, whose row has another path
             return found
     elif not names_exceed_quota(batch.table, batch.policies, path) and admit_blank_deletion(batch.table, batch.clock):
         batch.has_added = True
@@ -58,9 +65,10 @@ def successor(steps: Sequence[Step], is_chosen: Callable[[Step], bool]) -> Row |
 
 
 def delete_versions(batch: WriteBatch, path: str, is_chosen: Callable[[Step], bool]) -> list[Step]:
-    """Hide the chosen steps of a file, make the newest of the others hold, and return the chosen.
+    """Hide the chosen steps of a file's timeline, make the newest remaining step current, and return the chosen steps.
 
-    Raises OccupiedError, and QuotaError if that would bring back a deleted file in a folder that is flooded with names.
+    Raises OccupiedError, and QuotaError if that would bring back a deleted file in a folder whose names far exceed its
+    quota.
     """
     table, steps = batch.table, timeline(batch.table, path)
     chosen, shown = list(filter(is_chosen, steps)), table.shown_at(path)
@@ -93,7 +101,7 @@ def delete_versions(batch: WriteBatch, path: str, is_chosen: Callable[[Step], bo
 
 
 def _make_current(batch: WriteBatch, path: str, row: Row) -> None:
-    """Write a version again. No quota refuses it, since it counts already; the limit of rows does."""
+    """Write an old version again. No quota refuses it, since its content already counts; the limit of rows may."""
     facts = keep_private(row.facts, Kind.FILE, batch.table.shown_at(path))
     with batch.restoring():
         batch.put(path, row.content, with_original(facts, original_of(row), batch.clock), keeps=True, is_new=True)
@@ -101,6 +109,7 @@ def _make_current(batch: WriteBatch, path: str, row: Row) -> None:
 
 
 def _mark(batch: WriteBatch, row_id: Dot, parts: str) -> None:
+    """Write a hide marker for these parts of a row, unless they are hidden already."""
     row = batch.table.by_id(row_id)
     if row and not set(parts) <= set(hidden_parts(batch.table, row)):
         times = batch.clock, batch.clock, row.until, 0
