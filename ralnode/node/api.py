@@ -84,13 +84,13 @@ class Api:
     """Implements `ralnode.api.NodeApi`. Plugins have it before the node is open, and are told so when they ask too early."""
 
     def __init__(self, node: Node) -> None:
-        self._given = node
+        self._unchecked_node = node
 
     @property
     def _node(self) -> Node:
-        if not self._given.is_open:
+        if not self._unchecked_node.is_open:
             raise UnavailableError("the node is still starting; try again in a moment")
-        return self._given
+        return self._unchecked_node
 
     @cached_property
     def _derived(self) -> DerivedCache:
@@ -126,7 +126,7 @@ class Api:
 
     def find(self, root: Root) -> Source | None:
         files = self._node.engine.files
-        return next((found for form in _forms(root) if (found := files.get(form)) is not None), None)
+        return next((found for form in _cid_forms(root) if (found := files.get(form)) is not None), None)
 
     def sources(self) -> Sequence[Source]:
         """List the contents that have a name now."""
@@ -204,7 +204,7 @@ class Api:
             chunks=pieces,
         )
         announced = uploaded_totals(content.size_bytes, 1, options.profile, content.offset)
-        added = await node.ingest.add_tree(content.name, _one(entry), announced, options)
+        added = await node.ingest.add_tree(content.name, _single_entry(entry), announced, options)
         return await self._publish(replace(added, place=replace(added.place, keeps_both=content.keeps_both)))
 
     async def resume_offset(self, content: Content) -> int:
@@ -218,7 +218,7 @@ class Api:
         place = AddTarget(path, replaces=replace)
 
         def rows_with_root(table: Table) -> list[Row]:
-            return [row for form in _forms(root) for row in table.rows("r.root = :root LIMIT 1", root=form)][:1]
+            return [row for form in _cid_forms(root) for row in table.rows("r.root = :root LIMIT 1", root=form)][:1]
 
         def work(batch: WriteBatch) -> Root | None:
             found = next(iter(rows_with_root(batch.table)), None)
@@ -388,11 +388,11 @@ class Peers:
             yield blocks
 
 
-async def _one(entry: UploadEntry) -> AsyncIterator[UploadEntry]:
+async def _single_entry(entry: UploadEntry) -> AsyncIterator[UploadEntry]:
     yield entry
 
 
-def _forms(root: Root) -> list[Root]:
+def _cid_forms(root: Root) -> list[Root]:
     """Both versions of its CID, where there are two."""
     return [form for form in (cid.to_key(root), cid.to_v0(root)) if form is not None]
 

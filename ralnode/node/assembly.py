@@ -51,9 +51,9 @@ from ralnode.core import limits
 from ralnode.core.clock import clock
 from ralnode.core.config.derived import engine_options, info_of, settings_of
 from ralnode.core.loop.core_loop import CoreLoop
-from ralnode.core.loop.peer_exchange import Exchanges
-from ralnode.core.loop.planner_thread import Planning
-from ralnode.core.loop.state_saver import Saver
+from ralnode.core.loop.peer_exchange import PeerExchanges
+from ralnode.core.loop.planner_thread import PlannerThread
+from ralnode.core.loop.state_saver import StateSaver
 from ralnode.core.loop.tasks import Tasks
 from ralnode.core.loop.usage import UsageWatch
 from ralnode.core.plugins.construction import Named, build_one, role_name
@@ -158,7 +158,7 @@ class ClusterParts:
 
     engine: Engine
     core_loop: CoreLoop
-    saver: Saver
+    saver: StateSaver
     effects: Dispatcher
     inventory: Inventory
     namespace_sync: NamespaceSync
@@ -305,7 +305,7 @@ async def _open_network(node: Node, stack: AsyncExitStack) -> None:
     This precedes the engine, whose node record names the ports that were bound. Meanwhile, the peers' sync requests wait
     in the inbox.
     """
-    node.exchanges = Exchanges(node.transport, node.inbox, node.tasks)
+    node.exchanges = PeerExchanges(node.transport, node.inbox, node.tasks)
     _on_close(stack, "the gossip socket", node.udp.close, limits.TASKS_STOP_SECONDS)
     await node.udp.open(node.settings.listen_host, node.settings.gossip_port)
     _on_close(stack, "the running tasks", node.tasks.close, limits.TASKS_STOP_SECONDS)
@@ -363,14 +363,14 @@ def open_cluster(node: Node, namespace: NamespaceParts) -> ClusterParts:
     inventory = Inventory(
         node.storage, node.transport, node.dag, node.inbox, node.tasks, node.gc_guard, node.say, stored, held,
     )  # fmt: skip
-    saver = Saver(node.storage, node.say)
+    saver = StateSaver(node.storage, node.say)
     namespace_sync = NamespaceSync(
         node.namespace_db, node.transport, node.inbox, node.tasks, lambda: engine.active_features
     )
     dispatcher = Dispatcher(
         saver=saver,
         exchanges=node.exchanges,
-        planning=Planning(node.planner, node.inbox, node.tasks, node.say),
+        planning=PlannerThread(node.planner, node.inbox, node.tasks, node.say),
         fetches=fetches,
         inventory=inventory,
         send=node.udp.send,

@@ -9,9 +9,9 @@ from typing import Any, Final
 from ralnode.api import ConfigError, SendDatagram
 from ralnode.blocks.fetch import Fetches
 from ralnode.blocks.inventory import Inventory
-from ralnode.core.loop.peer_exchange import Exchanges
-from ralnode.core.loop.planner_thread import Planning
-from ralnode.core.loop.state_saver import Saver
+from ralnode.core.loop.peer_exchange import PeerExchanges
+from ralnode.core.loop.planner_thread import PlannerThread
+from ralnode.core.loop.state_saver import StateSaver
 from ralnode.engine import events as ev
 from ralnode.engine.events import Effect
 from ralnode.namespace.service.peer_sync import NamespaceSync
@@ -24,9 +24,9 @@ class Dispatcher:
 
     def __init__(
         self,
-        saver: Saver,
-        exchanges: Exchanges,
-        planning: Planning,
+        saver: StateSaver,
+        exchanges: PeerExchanges,
+        planning: PlannerThread,
         fetches: Fetches,
         inventory: Inventory,
         send: Callable[[SendDatagram], None],

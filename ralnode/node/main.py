@@ -57,18 +57,18 @@ def run_process(
     faulthandler.enable()  # systemd's watchdog ends us with SIGABRT: say where we hung
     keep_buffers()
     freeze_gc()
-    log, end = logs.logger("node"), HardEnd()
+    log, deadline = logs.logger("node"), ShutdownDeadline()
     try:
         with asyncio.Runner(loop_factory=new_event_loop) as runner:
-            runner.run(_main(config, plugins, environ, socket_path, on_ready, sources, no_sources, end))
+            runner.run(_main(config, plugins, environ, socket_path, on_ready, sources, no_sources, deadline))
     except (RalnodeError, OSError, sqlite3.DatabaseError) as error:
         log.error("%s", _explain(error, config))
         log.debug("where it came from", exc_info=error)
-        end.exit_code = error.exit_code if isinstance(error, RalnodeError) else LocalError.exit_code
+        deadline.exit_code = error.exit_code if isinstance(error, RalnodeError) else LocalError.exit_code
     except Exception:
         log.exception("this is a bug in ralnode; please report it with these lines")
-        end.exit_code = FAULT_EXIT_CODE
-    return end.exit_code
+        deadline.exit_code = FAULT_EXIT_CODE
+    return deadline.exit_code
 
 
 def _explain(error: Exception, config: Config) -> str:
@@ -83,7 +83,7 @@ def _explain(error: Exception, config: Config) -> str:
     return f"cannot use {getattr(error, 'filename', None) or config.node.data_dir}: {describe(error)}"
 
 
-class HardEnd:
+class ShutdownDeadline:
     """Ends the process after limits.STOP_SECONDS, whatever still hangs: a service, the event loop, or a thread that would
     keep the interpreter alive. A thread of its own, since none of these can be relied on."""
 
@@ -117,7 +117,7 @@ async def _main(
     on_ready: Callable[[Node], Awaitable[None]] | None,
     sources: Sequence[Path],
     no_sources: bool,
-    end: HardEnd,
+    deadline: ShutdownDeadline,
 ) -> None:
     is_first, start = True, StartWatch(config.node.disk_timeout_seconds, partial(_report_stall, config))
 
@@ -139,12 +139,12 @@ async def _main(
 
     try:
         node = new_node(config, plugins, environ, extras)
-        while await _run_once(node, end):
-            end.disarm()
+        while await _run_once(node, deadline):
+            deadline.disarm()
             node = new_node(config, plugins, environ, extras)
     finally:
         start.end()
-        end.arm()
+        deadline.arm()
         # A second signal must not end us with another exit code while the interpreter goes down.
         signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
 
@@ -158,13 +158,13 @@ def _report_stall(config: Config) -> None:
     )
 
 
-async def _run_once(node: Node, end: HardEnd) -> bool:
+async def _run_once(node: Node, deadline: ShutdownDeadline) -> bool:
     """Whether it is to be opened again."""
     loop = asyncio.get_running_loop()
     for each in STOP_SIGNALS:
         if signal.getsignal(each) is not signal.SIG_IGN:  # nohup has set SIGHUP so
             loop.add_signal_handler(each, node.request_stop)
-    limit = asyncio.ensure_future(_arm_when_stopping(node, end))
+    limit = asyncio.ensure_future(_arm_when_stopping(node, deadline))
     try:
         await node.run()
     finally:
@@ -180,8 +180,8 @@ def _with_ports_of(node: Node) -> Config:
     return replace(node.config, node=options)
 
 
-async def _arm_when_stopping(node: Node, end: HardEnd) -> None:
+async def _arm_when_stopping(node: Node, deadline: ShutdownDeadline) -> None:
     await node.lifecycle.stopping.wait()
     if node.lifecycle.reopens:
-        end.exit_code = FAULT_EXIT_CODE  # the supervisor should start us again
-    end.arm()
+        deadline.exit_code = FAULT_EXIT_CODE  # the supervisor should start us again
+    deadline.arm()

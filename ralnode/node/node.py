@@ -45,8 +45,8 @@ from ralnode.core.config.addresses import addresses_of, gateways_of
 from ralnode.core.config.effective import Config
 from ralnode.core.loop.core_loop import CoreLoop
 from ralnode.core.loop.inbox import Inbox
-from ralnode.core.loop.peer_exchange import Exchanges
-from ralnode.core.loop.state_saver import Saver
+from ralnode.core.loop.peer_exchange import PeerExchanges
+from ralnode.core.loop.state_saver import StateSaver
 from ralnode.core.loop.tasks import Tasks
 from ralnode.core.loop.udp import UdpEndpoint
 from ralnode.core.loop.usage import UsageWatch
@@ -104,7 +104,7 @@ class Node:
     data: DataDir
     identity: NodeIdentity
     settings: Settings
-    exchanges: Exchanges
+    exchanges: PeerExchanges
     rotation: Rotation
 
     # From `assembly.build_plugins`.
@@ -132,7 +132,7 @@ class Node:
     # From `assembly.open_cluster`.
     engine: Engine
     core_loop: CoreLoop
-    saver: Saver
+    saver: StateSaver
     namespace_sync: NamespaceSync
     rates: Rates
 

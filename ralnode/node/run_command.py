@@ -113,11 +113,11 @@ def _run(
     assert config.node.data_dir is not None, "config.load fills it in"
     socket_path = node_socket(global_options(ctx).socket, os.environ, config.node.data_dir)
     plugins = load_plugins(plugins_dirs)
-    was_told = load("ralnode.identity.join_source", "find_join_code")(config.node, os.environ) is not None
+    has_join_code = load("ralnode.identity.join_source", "find_join_code")(config.node, os.environ) is not None
     is_first = not (config.node.data_dir / load("ralnode.identity.identity", "SECRET_FILE")).exists()
 
     async def ready(node: Node) -> None:
-        await _greet(ctx, node, socket_path, founded=is_first and not was_told)
+        await _greet(ctx, node, socket_path, founded=is_first and not has_join_code)
 
     run_process = load("ralnode.node.main", "run_process")
     code: int = run_process(
@@ -130,9 +130,9 @@ async def _greet(ctx: typer.Context, node: Node, socket_path: Path, *, founded: 
     """Print how to reach the started node. The join code and the sign-in link are secrets, so only a terminal gets
     them.
     """
-    me, is_watched = node.engine.me, sys.stdout.isatty()
-    code = load("ralnode.control.commands.mutations", "join_code")(node) if founded and is_watched else ""
-    link = await _login_link(node) if is_watched else ""
+    me, is_terminal = node.engine.me, sys.stdout.isatty()
+    code = load("ralnode.control.commands.mutations", "join_code")(node) if founded and is_terminal else ""
+    link = await _login_link(node) if is_terminal else ""
     if global_options(ctx).json:
         table: dict[str, Any] = {
             "name": me.name, "page": me.page_url, "socket": str(socket_path), "join_code": code, "login_link": link,
@@ -154,9 +154,9 @@ async def _greet(ctx: typer.Context, node: Node, socket_path: Path, *, founded: 
             typer.echo(f"\nTo add a machine, run there:\nralnode join {code}")
         elif founded:
             typer.echo("to add a machine, run there: ralnode join CODE (ralnode invite prints the code)")
-        if is_watched:
+        if is_terminal:
             typer.echo("\nIt stops with this terminal. To run it as a service: ralnode install --help")
-        if is_watched and not node.watchers:
+        if is_terminal and not node.watchers:
             typer.echo("To keep a folder safe, run in another terminal: ralnode watch add ~/Pictures")
     sys.stdout.flush()
 

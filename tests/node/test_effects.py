@@ -10,9 +10,9 @@ import pytest
 from ralnode.api import Address, Instant, SendDatagram
 from ralnode.core.loop.core_loop import CoreLoop
 from ralnode.core.loop.inbox import Inbox
-from ralnode.core.loop.peer_exchange import Exchanges
-from ralnode.core.loop.planner_thread import Planning
-from ralnode.core.loop.state_saver import Saver
+from ralnode.core.loop.peer_exchange import PeerExchanges
+from ralnode.core.loop.planner_thread import PlannerThread
+from ralnode.core.loop.state_saver import StateSaver
 from ralnode.engine import events as ev
 from ralnode.namespace.service.peer_sync import NamespaceSync
 from ralnode.node.effects import Dispatcher
@@ -25,12 +25,12 @@ class Recorder:
 
     def __init__(self, bench: Any) -> None:
         self.log: list[str] = []
-        self.saver = Saver(bench.storage, lambda level, text: self.log.append(text))
-        self.exchanges = Exchanges(bench.transport, bench.inbox, bench.tasks)
+        self.saver = StateSaver(bench.storage, lambda level, text: self.log.append(text))
+        self.exchanges = PeerExchanges(bench.transport, bench.inbox, bench.tasks)
         self.dispatcher = Dispatcher(
             saver=self.saver,
             exchanges=self.exchanges,
-            planning=Planning(None, bench.inbox, bench.tasks, bench.said.append),  # type: ignore[arg-type]
+            planning=PlannerThread(None, bench.inbox, bench.tasks, bench.said.append),  # type: ignore[arg-type]
             fetches=bench.fetches(),
             inventory=bench.inventory(),
             send=lambda effect: self.log.append(effect.data.decode()),

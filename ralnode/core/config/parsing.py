@@ -30,7 +30,7 @@ _HIGHEST: Final = {"port": 65535, "_seconds": 100 * 366 * 86400, "_minutes": 100
 """By the end of the name; a century, since timers and dates overflow far below INT_MAX. Narrower bounds, and that 0 makes no
 sense, are said by the dataclass of the options."""
 
-_CURES: Final[Mapping[tuple[str, type], str]] = {
+_REMEDIES: Final[Mapping[tuple[str, type], str]] = {
     ("a list", str): '; write it as ["a", "b"]',
     ("a text", int): "; put it in quotes",
     ("true or false", str): "; write one of them without quotes",
@@ -192,8 +192,8 @@ def _number(value: Any, annotation: type, name: str) -> Any:
         if annotation is int and value != int(value):
             raise ValueError("must be whole seconds")
     if isinstance(value, bool) or not isinstance(value, (int, float) if annotation is float or has_unit else int):
-        cure = "; leave out the quotes" if isinstance(value, str) and value.isdecimal() else ""
-        raise ValueError(f"must be a {'whole ' if annotation is int else ''}number, not {_kind(value)}{cure}")
+        remedy = "; leave out the quotes" if isinstance(value, str) and value.isdecimal() else ""
+        raise ValueError(f"must be a {'whole ' if annotation is int else ''}number, not {_kind(value)}{remedy}")
     if isinstance(value, float) and not math.isfinite(value):
         raise ValueError("must be finite")
     if value < 0:
@@ -219,8 +219,8 @@ def _one_of(value: Any, known: Iterable[Any]) -> Any:
 
 def _of_type(value: Any, kind: Any, words: str) -> Any:
     if not isinstance(value, kind):
-        cure = _CURES.get((words, type(value)), "")
-        raise ValueError(f"must be {words}, not {_kind(value)}{cure}")
+        remedy = _REMEDIES.get((words, type(value)), "")
+        raise ValueError(f"must be {words}, not {_kind(value)}{remedy}")
     return value
 
 

@@ -34,23 +34,23 @@ class CoreLoop:
 
     async def run(self) -> None:
         """Never returns; raises what the engine or an effect's carrier raises, which is a mistake of ours."""
-        least = 0.0
+        min_wait_seconds = 0.0
         while True:
-            wait = min(TIMER_SECONDS_MAX, max(least, self._engine.wake_at - self._clock().seconds))
+            wait = min(TIMER_SECONDS_MAX, max(min_wait_seconds, self._engine.wake_at - self._clock().seconds))
             batch = await self._inbox.take(wait)
             self.turn(batch)
-            least = 0.0 if batch else TIMER_SECONDS_MIN
+            min_wait_seconds = 0.0 if batch else TIMER_SECONDS_MIN
             await asyncio.sleep(0)
 
     def turn(self, batch: Sequence[Event]) -> None:
         """One batch, or the timer when it is empty."""
         self.turn_count += 1
         effects = self._engine.handle_all(batch or [Ticked()], self._clock())
-        is_idle = all(map(_is_chatter, batch)) and all(isinstance(effect, SendDatagram) for effect in effects)
+        is_idle = all(map(_is_routine, batch)) and all(isinstance(effect, SendDatagram) for effect in effects)
         self.change_count += not is_idle
         self._watch(batch, effects)
         self._carry_out(effects)
 
 
-def _is_chatter(event: Event) -> bool:
+def _is_routine(event: Event) -> bool:
     return isinstance(event, DatagramReceived | Ticked)

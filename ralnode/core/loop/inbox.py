@@ -17,9 +17,9 @@ class Inbox:
         self.dropped_count = 0
         self._size_max = size_max
         self._events: deque[Event] = deque()
-        self._news = asyncio.Event()
-        self._room = asyncio.Event()
-        self._room.set()
+        self._wakeup = asyncio.Event()
+        self._has_space = asyncio.Event()
+        self._has_space.set()
 
     def __len__(self) -> int:
         return len(self._events)
@@ -30,30 +30,30 @@ class Inbox:
             self.dropped_count += 1
             return False
         self._events.append(event)
-        self._news.set()
+        self._wakeup.set()
         return True
 
     async def put(self, event: Event) -> None:
         """Waits for room."""
         while len(self._events) >= self._size_max:
-            self._room.clear()
-            await self._room.wait()
+            self._has_space.clear()
+            await self._has_space.wait()
         self._events.append(event)
-        self._news.set()
+        self._wakeup.set()
 
     async def take(self, wait_seconds: float) -> list[Event]:
         """The next events in their order; empty when none came within `wait_seconds`."""
         if not self._events:
             await self._wait(wait_seconds)
         batch = [self._events.popleft() for _ in range(min(len(self._events), BATCH_EVENTS_MAX))]
-        self._room.set()
+        self._has_space.set()
         return batch
 
     async def _wait(self, wait_seconds: float) -> None:
         """A timer that sets the event costs a tenth of `wait_for`, and this runs for every datagram."""
-        self._news.clear()
-        timer = asyncio.get_running_loop().call_later(wait_seconds, self._news.set)
+        self._wakeup.clear()
+        timer = asyncio.get_running_loop().call_later(wait_seconds, self._wakeup.set)
         try:
-            await self._news.wait()
+            await self._wakeup.wait()
         finally:
             timer.cancel()

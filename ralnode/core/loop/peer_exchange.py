@@ -12,7 +12,7 @@ from ralnode.core.loop.tasks import Tasks
 from ralnode.engine.events import ReplySync, SyncAnswered, SyncFailed, SyncRequested, SyncWith
 
 
-class Exchanges:
+class PeerExchanges:
     """`begin` and `reply` carry out effects; `answer` serves the transport."""
 
     def __init__(self, transport: Transport, inbox: Inbox, tasks: Tasks) -> None:

@@ -21,7 +21,7 @@ _BUDGET_BLOCKS: Final = 1_000_000
 """The budget of time is for so many blocks, and grows with more."""
 
 
-class Planning:
+class PlannerThread:
     """One plan at a time; a thread that does not end is left behind and no second one is begun beside it."""
 
     def __init__(
@@ -29,7 +29,7 @@ class Planning:
         planner: Planner,
         inbox: Inbox,
         tasks: Tasks,
-        say: Callable[[str, str], None],
+        log_event: Callable[[str, str], None],
         *,
         budget_seconds: float = PLAN_SECONDS_BUDGET,
         seconds_max: float = PLAN_SECONDS_MAX,
@@ -37,7 +37,7 @@ class Planning:
         self._planner = planner
         self._inbox = inbox
         self._tasks = tasks
-        self._say = say
+        self._log_event = log_event
         self._budget_seconds = budget_seconds
         self._seconds_max = seconds_max
         self._thread: threading.Thread | None = None
@@ -58,7 +58,9 @@ class Planning:
             outcome = PlanComputed(effect.epoch, None, self._seconds_max, f"no plan within {self._seconds_max:.0f} s")
         budget_seconds = self._budget_seconds * max(1, effect.task.snapshot.demand.block_count / _BUDGET_BLOCKS)
         if outcome.outcome is not None and outcome.seconds > budget_seconds:
-            self._say("warning", f"the planner took {outcome.seconds:.1f} s of the {budget_seconds:.0f} s it may take")
+            self._log_event(
+                "warning", f"the planner took {outcome.seconds:.1f} s of the {budget_seconds:.0f} s it may take"
+            )
         await self._inbox.put(outcome)
 
     def _in_thread(self, effect: ComputePlan) -> asyncio.Future[PlanComputed]:
@@ -90,7 +92,7 @@ class _BadPlanError(Exception):
 def _call(planner: Planner, effect: ComputePlan) -> PlanComputed:
     def checked(which: Planner, view: View) -> Plan:
         plan = which.plan(view)
-        if reason := _fault(plan, view):
+        if reason := _plan_defect(plan, view):
             raise _BadPlanError(reason)
         return plan
 
@@ -103,7 +105,7 @@ def _call(planner: Planner, effect: ComputePlan) -> PlanComputed:
     return PlanComputed(effect.epoch, outcome, time.monotonic() - began)
 
 
-def _fault(plan: object, view: View) -> str:
+def _plan_defect(plan: object, view: View) -> str:
     """What is wrong with a planner's answer; empty when it can be used."""
     if not isinstance(plan, Plan):
         return f"it returned a {type(plan).__name__}, not a Plan"

@@ -12,25 +12,25 @@ from ralnode.engine.events import SaveState
 from ralnode.engine.placement.space_offer import has_failed
 
 
-class Saver:
+class StateSaver:
     """`run` is an essential service."""
 
     def __init__(
-        self, storage: Storage, say: Callable[[str, str], None], retry_seconds: float = SAVE_RETRY_SECONDS
+        self, storage: Storage, log_event: Callable[[str, str], None], retry_seconds: float = SAVE_RETRY_SECONDS
     ) -> None:
         self._storage = storage
-        self._say = say
+        self._log_event = log_event
         self._retry_seconds = retry_seconds
         self._items: dict[bytes, bytes | None] = {}
-        self._trouble = ""
-        self._news = asyncio.Event()
+        self._last_error = ""
+        self._wakeup = asyncio.Event()
         self._idle = asyncio.Event()
         self._idle.set()
 
     def save(self, effect: SaveState) -> None:
         self._items.update(effect.items)
         self._idle.clear()
-        self._news.set()
+        self._wakeup.set()
 
     async def flush(self) -> None:
         """Waits until all that was asked for is durable; at once when the disk refuses writes."""
@@ -39,14 +39,14 @@ class Saver:
     async def run(self) -> None:
         """Never returns. Raises StorageError when the store fails in a way that is not a state (full, read-only)."""
         while True:
-            await self._news.wait()
-            self._news.clear()
+            await self._wakeup.wait()
+            self._wakeup.clear()
             await self._save()
-            if not self._items or self._trouble:
+            if not self._items or self._last_error:
                 self._idle.set()
-            if self._trouble:
+            if self._last_error:
                 await asyncio.sleep(self._retry_seconds)
-                self._news.set()
+                self._wakeup.set()
 
     async def _save(self) -> None:
         """Full and read-only are states: the documents are kept for the next attempt."""
@@ -57,11 +57,13 @@ class Saver:
         except StorageError as error:
             if not isinstance(error, StorageFullError) and not has_failed(self._storage.usage()):
                 raise
-            if not self._trouble:
-                self._say("error", f"state cannot be saved, trying again every {self._retry_seconds:.0f} s: {error}")
-            self._trouble = str(error)
+            if not self._last_error:
+                self._log_event(
+                    "error", f"state cannot be saved, trying again every {self._retry_seconds:.0f} s: {error}"
+                )
+            self._last_error = str(error)
             self._items = items | self._items
             return
-        if self._trouble:
-            self._trouble = ""
-            self._say("info", "state can be saved again")
+        if self._last_error:
+            self._last_error = ""
+            self._log_event("info", "state can be saved again")

@@ -14,16 +14,16 @@ from ralnode.engine.placement.space_offer import has_failed
 
 
 class UsageWatch:
-    """`changed` may be called as often as one likes. `at_rest` is awaited at each look without changes or faults."""
+    """`changed` may be called as often as one likes. `when_idle` is awaited at each look without changes or faults."""
 
-    def __init__(self, storage: Storage, inbox: Inbox, at_rest: Callable[[], Awaitable[None]]) -> None:
+    def __init__(self, storage: Storage, inbox: Inbox, when_idle: Callable[[], Awaitable[None]]) -> None:
         self._storage = storage
         self._inbox = inbox
-        self._at_rest = at_rest
-        self._news = asyncio.Event()
+        self._when_idle = when_idle
+        self._wakeup = asyncio.Event()
 
     def changed(self) -> None:
-        self._news.set()
+        self._wakeup.set()
 
     async def run(self, seconds_min: float = USAGE_SECONDS_MIN, seconds_max: float = USAGE_SECONDS_MAX) -> None:
         """Never returns."""
@@ -32,29 +32,29 @@ class UsageWatch:
             is_busy = await self._changed_within(max(0.0, seconds_max - seconds_min))
             await self._inbox.put(UsageMeasured(await self._storage.measure()))
             if not is_busy and not has_failed(self._storage.usage()):
-                await self._at_rest()
+                await self._when_idle()
 
-    async def watch_faults(self, say: Callable[[str, str], None], every_seconds: float = FAULT_SECONDS) -> None:
+    async def watch_faults(self, log_event: Callable[[str, str], None], every_seconds: float = FAULT_SECONDS) -> None:
         """Tell the engine and the log when the disk fails or recovers. Never returns.
 
         Unlike `run`, this never touches the disk, so it goes on while the disk hangs.
         """
-        told = ("", "", "")
+        reported = ("", "", "")
         while True:
             await asyncio.sleep(every_seconds)
             usage = self._storage.usage()
             reasons = (usage.unreadable_reason, usage.read_only_reason, usage.full_reason)
-            if reasons != told:
-                told = reasons
-                say("error" if any(reasons) else "info", _describe_faults(usage))
+            if reasons != reported:
+                reported = reasons
+                log_event("error" if any(reasons) else "info", _describe_faults(usage))
                 await self._inbox.put(UsageMeasured(usage))
 
     async def _changed_within(self, seconds: float) -> bool:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
-                await self._news.wait()
-        is_changed = self._news.is_set()
-        self._news.clear()
+                await self._wakeup.wait()
+        is_changed = self._wakeup.is_set()
+        self._wakeup.clear()
         return is_changed
 
 

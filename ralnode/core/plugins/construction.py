@@ -85,7 +85,7 @@ def build_one(offer: Offer, config: Config, context: Context) -> Any:
     options = config.provider_options(offer.role, provider.name, provider.options) if offer.is_loaded else None
     build: Callable[[Context, Any], Any] = provider.build
     if offer.module:
-        with _naming(offer):
+        with _naming_plugin(offer):
             context = adapt_context(offer.role, context, offer.module)
     try:
         made = build(context, options)
@@ -96,7 +96,7 @@ def build_one(offer: Offer, config: Config, context: Context) -> Any:
             f"cannot build the {offer.role} {provider.name!r} of plugin {offer.plugin} ({offer.origin}): "
             f"{type(error).__name__}: {error}. Nothing was started"
         ) from error
-    with _naming(offer):
+    with _naming_plugin(offer):
         check_supported(offer.role, made)
     # Statically: a property such as `port` may raise before the start.
     lacking = [each for each in _members(_PROTOCOLS[offer.role]) if inspect.getattr_static(made, each, None) is None]
@@ -109,7 +109,7 @@ def build_one(offer: Offer, config: Config, context: Context) -> Any:
 
 
 @contextmanager
-def _naming(offer: Offer) -> Iterator[None]:
+def _naming_plugin(offer: Offer) -> Iterator[None]:
     """Add to a PluginError which plugin is refused."""
     try:
         yield

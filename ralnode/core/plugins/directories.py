@@ -40,7 +40,7 @@ def refusal(directory: Path, origin: str) -> str | None:
     try:
         if not directory.is_dir():
             return f"{origin} names it, but there is no such directory" if origin else None
-        return unsafe(directory) or next((why for why in map(_member_unsafe, _below(directory)) if why), "")
+        return unsafe(directory) or next((why for why in map(_member_unsafe, _importable_paths(directory)) if why), "")
     except OSError as error:
         return f"it cannot be read: {error}"
 
@@ -68,7 +68,7 @@ def _member_unsafe(path: Path) -> str:
     return unsafe(path) if path.is_symlink() else _open_to_others(path)
 
 
-def _below(directory: Path) -> Iterator[Path]:
+def _importable_paths(directory: Path) -> Iterator[Path]:
     """All that may be imported from a directory, except the single files at its top: those are judged one by one."""
     count = 0
     for base, folders, files in os.walk(directory):

@@ -157,7 +157,7 @@ class PluginSet:
 
     def _add_cli_command(self, candidate: Candidate, command: object) -> None:
         if not isinstance(command, CommandPlugin):
-            raise _RefusedError(f"its entry point is {_article(command)}, not a CommandPlugin")
+            raise _RefusedError(f"its entry point is {_type_with_article(command)}, not a CommandPlugin")
         if candidate.name in self.cli_commands:
             raise _RefusedError(_name_taken("command", candidate.name))
         self.cli_commands[candidate.name] = candidate, command
@@ -263,7 +263,7 @@ def _import(candidate: Candidate) -> Any:
     except PluginError as error:
         raise _RefusedError(str(error)) from error
     except BaseException as error:  # sys.exit() at import must not end the node
-        raise _RefusedError(f"cannot be imported: {_words(error)}") from error
+        raise _RefusedError(f"cannot be imported: {_describe_error(error)}") from error
 
 
 def _call(implementation: pluggy.HookImpl, arguments: dict[str, Any]) -> Any:
@@ -274,12 +274,12 @@ def _call(implementation: pluggy.HookImpl, arguments: dict[str, Any]) -> Any:
         raise
     except BaseException as error:
         name = getattr(function, "__name__", "hook")
-        raise _RefusedError(f"{name}() failed: {_words(error)}") from error
+        raise _RefusedError(f"{name}() failed: {_describe_error(error)}") from error
 
 
 def _check_provider(hook: str, provider: Any) -> None:
     if not isinstance(provider, Provider):
-        raise _RefusedError(f"{hook}() returned {_article(provider)}, not a Provider or None")
+        raise _RefusedError(f"{hook}() returned {_type_with_article(provider)}, not a Provider or None")
     if not isinstance(provider.name, str) or not _NAME.fullmatch(provider.name):
         raise _RefusedError(f"{hook}() gave the name {provider.name!r}; use small letters, digits, - and _")
     if not callable(provider.build):
@@ -322,11 +322,11 @@ def _hint(module: Any, known: set[str]) -> str:
     return next((name for name in sorted(known) if callable(getattr(module, name, None))), "provide_planner") + "()"
 
 
-def _words(error: BaseException) -> str:
+def _describe_error(error: BaseException) -> str:
     text = " ".join(str(error).split())
     return f"{type(error).__name__}: {text}" if text else type(error).__name__
 
 
-def _article(value: Any) -> str:
+def _type_with_article(value: Any) -> str:
     kind = type(value).__name__
     return f"an {kind}" if kind[0].lower() in "aeiou" else f"a {kind}"

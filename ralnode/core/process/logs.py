@@ -23,7 +23,7 @@ class JournalFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         priority = next(number for level, number in _PRIORITIES if record.levelno >= level)
-        text = _speaker(record) + _text(record)
+        text = _logger_prefix(record) + _text(record)
         return "\n".join(f"<{priority}>{line}" for line in text.splitlines() or [""])
 
 
@@ -32,7 +32,7 @@ class PlainFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         level = "" if record.levelno == logging.INFO else f"{record.levelname.lower()}: "
-        return f"{self.formatTime(record, '%H:%M:%S')} {level}{_speaker(record)}{_text(record)}"
+        return f"{self.formatTime(record, '%H:%M:%S')} {level}{_logger_prefix(record)}{_text(record)}"
 
 
 def _text(record: logging.LogRecord) -> str:
@@ -51,7 +51,7 @@ def _printable(text: str) -> str:
     return FORBIDDEN_IN_NAMES.sub(lambda found: ascii(found[0])[1:-1], text)
 
 
-def _speaker(record: logging.LogRecord) -> str:
+def _logger_prefix(record: logging.LogRecord) -> str:
     return "" if record.name in (_NODE, ROOT, "root") else f"{record.name.removeprefix(f'{ROOT}.')}: "
 
 

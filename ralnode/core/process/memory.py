@@ -28,7 +28,7 @@ _ARENAS: Final = 1
 _GROWN_BYTES: Final = 8 * MIB
 _LARGE_BYTES: Final = 256 * MIB
 """Rewriting the block table of such a process leaves 40 to 60 MiB of holes in the heap."""
-_LARGE_LOOK_SECONDS, _SMALL_LOOK_SECONDS = 0.5, 10.0
+_LARGE_POLL_SECONDS, _SMALL_POLL_SECONDS = 0.5, 10.0
 _STATM: Final = Path("/proc/self/statm")
 
 
@@ -53,15 +53,15 @@ class HeapTrimmer:
     """Gives free memory back, if the process has grown since the last time."""
 
     def __init__(self) -> None:
-        self._rest_bytes = self._busy_bytes = 0
+        self._idle_bytes = self._busy_bytes = 0
 
     def trim(self) -> None:
         """Collect garbage, and give back all that is free. Blocking; for when it is quiet."""
-        if resident_bytes() <= self._rest_bytes + _GROWN_BYTES:
+        if resident_bytes() <= self._idle_bytes + _GROWN_BYTES:
             return
         gc.collect()
         _call("malloc_trim", 0)
-        self._rest_bytes = self._busy_bytes = resident_bytes()
+        self._idle_bytes = self._busy_bytes = resident_bytes()
 
     async def run(self) -> None:
         """Never returns. Trims a large process while it works; a small one keeps its buffers."""
@@ -70,7 +70,7 @@ class HeapTrimmer:
             if is_large and resident_bytes() > self._busy_bytes + _GROWN_BYTES:
                 await asyncio.to_thread(_call, "malloc_trim", 0)
                 self._busy_bytes = resident_bytes()
-            await asyncio.sleep(_LARGE_LOOK_SECONDS if is_large else _SMALL_LOOK_SECONDS)
+            await asyncio.sleep(_LARGE_POLL_SECONDS if is_large else _SMALL_POLL_SECONDS)
 
 
 def resident_bytes() -> int:

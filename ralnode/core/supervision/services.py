@@ -16,7 +16,7 @@ from ralnode.core.limits import SERVICES_START_SECONDS, SERVICES_STOP_SECONDS
 from ralnode.core.loop.tasks import Tasks
 from ralnode.core.plugins.construction import Named
 from ralnode.core.supervision.background import BackgroundService, plugin_errors
-from ralnode.core.supervision.supervisor import ServiceState, Supervised, bounded, guarded_start
+from ralnode.core.supervision.supervisor import ServiceState, SupervisedService, bounded, guarded_start
 
 
 class OptionalServices:
@@ -110,4 +110,4 @@ class OptionalServices:
     def _supervise(self, found: Named[Any], start: Callable[[], Awaitable[None]], *, started: bool) -> None:
         state = ServiceState(found.name, is_running=started)
         self.states.append(state)
-        self._tasks.spawn(found.name, Supervised(found.service, start, state, self._log).run())
+        self._tasks.spawn(found.name, SupervisedService(found.service, start, state, self._log).run())

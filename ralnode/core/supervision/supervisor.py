@@ -54,7 +54,7 @@ async def run_essential(name: str, work: Awaitable[None]) -> None:
     raise LocalError(f"{name} stopped by itself")
 
 
-class Supervised:
+class SupervisedService:
     """One optional service, already started or not. `start` is called for every restart."""
 
     def __init__(
@@ -76,7 +76,7 @@ class Supervised:
 
     async def run(self) -> None:
         """Never returns, whatever the service does. Cancellation stops nothing but this watching."""
-        loop, told = asyncio.get_running_loop(), ""
+        loop, reported = asyncio.get_running_loop(), ""
         while True:
             began = loop.time()
             try:
@@ -89,13 +89,15 @@ class Supervised:
                 self._state.reason = str(error) or type(error).__name__
                 self._log.debug("service %s failed", self._state.name, exc_info=True)
             if loop.time() - began > STEADY_SECONDS:
-                self._failures, told = 0, ""
-            if self._state.reason != told:  # once, not every few seconds
-                told = self._state.reason
-                self._log.warning("%s is down: %s; it is started again and again", self._state.name, told.rstrip("."))
-            await self._rest()
+                self._failures, reported = 0, ""
+            if self._state.reason != reported:  # once, not every few seconds
+                reported = self._state.reason
+                self._log.warning(
+                    "%s is down: %s; it is started again and again", self._state.name, reported.rstrip(".")
+                )
+            await self._back_off()
 
-    async def _rest(self) -> None:
+    async def _back_off(self) -> None:
         delay = self._delays_seconds[min(self._failures, len(self._delays_seconds) - 1)]
         self._failures += 1
         self._state.is_running = False

@@ -63,10 +63,10 @@ class Rates:
             before, rate = self._before.get(node, (0, 0)), self._rates.get(node, (0.0, 0.0))
             fresh = [(new - old) / passed for new, old in zip(total, before, strict=True)]
             smooth = [old + _SMOOTHING * (new - old) for new, old in zip(fresh, rate, strict=True)]
-            self._rates[node] = (_settled(smooth[0]), _settled(smooth[1]))
+            self._rates[node] = (_zero_if_idle(smooth[0]), _zero_if_idle(smooth[1]))
         self._before, self._at = traffic, now
 
 
-def _settled(rate: float) -> float:
+def _zero_if_idle(rate: float) -> float:
     """Below a byte a second it is silence, not a tail of the smoothing."""
     return rate if rate >= 1.0 else 0.0

@@ -26,7 +26,7 @@ class Tally:
         self._plan_seconds = Histogram("ralnode_plan_seconds")
         self._fetched_bytes = self._fetched_blocks = self._copied_bytes = 0
         self._copies_running: set[int] = set()
-        self._interesting: Mapping[type, Callable[[Any], None]] = {
+        self._counters: Mapping[type, Callable[[Any], None]] = {
             ev.BlocksStored: self._stored,
             ev.FetchEnded: self._fetch_ended,
             ev.PlanComputed: self._planned,
@@ -38,7 +38,7 @@ class Tally:
 
     def watch(self, events: Sequence[Event], effects: Sequence[Effect]) -> None:
         for each in (*events, *effects):
-            count = self._interesting.get(type(each))
+            count = self._counters.get(type(each))
             if count is not None:
                 count(each)
 

@@ -7,15 +7,15 @@ import pytest
 
 from ralnode.api import Address, Peer, PeerError, UnavailableError
 from ralnode.core.loop import peer_exchange as module
-from ralnode.core.loop.peer_exchange import Exchanges
+from ralnode.core.loop.peer_exchange import PeerExchanges
 from ralnode.engine.events import ReplySync, SyncAnswered, SyncFailed, SyncRequested, SyncWith
 
 HERE = Address("192.0.2.9", 9)
 NODE = bytes(32)
 
 
-def made(bench: Any) -> Exchanges:
-    return Exchanges(bench.transport, bench.inbox, bench.tasks)
+def made(bench: Any) -> PeerExchanges:
+    return PeerExchanges(bench.transport, bench.inbox, bench.tasks)
 
 
 async def test_an_exchange_that_this_node_began_comes_back_as_an_event(bench: Any) -> None:

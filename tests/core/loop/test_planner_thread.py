@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from ralnode.api import Blocks, Demand, Plan, PlanNode, View
-from ralnode.core.loop.planner_thread import Planning
+from ralnode.core.loop.planner_thread import PlannerThread
 from ralnode.engine.blockmap.block_rows import Rows
 from ralnode.engine.blockmap.snapshot import Snapshot
 from ralnode.engine.events import ComputePlan, PlanComputed
@@ -39,8 +39,8 @@ class Planner:
         self.plan = plan
 
 
-def planning(bench: Any, plan: Callable[[View], Any], **limits: float) -> Planning:
-    return Planning(
+def planning(bench: Any, plan: Callable[[View], Any], **limits: float) -> PlannerThread:
+    return PlannerThread(
         Planner(plan), bench.inbox, bench.tasks, lambda level, text: bench.said.append((level, text)), **limits
     )
 

@@ -7,7 +7,7 @@ import pytest
 
 from ralnode.api import StorageError, StorageFullError
 from ralnode.api.limits import MIB
-from ralnode.core.loop.state_saver import Saver
+from ralnode.core.loop.state_saver import StateSaver
 from ralnode.engine.events import SaveState
 from ralnode.testing.memory_storage import MemoryStorage
 
@@ -32,7 +32,7 @@ class SlowStorage(MemoryStorage):
 class Bench:
     def __init__(self, storage: MemoryStorage) -> None:
         self.said: list[str] = []
-        self.saver = Saver(storage, lambda _level, text: self.said.append(text), retry_seconds=0.01)
+        self.saver = StateSaver(storage, lambda _level, text: self.said.append(text), retry_seconds=0.01)
         self.task = asyncio.create_task(self.saver.run())
 
 

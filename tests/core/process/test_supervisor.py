@@ -7,7 +7,7 @@ import pytest
 
 from ralnode.api import LocalError, PeerError
 from ralnode.core.loop.tasks import Tasks
-from ralnode.core.supervision.supervisor import ServiceState, Supervised, bounded, guarded_start, run_essential
+from ralnode.core.supervision.supervisor import ServiceState, SupervisedService, bounded, guarded_start, run_essential
 
 LOG = logging.getLogger("ralnode.test")
 
@@ -42,7 +42,9 @@ class Flaky:
 
 async def supervise(service: Flaky, *, started: bool) -> ServiceState:
     state = ServiceState("ui test", is_running=started)
-    task = asyncio.create_task(Supervised(service, service.start, state, LOG, delays_seconds=(0.0, 0.0, 0.0)).run())
+    task = asyncio.create_task(
+        SupervisedService(service, service.start, state, LOG, delays_seconds=(0.0, 0.0, 0.0)).run()
+    )
     await asyncio.wait_for(service.runs.wait(), 5)
     task.cancel()
     await asyncio.wait([task])
@@ -73,7 +75,7 @@ async def test_delays_grow_and_stay_at_the_last() -> None:
 
     service = Flaky(99)
     state = ServiceState("discovery test")
-    supervised = Supervised(service, service.start, state, LOG, delays_seconds=(1.0, 2.0, 4.0), sleep=sleep)
+    supervised = SupervisedService(service, service.start, state, LOG, delays_seconds=(1.0, 2.0, 4.0), sleep=sleep)
     with pytest.raises(asyncio.CancelledError):
         await supervised.run()
     assert delays == [1.0, 2.0, 4.0, 4.0, 4.0]
