@@ -1,1 +1,4 @@
-"""The minimal core: the event loop, plugin loading, configuration and supervision."""
+"""This package holds the minimal core of a node: the event loop, plugin loading, configuration and supervision.
+
+node/assembly.py combines these parts with the store, the namespace and the file paths into a running node.
+"""

@@ -1,4 +1,8 @@
-"""`Batcher`: small requests that come together share one trip to a thread or a peer."""
+"""Provides `Batcher`, which combines small concurrent requests into one call.
+
+A trip to a thread or a peer costs about the same for one block as for many, so readers of single blocks go through a
+batcher.
+"""
 
 from __future__ import annotations
 
@@ -11,10 +15,12 @@ K = TypeVar("K")
 V = TypeVar("V")
 _ITEMS_MAX: Final = 32
 _WAIT_SECONDS_MAX: Final = 0.005
-"""For the batch before, which may be stuck at a slow disk or a silent peer."""
+"""The longest that a batch waits for the previous batch, which may be stuck on a slow disk or a silent peer."""
 
 
 class _Batch(Generic[K, V]):
+    """The items of one call of `serve`, with the future that awaits the answer to each."""
+
     def __init__(self) -> None:
         self.items: list[K] = []
         self.answers: list[asyncio.Future[V]] = []
@@ -22,9 +28,11 @@ class _Batch(Generic[K, V]):
 
 
 class Batcher(Generic[K, V]):
-    """`serve` answers items in their order; what it raises goes to all of them. A lone request never waits.
+    """Collects items that are requested at about the same time, and passes them to `serve` together.
 
-    An item joins only a batch that has not begun, so its answer reflects all that happened before it was asked.
+    `serve` returns one answer for each item, in order. If it raises, every caller in the batch gets the exception. A
+    request does not wait while no other batch is running. An item joins only a batch that has not started, so its
+    answer reflects everything that happened before the request.
     """
 
     def __init__(self, serve: Callable[[Sequence[K]], Awaitable[Sequence[V]]]) -> None:
@@ -34,7 +42,7 @@ class Batcher(Generic[K, V]):
         self._waiting: dict[asyncio.Future[V], K] = {}
 
     async def ask(self, item: K) -> V:
-        """A batch is cancelled with the last of its askers."""
+        """Return the answer for one item. If all callers of a batch are cancelled, the batch is cancelled too."""
         loop, batch = asyncio.get_running_loop(), self._open
         if batch is None or len(batch.items) >= _ITEMS_MAX:
             batch = self._open = _Batch()
@@ -52,7 +60,9 @@ class Batcher(Generic[K, V]):
                 batch.task.cancel()
 
     def answer_early(self, values: Mapping[K, V]) -> None:
-        """Answer all who wait for these items, ahead of their batches. Only for values that never change."""
+        """Answer the callers who wait for these items, ahead of their batches. Use this only for values that never
+        change.
+        """
         for answer, item in self._waiting.items():
             if item in values and not answer.done():
                 answer.set_result(values[item])

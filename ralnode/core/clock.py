@@ -1,4 +1,7 @@
-"""The time, as the engine wants it. The only place of the node that reads both clocks."""
+"""Reads the time for the engine, which is pure and has no clock of its own.
+
+The node passes `clock` to the core loop and to other parts that need the time. Tests pass a fake instead.
+"""
 
 from __future__ import annotations
 
@@ -8,4 +11,5 @@ from ralnode.api import Instant
 
 
 def clock() -> Instant:
+    """Return the monotonic time in seconds together with the wall-clock time in Unix milliseconds."""
     return Instant(time.monotonic(), time.time_ns() // 1_000_000)

@@ -1,6 +1,7 @@
-"""The door of a node: what gateways, pages and the control socket may ask of it (`Api`), and what its peers may (`Peers`).
+"""Implements the two interfaces of a node: `Api` for plugins such as gateways and pages, and `Peers` for other nodes.
 
-Commands go through it to the table in commands/registry.py. `new_node` makes a node together with its door.
+The protocols `NodeApi` and `PeerService` in `ralnode.api` document the methods. Most delegate to a part of the `Node`,
+and commands go to the table in control/commands/registry.py. `new_node` creates a node together with both interfaces.
 """
 
 from __future__ import annotations
@@ -64,7 +65,7 @@ from ralnode.node.extensions import RESERVED_COMMANDS
 from ralnode.node.node import Node
 
 _ORDERED_ON_PURPOSE_KEYS: Final = 8
-"""So many keys of a file are in order once in 40,320 times."""
+"""The number of sorted keys that rules out chance. Eight keys of a file are in order once in 40,320 times."""
 
 
 def new_node(
@@ -73,7 +74,7 @@ def new_node(
     environ: Mapping[str, str],
     extras: Callable[[AsyncExitStack], Awaitable[None]] | None = None,
 ) -> Node:
-    """See `Node`."""
+    """Create a `Node` with its `api` and `peers`, and refuse the plugin commands whose names ralnode itself uses."""
     plugins.reserve_node_commands({*COMMANDS, *RESERVED_COMMANDS})
     node = Node(config, plugins, environ, extras)
     node.api, node.peers = Api(node), Peers(node)
@@ -81,7 +82,9 @@ def new_node(
 
 
 class Api:
-    """Implements `ralnode.api.NodeApi`. Plugins have it before the node is open, and are told so when they ask too early."""
+    """The `NodeApi` of a node. Plugins receive it before the node is open, and calls raise UnavailableError
+    until then.
+    """
 
     def __init__(self, node: Node) -> None:
         self._unchecked_node = node
@@ -115,7 +118,9 @@ class Api:
         return self._node.metrics()
 
     async def changes(self) -> AsyncIterator[None]:
-        """Looks twice a second: cheaper than telling every page of every event, and no page can hold up the core."""
+        """Yield after changes. Polling twice a second is cheaper than notifying each page, and no page can delay the
+        core loop.
+        """
         core_loop = self._node.core_loop
         seen = core_loop.change_count
         while True:
@@ -166,7 +171,9 @@ class Api:
         return await links_of(self._node).open(secret, path)
 
     async def block(self, key: BlockKey, *, local_only: bool = False) -> bytes | None:
-        """From the store, else from the live peers in turn: a block by itself does not tell its source."""
+        """Return a block from the store or else from a live peer. Its content is unknown, so peers are tried in
+        turn.
+        """
         try:
             (data,) = await self._node.finder.get(WantedBlocks(None, [key], is_local_only=local_only))
         except UnavailableError:
@@ -314,7 +321,7 @@ class Api:
 
 
 class Peers:
-    """Implements `ralnode.api.PeerService`: what authenticated peers may ask. The transport calls it, from its start on."""
+    """The `PeerService` of a node. The transport calls it for authenticated peers, even before the node is open."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -368,8 +375,12 @@ class Peers:
                 yield batch
 
     def _looks_like_copy(self, peer: NodeId, keys: Keys) -> bool:
-        """Judge a request of 636bb0d. It copies in the order of the keys, and reads in that of the file; since a few keys may be in
-        order by chance, the plan must give those to the peer."""
+        """Guess whether a request from release 636bb0d, which does not state its purpose, is replication and not a
+        read.
+
+        That release replicates in key order and reads in file order. A few keys may be sorted by chance, so a short
+        request counts only if the plan assigns its blocks to the peer.
+        """
         if (keys[1:] < keys[:-1]).any():
             return False
         if not self._node.is_open:
@@ -393,10 +404,12 @@ async def _single_entry(entry: UploadEntry) -> AsyncIterator[UploadEntry]:
 
 
 def _cid_forms(root: Root) -> list[Root]:
-    """Both versions of its CID, where there are two."""
+    """Return the root as a version 1 CID and, if it has one, as a version 0 CID."""
     return [form for form in (cid.to_key(root), cid.to_v0(root)) if form is not None]
 
 
 def _state_scope(owner: str) -> bytes:
-    """Return the prefix of a plugin's keys in the store. Lists keep the one that 636bb0d wrote."""
+    """Return the prefix of a plugin's state keys in the store. The plugin `lists` keeps the prefix of release
+    636bb0d.
+    """
     return b"node/lists/" if owner == "lists" else f"plugin/{quote(owner, safe='')}/".encode()

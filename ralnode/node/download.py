@@ -1,5 +1,7 @@
-"""This module implements `NodeApi.download`, which fetches a small document over HTTP for a plugin, such as a list that
-is followed. It runs the blocking client of internal/http_client.py in a thread.
+"""Implements `NodeApi.download`, which fetches a small document over HTTP for a plugin, such as a list that is
+followed.
+
+It runs the blocking client of internal/http_client.py in a thread.
 """
 
 from __future__ import annotations
@@ -13,7 +15,7 @@ from ralnode.internal.http_client import DOCUMENTS, BlockingClient
 
 
 async def download(url: str, headers: Mapping[str, str], bytes_max: int) -> Document | None:
-    """GET `url`; return None for 304 Not Modified. Raises RalnodeError."""
+    """GET `url`, and return None for 304 Not Modified. Raise RalnodeError if it fails or exceeds `bytes_max`."""
     client = BlockingClient(GatewayAddress.of_document(url), dialect=DOCUMENTS)
     try:
         return await asyncio.to_thread(client.document, headers, bytes_max)

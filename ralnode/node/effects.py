@@ -1,4 +1,8 @@
-"""Carries out the engine's effects, each by the part that knows how. Never waits: what is slow runs as a task."""
+"""Routes each effect of the engine to the part of the node that carries it out.
+
+The core loop calls `Dispatcher.carry_out` after every turn. No handler waits: slow work runs as a task, and reports
+back through the inbox.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,7 @@ LEVELS: Final = {"info": logging.INFO, "warning": logging.WARNING, "error": logg
 
 
 class Dispatcher:
-    """`carry_out` keeps the order of the effects."""
+    """The table from each type of effect to its handler."""
 
     def __init__(
         self,
@@ -58,6 +62,7 @@ class Dispatcher:
         }
 
     def carry_out(self, effects: Sequence[Effect]) -> None:
+        """Call the handler of each effect, in order."""
         for effect in effects:
             self._carriers[type(effect)](effect)
 

@@ -1,4 +1,8 @@
-"""`ralnode run` as a process: event loop, signals, exit code, and the hard end when closing takes too long."""
+"""Runs a node as a process, for `ralnode run`: sets up logging, the event loop and signals, and returns the exit code.
+
+This module also starts the bundled extensions and the control socket, opens a new `Node` when the old one asks to be
+reopened, and forces the exit if closing takes too long.
+"""
 
 from __future__ import annotations
 
@@ -50,9 +54,12 @@ def run_process(
     sources: Sequence[Path] = (),
     no_sources: bool = False,
 ) -> int:
-    """Runs a node until it is told to stop; returns the exit code. Only for the main thread of a process of its own: it
-    takes over signals and logging, and ends the process when closing takes longer than limits.STOP_SECONDS. `sources`: see
-    `NodeExtension.start`."""
+    """Run a node until it stops, and return the exit code.
+
+    Call this only on the main thread of a dedicated process. It takes over signals and logging, and ends the process if
+    closing takes longer than STOP_SECONDS. `on_ready` is awaited once, when the control socket first listens. `sources`
+    and `no_sources` are passed to `NodeExtension.start`.
+    """
     logs.set_up(config.node.log_level, environ)
     faulthandler.enable()  # systemd's watchdog ends us with SIGABRT: say where we hung
     keep_buffers()
@@ -72,7 +79,9 @@ def run_process(
 
 
 def _explain(error: Exception, config: Config) -> str:
-    """Say why the node has ended. SQLite reports a read that failed with EIO as corruption, so that is no proof."""
+    """Describe why the node has ended. SQLite reports a read that failed with EIO as corruption, so name both
+    causes.
+    """
     if is_damage(error):
         return (
             f"cannot read a database in {config.node.data_dir}: corruption or a disk I/O error. No block was deleted. "
@@ -84,8 +93,10 @@ def _explain(error: Exception, config: Config) -> str:
 
 
 class ShutdownDeadline:
-    """Ends the process after limits.STOP_SECONDS, whatever still hangs: a service, the event loop, or a thread that would
-    keep the interpreter alive. A thread of its own, since none of these can be relied on."""
+    """A timer that ends the process STOP_SECONDS after it is armed.
+
+    It has its own thread, because a service, the event loop or another thread may be what hangs.
+    """
 
     def __init__(self) -> None:
         self.exit_code = 0
@@ -98,7 +109,7 @@ class ShutdownDeadline:
             self._timer.start()
 
     def disarm(self) -> None:
-        """Everything was closed, and the process goes on."""
+        """Cancel the timer, because the node has closed in time and the process goes on."""
         if self._timer is not None:
             self._timer.cancel()
         self._timer, self.exit_code = None, 0
@@ -159,7 +170,7 @@ def _report_stall(config: Config) -> None:
 
 
 async def _run_once(node: Node, deadline: ShutdownDeadline) -> bool:
-    """Whether it is to be opened again."""
+    """Run one `Node` with the stop signals connected to it, and return whether it asks to be reopened."""
     loop = asyncio.get_running_loop()
     for each in STOP_SIGNALS:
         if signal.getsignal(each) is not signal.SIG_IGN:  # nohup has set SIGHUP so
@@ -173,7 +184,9 @@ async def _run_once(node: Node, deadline: ShutdownDeadline) -> bool:
 
 
 def _with_ports_of(node: Node) -> Config:
-    """Peers and bookmarks find the node again where it was, also when it had taken any free port."""
+    """Return the configuration with the ports that the node has bound, so that peers and bookmarks find it after
+    reopening.
+    """
     me, options = node.engine.me, node.config.node
     page_port = urlsplit(me.page_url).port or options.page_port
     options = replace(options, transport_port=node.transport.port, gossip_port=me.gossip_port, page_port=page_port)

@@ -1,4 +1,7 @@
-"""Opens the store of a node that does not run, alone: no listener, no engine. For what must not meet a running node."""
+"""Opens the block store of a stopped node, without the engine or any listener.
+
+`ralnode rebuild-index` and the backup plugin use it. It holds the data folder's lock, so no node can start meanwhile.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,9 @@ from ralnode.identity.move_marker import is_occupied
 async def store_alone(
     config: Config, plugins: PluginSet, environ: Mapping[str, str]
 ) -> AsyncIterator[tuple[NodeIdentity, Storage]]:
-    """As `build_store`, and open."""
+    """Yield the node's identity and its open store, and close the store afterwards. Raise UnavailableError if the node
+    runs.
+    """
     with build_store(config, plugins, environ) as (identity, storage):
         await storage.open(lambda keys: None)
         try:
@@ -40,7 +45,9 @@ async def store_alone(
 def build_store(
     config: Config, plugins: PluginSet, environ: Mapping[str, str]
 ) -> Iterator[tuple[NodeIdentity, Storage]]:
-    """Not opened. The lock of the data folder keeps a node from starting meanwhile. Raises UnavailableError when one runs."""
+    """Lock the data folder, and yield the node's identity and its unopened store. Raise UnavailableError if the node
+    runs.
+    """
     assert config.node.data_dir is not None, "config.load fills it in"
     if not is_occupied(config.node.data_dir):
         check_data_dir(config, environ)
@@ -55,6 +62,8 @@ def build_store(
 
 @dataclass(frozen=True, slots=True)
 class Rebuilt:
+    """The result of `ralnode rebuild-index`."""
+
     block_count: int
     data_dir: str
 
@@ -62,7 +71,10 @@ class Rebuilt:
 async def rebuild_index(
     config: Config, plugins: PluginSet, environ: Mapping[str, str], progress: Callable[[int, int], None]
 ) -> Rebuilt:
-    """`progress(done_bytes, total_bytes)`. Raises UnavailableError when a node runs there. Changes nothing but the index."""
+    """Rebuild the store's index from its blocks, which stay unchanged. Raise UnavailableError if the node runs.
+
+    `progress` is called with the bytes done and the total bytes.
+    """
     with build_store(config, plugins, environ) as (_identity, storage):
         try:
             block_count = await storage.rebuild_index(progress)

@@ -1,6 +1,6 @@
-"""`ProblemReporter`: gathers this node's problems and keeps its record up to date.
+"""Collects the problems that a node's parts report, and keeps them up to date in its node record, where peers see them.
 
-To report a new kind, append a function to `node.problems.sources`, and give the kind its words in api/problems.py.
+To report a new kind of problem, append a function to `node.problems.sources`, and describe the kind in api/problems.py.
 """
 
 from __future__ import annotations
@@ -20,17 +20,22 @@ _POLL_SECONDS: Final = 1.0
 
 
 class ProblemReporter:
+    """The sources of one node's problems, and the loop that passes changes on to the engine."""
+
     def __init__(self, *sources: Callable[[], Iterable[Problem]]) -> None:
         self.sources = list(sources)
-        """Called on the event loop every second and for every status, so each must be cheap."""
+        """The functions that return problems. They run on the event loop every second and for every status, so must be
+        cheap.
+        """
 
     def current(self) -> Problems:
+        """Return the merged problems of all sources."""
         return merge(problem for source in self.sources for problem in source())
 
     async def run(self, engine: Engine, inbox: Inbox) -> None:
         """Report changes until cancelled."""
         throttle = Throttle()
         while True:
-            await asyncio.sleep(_POLL_SECONDS)  # first, so that a scan which ends at once is never told
+            await asyncio.sleep(_POLL_SECONDS)  # sleep first, so that a very short scan is never reported
             if (due := throttle.due(self.current(), engine.me.problems, clock().seconds)) is not None:
                 await inbox.put(ProblemsChanged(due))

@@ -1,5 +1,6 @@
-"""Planners without a node, for `ralnode plan simulate`: built from their plugins as a node would, with a random key and
-secret. Nothing is read or written.
+"""Builds planner plugins without a running node, for `ralnode plan simulate`.
+
+Each planner is built as a node would build it, but with a random key and secret. No data folder is read or written.
 """
 
 from __future__ import annotations
@@ -23,8 +24,10 @@ from ralnode.identity.identity import SECRET_BYTES, NodeIdentity
 
 
 def build_planners(plugins: PluginSet, config: Config, names: Sequence[str], seed: int) -> dict[str, Planner]:
-    """By name, in the order asked for; all that there are when `names` is empty. Raises NotFoundError for a name that no
-    plugin provides, PluginError and ConfigError when one cannot be built."""
+    """Build the planners called `names`, or all planners if `names` is empty, and return them by name in that order.
+
+    Raise NotFoundError for a name that no plugin provides, and PluginError or ConfigError if a planner cannot be built.
+    """
     offers = {offer.provider.name: offer for offer in plugins.of_role("planner", names)}
     for name in names:
         if name not in offers:

@@ -1,4 +1,7 @@
-"""Which addresses of this machine peers should dial, and what of its gateways they can reach. Opens nothing."""
+"""Works out which addresses of this machine peers should dial, and which of its gateways they can reach.
+
+The node puts the results into its node record and its status. Nothing here listens or connects.
+"""
 
 from __future__ import annotations
 
@@ -13,8 +16,12 @@ from ralnode.core.plugins.construction import Named
 
 
 def addresses_of(listen_host: str, port: int, announced: Sequence[Address] = ()) -> tuple[Address, ...]:
-    """The announced ones first (the owner knows better), then where we listen. Never empty: its port tells the
-    transport's; on a machine without a network it is loopback."""
+    """Return the addresses to publish for the transport: first those of `[node] announce`, then those on which it
+    listens.
+
+    The result is never empty, because peers also learn the transport's port from it. A machine without a network gets
+    the loopback address.
+    """
     if listen_host not in ANY:
         found = [listen_host]
     else:
@@ -24,24 +31,33 @@ def addresses_of(listen_host: str, port: int, announced: Sequence[Address] = ())
 
 
 def _reachable_hosts(*, with_v6: bool) -> list[str]:
-    """IPv4 first, as homes have it; no loopback, and no link-local, which means nothing on another machine."""
+    """List this machine's IP addresses, IPv4 first. Leave out those that are useless to other machines, such as
+    link-local ones.
+    """
     found = own_addresses(with_v6=with_v6, with_inner=False)
     return [str(ip) for ip in found if not (ip.is_loopback or ip.is_link_local or ip.is_unspecified or ip.is_multicast)]
 
 
 def gateways_of(gateways: Sequence[Named[Gateway]], addresses: Sequence[Address]) -> tuple[GatewayStatus, ...]:
-    """Of those that say so. One that listens at all addresses of this machine has the first of these."""
+    """Return the status of each gateway that reports where it listens.
+
+    A wildcard host such as 0.0.0.0 is replaced by the host of the first of `addresses`.
+    """
     found = (each.service.listening() for each in gateways if isinstance(each.service, Listening))
     return tuple(replace(each, host=addresses[0].host) if each.host in ANY else each for each in found)
 
 
 def reachable_port(found: Sequence[GatewayStatus], addresses: Sequence[Address]) -> int:
-    """Of the first gateway that listens where peers reach this node; 0 without one."""
+    """Return the port of the first gateway that peers can reach, or 0 if there is none."""
     return next((each.port for each in found if each.port and is_reachable(each.host, addresses)), 0)
 
 
 def is_reachable(host: str, addresses: Sequence[Address]) -> bool:
-    """A gateway for this machine alone is told only to a cluster that lives on this machine alone."""
+    """Tell whether peers that dial `addresses` can also reach a listener on `host`.
+
+    A loopback listener counts only if all the addresses are loopback, which means that the whole cluster is on this
+    machine.
+    """
     hosts = {address.host for address in addresses}
     return host in hosts or (_is_loopback(host) and all(map(_is_loopback, hosts)))
 

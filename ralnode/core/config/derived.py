@@ -1,4 +1,7 @@
-"""From the configuration to the values that the engine and the plugins are given."""
+"""Converts the `[node]` configuration into the values that other parts receive when a node starts.
+
+Plugins get `Settings`. The engine gets `EngineOptions` and this node's first `NodeInfo`.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,9 @@ from ralnode.engine.placement.plan_scheduler import PlanOptions
 
 
 def settings_of(node: NodeOptions, data_dir: Path, capacity_bytes: int, invited_by: Sequence[Address]) -> Settings:
-    """`invited_by`: where the members listen whom the join code names; known peers like the configured ones."""
+    """Return the settings for plugins. `invited_by` holds the join code's addresses, which are added to the known
+    peers.
+    """
     known = dict.fromkeys([*(Address(*peer) for peer in node.known_peers), *invited_by])
     return Settings(
         name=node.name,
@@ -35,7 +40,7 @@ def settings_of(node: NodeOptions, data_dir: Path, capacity_bytes: int, invited_
 
 
 def info_of(me: NodeId, settings: Settings, addresses: tuple[Address, ...], gossip_port: int) -> NodeInfo:
-    """What this node says of itself at its start."""
+    """Return the description of this node with which its node record starts."""
     return NodeInfo(
         id=me,
         name=settings.name,
@@ -50,6 +55,7 @@ def info_of(me: NodeId, settings: Settings, addresses: tuple[Address, ...], goss
 
 
 def engine_options(node: NodeOptions, planner: Planner) -> EngineOptions:
+    """Return the engine's options. They name the planner and its version, so that nodes can compare their planners."""
     return EngineOptions(
         group=node.group,
         version=__version__,

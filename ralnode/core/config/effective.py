@@ -1,7 +1,8 @@
-"""The effective configuration: one TOML file, then the environment, then flags; and where each value came from.
+"""Loads the effective configuration: one TOML file, overridden by the environment, overridden by flags.
 
-`[node]` and `[use]` are parsed here. Tables of providers (`[gossip.swim]`) are kept as they are until the plugins are
-known: `provider_options` makes them typed. Nothing here is remembered: see datadir.py for what a node writes down.
+`load` returns a `Config`, which also records where each value came from. `[node]` and `[use]` are parsed at once. The
+tables of providers, such as `[gossip.swim]`, stay raw until the plugins are loaded and `Config.provider_options` can
+parse them. Nothing is saved here; identity/data_dir.py holds the settings that a node remembers.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ SYSTEM_FILE: Final = Path("/etc/ralnode/ralnode.toml")
 SYSTEM_DATA_DIR: Final = Path("/var/lib/ralnode")
 PREFIX: Final = "RALNODE_"
 NOT_OPTIONS: Final = frozenset({"CONFIG", "PLUGINS", "PLUGINS_DIR", "SOCKET"})
-"""Variables with our prefix that are read elsewhere."""
+"""The variables that begin with `PREFIX` but are no settings. Other modules read them."""
 
 ALIASES: Final[Mapping[str, str]] = {
     "XNODE_NAME": "name",
@@ -37,7 +38,7 @@ ALIASES: Final[Mapping[str, str]] = {
     "XNODE_HTTP_PORT": "page_port",
     "XNODE_KNOWN_PEERS": "known_peers",
 }
-"""The proof of concept's variables."""
+"""The environment variables of the proof of concept that preceded ralnode, and the settings that they still set."""
 
 _CERTIFICATE_KEYS: Final = frozenset({"tls_certificate", "tls_key"})
 _SECTIONS: Final[Mapping[str, type]] = {"node": NodeOptions, "use": UseOptions}
@@ -45,21 +46,24 @@ _SECTIONS: Final[Mapping[str, type]] = {"node": NodeOptions, "use": UseOptions}
 
 @dataclass(frozen=True, slots=True)
 class Config:
-    """What this node was told. `provenance` maps `node.name` to where its value came from; absent means default."""
+    """The configuration of a node.
+
+    `provenance` maps a key such as `node.name` to the origin of its value. A key that is absent has its default.
+    """
 
     node: NodeOptions
     use: UseOptions
     tables: Mapping[str, Mapping[str, Mapping[str, Any]]] = field(default_factory=dict)
-    """Role -> provider -> its table as written."""
+    """The providers' unparsed tables, by role and then by provider name."""
     provenance: Mapping[str, str] = field(default_factory=dict)
     path: Path | None = None
     """The file that was read, if any."""
     warnings: tuple[str, ...] = ()
     lines: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
-    """Dotted name of a table -> key -> its line in the file."""
+    """The line of each key in the file, by the dotted name of its table and then by key."""
 
     def provider_options(self, role: str, name: str, cls: type) -> Any:
-        """The table of one provider as its dataclass. Raises ConfigError."""
+        """Parse one provider's table into its options dataclass `cls`. Raise ConfigError if the table is invalid."""
         where = f"[{role}.{name}] in {self.path or 'flags'}"
         table = self.tables.get(role, {}).get(name, {})
         if role in ("gateway", "ui") and is_dataclass(cls) and {each.name for each in fields(cls)} >= _CERTIFICATE_KEYS:
@@ -67,7 +71,11 @@ class Config:
         return parse(cls, table, where, self.lines.get(f"{role}.{name}"))
 
     def with_certificate(self, table: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Add the certificate of `[node]` to a listener's table, unless that names its own, or none by an empty text."""
+        """Return a listener's table with the TLS certificate of `[node]` added.
+
+        A table that has a certificate key of its own is left unchanged, even if the value is empty, which turns TLS
+        off.
+        """
         node = self.node
         if node.tls_certificate is None or not _CERTIFICATE_KEYS.isdisjoint(table):
             return table
@@ -78,7 +86,7 @@ class Config:
         }
 
     def effective(self) -> list[tuple[str, Any, str]]:
-        """Rows (key, value, where it came from) of `[node]` and `[use]` for `ralnode doctor`; a secret is not shown."""
+        """List the key, value and origin of every setting in `[node]` and `[use]`. The join code is masked."""
         rows = []
         for section, options in (("node", self.node), ("use", self.use)):
             for each in fields(options):
@@ -96,9 +104,11 @@ def load(
     hostname: str | None = None,
     is_root: bool | None = None,
 ) -> Config:
-    """Reads the file (`path`, else `RALNODE_CONFIG`, else the usual places) and lays environment and flags over it.
+    """Read the configuration file, and override it with the environment and then with `flags`.
 
-    `flags` has keys like `node.capacity` or `use.planner`; None is "not given", texts are converted. Raises ConfigError.
+    The file is `path`, or else `RALNODE_CONFIG`, or else the first of `usual_files` that can be read. `flags` has keys
+    such as `node.capacity` or `use.planner`; a value of None is ignored, and a string is converted to the setting's
+    type. Raise ConfigError for an invalid setting or an unreadable file.
     """
     is_root = os.geteuid() == 0 if is_root is None else is_root
     layers = _Layers()
@@ -125,7 +135,9 @@ def _node_options(layers: _Layers) -> NodeOptions:
 
 
 def _peer_warnings(node: NodeOptions, place: str) -> Iterator[str]:
-    """Explain peers that may be named by their gossip port, as the proof of concept had it."""
+    """Yield a warning for each known peer that seems to be given with its gossip or page port, not its transport
+    port.
+    """
     for peer in node.known_peers:
         likely = likely_transport(peer, node.gossip_port, node.transport_port)
         if likely != peer:
@@ -138,19 +150,21 @@ def _peer_warnings(node: NodeOptions, place: str) -> Iterator[str]:
 
 
 class _Layers:
-    """Values by section and field, each layer laid over the one before, with where each came from."""
+    """The settings collected so far, by section and field, with their origins. Each source overrides the earlier
+    ones.
+    """
 
     def __init__(self) -> None:
         self.values: dict[str, dict[str, Any]] = {"node": {}, "use": {}}
         self.provenance: dict[str, str] = {}
         self.places: dict[str, str] = {}
-        """As `provenance`, with the line."""
+        """The origin of each value as in `provenance`, but with the line number for values from the file."""
         self.lines: dict[str, dict[str, int]] = {}
         self.warnings: list[str] = []
         self._hints = {section: get_type_hints(cls) for section, cls in _SECTIONS.items()}
 
     def take_file(self, path: Path, text: str) -> dict[str, dict[str, dict[str, Any]]]:
-        """Takes `[node]` and `[use]`; returns the tables of the providers."""
+        """Apply the file's `[node]` and `[use]` sections, and return the providers' tables unparsed."""
         tables: dict[str, dict[str, dict[str, Any]]] = {}
         self.lines = key_lines(text)
         for section, table in _parse_file(path, text).items():
@@ -176,13 +190,13 @@ class _Layers:
         if f"{section}.{name}" in self.provenance:
             raise ConfigError(f"{where}: {name!r} is given twice; keep one of them")
         if (name, value) == ("data_dir", "") and os.access("identity.key", os.F_OK):
-            value = "."  # releases read it so, and this node must not be left behind
+            value = "."  # earlier releases took "" for the working directory, and a node lives there
             self.warnings.append(f"{where}: data_dir is empty, and the node is in {Path.cwd()}; write that path there")
         self._set(section, name, convert(value, self._hints[section][name], name, where), str(path))
         self.places[f"{section}.{name}"] = place
 
     def take_environment(self, environ: Mapping[str, str]) -> None:
-        """The proof of concept's names first, so that ours win; an empty variable counts as not set."""
+        """Apply the environment. `RALNODE_` variables override their `ALIASES`, and empty variables are ignored."""
         for variable, name in ALIASES.items():
             if environ.get(variable):
                 self._take_text("node", name, environ[variable], f"environment {variable}")
@@ -256,13 +270,13 @@ def _parse_file(path: Path, text: str) -> Mapping[str, Any]:
 
 
 def usual_files(environ: Mapping[str, str], is_root: bool) -> list[Path]:
-    """A user's own file wins over the machine's, except for root, who is the machine."""
+    """List the default configuration files in order of precedence: the user's own file first, except for root."""
     mine = user_dir(environ, "XDG_CONFIG_HOME", ".config") / "ralnode.toml"
     return [SYSTEM_FILE, mine] if is_root else [mine, SYSTEM_FILE]
 
 
 def user_dir(environ: Mapping[str, str], variable: str, fallback: str) -> Path:
-    """`ralnode` in an XDG base directory; a relative one is ignored, as its specification says."""
+    """Return ralnode's folder in an XDG base directory. A relative value of `variable` is ignored, as XDG specifies."""
     base = Path(environ.get(variable, ""))
     return (base if base.is_absolute() else Path(environ.get("HOME") or "/") / fallback) / "ralnode"
 
@@ -270,7 +284,7 @@ def user_dir(environ: Mapping[str, str], variable: str, fallback: str) -> Path:
 def _fill_in(
     node: NodeOptions, environ: Mapping[str, str], hostname: str, is_root: bool, provenance: dict[str, str]
 ) -> NodeOptions:
-    """The defaults that depend on this machine."""
+    """Fill in the defaults that depend on this machine: the node's name and its data folder."""
     if not node.name:
         node = replace(node, name=hostname)
         provenance["node.name"] = "default: this machine's host name"
@@ -282,6 +296,7 @@ def _fill_in(
 
 
 def default_data_dir(environ: Mapping[str, str], is_root: bool) -> tuple[Path, str]:
+    """Return the default data folder, and a few words on why it was chosen."""
     given = environ.get("STATE_DIRECTORY", "").split(":")[0]
     if given:
         return Path(given), "STATE_DIRECTORY from systemd"

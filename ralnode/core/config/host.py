@@ -1,4 +1,8 @@
-"""What tells this computer from others. Only keyed hashes leave it, as machine-id(5) asks."""
+"""Identifies the computer on which a node runs, so that replicas on several nodes of one host count as one.
+
+derived.py puts both identifiers into the node record. They are keyed hashes, because machine-id(5) asks that the raw id
+stay private.
+"""
 
 from __future__ import annotations
 
@@ -13,13 +17,15 @@ _BOOT_ID_FILE: Final = "/proc/sys/kernel/random/boot_id"
 
 
 def default_host() -> str:
-    """Hash the machine id and the host name. Machines made from one disk image often share the first."""
+    """Return a hash of the machine id and the host name. The id alone is not enough, since cloned disk images often
+    share it.
+    """
     machine_id = next(filter(None, map(_read, _MACHINE_ID_FILES)), b"")
     return _hashed(machine_id + b" " + socket.gethostname().encode(errors="replace"))
 
 
 def boot_id() -> str:
-    """Identify the running kernel; empty where a sandbox hides it."""
+    """Return a hash that identifies the running kernel, or an empty string if a sandbox hides its boot id."""
     found = _read(_BOOT_ID_FILE)
     return _hashed(found) if found else ""
 

@@ -1,8 +1,10 @@
-"""A TOML table becomes a frozen dataclass, strictly: an unknown key or a wrong type is an error that names it.
+"""Parses a table of TOML or JSON values into a dataclass. An unknown key or a wrong type is an error that names the
+key.
 
-Known types: int, float, str, bool, Path, enums, Literal, Optional, list and tuple, nested dataclasses, and classes with
-`parse(text)`. A field `x_bytes` also takes a text like "500 GB", a field `x_seconds` one like "10min"; such a text may
-stand under the bare key `x`. Where values come from (files, environment, flags) is effective.py's business.
+The configuration (effective.py) and the parameters of control commands are both checked here. Fields may be int, float,
+str, bool, Path, enums, Literal, Optional, list, tuple, nested dataclasses, and classes with `parse(text)`. A field
+`x_bytes` also accepts a text such as "500 GB", and a field `x_seconds` a text such as "10min". Such a text may be given
+under the bare key `x`.
 """
 
 from __future__ import annotations
@@ -24,25 +26,31 @@ from ralnode.engine.encoding.fields import INT_MAX
 
 T = TypeVar("T")
 SUGGESTED_MAX = 40
-"""Names in one message: all options of a section, not all files of a pool."""
+"""The most names that one message lists: enough for all options of a section, but not for all files of a pool."""
 
 _HIGHEST: Final = {"port": 65535, "_seconds": 100 * 366 * 86400, "_minutes": 100 * 366 * 1440}
-"""By the end of the name; a century, since timers and dates overflow far below INT_MAX. Narrower bounds, and that 0 makes no
-sense, are said by the dataclass of the options."""
+"""The largest allowed number, by the suffix of the field's name.
+
+Durations are limited to a century, since timers and dates overflow far below INT_MAX. Each options dataclass checks its
+own narrower bounds.
+"""
 
 _REMEDIES: Final[Mapping[tuple[str, type], str]] = {
     ("a list", str): '; write it as ["a", "b"]',
     ("a text", int): "; put it in quotes",
     ("true or false", str): "; write one of them without quotes",
 }
-"""By what was expected and what was found."""
+"""Advice to append to a type error, by the expected kind of value and the type that was found."""
 
 _hints_of: Final[Callable[[type], Mapping[str, Any]]] = lru_cache(maxsize=256)(get_type_hints)
-"""Evaluating annotations takes longer than most requests do."""
+"""A cached `get_type_hints`, since evaluating annotations takes longer than most requests do."""
 
 
 def parse(cls: type[T], table: Mapping[str, Any], where: str, lines: Mapping[str, int] | None = None) -> T:
-    """An instance of the dataclass `cls`. `where` begins every message, e.g. `[gossip.swim] in FILE`. Raises ConfigError."""
+    """Build the dataclass `cls` from `table`, or raise ConfigError.
+
+    Every error message begins with `where`, such as `[gossip.swim] in FILE`. `lines` gives the line number of each key.
+    """
     hints = _hints_of(cls)
     values: dict[str, Any] = {}
     for key, value in table.items():
@@ -58,12 +66,14 @@ def parse(cls: type[T], table: Mapping[str, Any], where: str, lines: Mapping[str
 
 
 def with_line(where: str, lines: Mapping[str, int] | None, key: str) -> str:
-    """Add the line of a key, if it is known, to the beginning of a message."""
+    """Return `where`, followed by the line number of `key` if that is known."""
     return f"{where}, line {lines[key]}" if lines and key in lines else where
 
 
 def parse_request(cls: type[T], params: Mapping[str, Any], what: str) -> T:
-    """As `parse`, for what a running node is asked. Raises UsageError."""
+    """Build the dataclass `cls` from the parameters of the request named `what`. Raise UsageError if they are
+    invalid.
+    """
     for field in dataclasses.fields(cls):  # type: ignore[arg-type]
         if field.default is field.default_factory is dataclasses.MISSING and field.name not in params:
             raise UsageError(f"{what}: the parameter {field.name!r} is missing")
@@ -74,13 +84,16 @@ def parse_request(cls: type[T], params: Mapping[str, Any], what: str) -> T:
 
 
 def parse_query(cls: type[T], query: Mapping[str, str], what: str) -> T:
-    """As `parse_request`, for the query of a URL, where each value is a text."""
+    """Build the dataclass `cls` from a URL's query, whose values are all strings. Raise UsageError if it is invalid."""
     hints = _hints_of(cls)
     return parse_request(cls, {name: _from_text(text, hints.get(name, str)) for name, text in query.items()}, what)
 
 
 def field_of(cls: type, key: str, value: Any, where: str) -> str:
-    """The field that a key names; the unit may be left out of the key when the text says it. Raises ConfigError."""
+    """Return the name of the field of `cls` that `key` refers to, or raise ConfigError.
+
+    The key may omit the suffix `_bytes` or `_seconds`, unless its value is a bare number other than 0.
+    """
     names = [field.name for field in dataclasses.fields(cls) if field.init]
     if key in names:
         return key
@@ -95,7 +108,7 @@ def field_of(cls: type, key: str, value: Any, where: str) -> str:
 
 
 def suggest(word: str, known: Iterable[str]) -> str:
-    """The end of an error message: what was probably meant, or what there is."""
+    """Return the end of an error message about an unknown `word`: the closest known name, or else the known names."""
     names = sorted(known)
     near = difflib.get_close_matches(word, names, n=1) or difflib.get_close_matches(word.lower(), names, n=1)
     if near:
@@ -106,7 +119,9 @@ def suggest(word: str, known: Iterable[str]) -> str:
 
 
 def convert(value: Any, annotation: Any, name: str, where: str) -> Any:
-    """One TOML value as the type of its field. Raises ConfigError that names the key and the value."""
+    """Convert one TOML value to the type of its field. Raise ConfigError with the key and the value if it does
+    not fit.
+    """
     try:
         return _convert(value, annotation, name, where)
     except ValueError as error:
@@ -114,7 +129,7 @@ def convert(value: Any, annotation: Any, name: str, where: str) -> Any:
 
 
 def convert_text(text: str, annotation: Any, name: str, where: str) -> Any:
-    """As `convert`, from an environment variable or a flag: numbers and truth are spelt, lists are split at commas."""
+    """Convert the text of an environment variable or a flag to the type of its field. Lists are split at commas."""
     return convert(_from_text(text, annotation), annotation, name, where)
 
 
@@ -132,7 +147,7 @@ def _convert(value: Any, annotation: Any, name: str, where: str) -> Any:
 
 
 def _convert_optional(value: Any, annotation: Any, name: str, where: str) -> Any:
-    """TOML has no null, so `X | None` in a file is always an X; unions of several types are not options."""
+    """Convert a value for a field of type `X | None`. A blank path becomes None. Other unions are not supported."""
     if value is None:
         return None
     (inner,) = [each for each in get_args(annotation) if each is not type(None)]
@@ -230,7 +245,9 @@ def _kind(value: Any) -> str:
 
 
 def _from_text(text: str, annotation: Any) -> Any:
-    """What TOML would have said; a text that does not fit is handed on and refused with its own words."""
+    """Return the value that `text` would be in TOML. A text that does not fit is returned as it is, for `convert` to
+    refuse.
+    """
     if get_origin(annotation) in (Union, types.UnionType):
         (annotation,) = [each for each in get_args(annotation) if each is not type(None)]
     if get_origin(annotation) in (list, tuple):

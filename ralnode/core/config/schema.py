@@ -1,4 +1,8 @@
-"""What `[node]` and `[use]` may say, as the frozen dataclasses that parsing.py fills and checks."""
+"""Defines the settings of the sections `[node]` and `[use]` as frozen dataclasses.
+
+effective.py fills them from the file, the environment and the flags, and parsing.py checks each value against its
+field's type.
+"""
 
 from __future__ import annotations
 
@@ -22,29 +26,29 @@ from ralnode.api.quantities import parse_rate
 
 
 class KnownPeer(Address):
-    """As an Address, but the port may be left out: then it is the usual one."""
+    """A peer's address in the configuration. If the port is left out, it is the default transport port."""
 
     __slots__ = ()
 
     @classmethod
     def parse(cls, text: str) -> KnownPeer:
-        """Read one peer, as `parse_peer` does. Raises ValueError."""
+        """Parse one `HOST[:PORT]`. Raise ValueError if it is malformed."""
         return cls(*parse_peer(text))
 
     @classmethod
     def parse_several(cls, text: str) -> list[KnownPeer]:
-        """Read all peers that a text lists. Raises ValueError."""
+        """Parse a text that lists several peers. Raise ValueError if any is malformed."""
         return [cls.parse(each) for each in split_peers(text)]
 
 
 class Bandwidth(int):
-    """Bytes per second; 0 is no limit."""
+    """A rate in bytes per second, where 0 means no limit."""
 
     __slots__ = ()
 
     @classmethod
     def parse(cls, text: str) -> Bandwidth:
-        """Read a rate, or `off`. Raises ValueError."""
+        """Parse a rate or the word `off`. Raise ValueError if the rate is malformed or too low."""
         if text.strip().lower() == "off":
             return cls()
         if (rate := parse_rate(text)) < BANDWIDTH_BYTES_PER_SECOND_MIN:
@@ -54,46 +58,48 @@ class Bandwidth(int):
 
 @dataclass(frozen=True, slots=True)
 class NodeOptions:
-    """`[node]`. `config.load` fills in `name` and `data_dir`."""
+    """The section `[node]`. `effective.load` fills in the defaults of `name` and `data_dir`."""
 
     name: str = ""
     group: str = "ralnode"
-    """Nodes find each other by mDNS only within a group; the secret decides who may join."""
+    """The name within which nodes find each other by mDNS. Only the secret decides who may join."""
     zone: str = ""
-    """Copies are spread over zones, e.g. "cellar"."""
+    """The machine's location, such as "cellar". Replicas are spread over zones."""
     data_dir: Path | None = None
     sources_dir: Path | None = None
-    """Everything in it is seeded by reference, and watched."""
+    """A folder to watch. Its files are added to the pool as linked blocks."""
     listen_host: str = "0.0.0.0"
     announce: tuple[KnownPeer, ...] = ()
-    """Addresses to tell the peers when they cannot see the right one (NAT)."""
+    """Addresses to publish to peers that cannot find the right one themselves, as behind NAT."""
     transport_port: int = TRANSPORT_PORT
     gossip_port: int = GOSSIP_PORT
     page_port: int = PAGE_PORT
     capacity_bytes: int | None = None
-    """Left out: half of the free space at the first start, written down then."""
+    """The space to share. The default is half of the free space at the first start, which is then saved."""
     disk_floor_bytes: int = GIB
-    """Never fill the disk further than to this much free space."""
+    """The free space that the node always leaves on the disk."""
     known_peers: tuple[KnownPeer, ...] = ()
     join_code: str = ""
     secret_file: Path | None = None
     copies: int = 2
-    """Of a source that does not say otherwise."""
+    """The number of replicas for files whose policy names none."""
     readers: Readers | None = None
-    """Who may read files without a password, on this machine alone. Left out: as `ralnode share` says for the pool."""
+    """The audience that may read files from this machine without a password. The default is the pool's choice (`ralnode
+    share`).
+    """
     repair_grace_seconds: float = GRACE_SECONDS
-    """A dead node's share moves on after this long while two live copies remain, …"""
+    """The wait before a dead node's share is reassigned, while two live replicas remain."""
     repair_grace_last_copy_seconds: float = GRACE_LAST_COPY_SECONDS
-    """… and after this long when one is left."""
+    """The wait before a dead node's share is reassigned, when only one live replica remains."""
     log_level: Literal["debug", "info", "warning", "error"] = "info"
     host: str = ""
-    """Nodes with one host count as one machine. Left out: a hash of the machine id and the host name."""
+    """The computer's name; nodes with the same host count as one. The default is a hash of machine id and host name."""
     bandwidth_limit: Bandwidth | None = None
-    """For copies, in each direction."""
+    """The limit for replication traffic, in each direction."""
     tls_certificate: Path | None = None
-    """For every listener whose own table names none."""
+    """The certificate for every gateway or page whose own table names none."""
     tls_key: Path | None = None
-    """Left out: it is in the certificate's file."""
+    """The certificate's private key. By default it is read from the certificate's file."""
     disk_timeout_seconds: float = DISK_TIMEOUT_SECONDS
     """A disk that leaves one operation unanswered for this long counts as failed until it answers."""
 
@@ -117,7 +123,7 @@ class NodeOptions:
 
 @dataclass(frozen=True, slots=True)
 class UseOptions:
-    """`[use]`: names of providers. None leaves the choice to the defaults."""
+    """The section `[use]`, which names the providers for each role. None leaves the choice to the defaults."""
 
     storage: str | None = None
     transport: str | None = None
@@ -129,13 +135,15 @@ class UseOptions:
     service: tuple[str, ...] | None = None
 
     def names(self, role: str) -> tuple[str, ...] | None:
-        """What was chosen for a role, one name for an exclusive one; None when nothing was said."""
+        """Return the provider names configured for `role`, always as a tuple, or None if the role is not configured."""
         value = getattr(self, role)
         return (value,) if isinstance(value, str) else value
 
 
 def _check_word(key: str, value: str) -> None:
-    """Names reach pages and terminals of other people, so no control characters; and they fit a record."""
+    """Raise ValueError unless `value` is safe to show on other people's terminals and short enough for a node
+    record.
+    """
     if len(value.encode()) > NAME_BYTES_MAX // 4 or not value.isprintable() or value != value.strip():
         raise ValueError(
             f"{key} = {value!r}: must be printable, at most {NAME_BYTES_MAX // 4} bytes, without spaces around it"

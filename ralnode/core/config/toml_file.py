@@ -1,4 +1,7 @@
-"""Reads a TOML file as editors save it, and explains a syntax error by its line and cure. Knows no settings."""
+"""Parses the text of a TOML file, and explains a syntax error with its line and a remedy.
+
+effective.py uses this module for the configuration file. It knows nothing about particular settings.
+"""
 
 from __future__ import annotations
 
@@ -12,13 +15,15 @@ from ralnode.api.typed_text import QUOTES, tidy
 _HEADER: Final = re.compile(r"\s*\[([\w.\"' -]+)\]\s*(#.*)?")
 _SETTING: Final = re.compile(r"\s*([\w.\"'-]+)\s*[=:](.*)")
 _SECRET: Final = re.compile(r"join|secret|token|passw|key|@|[a-z0-9]{24}", re.IGNORECASE)
-"""Lines that are not quoted in an error, since errors end up in logs."""
+"""The pattern of lines that may hold a secret. Error messages do not quote them, since errors end up in logs."""
 _LINE_MAX: Final = 200
 _TRUTH: Final = {"true": "true", "yes": "true", "on": "true", "false": "false", "no": "false", "off": "false"}
 
 
 def parse_toml(text: str) -> dict[str, Any]:
-    """Parse what `decode_text` returned. Raises ValueError that names the line and the cure."""
+    """Parse text that `decode_text` has returned. Raise ValueError with the line and a remedy if it is not valid
+    TOML.
+    """
     if found := re.search("[\ud800-\udfff]", text):
         number = text.count("\n", 0, found.start()) + 1
         raise ValueError(f"line {number} is not UTF-8; save the file as UTF-8")
@@ -37,7 +42,10 @@ def parse_toml(text: str) -> dict[str, Any]:
 
 
 def key_lines(text: str) -> dict[str, dict[str, int]]:
-    """Find the line of each key, by the dotted name of its table; the top one is "". Good enough for messages only."""
+    """Return the line number of each key, by the dotted name of its table, which is "" for the top level.
+
+    The scan is approximate, so use the result only in messages.
+    """
     lines: dict[str, dict[str, int]] = {}
     table = ""
     for number, line in enumerate(text.split("\n"), 1):
@@ -54,6 +62,9 @@ def key_lines(text: str) -> dict[str, dict[str, int]]:
 
 
 def _explain(line: str, cause: str, *, is_shown: bool) -> str:
+    """Guess what is wrong with `line`. `cause` is tomllib's message, and `is_shown` tells whether the value may be
+    quoted.
+    """
     if cause.startswith(("Cannot overwrite", "Cannot declare")):
         return "this is given twice; keep one of them"
     if odd := next((each for each in line if not each.isprintable() and each != "\t"), None):
@@ -72,6 +83,7 @@ def _explain(line: str, cause: str, *, is_shown: bool) -> str:
 
 
 def _as_toml(value: str) -> str:
+    """Return the TOML spelling of the value that the user probably meant."""
     value = tidy(value.rstrip(",; "))
     if value.startswith("["):
         return json.dumps([tidy(each) for each in value.strip("[]").split(",")], ensure_ascii=False)

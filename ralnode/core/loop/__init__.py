@@ -1,1 +1,5 @@
-"""The core loop, and what feeds it: saving, exchange of state, UDP, planning."""
+"""This package connects the pure engine to the outside world.
+
+core_loop.py takes events from inbox.py and passes them to the engine. The other modules produce events or carry out
+effects: gossip datagrams, sync exchanges, planning, saving state and measuring the disk.
+"""

@@ -1,4 +1,7 @@
-"""The core loop: takes a batch of events, asks the engine, hands its effects to the dispatcher. Knows nothing else."""
+"""Runs the core loop, which takes a batch of events from the inbox, passes it to the engine, and hands on the effects.
+
+node/assembly.py runs the loop as an essential task, with the dispatcher of node/effects.py to carry out the effects.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,9 @@ from ralnode.engine.events import DatagramReceived, Effect, Event, Ticked
 
 
 class CoreLoop:
-    """`run` is an essential service. `watch` is shown every turn."""
+    """The loop that drives the engine. `watch` is called with the events and effects of every turn, for example to
+    count them.
+    """
 
     def __init__(
         self,
@@ -25,7 +30,9 @@ class CoreLoop:
     ) -> None:
         self.turn_count = 0
         self.change_count = 0
-        """Turns that may have changed what a page shows: anything but the idle chatter of probes and timers."""
+        """The number of turns that may have changed what a page shows. Turns with only datagrams and timers do not
+        count.
+        """
         self._engine = engine
         self._inbox = inbox
         self._carry_out = carry_out
@@ -33,7 +40,9 @@ class CoreLoop:
         self._watch = watch
 
     async def run(self) -> None:
-        """Never returns; raises what the engine or an effect's carrier raises, which is a mistake of ours."""
+        """Process events and timers until cancelled. An exception from the engine or from an effect is a bug, and
+        passes through.
+        """
         min_wait_seconds = 0.0
         while True:
             wait = min(TIMER_SECONDS_MAX, max(min_wait_seconds, self._engine.wake_at - self._clock().seconds))
@@ -43,7 +52,7 @@ class CoreLoop:
             await asyncio.sleep(0)
 
     def turn(self, batch: Sequence[Event]) -> None:
-        """One batch, or the timer when it is empty."""
+        """Pass one batch of events to the engine at once, and carry out its effects. An empty batch is a timer tick."""
         self.turn_count += 1
         effects = self._engine.handle_all(batch or [Ticked()], self._clock())
         is_idle = all(map(_is_routine, batch)) and all(isinstance(effect, SendDatagram) for effect in effects)

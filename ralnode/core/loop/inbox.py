@@ -1,4 +1,8 @@
-"""The bounded queue in front of the engine. When it is full, datagrams are dropped and other events wait."""
+"""Provides `Inbox`, the bounded queue of events that wait for the engine.
+
+Producers that may lose an event, such as the gossip socket, call `offer`. The others call `put`, which waits while the
+queue is full. The core loop is the only consumer.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +15,7 @@ from ralnode.engine.events import Event
 
 
 class Inbox:
-    """Many producers on the event loop, one consumer (the core loop)."""
+    """A bounded FIFO queue of events, for many producers and one consumer on the same event loop."""
 
     def __init__(self, size_max: int = EVENT_QUEUE_MAX) -> None:
         self.dropped_count = 0
@@ -25,7 +29,7 @@ class Inbox:
         return len(self._events)
 
     def offer(self, event: Event) -> bool:
-        """Takes the event unless the queue is full; says whether it did."""
+        """Append the event and return True, or count it as dropped and return False if the queue is full."""
         if len(self._events) >= self._size_max:
             self.dropped_count += 1
             return False
@@ -34,7 +38,7 @@ class Inbox:
         return True
 
     async def put(self, event: Event) -> None:
-        """Waits for room."""
+        """Append the event, waiting while the queue is full."""
         while len(self._events) >= self._size_max:
             self._has_space.clear()
             await self._has_space.wait()
@@ -42,7 +46,7 @@ class Inbox:
         self._wakeup.set()
 
     async def take(self, wait_seconds: float) -> list[Event]:
-        """The next events in their order; empty when none came within `wait_seconds`."""
+        """Remove and return the next batch of events. Return an empty list if none arrives within `wait_seconds`."""
         if not self._events:
             await self._wait(wait_seconds)
         batch = [self._events.popleft() for _ in range(min(len(self._events), BATCH_EVENTS_MAX))]
@@ -50,7 +54,9 @@ class Inbox:
         return batch
 
     async def _wait(self, wait_seconds: float) -> None:
-        """A timer that sets the event costs a tenth of `wait_for`, and this runs for every datagram."""
+        """Wait for an event or the timeout. This runs for every datagram, and a plain timer costs a tenth of
+        `wait_for`.
+        """
         self._wakeup.clear()
         timer = asyncio.get_running_loop().call_later(wait_seconds, self._wakeup.set)
         try:

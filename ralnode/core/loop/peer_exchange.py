@@ -1,4 +1,8 @@
-"""Exchanges of state with peers, both ways: bodies go out and come in here, the engine makes and reads them."""
+"""Carries sync messages (anti-entropy and have requests) between the engine and the transport, in both directions.
+
+The engine encodes and decodes the messages. This module only moves the bytes, applies a timeout, and reports the
+outcome as an event.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +17,9 @@ from ralnode.engine.events import ReplySync, SyncAnswered, SyncFailed, SyncReque
 
 
 class PeerExchanges:
-    """`begin` and `reply` carry out effects; `answer` serves the transport."""
+    """The sync exchanges of one node. `begin` and `reply` carry out the engine's effects; `answer` serves peers'
+    requests.
+    """
 
     def __init__(self, transport: Transport, inbox: Inbox, tasks: Tasks) -> None:
         self._transport = transport
@@ -24,6 +30,7 @@ class PeerExchanges:
         self._waiting: dict[int, asyncio.Future[bytes]] = {}
 
     def begin(self, effect: SyncWith) -> None:
+        """Send a request in the background. The engine later gets `SyncAnswered` or `SyncFailed`."""
         self._tasks.spawn("exchange", self._exchange(effect))
 
     async def _exchange(self, effect: SyncWith) -> None:
@@ -39,7 +46,10 @@ class PeerExchanges:
             await self._inbox.put(SyncAnswered(effect.peer, peer, seen_at, body, effect.question))
 
     async def answer(self, peer: NodeId, seen_at: Address, body: bytes) -> bytes:
-        """The engine's answer to a peer's body. Raises PeerError for a malformed one, UnavailableError when too busy."""
+        """Pass a peer's request to the engine, and return the engine's reply.
+
+        Raise PeerError if the engine refuses the request, or UnavailableError if it does not reply in time.
+        """
         number = next(self._numbers)
         answered: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
         self._waiting[number] = answered
@@ -53,7 +63,9 @@ class PeerExchanges:
             del self._waiting[number]
 
     def reply(self, effect: ReplySync) -> None:
-        """A request that was given up meanwhile is no longer there."""
+        """Deliver the engine's reply to the waiting call of `answer`. Drop the reply if that call has ended
+        meanwhile.
+        """
         answered = self._waiting.get(effect.request)
         if answered is None or answered.done():
             return

@@ -1,4 +1,9 @@
-"""Runs the planner in a thread and guards the node against it: its time, its exceptions, its answer's type."""
+"""Runs the planner plugin in a thread, and protects the node from a planner that hangs, raises or returns a malformed
+plan.
+
+The engine asks for a plan with the effect `ComputePlan`. It always gets a `PlanComputed` event back, with the plan or
+the reason for the failure.
+"""
 
 from __future__ import annotations
 
@@ -18,11 +23,11 @@ from ralnode.engine.events import ComputePlan, PlanComputed
 from ralnode.engine.placement.plan_computation import place
 
 _BUDGET_BLOCKS: Final = 1_000_000
-"""The budget of time is for so many blocks, and grows with more."""
+"""The number of blocks that the planner's time budget covers. For a larger pool, the budget grows in proportion."""
 
 
 class PlannerThread:
-    """One plan at a time; a thread that does not end is left behind and no second one is begun beside it."""
+    """Computes one plan at a time. A thread that times out is abandoned, and further plans fail until it has ended."""
 
     def __init__(
         self,
@@ -43,6 +48,7 @@ class PlannerThread:
         self._thread: threading.Thread | None = None
 
     def begin(self, effect: ComputePlan) -> None:
+        """Start computing the plan in the background."""
         self._tasks.spawn("plan", self._plan(effect))
 
     async def _plan(self, effect: ComputePlan) -> None:
@@ -64,7 +70,9 @@ class PlannerThread:
         await self._inbox.put(outcome)
 
     def _in_thread(self, effect: ComputePlan) -> asyncio.Future[PlanComputed]:
-        """A daemon thread of its own: one from a pool would keep the process from ending when a planner hangs."""
+        """Run the planner in a new daemon thread. A pooled thread would keep the process from exiting if the planner
+        hung.
+        """
         loop = asyncio.get_running_loop()
         done: asyncio.Future[PlanComputed] = loop.create_future()
 
@@ -90,6 +98,8 @@ class _BadPlanError(Exception):
 
 
 def _call(planner: Planner, effect: ComputePlan) -> PlanComputed:
+    """Compute and time the plan. Report any exception or malformed plan as a failure instead of raising."""
+
     def checked(which: Planner, view: View) -> Plan:
         plan = which.plan(view)
         if reason := _plan_defect(plan, view):
@@ -106,7 +116,7 @@ def _call(planner: Planner, effect: ComputePlan) -> PlanComputed:
 
 
 def _plan_defect(plan: object, view: View) -> str:
-    """What is wrong with a planner's answer; empty when it can be used."""
+    """Describe what is wrong with a planner's result, or return an empty string if it is a usable plan."""
     if not isinstance(plan, Plan):
         return f"it returned a {type(plan).__name__}, not a Plan"
     count = len(view.blocks)

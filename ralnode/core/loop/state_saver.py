@@ -1,5 +1,8 @@
-"""State documents become durable here, in the order in which the engine asked. Saves that come while one is under way are joined into one
-transaction."""
+"""Writes the engine's state documents to the store, which carries out the effect `SaveState`.
+
+Saves become durable in the order in which the engine asked for them. Those that arrive during a write are combined into
+the next transaction.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,9 @@ from ralnode.engine.placement.space_offer import has_failed
 
 
 class StateSaver:
-    """`run` is an essential service."""
+    """The queue of unsaved documents. The node runs `run` as an essential task. `log_event` takes a level and a
+    line.
+    """
 
     def __init__(
         self, storage: Storage, log_event: Callable[[str, str], None], retry_seconds: float = SAVE_RETRY_SECONDS
@@ -28,16 +33,21 @@ class StateSaver:
         self._idle.set()
 
     def save(self, effect: SaveState) -> None:
+        """Queue the effect's documents without waiting. A later value replaces an unsaved one with the same key."""
         self._items.update(effect.items)
         self._idle.clear()
         self._wakeup.set()
 
     async def flush(self) -> None:
-        """Waits until all that was asked for is durable; at once when the disk refuses writes."""
+        """Wait until all queued documents are durable, or until an attempt has failed because the disk refuses
+        writes.
+        """
         await self._idle.wait()
 
     async def run(self) -> None:
-        """Never returns. Raises StorageError when the store fails in a way that is not a state (full, read-only)."""
+        """Write queued documents until cancelled. Raise StorageError for any failure other than a full or failed
+        disk.
+        """
         while True:
             await self._wakeup.wait()
             self._wakeup.clear()
@@ -49,7 +59,7 @@ class StateSaver:
                 self._wakeup.set()
 
     async def _save(self) -> None:
-        """Full and read-only are states: the documents are kept for the next attempt."""
+        """Write the queued documents. If the disk is full or has failed, keep them for the next attempt."""
         items, self._items = self._items, {}
         try:
             if items:

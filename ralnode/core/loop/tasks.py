@@ -1,4 +1,7 @@
-"""Slow effects as supervised tasks: none is lost, none fails in silence, all end when the node stops."""
+"""Provides `Tasks`, a group of background tasks that are cancelled together and whose exceptions are never lost.
+
+A node has several groups, for example for the engine's slow effects, and closes them one after another when it stops.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,7 @@ from typing import Any
 
 
 class Tasks:
-    """`on_failure` is called with an exception that a task did not handle: a mistake of ours, which ends the node."""
+    """A group of asyncio tasks. `on_failure` gets any exception that a task does not handle; the node then stops."""
 
     def __init__(self, on_failure: Callable[[BaseException], None]) -> None:
         self._on_failure = on_failure
@@ -19,7 +22,7 @@ class Tasks:
         return len(self._tasks)
 
     def spawn(self, name: str, work: Coroutine[Any, Any, None]) -> asyncio.Task[None] | None:
-        """None once the node is stopping: nothing new is begun then."""
+        """Start `work` as a task and return the task. Once the group is closing, discard `work` and return None."""
         if self._closed:
             work.close()
             return None
@@ -29,7 +32,7 @@ class Tasks:
         return task
 
     async def close(self) -> None:
-        """Cancels all and waits for them."""
+        """Cancel all tasks, and wait until they have ended."""
         self._closed = True
         while self._tasks:
             for task in self._tasks:

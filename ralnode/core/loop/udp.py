@@ -1,4 +1,7 @@
-"""The UDP endpoint of the gossip: datagrams in as events, datagrams out as effects. Knows nothing of their contents."""
+"""Provides the UDP socket for gossip. Received datagrams become events, and `SendDatagram` effects become datagrams.
+
+Only the engine and the gossip plugin interpret the contents.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,10 @@ from ralnode.engine.events import DatagramReceived
 
 
 class UdpEndpoint(asyncio.DatagramProtocol):
-    """Drops what does not fit: UDP may lose, and gossip reckons with it. `Counts` go to /metrics."""
+    """The gossip socket, with counters for /metrics.
+
+    It drops datagrams that are too large, cannot be sent or find the inbox full, since gossip tolerates loss.
+    """
 
     def __init__(self, inbox: Inbox) -> None:
         self.received_count = 0
@@ -27,7 +33,7 @@ class UdpEndpoint(asyncio.DatagramProtocol):
         self._ended: asyncio.Future[None] | None = None
 
     async def open(self, host: str, port: int) -> None:
-        """Binds. Raises LocalError when the port is taken or the address is not ours."""
+        """Bind the socket. Raise LocalError if the port is taken or the address does not belong to this machine."""
         loop = asyncio.get_running_loop()
         self._ended = loop.create_future()
         try:
@@ -40,23 +46,25 @@ class UdpEndpoint(asyncio.DatagramProtocol):
 
     @property
     def port(self) -> int:
-        """The port really bound."""
+        """The port that was bound, which the kernel chooses if `open` was given 0."""
         assert self._transport is not None
         return int(self._transport.get_extra_info("sockname")[1])
 
     def send(self, effect: SendDatagram) -> None:
-        """Host names are not looked up here: that would block; gossip addresses are IP literals."""
+        """Send one datagram, or count an error. The host must be an IP address, because resolving a name would
+        block.
+        """
         if self._transport is None or self._transport.is_closing() or not _is_ip(effect.address.host):
             self.send_error_count += 1
             return
         try:
             self._transport.sendto(effect.data, (effect.address.host, effect.address.port))
             self.sent_count += 1
-        except (OSError, ValueError):  # no route, wrong family: as lost as any datagram
+        except (OSError, ValueError):  # no route, or the wrong address family: the datagram counts as lost
             self.send_error_count += 1
 
     async def wait(self) -> None:
-        """Never returns; raises LocalError when the socket is lost."""
+        """Wait until the socket fails, and then raise LocalError. This never returns normally."""
         assert self._ended is not None
         await asyncio.shield(self._ended)
 
@@ -78,7 +86,7 @@ class UdpEndpoint(asyncio.DatagramProtocol):
         self._inbox.offer(DatagramReceived(bytes(data), Address(addr[0], addr[1])))
 
     def error_received(self, exc: Exception) -> None:
-        """An ICMP answer to an earlier datagram (the port is closed); gossip finds out by itself."""
+        """Count an ICMP error for an earlier datagram, such as a closed port. Gossip detects dead peers by itself."""
         self.send_error_count += 1
 
     def connection_lost(self, exc: Exception | None) -> None:

@@ -1,4 +1,8 @@
-"""Tells the engine how full the disk is: soon after something was stored, and now and then in any case."""
+"""Reports the store's disk usage and disk faults to the engine, as `UsageMeasured` events.
+
+Usage is measured soon after blocks have been stored, and periodically in any case. The node runs both loops of
+`UsageWatch` as essential tasks.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,9 @@ from ralnode.engine.placement.space_offer import has_failed
 
 
 class UsageWatch:
-    """`changed` may be called as often as one likes. `when_idle` is awaited at each look without changes or faults."""
+    """Watches the store's usage. `when_idle` is awaited after each measurement that follows no change and finds no
+    fault.
+    """
 
     def __init__(self, storage: Storage, inbox: Inbox, when_idle: Callable[[], Awaitable[None]]) -> None:
         self._storage = storage
@@ -23,10 +29,11 @@ class UsageWatch:
         self._wakeup = asyncio.Event()
 
     def changed(self) -> None:
+        """Request a measurement soon. This is cheap enough to call after every write."""
         self._wakeup.set()
 
     async def run(self, seconds_min: float = USAGE_SECONDS_MIN, seconds_max: float = USAGE_SECONDS_MAX) -> None:
-        """Never returns."""
+        """Measure until cancelled, pausing for at least `seconds_min` and at most `seconds_max` in between."""
         while True:
             await asyncio.sleep(seconds_min)
             is_busy = await self._changed_within(max(0.0, seconds_max - seconds_min))
@@ -35,7 +42,7 @@ class UsageWatch:
                 await self._when_idle()
 
     async def watch_faults(self, log_event: Callable[[str, str], None], every_seconds: float = FAULT_SECONDS) -> None:
-        """Tell the engine and the log when the disk fails or recovers. Never returns.
+        """Report to the engine and the log when the disk fails, fills up or recovers, until cancelled.
 
         Unlike `run`, this never touches the disk, so it goes on while the disk hangs.
         """

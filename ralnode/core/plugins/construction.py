@@ -1,4 +1,9 @@
-"""From the chosen providers to role objects: options parsed, `build` called, the result looked at. No IO, but in `check_certificate`."""
+"""Builds the object for a chosen provider: parses its options, calls its `build`, and checks the result against the
+role's protocol.
+
+node/assembly.py calls `build_one` for every chosen provider. The `check_` functions run first, so that a bad
+configuration ends the start early.
+"""
 
 from __future__ import annotations
 
@@ -44,22 +49,25 @@ _PROTOCOLS: Final[dict[str, type]] = {
 
 @dataclass(frozen=True, slots=True)
 class Named(Generic[T]):
-    """A service with the name for its log lines and the status, e.g. `discovery mdns`."""
+    """A service together with its name in log lines and in the status, such as `discovery mdns`."""
 
     name: str
     service: T
 
 
 def check_options(plugins: PluginSet, config: Config) -> None:
-    """Parses every table of the configuration, those of providers that are not chosen too: a typo is a typo. Raises
-    ConfigError."""
+    """Raise ConfigError if any provider's table is invalid. Providers that are not chosen are checked too, to catch
+    typos.
+    """
     for offer in plugins.offers:
         if offer.provider.name in config.tables.get(offer.role, {}):
             config.provider_options(offer.role, offer.provider.name, offer.provider.options)
 
 
 def check_certificate(config: Config) -> None:
-    """Raise ConfigError if the certificate of `[node]` cannot be used: listeners would go without TLS. Reads its files."""
+    """Read the certificate of `[node]`, and raise ConfigError if it is unusable, so that no listener starts without
+    TLS.
+    """
     if config.node.tls_certificate is not None:
         try:
             load_tls(config.node.tls_certificate, config.node.tls_key)
@@ -68,19 +76,22 @@ def check_certificate(config: Config) -> None:
 
 
 class NoNode:
-    """Stands in for the `NodeApi` where a plugin is built without a running node."""
+    """A stand-in for the `NodeApi` when a provider is built without a running node. Any use raises UnavailableError."""
 
     def __getattr__(self, name: str) -> Any:
         raise UnavailableError("no node is running here")
 
 
 def role_name(offer: Offer) -> str:
-    """For its log lines and the status, e.g. `discovery mdns`."""
+    """Return a provider's name for log lines and the status, such as `discovery mdns`."""
     return f"{offer.role} {offer.provider.name}"
 
 
 def build_one(offer: Offer, config: Config, context: Context) -> Any:
-    """One role object, with its options from the configuration. Raises PluginError, ConfigError."""
+    """Build one provider's object with its configured options, adapted if it was written for an older plugin API.
+
+    Raise ConfigError for invalid options, and PluginError if the build fails or the object lacks members of its role.
+    """
     provider = offer.provider
     options = config.provider_options(offer.role, provider.name, provider.options) if offer.is_loaded else None
     build: Callable[[Context, Any], Any] = provider.build
@@ -98,7 +109,7 @@ def build_one(offer: Offer, config: Config, context: Context) -> Any:
         ) from error
     with _naming_plugin(offer):
         check_supported(offer.role, made)
-    # Statically: a property such as `port` may raise before the start.
+    # Look the members up statically, because a property such as `port` may raise before the start.
     lacking = [each for each in _members(_PROTOCOLS[offer.role]) if inspect.getattr_static(made, each, None) is None]
     if lacking:
         raise PluginError(
@@ -110,7 +121,7 @@ def build_one(offer: Offer, config: Config, context: Context) -> Any:
 
 @contextmanager
 def _naming_plugin(offer: Offer) -> Iterator[None]:
-    """Add to a PluginError which plugin is refused."""
+    """Add the provider's and the plugin's name to a PluginError that is raised inside the block."""
     try:
         yield
     except PluginError as error:
@@ -121,7 +132,7 @@ def _naming_plugin(offer: Offer) -> Iterator[None]:
 
 
 def _members(protocol: type) -> list[str]:
-    """Public methods, properties and attributes that a protocol asks for."""
+    """List the public methods, properties and attributes that a protocol requires."""
     found: dict[str, None] = {}
     for base in protocol.__mro__:
         if base.__module__ == protocol.__module__:

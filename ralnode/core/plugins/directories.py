@@ -1,7 +1,8 @@
-"""Where drop-in plugins may lie, and which of those places are fit to run code from. Loads nothing.
+"""Lists the directories for drop-in plugins, and checks that it is safe to run code from them. finder.py does the
+search.
 
-A plugin runs with all the rights of the node, so a directory or file that other users may write is refused: they could
-become this node.
+A plugin runs with all the rights of the node. A directory or file that other users can write is therefore refused,
+since they could take over the node.
 """
 
 from __future__ import annotations
@@ -17,11 +18,16 @@ from ralnode.core.config.effective import user_dir
 SYSTEM_DIR: Final = Path("/etc/ralnode/plugins")
 SINGLE_FILES: Final = "ralnode_*.py"
 ENTRIES_MAX: Final = 50_000
-"""Files in one drop-in directory; NumPy has about a thousand. More is a mistake such as `--plugins-dir /`."""
+"""The most files in one drop-in directory. NumPy has about a thousand; more suggests a mistake like
+`--plugins-dir /`.
+"""
 
 
 def directories(environ: Mapping[str, str], extra: Sequence[Path] = ()) -> list[tuple[Path, str]]:
-    """(directory, who named it) in the order of precedence, each once, whether or not it exists."""
+    """List the drop-in directories in order of precedence, without duplicates and whether or not they exist.
+
+    Each comes with the flag or variable that named it, or with an empty string if it is a default.
+    """
     named = [(each, "--plugins-dir") for each in extra]
     given = environ.get("RALNODE_PLUGINS_DIR", "")
     named += [(Path(part), "RALNODE_PLUGINS_DIR") for part in given.split(os.pathsep) if part]
@@ -36,7 +42,10 @@ def directories(environ: Mapping[str, str], extra: Sequence[Path] = ()) -> list[
 
 
 def refusal(directory: Path, origin: str) -> str | None:
-    """Why nothing is loaded from a directory; empty when all is well, None when a default one simply is not there."""
+    """Return the reason why no plugin may be loaded from `directory`, or an empty string if it is safe.
+
+    Return None for a default directory (empty `origin`) that does not exist.
+    """
     try:
         if not directory.is_dir():
             return f"{origin} names it, but there is no such directory" if origin else None
@@ -46,7 +55,7 @@ def refusal(directory: Path, origin: str) -> str | None:
 
 
 def unsafe(path: Path) -> str:
-    """Why code must not be run from a file or directory, looking at it and all that it lies in; empty when it may."""
+    """Return the reason why code must not be run from `path`, or an empty string. All its parents are checked too."""
     path = path.resolve()
     problem = _open_to_others(path)
     for parent in path.parents:
@@ -55,7 +64,10 @@ def unsafe(path: Path) -> str:
 
 
 def _open_to_others(path: Path, *, is_parent: bool = False) -> str:
-    """A parent with the sticky bit (/tmp) is fine: others cannot rename what is ours in it."""
+    """Describe how another user could change `path`, or return an empty string.
+
+    A writable parent with the sticky bit, such as /tmp, is safe, because others cannot rename our entries in it.
+    """
     found = path.stat()
     if found.st_uid not in (0, os.geteuid()):
         return f"{path} belongs to another user (uid {found.st_uid}); plugins are code: give it to root or to yourself"
@@ -69,7 +81,9 @@ def _member_unsafe(path: Path) -> str:
 
 
 def _importable_paths(directory: Path) -> Iterator[Path]:
-    """All that may be imported from a directory, except the single files at its top: those are judged one by one."""
+    """Yield every path below `directory`, except the single-file plugins at its top, which finder.py checks one
+    by one.
+    """
     count = 0
     for base, folders, files in os.walk(directory):
         for name in (*folders, *files):

@@ -1,8 +1,11 @@
-"""Finds plugins, the same way in a checkout, in site-packages and in the frozen executable; imports none of them.
+"""Finds plugins without importing them, in the same way in a checkout, in site-packages and in the frozen executable.
 
-(1) the drop-in directories are appended to `sys.path`, so that what is built in wins; (2) entry points of the groups
-`ralnode.plugins` and `ralnode.commands`, those of distributions put into such a directory by `pip install --target` among them; (3) single files
-`ralnode_*.py` in those directories.
+host.py calls `find`, which takes three steps:
+
+1. It appends the safe drop-in directories to `sys.path`, so that built-in modules take precedence.
+2. It lists the entry points of the groups `ralnode.plugins` and `ralnode.commands`. These include distributions that
+   `pip install --target` has put into a drop-in directory.
+3. It lists the single files `ralnode_*.py` in the drop-in directories.
 """
 
 from __future__ import annotations
@@ -46,11 +49,15 @@ class Candidate:
     is_builtin: bool
     load: Callable[[], Any]
     is_command: bool = False
-    """`load` returns a `CommandPlugin`, not a module with hooks."""
+    """Whether `load` returns a `CommandPlugin` instead of a module with hooks."""
 
     @property
     def is_standard(self) -> bool:
-        """Whether it is a built-in command or service. Released values of `RALNODE_PLUGINS` have these unnamed."""
+        """Whether this is a built-in command or service.
+
+        These load even if `RALNODE_PLUGINS` does not name them, because lists written for earlier releases leave them
+        out.
+        """
         return self.is_builtin and (self.is_command or self.name.startswith("service_"))
 
     @property
@@ -59,26 +66,30 @@ class Candidate:
         return alias if (alias := f"{self.module}_dropin") in sys.modules else self.module
 
     def is_called(self, word: str) -> bool:
-        """Whether `RALNODE_PLUGINS` means this plugin: by its name, its module, or the module without `ralnode_`."""
+        """Tell whether a word of `RALNODE_PLUGINS` is this plugin's name, its module, or its module without
+        `ralnode_`.
+        """
         return word in (self.name, self.module, self.module.removeprefix("ralnode_"))
 
 
 @dataclass(frozen=True, slots=True)
 class Where:
-    """What the command line and the environment say about plugins."""
+    """The inputs of the search for plugins: the environment and the command line's extra directories."""
 
     environ: Mapping[str, str] = field(default_factory=dict)
     extra: tuple[Path, ...] = ()
-    """From `--plugins-dir`."""
+    """The directories given with `--plugins-dir`."""
 
     def only(self) -> tuple[str, ...] | None:
-        """The plugins to load beside the standard ones, or None for all that are found."""
+        """Return the names in `RALNODE_PLUGINS`, or None if it is unset and every plugin is to be loaded."""
         given = self.environ.get("RALNODE_PLUGINS")
         return None if given is None else tuple(word.strip() for word in given.split(",") if word.strip())
 
 
 def find(where: Where) -> tuple[list[Candidate], list[Refused]]:
-    """All candidates in a fixed order, built-in ones first, and what was refused before it was even looked at."""
+    """Return all candidates in a fixed order, built-in ones first, and the files and directories that were refused
+    unread.
+    """
     safe, refused = _safe_directories(where)
     _append_to_path(safe)
     candidates = _from_entry_points(safe)
@@ -141,7 +152,9 @@ def _single_files(directory: Path, modules: set[str], refused: list[Refused]) ->
 
 
 def _stray_folders(directory: Path, modules: set[str]) -> list[Refused]:
-    """A package folder copied by hand would otherwise be passed over in silence."""
+    """Refuse each package folder that has no entry point, so that a plugin copied in by hand is not ignored
+    silently.
+    """
     reason = "a folder is found by its entry point only: `pip install --target` it, or make it a single file"
     return [
         Refused(_plugin_name(path), str(path), reason)

@@ -1,7 +1,8 @@
-"""The plugin host: imports what was found, collects the hooks one by one, refuses what is broken and says why.
+"""Imports the plugins that finder.py has found, and collects their providers and commands in a `PluginSet`.
 
-A plugin can fail in any way it likes, `sys.exit` at import included: it is refused by name and the others live. There is
-one PluginManager per `load`, never a global one. Choosing among the providers is selection.py's business.
+A plugin may fail in any way, even by calling `sys.exit` on import. It is then refused with a reason, and the other
+plugins still load. Each call of `load` has its own pluggy manager, so there is no global state. selection.py chooses
+among the providers afterwards.
 """
 
 from __future__ import annotations
@@ -35,14 +36,14 @@ class Offer:
     plugin: str
     origin: str
     module: str = ""
-    """Of a plugin that is not built in."""
+    """The plugin's name in `sys.modules`, or an empty string for a built-in plugin."""
     is_loaded: bool = True
-    """False for the placeholder of a chosen service whose plugin was refused."""
+    """Whether the provider is real. A chosen service whose plugin was refused gets a placeholder instead."""
 
 
 @dataclass(frozen=True, slots=True)
 class Loaded:
-    """A row of `ralnode plugins`. A plugin may offer several providers, or none on this platform (role is empty then)."""
+    """A row of `ralnode plugins`. `role` is empty if the plugin offers no provider on this platform."""
 
     name: str
     origin: str
@@ -55,20 +56,20 @@ class Loaded:
 
 @dataclass(frozen=True, slots=True)
 class PluginsAnswer:
-    """What `ralnode plugins` shows."""
+    """The answer to `ralnode plugins`: the loaded plugins and the refused ones."""
 
     plugins: tuple[Loaded, ...]
     refused: tuple[Refused, ...]
 
 
 class PluginSet:
-    """What could be loaded, and what could not and why."""
+    """The plugins that were loaded, with their providers and commands, and the plugins that were refused."""
 
     def __init__(self) -> None:
         self.offers: list[Offer] = []
         self.refused: list[Refused] = []
         self.missing: tuple[str, ...] = ()
-        """Named in `RALNODE_PLUGINS` but not found (or refused)."""
+        """The names in `RALNODE_PLUGINS` whose plugins were not found or were refused."""
         self.only: tuple[str, ...] | None = None
         self.plugins: list[Candidate] = []
         self.cli_commands: dict[str, tuple[Candidate, CommandPlugin]] = {}
@@ -77,7 +78,9 @@ class PluginSet:
         self._manager.add_hookspecs(hooks)
 
     def of_role(self, role: str, named: Collection[str] = ()) -> list[Offer]:
-        """List the offers for a role, built-in ones first, then by name. A retired one is listed only if `named`."""
+        """List the offers for a role, in the order of loading. The retired planner `rarest` is listed only if it is in
+        `named`.
+        """
         offers = {each.provider.name: each for each in self.offers if each.role == role}
         if role == "planner" and rarest.NAME in named and (successor := offers.get(rarest.SUCCESSOR)):
             offers.setdefault(
@@ -86,7 +89,9 @@ class PluginSet:
         return list(offers.values())
 
     def rows(self, active: frozenset[tuple[str, str]] = frozenset()) -> list[Loaded]:
-        """One row per plugin and role; `active` has the (role, provider name) pairs that the node uses."""
+        """Return one row for each plugin and role, and for each command. `active` holds the (role, provider) pairs in
+        use.
+        """
         rows = []
         for plugin in self.plugins:
             mine = [each for each in self.offers if each.plugin == plugin.name]
@@ -107,17 +112,17 @@ class PluginSet:
         return "; ".join(f"the plugin {each.name} was refused: {each.reason}" for each in broken)
 
     def reserve_node_commands(self, names: Collection[str]) -> None:
-        """Refuse the node commands that have one of the core's `names`."""
+        """Refuse the plugins' control commands whose names are among `names`, which ralnode itself uses."""
         for name in sorted(self.node_commands.keys() & names):
             plugin, _ = self.node_commands.pop(name)
             self.refused.append(Refused(plugin.name, plugin.origin, _name_taken("node command", name)))
 
     def report(self, active: frozenset[tuple[str, str]]) -> PluginsAnswer:
-        """`active`: see `rows`."""
+        """Return the answer to `ralnode plugins`. `active` holds the (role, provider) pairs in use."""
         return PluginsAnswer(tuple(self.rows(active)), tuple(self.refused))
 
     def register_commands(self, app: Any) -> list[Refused]:
-        """Lets every plugin add its words to the typer app; returns (and records) those that failed at it."""
+        """Let every plugin add its commands to the typer app. Record and return the plugins whose hook failed."""
         failed = []
         for implementation in getattr(self._manager.hook, _COMMANDS).get_hookimpls():
             try:
@@ -128,7 +133,9 @@ class PluginSet:
         return failed
 
     def add(self, candidate: Candidate) -> None:
-        """Imports one plugin and collects its hooks; nothing of it stays when anything is wrong with it."""
+        """Import one plugin and collect its hooks. If anything is wrong with it, record the refusal and keep none of
+        it.
+        """
         try:
             module = _import(candidate)
             if candidate.is_command:
@@ -227,11 +234,13 @@ class PluginSet:
 
 
 class _RefusedError(Exception):
-    """Why one plugin is refused."""
+    """The reason why one plugin is refused."""
 
 
 def load(where: Where, *, builtin: bool = True) -> PluginSet:
-    """Finds and loads plugins. Raises nothing for a bad plugin. `builtin` False leaves out our own, to save time."""
+    """Find and load the plugins. A bad plugin is refused and raises nothing. `builtin=False` skips ralnode's own, to
+    save time.
+    """
     candidates, refused = find(where)
     found = PluginSet()
     found.refused += refused

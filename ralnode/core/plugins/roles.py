@@ -1,13 +1,17 @@
-"""The words for the roles, as they stand in hooks and in the configuration, and the defaults."""
+"""Names the roles that plugins can fill, and the default providers for each.
+
+The same words appear in the hooks (`provide_storage`) and in the configuration (`[use] storage`). selection.py applies
+the defaults.
+"""
 
 from collections.abc import Mapping
 from typing import Final
 
 EXCLUSIVE: Final = ("storage", "transport", "gossip", "planner")
-"""A node has exactly one of each."""
+"""The roles for which a node has exactly one provider."""
 
 LISTED: Final = ("discovery", "gateway", "ui", "service")
-"""Any number run beside each other."""
+"""The roles for which a node may run any number of providers."""
 
 ROLES: Final = EXCLUSIVE + LISTED
 
@@ -21,7 +25,7 @@ DEFAULTS: Final[Mapping[str, tuple[str, ...]]] = {
     "ui": ("web",),
     "service": ("lists", "notify"),
 }
-"""Preferences, not names the node depends on: each applies only when a plugin provides it."""
+"""The providers that are chosen when `[use]` names none. Each applies only if a loaded plugin offers it."""
 
 MISSING_ROLE_EFFECT: Final[Mapping[str, str]] = {
     "storage": "it cannot store or serve blocks",
@@ -32,4 +36,4 @@ MISSING_ROLE_EFFECT: Final[Mapping[str, str]] = {
     "gateway": "it cannot serve IPFS tools, S3 clients and the like",
     "ui": "it has no status page",
 }
-"""What a node cannot do without the role."""
+"""The consequence of having no provider for a role, as words for error messages."""

@@ -1,6 +1,7 @@
-"""Chooses providers by `[use]`, else by the defaults, else refuses to guess. No plugin is named here.
+"""Chooses the providers for each role from the loaded plugins, when a node starts.
 
-A role without a plugin is no error until `Chosen.one` is asked for it.
+`[use]` decides first, then the defaults of roles.py. Failing both, an exclusive role takes its only provider, and
+several providers are an error. A role without any provider is an error only when `Chosen.one` is asked for it.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ class Chosen:
     by_role: dict[str, tuple[Offer, ...]]
 
     def one(self, role: str) -> Offer:
-        """Of an exclusive role. Raises PluginError when no plugin has it."""
+        """Return the provider of an exclusive role. Raise PluginError if no plugin provides it."""
         if not self.by_role[role]:
             raise PluginError(
                 f"no plugin provides a {role}: {MISSING_ROLE_EFFECT[role]}. Nothing was started. See `ralnode plugins` for what was "
@@ -32,12 +33,14 @@ class Chosen:
 
     @property
     def active(self) -> frozenset[tuple[str, str]]:
-        """(role, provider name) of everything chosen, for `PluginSet.rows`."""
+        """The (role, provider name) pairs of all chosen providers, for `PluginSet.rows`."""
         return frozenset((role, offer.provider.name) for role, offers in self.by_role.items() for offer in offers)
 
 
 def choose(plugins: PluginSet, config: Config) -> Chosen:
-    """Raises PluginError: a name that is not there, or several to choose from and no choice made."""
+    """Choose the providers of every role. Raise PluginError if a named plugin or provider is missing, or a choice is
+    ambiguous.
+    """
     if plugins.missing:
         reasons = [f"{each.name}: {each.reason}" for each in plugins.refused if each.name in plugins.missing]
         raise PluginError(
@@ -53,8 +56,10 @@ def _with_always_on(role: str, chosen: tuple[Offer, ...], plugins: PluginSet) ->
 
 
 def effective(config: Config, chosen: Chosen | None) -> list[tuple[str, Any, str]]:
-    """Rows (key, value, where it came from) as `Config.effective`, but with the providers that the defaults have chosen
-    where `[use]` says nothing. `chosen` is None when no choice can be made: then they are left empty."""
+    """Return the rows of `Config.effective`, with the chosen providers filled in where `[use]` names none.
+
+    Pass None for `chosen` if the choice has failed. Those rows then stay empty.
+    """
     return [_chosen_row(row, chosen) for row in config.effective()]
 
 
@@ -68,8 +73,11 @@ def _chosen_row(row: tuple[str, Any, str], chosen: Chosen | None) -> tuple[str, 
 
 
 def check_tables(plugins: PluginSet, config: Config) -> list[str]:
-    """A table for a provider that does not exist is a typo. Raises PluginError; only a warning (returned) when
-    `RALNODE_PLUGINS` has left plugins out on purpose, or a service's plugin may have been refused."""
+    """Raise PluginError if the configuration has a table for a provider that does not exist, which is usually a typo.
+
+    Return a warning instead if `RALNODE_PLUGINS` limits the plugins, or if the table may belong to a service whose
+    plugin was refused.
+    """
     warnings = []
     for role, tables in config.tables.items():
         known = [offer.provider.name for offer in plugins.of_role(role, tables)]
@@ -86,7 +94,7 @@ def _of_role(role: str, plugins: PluginSet, config: Config) -> tuple[Offer, ...]
     names = config.use.names(role)
     offers = plugins.of_role(role, names or ())
     if names is not None:
-        if role == "service" and plugins.refused:  # a refused plugin may be the one; storage does not depend on it
+        if role == "service" and plugins.refused:  # a refused plugin may provide it; the node starts without it
             offers += [Offer(role, Provider(name, _not_loaded), name, "[use]", is_loaded=False) for name in names]
         return tuple(_named(role, name, offers, config) for name in names)
     preferred = tuple(each for name in DEFAULTS[role] for each in offers if each.provider.name == name)

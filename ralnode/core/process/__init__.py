@@ -1,1 +1,1 @@
-"""The node as a process: signals, systemd, logs, memory."""
+"""This package holds a node's dealings with its operating system: logging, systemd and the memory allocator."""

@@ -1,4 +1,8 @@
-"""Explains the address filter of the systemd units, which drops packets to and from the internet without an error."""
+"""Builds the advice for a failed connection that the systemd unit's address filter may have caused.
+
+The units allow only private addresses. The filter drops other packets without an error, so the user would see only a
+timeout.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,7 @@ def lift_command(unit: str) -> str:
 
 
 def connect_hint(host: str, environ: Mapping[str, str]) -> str:
-    """Return a sentence to append to a failure to connect; empty where the filter cannot be the cause."""
+    """Return a sentence to append to a connection error, or an empty string if the filter cannot be the cause."""
     unit = Path(environ.get("RUNTIME_DIRECTORY", "")).name.replace("-", "@", 1)
     if unit.partition("@")[0] != "ralnode":
         return ""

@@ -1,5 +1,7 @@
-"""Logging to stderr: for the journal with `<N>` priorities (sd-daemon(3)), for people with the time. A line begins with the
-part that speaks ("transport http: …") unless that is the node itself.
+"""Sets up logging to stderr for a node, and hands out the loggers of its parts.
+
+Lines for the journal carry `<N>` priorities (sd-daemon(3)), and lines for a terminal carry the time. Each message
+begins with its logger's name, as in "transport http: …", unless it comes from the node itself.
 """
 
 from __future__ import annotations
@@ -19,7 +21,9 @@ _PRIORITIES: Final = ((logging.CRITICAL, 2), (logging.ERROR, 3), (logging.WARNIN
 
 
 class JournalFormatter(logging.Formatter):
-    """Every line carries its priority, or the journal would take the rest of a traceback for information."""
+    """The format for the journal. Every line carries the priority, or the rest of a traceback would be logged as
+    info.
+    """
 
     def format(self, record: logging.LogRecord) -> str:
         priority = next(number for level, number in _PRIORITIES if record.levelno >= level)
@@ -28,7 +32,7 @@ class JournalFormatter(logging.Formatter):
 
 
 class PlainFormatter(logging.Formatter):
-    """`12:00:01 warning: node attic does not answer`"""
+    """The format for terminals and files, such as `12:00:01 warning: node attic does not answer`."""
 
     def format(self, record: logging.LogRecord) -> str:
         level = "" if record.levelno == logging.INFO else f"{record.levelname.lower()}: "
@@ -56,7 +60,9 @@ def _logger_prefix(record: logging.LogRecord) -> str:
 
 
 def set_up(level: str, environ: Mapping[str, str], stream: TextIO | None = None) -> None:
-    """Sends our records to `stream` (stderr), libraries' from warnings on. Again with other arguments replaces the first."""
+    """Log to `stream` or stderr: ralnode's records from `level` up, and libraries' from warning up. Replace any earlier
+    setup.
+    """
     out = stream or sys.stderr
     handler = logging.StreamHandler(out)
     in_journal = is_journal(environ, out)
@@ -67,8 +73,11 @@ def set_up(level: str, environ: Mapping[str, str], stream: TextIO | None = None)
 
 
 def is_journal(environ: Mapping[str, str], stream: TextIO) -> bool:
-    """Whether the journal reads this stream: JOURNAL_STREAM names its device and inode (systemd.exec(5)). A terminal that
-    was itself started by a service inherits the variable, and must not show priorities."""
+    """Tell whether `stream` goes to the journal, by comparing its device and inode with JOURNAL_STREAM
+    (systemd.exec(5)).
+
+    The variable alone proves nothing, because a terminal that a service has started inherits it.
+    """
     named = environ.get("JOURNAL_STREAM", "")
     if not named:
         return False
@@ -80,5 +89,5 @@ def is_journal(environ: Mapping[str, str], stream: TextIO) -> bool:
 
 
 def logger(name: str) -> logging.Logger:
-    """The logger of a part of the node or of a plugin."""
+    """Return the logger for a part of the node or for a plugin."""
     return logging.getLogger(f"{ROOT}.{name}")

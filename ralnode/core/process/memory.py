@@ -1,7 +1,8 @@
-"""How glibc keeps memory: buffers of block size for reuse while there is work, given back to the system afterwards.
+"""Tunes glibc's allocator and Python's garbage collector for a process that moves many blocks.
 
-By default it asks the kernel for each buffer, which the kernel has to fill with zeros: that was half of the time that the
-kernel spent on reading over HTTP, and a third of that on adding. Other C libraries do as they please; nothing here fails.
+By default glibc maps each block-sized buffer afresh, and the kernel must zero it. That took half of the kernel's time
+for reads over HTTP, and a third for adds. `keep_buffers` makes glibc reuse the buffers, and `HeapTrimmer` returns free
+memory to the system afterwards. Calls that another C library lacks are skipped.
 """
 
 from __future__ import annotations
@@ -18,22 +19,25 @@ from ralnode.api.limits import MIB
 _TRIM_THRESHOLD: Final = -1
 _MMAP_THRESHOLD: Final = -3
 _ARENA_MAX: Final = -8
-"""Names for mallopt(3), of malloc.h."""
+"""This and the two numbers above are parameters of mallopt(3), from malloc.h."""
 _MAPPED_BYTES_MIN: Final = 4 * MIB
-"""Larger buffers are made and given back one by one; every block is smaller."""
+"""The size from which glibc maps and unmaps each buffer separately. Every block is smaller."""
 _FREE_BYTES_MAX: Final = 16 * MIB
-"""Kept at the end of the heap."""
+"""The free memory that glibc may keep at the top of the heap."""
 _ARENAS: Final = 1
-"""Of heaps to keep so much in: with two the node took 12 MB more at its peak and no less time."""
+"""The number of heaps. With two, the node's peak memory was 12 MB higher and it ran no faster."""
 _GROWN_BYTES: Final = 8 * MIB
+"""The growth since the last trim that makes another trim worthwhile."""
 _LARGE_BYTES: Final = 256 * MIB
-"""Rewriting the block table of such a process leaves 40 to 60 MiB of holes in the heap."""
+"""The size above which a busy process is trimmed too. Rewriting its block table leaves 40 to 60 MiB of holes in the
+heap.
+"""
 _LARGE_POLL_SECONDS, _SMALL_POLL_SECONDS = 0.5, 10.0
 _STATM: Final = Path("/proc/self/statm")
 
 
 def keep_buffers() -> None:
-    """For the start of a process that handles many blocks, before it has threads."""
+    """Make glibc reuse block-sized buffers. Call this at the start of the process, before it has threads."""
     for name, value in (
         (_MMAP_THRESHOLD, _MAPPED_BYTES_MIN),
         (_TRIM_THRESHOLD, _FREE_BYTES_MAX),
@@ -43,20 +47,25 @@ def keep_buffers() -> None:
 
 
 def freeze_gc() -> None:
-    """For the start, when everything is imported: collections look no longer through what stays for good. A full one took
-    45 ms, in which all threads stand still, and the event loop with them."""
+    """Exclude all existing objects from garbage collection, and collect less often. Call this once everything is
+    imported.
+
+    A full collection took 45 ms, during which every thread and the event loop stood still.
+    """
     gc.freeze()
     gc.set_threshold(20_000)  # at the default of 700, every batch of files sets off a full collection
 
 
 class HeapTrimmer:
-    """Gives free memory back, if the process has grown since the last time."""
+    """A helper that returns free heap memory to the system whenever the process has grown since the last trim."""
 
     def __init__(self) -> None:
         self._idle_bytes = self._busy_bytes = 0
 
     def trim(self) -> None:
-        """Collect garbage, and give back all that is free. Blocking; for when it is quiet."""
+        """Collect garbage and return all free memory, if the process has grown. This blocks, so call it when the node
+        is idle.
+        """
         if resident_bytes() <= self._idle_bytes + _GROWN_BYTES:
             return
         gc.collect()
@@ -64,7 +73,7 @@ class HeapTrimmer:
         self._idle_bytes = self._busy_bytes = resident_bytes()
 
     async def run(self) -> None:
-        """Never returns. Trims a large process while it works; a small one keeps its buffers."""
+        """Trim a large process even while it is busy, until cancelled. A small process keeps its buffers."""
         while True:
             is_large = resident_bytes() > _LARGE_BYTES
             if is_large and resident_bytes() > self._busy_bytes + _GROWN_BYTES:
@@ -74,7 +83,7 @@ class HeapTrimmer:
 
 
 def resident_bytes() -> int:
-    """Of this process; 0 where Linux does not tell."""
+    """Return the resident memory of this process, or 0 if /proc does not report it."""
     try:
         return int(_STATM.read_text("ascii").split()[1]) * os.sysconf("SC_PAGE_SIZE")
     except (OSError, ValueError, IndexError):
@@ -82,6 +91,7 @@ def resident_bytes() -> int:
 
 
 def _call(name: str, *arguments: int) -> None:
+    """Call a function of the C library, if it has one of that name."""
     try:
         function: Any = getattr(ctypes.CDLL(None), name)
     except (OSError, AttributeError, TypeError):

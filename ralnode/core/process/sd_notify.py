@@ -1,4 +1,8 @@
-"""Tells systemd how we are (sd_notify(3)): READY, STATUS, STOPPING, and the watchdog's pings. Silent without systemd."""
+"""Reports a node's state to systemd (sd_notify(3)): READY, STATUS, STOPPING, timeout extensions and watchdog pings.
+
+node/lifecycle.py owns the `Notifier`. Without systemd, nothing is sent. `StoreProbe` lets the watchdog notice a block
+store that hangs.
+"""
 
 from __future__ import annotations
 
@@ -19,12 +23,16 @@ from ralnode.dag import cid
 from ralnode.engine.placement.space_offer import has_failed
 
 DOCUMENT: Final = b"node/watchdog"
-"""One that never exists."""
+"""The state key that the watchdog reads and deletes. No document is ever saved under it."""
 KEY: Final[BlockKey] = cid.make(cid.RAW, b"a block for the watchdog to look for")
 
 
 class Notifier:
-    """WATCHDOG_PID is not looked at: in a frozen onefile it names the boot loader, and pings would never come."""
+    """The sender of notifications to systemd.
+
+    It ignores WATCHDOG_PID. In the single-file executable that variable names the bootloader process, so no ping would
+    ever be sent.
+    """
 
     def __init__(self, environ: Mapping[str, str]) -> None:
         address = environ.get("NOTIFY_SOCKET", "")
@@ -40,7 +48,7 @@ class Notifier:
         self._send("STOPPING=1")
 
     def status(self, text: str) -> None:
-        """One line of health, sent when it is another one than before."""
+        """Set the line that `systemctl status` shows, unless it is unchanged."""
         line = " ".join(text.split())
         if line != self._status:
             self._status = line
@@ -50,19 +58,23 @@ class Notifier:
         self._send("WATCHDOG=1")
 
     async def ask_for_patience(self, every_seconds: float = PATIENCE_SECONDS) -> None:
-        """While the node opens: a store that is upgraded or mended may need longer than systemd waits for READY."""
+        """Keep extending systemd's start timeout, up to START_SECONDS_MAX, since upgrading or repairing a store can
+        take long.
+        """
         for _ in range(int(START_SECONDS_MAX / every_seconds)):
             await asyncio.sleep(every_seconds)
             self._send(f"EXTEND_TIMEOUT_USEC={int(3 * every_seconds * 1e6)}")
 
     def progress(self, line: str) -> None:
-        """While the node opens, from any thread: how far it is with something that takes long. Each line buys so much time
-        that the next one comes before it is over, even from a slow disk that is busy with one fsync."""
+        """Show the progress of a slow step of the start, and extend systemd's start timeout. Any thread may call this.
+
+        The extension is long enough for the next report to arrive, even from a slow disk that is busy with one fsync.
+        """
         self.status(line)
         self._send(f"EXTEND_TIMEOUT_USEC={int(PROGRESS_SECONDS_MAX * 1e6)}")
 
     async def tell(self, sentence: Callable[[], str], every_seconds: float = STATUS_SECONDS) -> None:
-        """Keeps STATUS up to date. Returns at once without systemd."""
+        """Keep the status line set to `sentence()` until cancelled. Return at once without systemd."""
         while self._address:
             self.status(sentence())
             await asyncio.sleep(every_seconds)
@@ -105,7 +117,7 @@ class Notifier:
 
 
 class _Probe:
-    """Something that is asked again and again, one call at a time, and how long the present call has waited."""
+    """A call that is repeated, one at a time, with the time for which the current call has been waiting."""
 
     def __init__(self, ask: Callable[[], Awaitable[object]]) -> None:
         self.has_failed = False
@@ -115,7 +127,9 @@ class _Probe:
         self._since = 0.0
 
     def waited_seconds(self) -> float:
-        """Asks again once the last call has returned, even with an error: a full or read-only store answers."""
+        """Return how long the current call has waited. If the last call has ended, even with an error, start a new one
+        first.
+        """
         now = asyncio.get_running_loop().time()
         if self._task is None or self._task.done():
             self._task, self._since = asyncio.ensure_future(self._call()), now
@@ -135,15 +149,16 @@ class _Probe:
 
 
 class StoreProbe:
-    """What the watchdog asks the store, so that each of its threads has to answer; nothing is changed by it."""
+    """The watchdog's requests to the store. They make each of its threads answer, and they change nothing."""
 
     def __init__(self, storage: Storage) -> None:
         self._storage = storage
 
     async def reads(self) -> None:
-        """Ask for a document and a list of blocks, since a store may keep long lists apart from short questions.
+        """Read a state document and look up a block, since a store may serve these on different threads.
 
-        A store that reports a fault has answered. Ending the node would not mend the disk, and would hide the cause.
+        A store that reports a disk fault counts as having answered. Ending the node would not mend the disk, and would
+        hide the cause.
         """
         try:
             await self._storage.load_state(DOCUMENT)
@@ -153,5 +168,7 @@ class StoreProbe:
                 raise
 
     async def writes(self) -> None:
-        """Removes what is not there: no byte is written, but the thread that writes has done it."""
+        """Delete a document that does not exist. This writes no byte, but proves that the store's writer thread
+        responds.
+        """
         await self._storage.save_state({DOCUMENT: None})

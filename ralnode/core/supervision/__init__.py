@@ -1,1 +1,5 @@
-"""Starts, watches and restarts the services of a node."""
+"""This package starts, watches, restarts and stops the services of a node.
+
+supervisor.py handles one service, services.py all the optional ones together, and background.py isolates the plugins of
+the role `service`.
+"""

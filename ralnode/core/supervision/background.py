@@ -1,4 +1,8 @@
-"""Isolates a plugin's background service: no exception of it, from its building on, reaches the node."""
+"""Wraps a plugin of the role `service`, so that nothing it raises can end the node.
+
+`BackgroundService` turns each failure into a RalnodeError, after which services.py restarts the service. Other callers
+of plugin code use `plugin_errors` for the same purpose.
+"""
 
 from __future__ import annotations
 
@@ -10,12 +14,12 @@ from ralnode.api import PluginError, RalnodeError, Service
 
 
 class BackgroundService:
-    """Builds the service anew for every start, so that a restart inherits no broken state."""
+    """A plugin's background service. It is built anew for every start, so that a restart inherits no broken state."""
 
     def __init__(self, build: Callable[[], Service]) -> None:
         self.current: Service | None = None
         self.tried = asyncio.Event()
-        """Set once the first start has succeeded or failed."""
+        """The event that is set once the first start has succeeded or failed."""
         self._build = build
 
     async def start(self) -> None:
@@ -38,14 +42,20 @@ class BackgroundService:
                 await service.stop()
 
     def warning(self) -> str:
-        """Return the service's own warning. Raises RalnodeError."""
+        """Return the service's own warning for the status, if any. Raise RalnodeError if the plugin fails to
+        give it.
+        """
         with plugin_errors():
             return str(self.current.warning() or "") if self.current else ""
 
 
 @contextmanager
 def plugin_errors(prefix: str = "") -> Iterator[None]:
-    """Turn what a plugin raises into a RalnodeError: also `sys.exit`, and a cancellation that is not this task's."""
+    """Turn any exception from plugin code into a RalnodeError, including `sys.exit` and the cancellation of another
+    task.
+
+    A cancellation of the current task passes through. `prefix` begins the error's message.
+    """
     try:
         yield
     except RalnodeError:

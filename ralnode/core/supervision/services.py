@@ -1,4 +1,8 @@
-"""The optional services of a node (discovery, gateways, pages, background work): started, watched, stopped together."""
+"""Starts, supervises and stops the optional services of a node: discovery, gateways, pages and background services.
+
+node/assembly.py starts them once the engine runs. A service that fails later is restarted by supervisor.py, and the
+node keeps running.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,7 @@ from ralnode.core.supervision.supervisor import ServiceState, SupervisedService,
 
 
 class OptionalServices:
-    """`states` is for the status and /metrics."""
+    """The optional services of one node. `states` has one entry for each, for the status and /metrics."""
 
     def __init__(
         self,
@@ -39,8 +43,12 @@ class OptionalServices:
         self._log = log
 
     async def start(self, report: Callable[[Hint], None], transport_port: int) -> None:
-        """A page or gateway whose port is taken ends the start: its owner has to know. Discovery does not: it only hints,
-        and a machine without multicast must still come up."""
+        """Start all services, and wait briefly for the first start of each background service. Discovery passes its
+        hints to `report`.
+
+        If a gateway or page cannot start, for example because its port is taken, raise RalnodeError, since the owner
+        must know. A failure of discovery is only retried, because a machine without multicast must still start.
+        """
         for found in self._discoveries:
             self._supervise(found, partial(found.service.start, report, transport_port), started=False)
         for each in self._listeners:
@@ -54,7 +62,7 @@ class OptionalServices:
                     await worker.service.tried.wait()
 
     def running(self, provider: str) -> Service:
-        """Return the background service of that name. Raises UnavailableError while it is off or down."""
+        """Return the background service of that provider. Raise UnavailableError while it is off or down."""
         name = f"service {provider}"
         found = next((each.service for each in self._background if each.name == name), None)
         if found is None:
@@ -64,9 +72,10 @@ class OptionalServices:
         return found.current
 
     def warning(self) -> str:
-        """Name every gateway and page that is down, and every background service that is down or warns.
+        """Describe every gateway and page that is down, and every background service that is down or has a warning.
 
-        Discovery only hints, and may be impossible here."""
+        Discovery is left out, because it only gives hints and may be impossible on this machine.
+        """
         lines = [self._outage(each.name) for each in self._listeners]
         for each in self._background:
             try:
@@ -84,7 +93,11 @@ class OptionalServices:
         return self._collect(MetricService, "metrics", Metric)
 
     def _collect(self, protocol: type, method: str, kind: type) -> Iterator[Any]:
-        """Call an optional method of each service. Skip failures and other types: an older service may use the name otherwise."""
+        """Yield the results of an optional method of each running background service.
+
+        Skip failures and items that are not of type `kind`, since an older plugin may use the method's name for
+        something else.
+        """
         for each in self._background:
             if isinstance(service := each.service.current, protocol) and not self._outage(each.name):
                 try:
@@ -96,11 +109,12 @@ class OptionalServices:
                     yield from found
 
     def _outage(self, name: str) -> str:
+        """Describe why the named service is down, or return an empty string if it is not."""
         down = (each for each in self.states if each.name == name and not each.is_running)
         return next((f"the {name} is down: {each.reason or 'it is still starting'}" for each in down), "")
 
     async def stop(self) -> None:
-        """First the watching, or a service that stops would be taken for one that failed."""
+        """Stop all services. Supervision ends first, or it would restart the services as they stop."""
         await bounded("the supervision", self._tasks.close, SERVICES_STOP_SECONDS / 2, self._log)
         services: list[Named[Any]] = [*self._discoveries, *self._listeners, *self._background]
         await asyncio.gather(

@@ -1,5 +1,8 @@
-"""Runs services: an essential one that fails ends the node, an optional one is started again with growing delays; and stops them
-within a stated time: one that hangs or fails is named and passed over."""
+"""Provides the building blocks for starting, running and stopping one service of a node.
+
+A failure of an essential service ends the node (`run_essential`). An optional service is restarted with growing delays
+(`SupervisedService`). At shutdown, a step that hangs or fails is logged and skipped (`bounded`).
+"""
 
 from __future__ import annotations
 
@@ -15,8 +18,10 @@ from ralnode.core.limits import RESTART_DELAYS_SECONDS, STEADY_SECONDS
 
 
 class Service(Protocol):
+    """The methods that supervision needs of a started service."""
+
     async def wait(self) -> None:
-        """Never returns; raises when the service fails."""
+        """Wait until the service fails, and raise its error. This never returns normally."""
         ...
 
     async def stop(self) -> None: ...
@@ -24,17 +29,19 @@ class Service(Protocol):
 
 @dataclass(slots=True)
 class ServiceState:
-    """For the status and /metrics."""
+    """The state of one optional service, for the status and /metrics."""
 
     name: str
     is_running: bool = True
     restart_count: int = 0
     reason: str = ""
-    """Why it is down, or was last."""
+    """The reason for the current or the most recent outage."""
 
 
 async def guarded_start(name: str, start: Awaitable[None]) -> None:
-    """Raises a RalnodeError that names the service, whatever the plugin raised."""
+    """Await a service's start. Turn any exception that is not a RalnodeError into a LocalError that names the
+    service.
+    """
     try:
         await start
     except RalnodeError:
@@ -44,7 +51,9 @@ async def guarded_start(name: str, start: Awaitable[None]) -> None:
 
 
 async def run_essential(name: str, work: Awaitable[None]) -> None:
-    """Raises a RalnodeError that names the service, also when it ends without one: it has no business ending."""
+    """Await a task that must never end. Pass on its RalnodeError, or raise a LocalError that names it if it ends
+    otherwise.
+    """
     try:
         await work
     except RalnodeError:
@@ -55,7 +64,9 @@ async def run_essential(name: str, work: Awaitable[None]) -> None:
 
 
 class SupervisedService:
-    """One optional service, already started or not. `start` is called for every restart."""
+    """The supervisor of one optional service. It calls `start` whenever `state` says that the service is not
+    running.
+    """
 
     def __init__(
         self,
@@ -75,7 +86,9 @@ class SupervisedService:
         self._failures = 0
 
     async def run(self) -> None:
-        """Never returns, whatever the service does. Cancellation stops nothing but this watching."""
+        """Restart the service after every failure, until cancelled. Cancellation ends the supervision, but not the
+        service.
+        """
         loop, reported = asyncio.get_running_loop(), ""
         while True:
             began = loop.time()
@@ -98,6 +111,7 @@ class SupervisedService:
             await self._back_off()
 
     async def _back_off(self) -> None:
+        """Mark the service as down, stop what is left of it, and wait for the next restart delay."""
         delay = self._delays_seconds[min(self._failures, len(self._delays_seconds) - 1)]
         self._failures += 1
         self._state.is_running = False
@@ -108,7 +122,7 @@ class SupervisedService:
 
 
 async def bounded(name: str, step: Callable[[], Awaitable[object]], seconds: float, log: logging.Logger) -> None:
-    """Runs one closing step. Never raises but for our own cancellation."""
+    """Run one closing step for at most `seconds`. Log a timeout or a failure instead of raising it."""
     task = asyncio.ensure_future(step())
     try:
         await asyncio.wait([task], timeout=seconds)

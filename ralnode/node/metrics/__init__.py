@@ -1,1 +1,5 @@
-"""What /metrics shows: one table of all names (table.py), and the parts that measure. Nothing here knows the text format."""
+"""This package measures a node for /metrics.
+
+table.py declares the metrics, and the other modules produce samples, which node/status.py collects. The web page's
+plugin renders them as Prometheus text.
+"""

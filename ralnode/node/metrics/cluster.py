@@ -1,4 +1,7 @@
-"""Samples made from the status and from what the node's parts say of themselves."""
+"""Converts the pool's status and the state of a node's parts into samples for /metrics.
+
+node/status.py calls these functions for every scrape. They keep no state, and table.py declares each metric.
+"""
 
 from __future__ import annotations
 
@@ -16,11 +19,11 @@ from ralnode.core.supervision.supervisor import ServiceState
 from ralnode.node.metrics.table import NODES_MAX, sample
 
 KINDS_MAX: Final = 64
-"""Kinds of counts taken from any gossip plugin."""
+"""The most counters, and the most gauges, that are taken from a gossip plugin."""
 
 
 def from_status(status: ClusterStatus) -> Iterator[Metric]:
-    """The pool as this node sees it."""
+    """Yield the samples that describe the whole pool, as this node sees it."""
     # Released alert rules read "at risk" as a wrong clock, so reported problems get a state of their own.
     is_reported = status.health is Health.AT_RISK and status.stored_health is not Health.AT_RISK
     for health in Health:
@@ -41,7 +44,9 @@ def from_status(status: ClusterStatus) -> Iterator[Metric]:
 
 
 def from_nodes(nodes: Sequence[NodeStatus]) -> Iterator[Metric]:
-    """This node and the live ones first, so that the bound forgets the long dead."""
+    """Yield samples for up to NODES_MAX nodes. This node and the live ones come first, so that dead ones are cut off
+    first.
+    """
     first = sorted(nodes, key=lambda node: (not node.is_me, node.liveness is not Liveness.ALIVE, node.id))
     for node in first[:NODES_MAX]:
         is_up = node.liveness in (Liveness.ALIVE, Liveness.SUSPECT)
@@ -63,7 +68,7 @@ def from_nodes(nodes: Sequence[NodeStatus]) -> Iterator[Metric]:
 
 
 def from_usage(usage: Usage) -> Iterator[Metric]:
-    """This node's disk."""
+    """Yield the samples for this node's disk and store."""
     yield sample("ralnode_disk_free_bytes", usage.disk_free_bytes)
     yield sample("ralnode_disk_total_bytes", usage.disk_total_bytes)
     yield sample("ralnode_store_capacity_bytes", usage.capacity_bytes)
@@ -75,6 +80,7 @@ def from_usage(usage: Usage) -> Iterator[Metric]:
 
 
 def from_verify(state: VerifyState) -> Iterator[Metric]:
+    """Yield the samples for the current or last scrub."""
     yield sample("ralnode_verify_running", float(state.state == "running"))
     yield sample("ralnode_verify_checked_blocks", state.progress.checked_count)
     yield sample("ralnode_verify_blocks", state.progress.total_count)
@@ -90,7 +96,9 @@ def from_services(states: Sequence[ServiceState]) -> Iterator[Metric]:
 
 
 def from_gossip(counters: Mapping[str, int], gauges: Mapping[str, int]) -> Iterator[Metric]:
-    """A plugin that tells no gauges apart has all its values taken for counters."""
+    """Yield the gossip plugin's counters and gauges. Every value that it does not list as a gauge is taken for a
+    counter.
+    """
     for kind in sorted(set(counters) - set(gauges))[:KINDS_MAX]:
         yield sample("ralnode_gossip_total", counters[kind], kind=kind)
     for kind in sorted(gauges)[:KINDS_MAX]:

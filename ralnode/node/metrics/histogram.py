@@ -1,4 +1,8 @@
-"""A histogram with fixed buckets, as Prometheus counts them: bounded in memory, cheap to add to."""
+"""Provides a Prometheus histogram of durations. Its buckets are fixed, so it takes constant memory and is cheap to
+update.
+
+The node uses it for store commits, planning and the lag of the event loop.
+"""
 
 from __future__ import annotations
 
@@ -11,11 +15,11 @@ from ralnode.api import Metric
 from ralnode.node.metrics.table import sample
 
 SECONDS: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0)
-"""Upper bounds: from a commit to an NVMe to a disk that had to spin up."""
+"""The buckets' upper bounds. They range from a commit on an NVMe drive to a disk that has to spin up."""
 
 
 class Histogram:
-    """Single-threaded: observe on the event loop."""
+    """One histogram with its labels. It is not thread-safe, so use it only on the event loop."""
 
     def __init__(self, name: str, **labels: str) -> None:
         self._name = name
@@ -28,7 +32,7 @@ class Histogram:
         self._sum += seconds
 
     def samples(self) -> Iterator[Metric]:
-        """Cumulative buckets in ascending order, then sum and count."""
+        """Yield the cumulative buckets in ascending order, then the sum and the count."""
         bounds = [*(f"{bound:g}" for bound in SECONDS), "+Inf"]
         for bound, count in zip(bounds, accumulate(self._counts), strict=True):
             yield sample(self._name, count, "_bucket", **self._labels, le=bound)

@@ -1,4 +1,8 @@
-"""All that a node measures, in one object: made before its parts, asked by /metrics."""
+"""Holds the counters and histograms that a running node updates: store commits, blocks served to peers, and loop
+activity.
+
+node/assembly.py creates `Meters` before it opens the store, and node/status.py reads it for /metrics.
+"""
 
 from __future__ import annotations
 
@@ -15,10 +19,13 @@ from ralnode.node.metrics.tally import Tally
 
 T = TypeVar("T")
 CHANGES: Final = ("put", "keep", "release", "link", "delete", "state")
+"""The kinds of store operation that are timed, which are the values of the label `change`."""
 
 
 class TimedStorage:
-    """A `Storage` around another one. What is not measured here is that one's own, whatever the role grows."""
+    """A `Storage` wrapper that times changes and counts failures and lost blocks. It forwards all other members
+    unchanged.
+    """
 
     def __init__(self, storage: Storage) -> None:
         self._storage = storage
@@ -80,7 +87,7 @@ class TimedStorage:
 
 
 class Meters:
-    """Everything here is called on the event loop."""
+    """The measurements of one node. Use them only on the event loop."""
 
     def __init__(self, storage: Storage) -> None:
         self.tally = Tally()
@@ -91,11 +98,11 @@ class Meters:
 
     @property
     def storage(self) -> Storage:
-        """The one given, measured."""
+        """The store, wrapped in `TimedStorage`. The node must use this object for its operations to be measured."""
         return cast("Storage", self._timed)  # it passes on by __getattr__ what it does not measure
 
     async def served(self, batches: AsyncIterator[Sequence[Block]]) -> AsyncIterator[Sequence[Block]]:
-        """Counts blocks on their way to a peer; closes what it passes on when it is left early."""
+        """Pass on batches of blocks for a peer, and count them. Close `batches` even if the consumer stops early."""
         try:
             async for batch in batches:
                 self._served_blocks += len(batch)
@@ -108,6 +115,7 @@ class Meters:
                 await close()
 
     def served_one(self, data: bytes) -> None:
+        """Count a single block that is sent to a peer."""
         self._served_blocks += 1
         self._served_bytes += len(data)
 

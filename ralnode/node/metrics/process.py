@@ -1,4 +1,7 @@
-"""What the kernel says of this process, from /proc; nothing where there is none."""
+"""Produces Prometheus's standard `process_` metrics for this process: CPU time, memory, files, threads and start time.
+
+node/status.py adds them to /metrics. Those that come from /proc are left out if it cannot be read.
+"""
 
 from __future__ import annotations
 
@@ -15,18 +18,22 @@ from ralnode.node.metrics.table import sample
 _PROC: Final = Path("/proc/self")
 _STAT_THREADS: Final = 17
 _STAT_START: Final = 19
-"""Fields of /proc/self/stat behind the name (proc(5) numbers them from 1 and has two before it)."""
+"""This and `_STAT_THREADS` index the fields of /proc/self/stat after the command's name. proc(5) numbers them 3
+higher.
+"""
 
 
 def samples(proc: Path = _PROC) -> Iterator[Metric]:
-    """The start is reckoned from the time since boot, since the service hides /proc/stat (ProcSubset=pid)."""
+    """Yield the process's samples. The start time is derived from CLOCK_BOOTTIME, since the systemd unit hides
+    /proc/stat.
+    """
     used = resource.getrusage(resource.RUSAGE_SELF)
     yield sample("process_cpu_seconds_total", used.ru_utime + used.ru_stime)
     yield sample("process_max_fds", resource.getrlimit(resource.RLIMIT_NOFILE)[0])
     try:
         virtual_pages, resident_pages = map(int, (proc / "statm").read_text().split()[:2])
         fields = (proc / "stat").read_text().rpartition(")")[2].split()
-        open_count = sum(1 for _ in (proc / "fd").iterdir()) - 1  # the one that lists is open too
+        open_count = sum(1 for _ in (proc / "fd").iterdir()) - 1  # minus the descriptor of this listing
     except OSError:
         return
     page_bytes = resource.getpagesize()

@@ -1,4 +1,7 @@
-"""Measures what only time tells: rates of traffic per peer, and the longest that the event loop was held up."""
+"""Samples two things once a second: the transfer rate to and from each peer, and the lag of the event loop.
+
+node/assembly.py runs `Rates.run` as a task. The rates appear in the status, and the lag in /metrics.
+"""
 
 from __future__ import annotations
 
@@ -10,16 +13,15 @@ from typing import Final, TypeAlias
 from ralnode.api import NodeId
 
 Traffic: TypeAlias = Mapping[NodeId, tuple[int, int]]
-"""Bytes (received from, sent to) each peer since the start."""
+"""The total bytes (received from, sent to) each peer since the start."""
 
 SAMPLE_SECONDS: Final = 1.0
 _SMOOTHING: Final = 0.5
-"""Weight of the newest second, so that a figure on a page does not flicker."""
+"""The weight of the newest sample in the moving average, which keeps the figures on a page from flickering."""
 
 
 class Rates:
-    """`run` samples; `per_node` and `loop_lag_seconds_max` are read by the status. `late` is told every second how late the
-    event loop came to this timer."""
+    """The smoothed transfer rates of one node. `late` is called every second with the event loop's lag in seconds."""
 
     def __init__(
         self,
@@ -30,7 +32,7 @@ class Rates:
         late: Callable[[float], None] = lambda seconds: None,
     ) -> None:
         self.loop_lag_seconds_max = 0.0
-        """Since the start."""
+        """The longest lag of the event loop since the start."""
         self._me = me
         self._traffic = traffic
         self._late = late
@@ -41,13 +43,13 @@ class Rates:
 
     @property
     def per_node(self) -> Mapping[NodeId, tuple[float, float]]:
-        """Bytes per second (received, sent); under my own id the sums."""
+        """The bytes per second (received, sent) for each peer. The entry for this node's own id holds the totals."""
         received = sum(rate[0] for rate in self._rates.values())
         sent = sum(rate[1] for rate in self._rates.values())
         return {**self._rates, self._me: (received, sent)}
 
     async def run(self) -> None:
-        """Never returns."""
+        """Sample the rates and the lag every second, until cancelled."""
         while True:
             began = self._clock()
             await asyncio.sleep(SAMPLE_SECONDS)
@@ -57,6 +59,7 @@ class Rates:
             self.sample()
 
     def sample(self) -> None:
+        """Update each peer's moving average with the traffic since the last sample."""
         now, traffic = self._clock(), dict(self._traffic())
         passed = max(1e-6, now - self._at)
         for node, total in traffic.items():
@@ -68,5 +71,5 @@ class Rates:
 
 
 def _zero_if_idle(rate: float) -> float:
-    """Below a byte a second it is silence, not a tail of the smoothing."""
+    """Round a rate below one byte per second to 0, which the moving average would otherwise never reach."""
     return rate if rate >= 1.0 else 0.0

@@ -1,7 +1,8 @@
-"""Every metric of /metrics in one table: name, kind, labels, meaning. docs/metrics.md is written from it
-(`packaging/make_reference.py`), and a sample whose name or labels do not stand here cannot be made.
+"""Declares the metrics of /metrics in one table, with their names, kinds, labels and meanings.
 
-Labels are bounded: nodes at most NODES_MAX, the others by lists in this program. No metric has a label per source.
+`sample` accepts only names and labels from this table, and packaging/make_reference.py generates docs/metrics.md from
+it. The number of label values is bounded: by NODES_MAX for nodes, and by fixed lists otherwise. No metric has a label
+for each file.
 """
 
 from __future__ import annotations
@@ -12,13 +13,17 @@ from typing import Final, NamedTuple
 from ralnode.api import Metric
 
 NODES_MAX: Final = 200
-"""Nodes with samples of their own; a monitoring system pays for every label value, and forgets none for weeks."""
+"""The most nodes that get samples of their own. A monitoring system pays for every label value, and keeps it for
+weeks.
+"""
 
 
 class Spec(NamedTuple):
+    """The declaration of one metric."""
+
     name: str
     kind: str
-    """gauge, counter or histogram (then samples have `_bucket`, `_sum` and `_count` behind the name)."""
+    """One of gauge, counter and histogram. A histogram's samples add `_bucket`, `_sum` or `_count` to the name."""
     help: str
     labels: tuple[str, ...] = ()
 
@@ -122,7 +127,7 @@ SPECS: Final[Mapping[str, Spec]] = {spec.name: spec for part in TABLE.values() f
 
 
 def sample(name: str, value: float, suffix: str = "", **labels: str) -> Metric:
-    """One sample of a metric of the table; `suffix` and the label `le` are for histograms."""
+    """Return one sample of a declared metric. `suffix` and the label `le` are for histograms."""
     spec = SPECS[name]
     given = tuple(each for each in labels if each != "le")
     assert given == spec.labels, f"{name} has the labels {spec.labels}, not {given}"
@@ -145,7 +150,7 @@ under `rule_files:`. [Monitoring](monitoring.md) has checks and notifications th
 
 
 def markdown() -> str:
-    """The page for people."""
+    """Return the text of docs/metrics.md."""
     lines = [
         "# Metrics",
         "",

@@ -1,4 +1,7 @@
-"""Counts what passes through the core loop: every event that goes in, every effect that comes out. No IO."""
+"""Counts fetches, sync exchanges and plans for /metrics, by observing the engine's events and effects.
+
+The core loop shows every turn to `Tally.watch`, so the engine itself needs no counters.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ SYNCS: Final = (("asked", "ok"), ("asked", "failed"), ("answered", "ok"), ("answ
 
 
 class Tally:
-    """`watch` is called with every turn of the core loop, so what is uninteresting costs one look-up."""
+    """The counters that are derived from the turns of the core loop."""
 
     def __init__(self) -> None:
         self._fetches = Counter[str]()
@@ -37,6 +40,7 @@ class Tally:
         }
 
     def watch(self, events: Sequence[Event], effects: Sequence[Effect]) -> None:
+        """Count the events and effects of one turn. An item that is not counted costs one dictionary lookup."""
         for each in (*events, *effects):
             count = self._counters.get(type(each))
             if count is not None:
