@@ -1,5 +1,6 @@
-"""The options of the IPFS gateway, from the table `[gateway.ipfs]` of the configuration file. The docstrings of the
-fields are published in the settings reference.
+"""The options of the IPFS gateway, from the table `[gateway.ipfs]` of the configuration file.
+
+The settings reference shows the docstring of a field unless `packaging/ralnode.toml` has a comment for it.
 """
 
 from __future__ import annotations
@@ -9,7 +10,9 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class IpfsOptions:
-    """Who may read is not said here: `ralnode share` decides it for the pool, `[node] readers` for one machine."""
+    """The gateway's ports, limits and behaviour. Access is set elsewhere: by `ralnode share` for the pool, and by
+    `[node] readers` for one machine.
+    """
 
     port: int = 8080
     """0 picks a free one."""

@@ -1,5 +1,6 @@
-"""The options of the libp2p plugin, from the table `[gateway.libp2p]` of the configuration file, and their parsing. The
-docstrings of the fields are published in the settings reference.
+"""The options of the libp2p plugin, from the table `[gateway.libp2p]` of the configuration file.
+
+The settings reference shows the docstring of a field unless `packaging/ralnode.toml` has a comment for it.
 """
 
 from __future__ import annotations
@@ -15,7 +16,9 @@ from ralnode_gateway_libp2p.peerid import PeerId
 
 @dataclass(frozen=True, slots=True)
 class Libp2pOptions:
-    """Whether anybody may read is not said here, but with `ralnode share`."""
+    """The plugin's port, its allowed peers, and its use of the public DHT. Whether peers may read at all is set with
+    `ralnode share`.
+    """
 
     port: int = 4002
     """Kubo has 4001. If it is taken, any free one: others learn it by themselves."""

@@ -1,5 +1,6 @@
-"""The options of the pinning service, from the table `[gateway.pinning]` of the configuration file. The docstrings of
-the fields are published in the settings reference.
+"""The options of the pinning service, from the table `[gateway.pinning]` of the configuration file.
+
+The settings reference shows the docstring of a field unless `packaging/ralnode.toml` has a comment for it.
 """
 
 from __future__ import annotations
@@ -9,7 +10,9 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class PinningOptions:
-    """Anyone with the token can fill the pool, so it answers only this machine by default."""
+    """The service's listener, token, sources and limits. Anyone with the token can fill the pool, so by default it
+    answers only this machine.
+    """
 
     port: int = 9097
     """0 picks a free one."""

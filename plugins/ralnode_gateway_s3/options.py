@@ -1,5 +1,6 @@
-"""The options of the S3 gateway, from the table `[gateway.s3]` of the configuration file. The docstrings of the fields
-are published in the settings reference.
+"""The options of the S3 gateway, from the table `[gateway.s3]` of the configuration file.
+
+The settings reference shows the docstring of a field unless `packaging/ralnode.toml` has a comment for it.
 """
 
 from __future__ import annotations
@@ -9,7 +10,9 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class S3Options:
-    """Closed until `ralnode key add` has made the first key for a program."""
+    """The gateway's plain and TLS ports, and the limit on their connections. The ports stay closed until `ralnode key
+    add` has made an access key.
+    """
 
     port: int = 9070
     """0 picks a free one."""

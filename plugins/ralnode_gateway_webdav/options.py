@@ -1,5 +1,6 @@
-"""The options of the WebDAV gateway, from the table `[gateway.webdav]` of the configuration file. The docstrings of the
-fields are published in the settings reference.
+"""The options of the WebDAV gateway, from the table `[gateway.webdav]` of the configuration file.
+
+The settings reference shows the docstring of a field unless `packaging/ralnode.toml` has a comment for it.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class WebdavOptions:
-    """Who may read and write is said by `ralnode key`."""
+    """The gateway's plain and TLS ports, and the limit on their connections. Access is granted with `ralnode key`."""
 
     port: int = 9071
     """0 picks a free one."""

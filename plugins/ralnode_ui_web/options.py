@@ -1,5 +1,6 @@
-"""The options of the web page, from the table `[ui.web]` of the configuration file. The docstrings of the fields are
-published in the settings reference.
+"""The options of the web page, from the table `[ui.web]` of the configuration file.
+
+The settings reference shows the docstring of a field unless `packaging/ralnode.toml` has a comment for it.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from typing import Literal
 
 @dataclass(frozen=True, slots=True)
 class WebOptions:
-    """Who may view the page, where it listens, and its limits. Passwords and tokens are set by command, not here."""
+    """The page's address, sign-in rules and limits. Passwords and tokens are set by command, not here."""
 
     listen_host: str = ""
     """Empty: this machine alone until a password exists, then the address of [node] listen_host."""
