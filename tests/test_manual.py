@@ -141,9 +141,13 @@ def test_a_wrong_command_line_does_not_parse(line, error, whole_command_line):
         parse(whole_command_line, line.split())
 
 
-@pytest.mark.parametrize("page", [ROOT / "README.md", *sorted(DOCS.iterdir())], ids=lambda page: page.name)
+@pytest.mark.parametrize(
+    "page", [ROOT / "README.md", *sorted({*DOCS.iterdir()} - {DOCS / "glossary.md"})], ids=lambda page: page.name
+)
 def test_the_manual_and_the_help_say_pool(page):
-    """commands.md has every help text. Names of files and classes, as in `cluster.secret`, are no prose."""
+    """commands.md has every help text. Names of files and classes, as in `cluster.secret`, are no prose.
+
+    The glossary is left out, because it maps the code's word to the users' word."""
     assert re.findall(r"(?i).*(?<![/.\w])clusters?(?![-/.]?\w).*", page.read_text()) == []
 
 
