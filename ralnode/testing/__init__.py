@@ -1,0 +1,6 @@
+"""Test support that ships with ralnode, for its own tests and those of plugins.
+
+- The `*_contract` modules are pytest suites that a plugin subclasses to prove that it fills its role.
+- The `memory_*` modules are in-memory stand-ins for a store, a peer and the tree of files.
+- `simulation` runs a whole cluster in virtual time, and `safety` and `liveness` hold the invariants that it checks.
+"""

@@ -1,4 +1,8 @@
-"""`Author`: a catalogue that can be driven in one line, for tests of merging and of what stands on it. No network."""
+"""A driver for tests of how nodes merge their signed node records, without a network or an engine.
+
+Each `Author` stands for one node, with its `NodeRecords` and a dictionary for a disk. Tests publish records, let
+authors pull from each other, and crash them.
+"""
 
 from __future__ import annotations
 
@@ -16,14 +20,14 @@ LIMIT_BYTES: Final = 1 << 20
 
 
 def make_source(number: int, name: str = "", leaf_count: int = 10) -> Source:
-    """A file that differs from others only by its root and name."""
+    """Return a dummy `Source` whose root and name depend on `number`."""
     root = b"\x01\x70\x12\x20" + number.to_bytes(32, "big")
     title = name or f"file {number}"
     return Source(root, title, leaf_count * 100, leaf_count, leaf_count * 100, 1, 50, entries=(title,))
 
 
 class Author:
-    """One node's catalogue with its disk: `disk` has what was saved, `crash` starts again from it."""
+    """One node's records (`catalogue`) and its saved state (`disk`)."""
 
     def __init__(self, name: str, unix_ms: int = START_UNIX_MS) -> None:
         self.name = name
@@ -46,14 +50,14 @@ class Author:
                 self.disk[name] = value
 
     def crash(self, *, lose_disk: bool = False) -> None:
-        """Starts again from the disk, or from nothing."""
+        """Restart from the saved state, or with `lose_disk` from nothing."""
         if lose_disk:
             self.disk.clear()
         self.catalogue = NodeRecords(self.id, self.identity)
         self.catalogue.load(self.disk)
 
     def say(self, capacity_bytes: int = 1000) -> None:
-        """Of itself."""
+        """Publish a new record of this node."""
         self.save(self.catalogue.put_node(NodeInfo(self.id, self.name, capacity_bytes), self.now))
 
     def forget(self, node: Author) -> None:
@@ -66,22 +70,23 @@ class Author:
         self.save(self.catalogue.maintain(self.now).documents)
 
     def known(self) -> dict[str, int]:
-        """The capacities of all that count here, by name."""
+        """Return the capacities of all nodes that this node counts as members, by name."""
         return {info.name: info.capacity_bytes for info in self.catalogue.node_infos()}
 
     def take(self, envelopes: Sequence[bytes]) -> MergeResult:
+        """Merge signed records, and save the result."""
         merged = self.catalogue.merge(envelopes, self.now)
         self.save(merged.documents)
         self.merges.append(merged)
         return merged
 
     def pull(self, peer: Author, limit_bytes: int = LIMIT_BYTES) -> MergeResult:
-        """One exchange: only this one takes records."""
+        """Merge the records that a peer has and this node lacks. The peer is unchanged."""
         return self.take(peer.catalogue.delta(self.catalogue.digest(), limit_bytes))
 
 
 def settle(authors: Sequence[Author], limit_bytes: int = LIMIT_BYTES) -> int:
-    """Every author pulls from every other until nothing changes any more; returns how many rounds that took."""
+    """Let every author pull from every other until nothing changes, and return the number of rounds."""
     for count in range(1000):
         before = [dict(author.catalogue.digest()) for author in authors]
         for one, other in permutations(authors, 2):

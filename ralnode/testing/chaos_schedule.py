@@ -1,4 +1,7 @@
-"""Users and accidents, drawn at random: what a fresh seed does to a cluster. Everything drawn is written down."""
+"""Generates random user actions and faults for a simulated `Cluster` (see simulation.py).
+
+A seed decides the whole schedule. Each action returns a line for the log, so that a failing seed can be understood.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ from ralnode.testing.simulation import Cluster, NodeSpec
 NODES_MAX: Final = 12
 DOWN_MAX: Final = 2
 SKEW_MS_MAX: Final = 150_000
-"""Two nodes then differ by less than what makes them refuse changes."""
+"""The largest clock error. Two nodes then differ by less than the limit at which they refuse each other's changes."""
 PARTITION_SECONDS: Final = (1.0, 45.0, 120.0)
 DISK_LEFT_BYTES: Final = (0, 5 * MIB, 50 * MIB)
 FOLDERS: Final = ("", "", "", "album/", "album/2026/")
@@ -24,7 +27,7 @@ CAPACITIES: Final = (64 * MIB, 256 * MIB, 512 * MIB, 1024 * MIB)
 
 
 class ChaosSchedule:
-    """Draws acts against a cluster. `log` has a line for each, to read when a seed fails."""
+    """A weighted random choice of actions against one cluster. `log` has a line for each action."""
 
     def __init__(self, cluster: Cluster, rng: Random) -> None:
         self.cluster = cluster
@@ -60,7 +63,10 @@ class ChaosSchedule:
         ]
 
     def play(self, count: int) -> None:
-        """That many acts, with time between them; ends with clocks right, and no disk that others fill or that must give back more than it can."""
+        """Run `count` random actions with pauses between them.
+
+        Afterwards correct all clocks, free the disks that other programs filled, and enlarge overfull nodes.
+        """
         weights = [weight for weight, _ in self._acts]
         for _ in range(count):
             _, act = self._rng.choices(self._acts, weights)[0]
@@ -71,7 +77,7 @@ class ChaosSchedule:
             node.disk.foreign_bytes = 0
             if (
                 node.disk.used_bytes > node.disk.capacity_bytes
-            ):  # it cannot even store what every node keeps of each new file
+            ):  # it could not even store the interior nodes of new files
                 node.resize(node.disk.used_bytes + CAPACITIES[0])
 
     def note(self, line: str) -> None:
@@ -125,7 +131,7 @@ class ChaosSchedule:
         return f"{node.name} brings {path} back{_said(node.bring_back(path))}"
 
     def _empty_trash(self) -> str:
-        """As far as it may be ahead of the date: that takes the versions that came and went within a day."""
+        """Run the trash's expiry as if 0, 2 or 20 days had passed."""
         node, days = self._someone_up(), self._rng.choice((0, 2, 20))
         if node is None:
             return "no node has a trash"
@@ -224,6 +230,7 @@ class ChaosSchedule:
         return f"nothing gets from {one} to {other} any more"
 
     def _weather(self) -> str:
+        """Change the network's loss, duplication, delay and rate of failing streams."""
         conditions = Conditions(
             loss=self._rng.choice((0.0, 0.01, 0.1, 0.3)),
             duplicates=self._rng.choice((0.0, 0.05)),
@@ -265,6 +272,7 @@ class ChaosSchedule:
         return f"others fill {node.name}'s disk up to {left_bytes // MIB} MiB"
 
     def _inject(self) -> str:
+        """Deliver a random, corrupted or replayed gossip packet, which must change nothing."""
         node = self._someone_up()
         if node is None or not self.cluster.world.received:
             return "no node to attack"
@@ -289,7 +297,7 @@ class ChaosSchedule:
         return self._rng.choice(up) if up else None
 
     def _somebodys_file(self) -> tuple[SimulatedNode | None, str]:
-        """Or a whole folder."""
+        """Choose a running node and one of its files, or sometimes that file's top-level folder."""
         node = self._someone_up()
         paths = sorted(node.tree()) if node else []
         if not paths:

@@ -1,6 +1,6 @@
-"""A virtual clock: callbacks run in the order of their time, then of their scheduling; nothing ever sleeps.
+"""A virtual clock and event queue, which drives a whole simulated cluster in one thread without ever sleeping.
 
-One clock drives a whole simulated cluster in one thread. It knows nothing of networks or nodes.
+Callbacks run in the order of their due time, and for equal times in the order in which they were scheduled.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ class VirtualClock:
     __slots__ = ("_actions", "_count", "seconds")
 
     seconds: float
-    """Monotonic time now."""
+    """The current monotonic time."""
 
     def __init__(self, start_seconds: float = START_SECONDS) -> None:
         self.seconds = start_seconds
@@ -29,11 +29,11 @@ class VirtualClock:
         self._actions: list[tuple[float, int, Callable[..., object], tuple[Any, ...]]] = []
 
     def now(self, skew_ms: int = 0) -> Instant:
-        """The time as a node sees it; `skew_ms` shifts its wall clock, never its monotonic one."""
+        """Return the time as a node sees it. `skew_ms` shifts its wall clock, never its monotonic clock."""
         return Instant(self.seconds, START_UNIX_MS + round((self.seconds - START_SECONDS) * 1000) + skew_ms)
 
     def call_at(self, seconds: float, action: Callable[..., object], *args: Any) -> None:
-        """Runs `action(*args)` at that time, or next if it has passed. There is no cancelling: let the action look."""
+        """Schedule `action(*args)` for a time, or for now if that has passed. An action cannot be cancelled."""
         self._count += 1
         heappush(self._actions, (max(seconds, self.seconds), self._count, action, args))
 
@@ -41,7 +41,7 @@ class VirtualClock:
         self.call_at(self.seconds + delay_seconds, action, *args)
 
     def step(self) -> bool:
-        """Runs the next action; False when there is none."""
+        """Run the next action, and return False if there is none."""
         if not self._actions:
             return False
         self.seconds, _, action, args = heappop(self._actions)
@@ -49,7 +49,7 @@ class VirtualClock:
         return True
 
     def run_until(self, seconds: float) -> None:
-        """Runs everything due up to and at that time, and ends there."""
+        """Run all actions that are due up to and including a time, and advance the clock to that time."""
         while self._actions and self._actions[0][0] <= seconds:
             self.step()
         self.seconds = max(self.seconds, seconds)
@@ -60,7 +60,7 @@ class VirtualClock:
     def run_until_true(
         self, condition: Callable[[], bool], within_seconds: float, look_every_seconds: float = 0.1
     ) -> bool:
-        """Runs until `condition()` holds, looked at in steps; False if it never did. The time is then that of the look."""
+        """Advance in steps until `condition()` holds. Return False if it does not within `within_seconds`."""
         end = self.seconds + within_seconds
         while not condition():
             if self.seconds >= end:

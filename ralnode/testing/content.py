@@ -1,4 +1,7 @@
-"""Content for tests: key streams as the IPIP-499 vectors use them, and small DAGs kept in a dict. No IO."""
+"""Makes deterministic file content for tests, and builds the real DAGs of files and folders into a dictionary.
+
+The content is the key stream that the test vectors of IPIP-499 use.
+"""
 
 from __future__ import annotations
 
@@ -15,11 +18,13 @@ from ralnode.dag.tree import TreeBuilder
 
 Blocks: TypeAlias = dict[bytes, bytes]
 Tree: TypeAlias = Mapping[str, bytes | None]
-"""Path -> content of a file; None is a directory; a path that ends in `@` is a symlink to its content."""
+"""A folder as a map from path to content. None is a directory, and a path that ends in `@` is a symlink to its
+content.
+"""
 
 
 def key_stream(seed: str, size_bytes: int, chunk_bytes: int = 1 << 20) -> Iterator[bytes]:
-    """ChaCha20 under sha256(seed) with a zero nonce: the same bytes everywhere, and incompressible."""
+    """Yield reproducible, incompressible bytes: ChaCha20 with the key sha256(seed) and a zero nonce."""
     key = hashlib.sha256(seed.encode()).digest()
     stream = Cipher(algorithms.ChaCha20(key, bytes(16)), None).encryptor()
     zeros = bytes(chunk_bytes)
@@ -36,7 +41,7 @@ def store(into: Blocks, blocks: Iterable[Block]) -> None:
 
 
 def build_file(into: Blocks, data: bytes, profile: Profile = V1_2025) -> Built:
-    """The DAG of a file; its blocks go into `into`."""
+    """Build a file's DAG, put its blocks into `into`, and return its root."""
     builder = FileBuilder(profile)
     for start in range(0, max(1, len(data)), profile.chunk_bytes):
         leaf, block = make_leaf(profile, data[start : start + profile.chunk_bytes])
@@ -47,7 +52,7 @@ def build_file(into: Blocks, data: bytes, profile: Profile = V1_2025) -> Built:
 
 
 def build_tree(into: Blocks, tree: Tree, profile: Profile = V1_2025) -> Built:
-    """The DAG of a folder; its blocks go into `into`."""
+    """Build a folder's DAG, put its blocks into `into`, and return its root."""
     builder = TreeBuilder(profile)
     for path, data in sorted(tree.items(), key=lambda item: item[0].split("/")):
         names = tuple(name.encode() for name in path.removesuffix("@").split("/"))

@@ -1,6 +1,6 @@
-"""Imagined files: sources whose blocks are tiny but hash to their keys, while every account reckons with their full size.
+"""Makes the files of a simulated cluster. Their blocks are tiny and hash to their keys, but count at a nominal size.
 
-One thousand nodes can so hold terabytes. Leaves are numbered contents, so that sources can share and repeat blocks.
+So a thousand simulated nodes can hold terabytes. A leaf's bytes depend only on its number, so files can share blocks.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class Content:
 
 
 class Contents:
-    """Everything that was ever made in a simulated world: what a block is, and how large it counts."""
+    """The registry of all files and blocks of one simulation, with each block's bytes and nominal size."""
 
     def __init__(self) -> None:
         self._by_root: dict[Root, Content] = {}
@@ -45,7 +45,7 @@ class Contents:
         priority: int = 0,
         first_content: int | None = None,
     ) -> Content:
-        """A new source. `first_content`: share leaves with others from that content number on; None: leaves of its own."""
+        """Make a file. Its leaves are numbered from `first_content` on, to share them with other files, or are new."""
         first = self._next_content if first_content is None else first_content
         leaves = tuple(
             self._block(cid.RAW, b"leaf %d" % number, block_bytes) for number in range(first, first + leaf_count)
@@ -79,11 +79,11 @@ class Contents:
         return self._data[key]
 
     def size_of(self, key: BlockKey) -> int:
-        """Bytes that the block counts for."""
+        """Return a block's nominal size in bytes."""
         return self._size_bytes[key]
 
     def keys_of(self, keys: Keys) -> list[BlockKey]:
-        """The blocks with these short keys."""
+        """Return the full keys for these short keys."""
         return [self._by_short[key] for key in keys.tolist()]
 
     def _block(self, codec: int, data: bytes, size_bytes: int) -> BlockKey:

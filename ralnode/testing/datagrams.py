@@ -1,7 +1,8 @@
-"""A lossy datagram network on a virtual clock: loss, duplicates, delay, reordering, cuts, partitions, lag; one seed, one trace.
+"""A simulated UDP network on a virtual clock, with loss, duplication, delay, reordering, cuts, partitions and lag.
 
-It carries opaque bytes between addresses and knows no protocol. A simulator that also has streams asks `reachable`
-for them, so that a partition cuts both alike. Faults can change at any time; packets on their way keep their fate.
+It carries opaque bytes for the gossip lab and the cluster simulator, and one seed always gives the same trace. The
+simulator asks `reachable` for its streams too, so a partition cuts both. A new cut or condition does not affect packets
+in flight.
 """
 
 from __future__ import annotations
@@ -17,24 +18,24 @@ from ralnode.api import Address, Instant
 from ralnode.testing.clock import VirtualClock
 
 Receiver: TypeAlias = Callable[[bytes, Address, Instant], object]
-"""Called with (data, source, now)."""
+"""A callback that gets a packet's data, its source and the time."""
 
 
 @dataclass(frozen=True, slots=True)
 class Conditions:
-    """How one direction of a link behaves. Probabilities are of a packet; delays in seconds."""
+    """The behaviour of one direction of a link. Probabilities apply to each packet."""
 
     loss: float = 0.0
     duplicates: float = 0.0
     delay_seconds: float = 0.0005
     jitter_seconds: float = 0.0
-    """Mean of an exponential extra delay: above zero packets overtake each other."""
+    """The mean of an exponentially distributed extra delay. Above zero, packets overtake each other."""
 
 
 class DatagramNetwork:
-    """Delivers `send` to the node attached at the destination, or loses it.
+    """The network, which delivers each packet to the receiver attached at its destination, or loses it.
 
-    `conditions` is the rule for all links (assign it to change it); `set_link` overrides it for one direction.
+    `conditions` applies to all links and may be assigned. `set_link` overrides it for one direction.
     """
 
     def __init__(self, clock: VirtualClock, rng: random.Random, conditions: Conditions | None = None) -> None:
@@ -50,18 +51,18 @@ class DatagramNetwork:
         self._paused_until: dict[Address, float] = {}
         self._trace = 0
 
-    # --- ends
+    # --- endpoints
 
     def attach(self, address: Address, receiver: Receiver) -> None:
-        """From now on packets for `address` go to `receiver`; replaces an earlier one."""
+        """Deliver packets for `address` to `receiver`, replacing any earlier receiver."""
         self._receivers[address] = receiver
 
     def detach(self, address: Address) -> None:
-        """The machine is off: packets for it are lost, also those on their way."""
+        """Lose all packets for `address`, including those in flight, as if the machine were off."""
         self._receivers.pop(address, None)
 
     def send(self, source: Address, destination: Address, data: bytes) -> None:
-        """Never fails and never delivers at once."""
+        """Send a packet. This never fails, and never delivers before it returns."""
         self.counters["sent"] += 1
         self.counters["sent_bytes"] += len(data)
         if not self.reachable(source, destination):
@@ -79,45 +80,45 @@ class DatagramNetwork:
     # --- faults
 
     def set_link(self, source: Address, destination: Address, conditions: Conditions | None) -> None:
-        """Overrides the conditions of one direction; None takes the override away."""
+        """Override the conditions of one direction. None removes the override."""
         if conditions is None:
             self._links.pop((source, destination), None)
         else:
             self._links[source, destination] = conditions
 
     def cut(self, source: Address, destination: Address, *, both: bool = True) -> None:
-        """Nothing passes from source to destination (nor back, unless `both` is False)."""
+        """Block packets from `source` to `destination`, and with `both` also the reverse."""
         self._cuts.add((source, destination))
         if both:
             self._cuts.add((destination, source))
 
     def partition(self, *islands: Iterable[Address]) -> None:
-        """Only members of one island reach each other; addresses named in none form an island of their own together."""
+        """Split the network into islands that cannot reach each other. All unnamed addresses form one more island."""
         self._island = {address: number for number, island in enumerate(islands, 1) for address in island}
 
     def heal(self) -> None:
-        """Ends all cuts and partitions; conditions, lag and pauses stay."""
+        """End all cuts and partitions. Conditions, lag and pauses stay."""
         self._cuts.clear()
         self._island.clear()
 
     def slow(self, address: Address, lag_seconds: float) -> None:
-        """The machine handles everything that much later (its event loop is busy); 0 ends it."""
+        """Delay everything that a machine handles, as a busy event loop would. A lag of 0 ends that."""
         self._lag[address] = lag_seconds
 
     def pause(self, address: Address, seconds: float) -> None:
-        """The machine handles nothing for that long, then all that has come (a stop of the process, a GC pause)."""
+        """Suspend a machine, as a stopped process would be. Afterwards it handles all that has arrived."""
         self._paused_until[address] = self.clock.seconds + seconds
 
-    # --- questions
+    # --- queries
 
     def reachable(self, source: Address, destination: Address) -> bool:
-        """Whether the direction is neither cut nor across islands. A stream needs both directions."""
+        """Tell whether packets can pass in this direction. A stream needs both directions."""
         if self._cuts and (source, destination) in self._cuts:
             return False
         return not self._island or self._island.get(source, 0) == self._island.get(destination, 0)
 
     def ready_at(self, address: Address, seconds: float) -> float:
-        """When that machine gets round to something due at `seconds`: what its timers should wait for, too."""
+        """Return when a slow or paused machine handles something that is due at `seconds`. Its timers use this too."""
         return max(seconds + self._lag.get(address, 0.0), self._paused_until.get(address, 0.0))
 
     @property

@@ -1,6 +1,7 @@
-"""What must hold of the decoders for any bytes whatever: for hypothesis in the check, and for a fuzzer on demand.
+"""Properties that the decoders of `ralnode.dag` must have for any input. Hypothesis tests and the fuzzer both use them.
 
-Each `check_…` takes bytes of a stranger and returns, or raises AssertionError (or what the decoder should not have raised).
+Each `check_…` function takes arbitrary bytes. It returns if the decoder behaved, and otherwise raises AssertionError or
+the decoder's unexpected exception.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ def check_varint(data: bytes) -> None:
 
 
 def check_cid(data: bytes) -> None:
-    """Binary, and the same bytes as text."""
+    """Check that the input, read as a binary CID and as text, is refused or survives a round trip."""
     try:
         cid, end = cids.read(data)
     except DagError:
@@ -59,7 +60,7 @@ def check_cid(data: bytes) -> None:
 
 
 def check_dag_pb(data: bytes) -> None:
-    """Both readers of dag-pb agree."""
+    """Check that the fast and the reference decoder of dag-pb agree."""
     packed, is_refused = None, False
     try:
         packed = pb.decode_packed(data)
@@ -83,7 +84,7 @@ def check_dag_pb(data: bytes) -> None:
 
 
 def check_unixfs(data: bytes) -> None:
-    """As a message, and as a block that a walk begins with and finds again at every link."""
+    """Check the input as a UnixFS message, and as a block that a walk finds at the root and again behind every link."""
     with contextlib.suppress(DagError):
         unixfs.decode(data)
     key = cids.make(cids.DAG_PB, data)
@@ -101,7 +102,7 @@ def check_unixfs(data: bytes) -> None:
 
 
 def check_car(data: bytes) -> None:
-    """However the bytes are cut, the same blocks come out, or the same refusal; and all of them are what they claim to be."""
+    """Check that the result does not depend on how the input is split, and that all blocks match their CIDs."""
     whole, small = _read_car(iter([data])), _read_car(data[at : at + 7] for at in range(0, len(data), 7))
     assert whole == small
     for key, block in whole[0]:
@@ -121,7 +122,7 @@ def _read_car(pieces: Iterator[bytes]) -> tuple[list[tuple[bytes, bytes]], bool]
 
 
 def check_dag_cbor(data: bytes) -> None:
-    """What is read has one form to be written in; the links are those that a mere scan finds."""
+    """Check that a decoded value has one canonical encoding, and that `dagcbor.links` finds the same links."""
     try:
         value = dagcbor.decode(data)
     except DagError:
@@ -155,7 +156,7 @@ def _check_document(codec: int, data: bytes, value: Value) -> None:
 
 
 def _values(value: Value, depth: int = 0) -> Iterator[Value]:
-    """With the keys, as the limits count them."""
+    """Yield a value and all values in it, including map keys, as the limits count them."""
     assert depth <= DEPTH_MAX
     yield value
     if isinstance(value, dict):
@@ -168,7 +169,7 @@ def _values(value: Value, depth: int = 0) -> Iterator[Value]:
 
 
 def _places(value: Value, path: list[bytes]) -> Iterator[tuple[list[bytes], bytes]]:
-    """Where the links are."""
+    """Yield the path and CID of each link in a value."""
     if isinstance(value, Link):
         yield path, value.cid
     elif isinstance(value, dict | list):
@@ -188,7 +189,7 @@ CHECKS: Final[Mapping[str, Callable[[bytes], None]]] = {
 
 
 def seeds() -> Mapping[str, list[bytes]]:
-    """Well-formed input to begin with, for each of CHECKS."""
+    """Return well-formed inputs for each of CHECKS, from which a fuzzer starts."""
     leaf = cids.make(cids.RAW, b"leaf")
     old = cids.make_v0(b"\x0a\x02\x08\x01")
     sha512 = bytes((1, cids.RAW, 0x13, 64)) + bytes(64)

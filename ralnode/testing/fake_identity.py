@@ -1,7 +1,7 @@
-"""An `Identity` for simulations: a thousand of them cost nothing and the same seed gives the same bytes.
+"""A cheap, deterministic `Identity` for simulations, with hashes in place of real cryptography.
 
-It guards nothing: anybody can sign as anybody. What it keeps of the real one is that a signature fits one author and one
-text, and that other secrets, labels and salts derive other keys. TLS it has not; simulated nodes have no sockets.
+It offers no security: anybody can sign as anybody. As with the real one, a signature fits only one author and text, and
+different secrets, labels and salts derive different keys. It has no TLS, since simulated nodes have no sockets.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from ralnode.api.model import NodeId
 
 
 class FakeIdentity:
-    """`name` decides the node id, `secret` the cluster."""
+    """An identity whose node id depends on `name`, and whose cluster depends on `secret`."""
 
     def __init__(self, name: str, secret: bytes = b"test cluster") -> None:
         self._id = hashlib.blake2b(name.encode(), digest_size=32, person=b"fake node id").digest()

@@ -1,10 +1,11 @@
-"""`GossipContract`: what every membership must do, as a test class on a virtual network. Subclass it and say how one is built.
+"""`GossipContract` is the pytest suite that every gossip plugin must pass. Subclass it and implement `build`:
 
     class TestMyGossip(GossipContract):
         def build(self, context):
             return MyGossip(context, MyOptions())
 
-The suite knows no packet: it watches reports, tables and clocks. Its time limits are wide; a plugin tests its own figures.
+The tests run on a `GossipLab`. They know no packet format, and observe only outputs, member lists and time. Their time
+limits are generous, so a plugin should test its own figures too.
 """
 
 from __future__ import annotations
@@ -25,14 +26,14 @@ ROUGH: Final = Conditions(loss=0.1, duplicates=0.05, jitter_seconds=0.02)
 
 
 class GossipContract(GossipHostileContract):
-    """`build` is all that a subclass must give."""
+    """The tests of the gossip role. A subclass needs to implement only `build`."""
 
     spread_seconds = 10.0
-    """News that a node has told must be known to ten nodes after that."""
+    """The time within which an announcement must reach ten nodes."""
     detect_seconds = 30.0
-    """A crash must be known to ten nodes after that."""
+    """The time within which ten nodes must know of a crash."""
     heal_seconds = 60.0
-    """After the end of a partition all must agree again."""
+    """The time within which all nodes must agree after a partition ends."""
 
     def build(self, context: Context) -> Gossip:
         raise NotImplementedError
@@ -40,7 +41,7 @@ class GossipContract(GossipHostileContract):
     def lab(
         self, count: int, seed: int = 1, conditions: Conditions | None = None, announce_host: str = ""
     ) -> GossipLab:
-        """Nodes that have all made one exchange with node 0 and then agree."""
+        """Return a lab whose nodes have joined through node 0 and all see each other."""
         lab = GossipLab(self.build, count, seed, conditions, announce_host=announce_host)
         lab.join_all()
         assert lab.clock.run_until_true(lab.everyone_agrees, self.spread_seconds), "they do not find each other"
@@ -149,7 +150,7 @@ class GossipContract(GossipHostileContract):
         self.check_heals(lab)
 
     def test_partition_longer_than_the_memory_of_the_dead_heals(self) -> None:
-        """Every node alone, so that a day of it costs nothing to simulate."""
+        """Isolate every node, so that a day of partition is cheap to simulate."""
         lab = self.lab(5)
         lab.network.partition(*([node.address] for node in lab.nodes))
         lab.clock.run_for(25 * 3600.0)

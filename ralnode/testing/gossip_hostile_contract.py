@@ -1,4 +1,7 @@
-"""The part of `GossipContract` that is about bad packets: foreign, forged, replayed, cut short. They change nothing."""
+"""The tests of `GossipContract` (gossip_contract.py) about foreign, forged, replayed and truncated packets.
+
+A gossip plugin must count such packets, and must not let them change its state.
+"""
 
 from __future__ import annotations
 
@@ -16,13 +19,13 @@ STRANGER = Address("10.66.6.6", 6666)
 
 
 def state_of(node: LabNode) -> tuple[object, ...]:
-    """Everything of a machine that can be seen from outside, its counters apart."""
+    """Return all state of a node's gossip that is visible from outside, except its counters."""
     gossip = node.running
     return (tuple(gossip.members()), gossip.exchange(), gossip.wake_at)
 
 
 def recorded(lab: GossipLab, seconds: float) -> list[tuple[Address, Address, bytes]]:
-    """Every packet sent in that time: (source, destination, data)."""
+    """Run the lab for some seconds, and return the source, destination and data of every packet sent."""
     packets: list[tuple[Address, Address, bytes]] = []
     send = lab.network.send
 
@@ -37,7 +40,7 @@ def recorded(lab: GossipLab, seconds: float) -> list[tuple[Address, Address, byt
 
 
 def damaged(data: bytes, rng: random.Random) -> Iterator[bytes]:
-    """Cut short, too long, and one bit wrong in every part of it."""
+    """Yield corrupted variants of a packet: truncated, extended, random, and with single bits flipped."""
     yield from (data[:length] for length in (0, 1, 4, 16, 40, len(data) // 2, len(data) - 1))
     yield data + b"\0"
     yield data + rng.randbytes(5000)
@@ -47,7 +50,7 @@ def damaged(data: bytes, rng: random.Random) -> Iterator[bytes]:
 
 
 class GossipHostileContract:
-    """Mixed into `GossipContract`."""
+    """A base class of `GossipContract`, which supplies `lab`."""
 
     def build(self, context: Context) -> Gossip:
         raise NotImplementedError
@@ -58,7 +61,7 @@ class GossipHostileContract:
         raise NotImplementedError
 
     def check_refused(self, lab: GossipLab, node: LabNode, data: bytes, source: Address) -> None:
-        """Nothing comes out, nothing changes, and some counter beside the one of all packets has counted it."""
+        """Assert that a packet causes no output and no change of state, and that a counter changes."""
         before, counted = state_of(node), dict(node.running.counters())
         assert node.running.datagram_received(data, source, lab.clock.now()) == []
         assert state_of(node) == before
@@ -132,7 +135,7 @@ class GossipHostileContract:
         assert state_of(node) == before
 
     def test_no_damage_to_an_exchange_kills_or_invents_a_node(self) -> None:
-        """A member that garbles its table may be refused, or believed in part; signed records cannot be bent."""
+        """Allow a garbled exchange to be refused or partly merged, but never to alter a signed record."""
         lab = self.lab(4)
         node, peer = lab.nodes[:2]
         known = {member.id for member in node.running.members()}
@@ -157,7 +160,7 @@ class GossipHostileContract:
         assert lab.all_see(others, others, Liveness.ALIVE), "the rest of the cluster must not suffer"
 
     def test_stranger_with_the_secret_is_not_believed_about_others(self) -> None:
-        """Somebody with the cluster secret but another key cannot speak in a node's name over the transport."""
+        """Check that a holder of the cluster's secret cannot pass off another node's exchange as its own."""
         lab = self.lab(3)
         node, victim = lab.nodes[:2]
         forged = victim.running.exchange()

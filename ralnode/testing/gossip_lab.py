@@ -1,6 +1,7 @@
-"""`GossipLab`: any number of `Gossip` machines on a lossy virtual network, with crashes, restarts and exchanges; one seed.
+"""`GossipLab` runs many instances of a gossip plugin on a simulated lossy network, with crashes and restarts.
 
-No engine: the lab makes the exchanges (push/pull) that an engine would make. `GossipContract` and the plugin's own tests use it.
+There is no engine: the lab itself makes the push/pull exchanges that an engine would. A seed makes each run
+reproducible. `GossipContract` and the plugins' own tests use it.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ TRANSPORT_PORT: Final = 10090
 def make_context(
     identity: Identity, boot_nonce: int, rng: random.Random, name: str = "node", host: str = ""
 ) -> Context:
-    """A context for a pure object: there is no node behind it."""
+    """Return a `Context` for a pure plugin. Its `node` is None."""
     settings = Settings(
         name=name,
         group="test",
@@ -60,7 +61,7 @@ def make_context(
 
 @dataclass(slots=True)
 class LabNode:
-    """One machine: its gossip while it runs, and everything that gossip has reported since the lab began."""
+    """One machine of the lab: its gossip while it runs, and everything that its gossip has reported."""
 
     number: int
     identity: Identity
@@ -87,7 +88,9 @@ class LabNode:
 
 
 class GossipLab:
-    """Nodes are numbered from 0 and live at 10.0.x.y. With `announce_host` they announce that host instead (0.0.0.0)."""
+    """A set of machines, numbered from 0, at 10.0.x.y. `announce_host`, such as 0.0.0.0, replaces the host they
+    announce.
+    """
 
     def __init__(
         self,
@@ -112,7 +115,7 @@ class GossipLab:
     # --- machines
 
     def add(self, identity: Identity | None = None) -> LabNode:
-        """A machine that is still off."""
+        """Add a machine without starting it."""
         number = len(self.nodes)
         host = f"10.0.{number // 250}.{number % 250 + 1}"
         announced = Address(self._announce_host or host, GOSSIP_PORT)
@@ -121,7 +124,7 @@ class GossipLab:
         return node
 
     def start(self, node: LabNode) -> None:
-        """Switches it on, with a higher boot number and nothing remembered."""
+        """Start a machine with a higher boot number and a fresh gossip."""
         node.boot += 1
         rng = random.Random(self.rng.getrandbits(64))
         context = make_context(node.identity, node.boot, rng, node.name, node.address.host)
@@ -140,7 +143,7 @@ class GossipLab:
         self.start(node)
 
     def leave(self, node: LabNode) -> None:
-        """It says good-bye, then goes off."""
+        """Let a machine announce that it leaves, and stop it."""
         self.carry_out(node, node.running.leave(self.clock.now()))
         self.crash(node)
 
@@ -151,7 +154,7 @@ class GossipLab:
     # --- what an engine does
 
     def exchange(self, asker: LabNode, other: LabNode) -> bool:
-        """One sync over the transport: both tables are merged. False when they cannot reach each other."""
+        """Make one push/pull exchange, in which both merge. Return False if they cannot reach each other."""
         ways = ((asker.address, other.address), (other.address, asker.address))
         if not (asker.gossip and other.gossip and all(self.network.reachable(*way) for way in ways)):
             return False
@@ -163,27 +166,27 @@ class GossipLab:
         return True
 
     def join_all(self, hub: int = 0) -> None:
-        """Every running node makes one exchange with the hub."""
+        """Make one exchange between each running node and the hub."""
         for node in self.running:
             if node.number != hub:
                 self.exchange(node, self.nodes[hub])
 
     def exchange_every(self, seconds: float, attempts: int = 2) -> None:
-        """From now on every running node tries that many machines at random, each so many seconds: living, dead or unknown."""
+        """Let each node regularly try an exchange with `attempts` random machines, whether alive, dead or unknown."""
         for node in self.nodes:
             self.clock.call_later(seconds * self.rng.random(), self._exchange_again, node, seconds, attempts)
 
     def announce(self, node: LabNode, author: NodeId, version: int) -> None:
         self.carry_out(node, node.running.announce(author, version, self.clock.now()))
 
-    # --- questions
+    # --- queries
 
     def opinion(self, observer: LabNode, subject: LabNode) -> Liveness | None:
-        """None: unknown there."""
+        """Return the liveness that `observer` sees for `subject`, or None if it does not know it."""
         return next((m.liveness for m in observer.running.members() if m.id == subject.id), None)
 
     def all_see(self, observers: Iterable[LabNode], subjects: Iterable[LabNode], *states: Liveness) -> bool:
-        """Whether each observer believes one of those states of each subject but itself."""
+        """Tell whether each observer sees each subject, other than itself, in one of these states."""
         wanted = {subject.id for subject in subjects}
         for observer in observers:
             seen = {member.id for member in observer.running.members() if member.liveness in states}
@@ -192,7 +195,7 @@ class GossipLab:
         return True
 
     def everyone_agrees(self) -> bool:
-        """Whether all running nodes hold exactly the running nodes for alive."""
+        """Tell whether all running nodes see exactly the running nodes as alive."""
         running = {node.id for node in self.running}
         for node in self.running:
             alive = {m.id for m in node.running.members() if m.liveness is Liveness.ALIVE}
@@ -201,7 +204,7 @@ class GossipLab:
         return True
 
     def deaths(self, subjects: Sequence[LabNode]) -> list[tuple[float, LabNode, Member]]:
-        """Every time somebody came to hold one of them for dead: (when, who, whom)."""
+        """Return the time, observer and member of every report that one of the subjects is dead."""
         ids = {node.id for node in subjects}
         return [
             (at, node, member)
@@ -213,7 +216,7 @@ class GossipLab:
     # --- machinery
 
     def carry_out(self, node: LabNode, outputs: Sequence[GossipOutput]) -> None:
-        """What the shell does: sends, notes, and wakes the machine when it wants to be woken."""
+        """Do the shell's work for a gossip's outputs: send datagrams, record reports, and set its timer."""
         for output in outputs:
             match output:
                 case SendDatagram(address, data):

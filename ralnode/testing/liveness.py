@@ -1,6 +1,11 @@
-"""What must come about once the faults have stopped: equal views (L1), enough copies (L2), silence (L3).
+"""The conditions that a simulated cluster must reach once faults have stopped. `Cluster.settle` waits for them.
 
-Each question answers with a sentence that says what is missing, or with nothing when all is well.
+- L1: all nodes agree on members, records, files and the plan.
+- L2: every block has the replicas that are possible.
+- L3: no more blocks move. `Cluster.settle` checks this itself.
+- L4: no node keeps surplus replicas.
+
+Each check returns a sentence that says what is wrong, or an empty string if the condition holds.
 """
 
 from __future__ import annotations
@@ -19,12 +24,11 @@ from ralnode.testing.simulated_node import Lie, SimulatedNode
 from ralnode.testing.world import World
 
 SPARE: Final = 1.05
-"""Room over need from which every block must get all its copies."""
+"""The ratio of space to need above which every block must get all its replicas."""
 
 
 def unequal_views(nodes: Sequence[SimulatedNode], gone: Sequence[SimulatedNode]) -> str:
-    """L1: every live node sees every other as alive, the same files, and has made the same plan; nobody plans with those
-    that are gone."""
+    """Check L1: the nodes see each other alive, and have the same files and the same plan, without the nodes `gone`."""
     first = nodes[0]
     lost = {node.id for node in gone}
     for node in nodes:
@@ -43,7 +47,7 @@ def unequal_views(nodes: Sequence[SimulatedNode], gone: Sequence[SimulatedNode])
 
 
 def unequal_names(node: SimulatedNode, other: SimulatedNode) -> str:
-    """L1: equal tables, and each engine knows what is in its own."""
+    """Check L1 for two nodes: their namespaces are equal, and each engine reflects its own node's namespace."""
     for one in (node, other):
         names = one.names.names.everything()
         entries = {name: entry for name, entry in names.entries.items() if entry is not None}
@@ -68,7 +72,7 @@ def _kept(source: Source) -> tuple[object, ...]:
 
 
 def unequal_records(nodes: Sequence[SimulatedNode]) -> str:
-    """L1 in full: everybody has everybody's newest record."""
+    """Check L1 for records: every node has every other node's newest record."""
     for node in nodes:
         for other in nodes:
             if node.engine.node(other.id) != other.engine.node(other.id):
@@ -77,7 +81,7 @@ def unequal_records(nodes: Sequence[SimulatedNode]) -> str:
 
 
 def unfinished(world: World, nodes: Sequence[SimulatedNode]) -> str:
-    """L2, for each node: it has what its plan gives it and anybody live can give, as far as it has room."""
+    """Check L2 for each node: it has every planned block that a live node can serve, as far as it has space."""
     servable = {key for node in nodes if node.lie is Lie.NONE for key in node.disk.stored()}
     servable |= {key for node in nodes for source in node.engine.files.all() for key in _linked(world, node, source)}
     for node in nodes:
@@ -107,15 +111,17 @@ def _linked(world: World, node: SimulatedNode, source: Source) -> list[BlockKey]
 
 
 def copies_missing(world: World, nodes: Sequence[SimulatedNode]) -> str:
-    """L2, for the cluster: min(copies, nodes) copies of every block where there is room for all, else at least one of everything
-    when that fits. What no live node has at all cannot come back."""
+    """Check L2 for the cluster: each block has min(copies, nodes) replicas if all fit, or else one if that fits.
+
+    Blocks that no live node has are ignored.
+    """
     nodes = [node for node in nodes if not node.engine.me.draining]
     if not nodes:
         return ""
     rows, counts = nodes[0].engine.table.all_rows(), copies_of(nodes)
     rooms = [node.engine.me.room_bytes for node in nodes]
     sizes, wanted = rows.sizes.astype(int), np.minimum(rows.copies, len(nodes)).astype(int)
-    # Of each block the largest nodes take a copy each; the others must have room for what is left.
+    # The largest nodes take one replica of each block each, and the others must have space for the rest.
     left = [int((np.maximum(0, wanted - count) * sizes).sum()) for count in range(len(nodes))]
     has_room = all(sum(sorted(rooms)[: len(rooms) - count]) >= SPARE * left[count] for count in range(len(nodes)))
     fits_once = sum(rooms) >= SPARE * int(sizes.sum())
@@ -128,7 +134,7 @@ def copies_missing(world: World, nodes: Sequence[SimulatedNode]) -> str:
 
 
 def is_anybody_full(nodes: Sequence[SimulatedNode]) -> bool:
-    """Whether a node has no room for a block that it should have."""
+    """Tell whether some node has no space for any of the planned blocks that it lacks."""
     for node in nodes:
         rows = node.engine.table.all_rows()
         sizes = rows.sizes[rows.are_missing]
@@ -138,7 +144,7 @@ def is_anybody_full(nodes: Sequence[SimulatedNode]) -> bool:
 
 
 def needless(world: World, nodes: Sequence[SimulatedNode]) -> str:
-    """L4: nobody keeps copies that the plan gives to others once those others have theirs."""
+    """Check L4: no node keeps a replica outside its share once other nodes have enough."""
     counts = copies_of(nodes)
     for node in nodes:
         rows = node.engine.table.all_rows()
@@ -155,13 +161,13 @@ def needless(world: World, nodes: Sequence[SimulatedNode]) -> str:
 
 
 def room_bytes(node: SimulatedNode) -> int:
-    """What the node may still fetch."""
+    """Return the bytes that a node can still store, counting its cache as free."""
     usage = node.disk.usage()
     return usage.capacity_bytes - usage.used_bytes - usage.reserved_bytes + usage.cache_bytes
 
 
 def copies_of(nodes: Sequence[SimulatedNode]) -> Counter[BlockKey]:
-    """How many of the nodes have a copy of each block, by what lies on their disks."""
+    """Count the replicas of each block on these nodes' disks."""
     counts: Counter[BlockKey] = Counter()
     for node in nodes:
         counts.update(node.disk.copies())

@@ -1,5 +1,7 @@
-"""`MemoryPeer`: what a node answers to its peers, over memory storage, with a record of what it was asked and lies to
-switch on. For testing transports."""
+"""`MemoryPeer` is a `PeerService` over a `MemoryStorage`, for testing transport plugins.
+
+It records the requests that it gets, and a test can make it fail, stall or send corrupt blocks.
+"""
 
 from __future__ import annotations
 
@@ -30,12 +32,12 @@ from ralnode.testing.memory_storage import MemoryStorage
 Tamper: TypeAlias = Callable[[Sequence[Block]], Sequence[Block]]
 
 SMALL: Final = Profile("small", chunk_bytes=16 * 1024, max_links=4)
-"""Many blocks and several levels from little content."""
+"""A profile that makes many blocks and several levels from little content."""
 
 
 @dataclass(slots=True)
 class Asked:
-    """What was asked, in order."""
+    """A record of the requests that a `MemoryPeer` has received."""
 
     syncs: list[tuple[NodeId, Address, bytes]] = field(default_factory=list)
     commands: list[tuple[NodeId, bytes]] = field(default_factory=list)
@@ -45,23 +47,23 @@ class Asked:
 
 
 class MemoryPeer:
-    """See `ralnode.api.PeerService`."""
+    """An implementation of `ralnode.api.PeerService` whose answers a test controls."""
 
     def __init__(self, batch_count: int = 4) -> None:
         self.storage = MemoryStorage(4 * GIB)
         self.sources: dict[Root, Dag] = {}
         self.asked = Asked()
         self.answer: Callable[[bytes], bytes] = bytes
-        """What a body is answered with; may raise."""
+        """The function that answers a sync or command body. It echoes by default, and may raise."""
         self.tamper: Tamper = list
-        """Applied to every batch of blocks that is sent; may raise."""
+        """A function that is applied to every batch of blocks before it is sent. It may raise."""
         self.gate = asyncio.Event()
-        """Cleared: no sync is answered until it is set again."""
+        """An event that every sync waits for. Clear it to stall the answers."""
         self.gate.set()
         self._batch_count = batch_count
 
     async def add(self, data: bytes, profile: Profile = SMALL) -> Root:
-        """Makes it a source that is wholly held here."""
+        """Store a file with this content, and return its root."""
         if not self.storage.is_open:
             await self.storage.open(lambda keys: None)
         found: Blocks = {}
@@ -71,7 +73,7 @@ class MemoryPeer:
         return root
 
     def leaves(self, root: Root) -> Keys:
-        """The short key of every leaf of a source added here, in their order."""
+        """Return the short keys of the leaves of a file that was added here, in order."""
         return cids.short_keys(self.sources[root].leaves)
 
     # --- the role
@@ -120,7 +122,7 @@ class MemoryPeer:
 
 
 def raising(error: RalnodeError) -> Callable[[object], bytes]:
-    """An `answer` that fails."""
+    """Return a function for `MemoryPeer.answer` that raises `error`."""
 
     def fail(_: object) -> bytes:
         raise error

@@ -1,7 +1,7 @@
-"""`MemoryStorage`: the whole storage role in dictionaries, for simulations and tests, with faults to switch on.
+"""`MemoryStorage` implements the whole storage role in dictionaries, with injectable faults, for tests.
 
-No method ever suspends, so a simulator without an event loop may drive one with `coroutine.send(None)`. Closing keeps
-what is stored: open the same object again to restart a node. Linked files are read through `Files`.
+No method ever suspends, so code without an event loop may drive one with `coroutine.send(None)`. Closing keeps the
+content: open the same object again to restart a node. Linked files are read through `Files`.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from ralnode.compat.api import restore
 from ralnode.dag import cid
 
 Stamp: TypeAlias = tuple[int, int, int]
-"""Size, modification time in ns, inode: what tells that a file is still the one that was linked."""
+"""A file's size, mtime in nanoseconds and inode, which show whether it has changed since it was linked."""
 
 VERIFY_BATCH_BLOCKS: Final = 256
 DISK_BYTES: Final = 1 << 40
@@ -40,19 +40,19 @@ _DAY_SECONDS: Final = 24 * 60 * 60.0
 
 
 class Files(Protocol):
-    """The users' files, real or imagined."""
+    """Access to the users' files that blocks are linked into, real or simulated."""
 
     def stamp(self, path: Path) -> Stamp | None:
-        """None when the file is not there."""
+        """Return a file's stamp, or None if it does not exist."""
         ...
 
     def read(self, path: Path, offset: int, length: int) -> bytes:
-        """At most `length` bytes. Raises OSError."""
+        """Read at most `length` bytes at `offset`. Raises OSError."""
         ...
 
 
 class RealFiles:
-    """Files as the operating system has them."""
+    """An implementation of `Files` on the real file system."""
 
     def stamp(self, path: Path) -> Stamp | None:
         try:
@@ -77,20 +77,20 @@ class Link(NamedTuple):
 
 @dataclass(slots=True)
 class Faults:
-    """Switches. They stay as set until they fire (`next_put`) or are set back."""
+    """The faults to inject. `next_put` fires once, and the others stay until they are reset."""
 
     next_put: StorageError | None = None
-    """Raised by the next `put`, once, with nothing stored: a StorageFullError or a StorageError."""
+    """An error for the next `put` to raise, with nothing stored."""
     sync_is_a_lie: bool = False
-    """Writes are acknowledged but not durable: `crash` loses them, unless `sync` came first."""
+    """Whether writes are acknowledged without being durable, so that `crash` loses those since the last `sync`."""
     read_only_reason: str = ""
-    """Not empty: every write is refused with it, as after a failed fsync. Opening again clears it."""
+    """A reason with which every write is refused, as after a failed fsync. Opening the store clears it."""
     disk_free_bytes: int | None = None
-    """What other programs leave free beside us; None for a disk of DISK_BYTES without other programs."""
+    """The disk's free space; None for a disk of DISK_BYTES that no other program uses."""
 
 
 class MemoryReservation:
-    """See `ralnode.api.Reservation`."""
+    """The `ralnode.api.Reservation` of a `MemoryStorage`."""
 
     def __init__(self, store: MemoryStorage, size_bytes: int) -> None:
         self._store = store
@@ -104,7 +104,7 @@ class MemoryReservation:
         self.use(self._remaining_bytes)
 
     def use(self, size_bytes: int) -> None:
-        """Takes up to `size_bytes` out of what is set aside."""
+        """Take up to `size_bytes` out of the reservation."""
         taken = min(size_bytes, self._remaining_bytes)
         self._remaining_bytes -= taken
         self._store.reserved_bytes -= taken
@@ -112,7 +112,7 @@ class MemoryReservation:
 
 @dataclass(slots=True)
 class _Undo:
-    """What to put back when a crash loses un-synced writes; None: the key was not there."""
+    """The old value of one entry, which `crash` restores. `before` is None if the key was absent."""
 
     table: dict[Any, Any]
     key: Any
@@ -120,7 +120,7 @@ class _Undo:
 
 
 class MemoryStorage:
-    """A `Storage` in memory; only the bytes of copies and cache count against the capacity. `clock` tells seconds."""
+    """A `Storage` in memory. Only the bytes of copies and cache count against the capacity. `clock` returns seconds."""
 
     def __init__(
         self,
@@ -140,9 +140,9 @@ class MemoryStorage:
         self._clock = clock
         self._blocks: dict[BlockKey, bytes] = {}
         self._cached: dict[BlockKey, float] = {}
-        """From when on those blocks may be evicted that are no copies."""
+        """The cached and staged blocks, each with the time from which it may be evicted."""
         self._relied: dict[BlockKey, float] = {}
-        """Until when an add relies on copies."""
+        """The copies that were staged again, each with the time until which a write relies on it."""
         self._read_cache: set[BlockKey] = set()
         self._links: dict[BlockKey, Link] = {}
         self._stamps: dict[Path, Stamp] = {}
@@ -150,7 +150,7 @@ class MemoryStorage:
         self._undo: list[_Undo] = []
         self._on_lost: Callable[[Sequence[BlockKey]], None] = lambda keys: None
 
-    # --- life
+    # --- opening, closing and faults
 
     async def open(self, on_lost: Callable[[Sequence[BlockKey]], None]) -> None:
         if self.is_open:
@@ -166,11 +166,11 @@ class MemoryStorage:
         self.reserved_bytes = 0
 
     def sync(self) -> None:
-        """All that was written so far will survive a crash, whatever the faults say."""
+        """Make all writes so far survive a crash, whatever the faults say."""
         self._undo.clear()
 
     def crash(self) -> None:
-        """The machine loses power: un-synced writes are undone, reservations forgotten, the store closed."""
+        """Simulate a power cut: undo the writes that were not synced, drop the reservations, and close the store."""
         for undo in reversed(self._undo):
             if undo.before is None:
                 undo.table.pop(undo.key, None)
@@ -182,7 +182,7 @@ class MemoryStorage:
         self.is_open = False
 
     def flip_bit(self, key: BlockKey, bit: int = 0) -> None:
-        """Rots one bit of an block on the imagined disk."""
+        """Corrupt one bit of a stored block."""
         damaged = bytearray(self._blocks[key])
         damaged[bit // 8] ^= 1 << bit % 8
         self._blocks[key] = bytes(damaged)
@@ -222,7 +222,9 @@ class MemoryStorage:
         return max(0, DISK_BYTES - self.used_bytes)
 
     def _make_room(self, size_bytes: int, spared: Collection[BlockKey] = ()) -> None:
-        """Evicts cache but for `spared`, if that is enough, and else raises."""
+        """Evict cache other than `spared` to free `size_bytes`. Raises StorageFullError, evicting nothing, if it
+        cannot.
+        """
         free = self.capacity_bytes - self.used_bytes - self.reserved_bytes
         above_floor = self._disk_free_bytes() - self.reserved_bytes - self.disk_floor_bytes
         lacking = size_bytes - min(free, above_floor)
@@ -235,13 +237,13 @@ class MemoryStorage:
             )
 
     def _evictable(self, spared: Collection[BlockKey] = ()) -> list[BlockKey]:
-        """In the order in which they go."""
+        """Return the blocks that may be evicted now, in the order of eviction."""
         now = self._clock()
         keys = (key for key, until in self._cached.items() if until <= now and key not in spared)
         return sorted(keys, key=self._cached.__getitem__)
 
     def _evict(self, size_bytes: int, spared: Collection[BlockKey] = ()) -> None:
-        """At least so much, as far as there is cache; what was read since it last had its turn goes to the end."""
+        """Evict at least `size_bytes`, as far as there is cache. A block that was read gets a second chance."""
         end_bytes = self.used_bytes - size_bytes
         while self.used_bytes > end_bytes and (keys := self._evictable(spared)):
             for key in keys:
@@ -311,7 +313,7 @@ class MemoryStorage:
         self._evict(self.used_bytes + self.reserved_bytes - self.capacity_bytes)
 
     def _make_copy(self, key: BlockKey) -> None:
-        """An add that relied on it has what it wanted."""
+        """Clear a block's marks as cached or staged, so that it is a plain copy if it is stored."""
         self._change(self._cached, key, None)
         self._change(self._relied, key, None)
 
@@ -348,7 +350,7 @@ class MemoryStorage:
             self._change(self._state, name, document)
 
     def _change(self, table: dict[Any, Any], key: Any, value: Any) -> None:
-        """Sets (None: removes) one entry, remembering the old one while syncs are lies."""
+        """Set one entry, or remove it if `value` is None. While `sync_is_a_lie`, remember the old value."""
         if self.faults.sync_is_a_lie:
             self._undo.append(_Undo(table, key, table.get(key)))
         if value is None:
@@ -422,7 +424,7 @@ class MemoryStorage:
             return b""
 
     def _drop_changed(self, paths: set[Path]) -> list[BlockKey]:
-        """Forgets all blocks in those of `paths` that are no longer the file that was linked."""
+        """Forget the links into those of `paths` that have changed, and return their keys."""
         changed = {path for path in paths if path in self._stamps and self.files.stamp(path) != self._stamps[path]}
         dropped = [key for key, link in self._links.items() if link.path in changed] if changed else []
         for key in dropped:
@@ -436,10 +438,10 @@ class MemoryStorage:
         if lost:
             self._on_lost(lost)
 
-    # --- care
+    # --- scrubbing and rebuilding
 
     async def verify(self, *, bytes_per_second: int | None = None, after: bytes = b"") -> AsyncIterator[VerifyProgress]:
-        """`bytes_per_second` is ignored: time is the caller's here."""
+        """Check every block. `bytes_per_second` is ignored, because the caller controls time."""
         first, checked_count, checked_bytes = map(int, after.split()) if after else (0, 0, 0)
         keys = [*self._blocks, *self._links][first:]
         total_count = checked_count + len(keys)
@@ -454,7 +456,7 @@ class MemoryStorage:
             yield VerifyProgress(checked_count, total_count, checked_bytes, tuple(lost), position)
 
     async def rebuild_index(self, progress: Callable[[int, int], None]) -> int:
-        """There is no index beside the blocks; damaged ones are left out as a real rebuild would, and all others are copies."""
+        """Imitate a rebuild, although there is no index: drop damaged blocks, and make all others copies."""
         lost: list[BlockKey] = []
         for key in list(self._blocks):
             self._read(key, lost)

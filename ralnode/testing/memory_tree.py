@@ -1,4 +1,7 @@
-"""A tree in memory that passes the contract: what doors are tested over."""
+"""`MemoryTree` keeps files, folders and their history in dictionaries, so that gateways can be tested without a node.
+
+It passes the same contract suite (tree_contract.py) as a node's tree. `Tree` and `VersionedTree` document its methods.
+"""
 
 from __future__ import annotations
 
@@ -36,20 +39,20 @@ from ralnode.namespace.model.rows import check_path, decode_facts, encode_facts,
 
 
 class MemoryTree:
-    """Implements `ralnode.api.VersionedTree`. Nothing ever leaves its trash."""
+    """An implementation of `ralnode.api.VersionedTree` whose trash never expires."""
 
     def __init__(self, capacity_bytes: int = 1024 * MIB, clock: Callable[[], float] = time.time) -> None:
         self._capacity_bytes = capacity_bytes
         self._clock = clock
         self._there: dict[str, Item] = {}
-        """Files, and folders that somebody made."""
+        """The live files and the explicitly created folders, by path."""
         self._implied: set[str] = set()
-        """Folders that something has left."""
+        """The folders that remain, possibly vacant, after something in them was deleted."""
         self._versions: dict[str, list[FileVersion]] = {}
-        """Of files, the newest first."""
+        """The timeline of each file, newest first."""
         self._contents: dict[bytes, bytes] = {}
         self._staged: dict[str, bytes] = {}
-        """Ids of what has no name yet, or had none at first."""
+        """The CID of each staged upload that has not been forgotten, by its id."""
         self._numbers: Final = count(1)
 
     async def stat(self, path: str, version: str = "") -> Item:
@@ -65,6 +68,7 @@ class MemoryTree:
         return [each.item for each in self._versions.get(path, ()) if not each.is_deletion]
 
     def _look(self, path: str) -> Item | None:
+        """Return the item at a path, including folders that exist only implicitly, or None."""
         if path in self._there:
             return self._there[path]
         if not path or next(self._below(path), None):
@@ -161,6 +165,7 @@ class MemoryTree:
             raise OccupiedError(f"{path} is a {'folder' if there.is_folder else 'file'}. Nothing was changed")
 
     def _name(self, path: str, facts: Facts, content: bytes, size_bytes: int) -> Item:
+        """Write a new version of the file at `path` with content that is already stored."""
         now_ms = int(self._clock() * 1000)
         facts = replace(facts, mtime_ms=facts.mtime_ms or now_ms)
         try:

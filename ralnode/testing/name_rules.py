@@ -1,4 +1,8 @@
-"""What must hold of the tables of names of all nodes together (S6), and which contents some version of some file still has."""
+"""Checks the simulator's invariant S6 on the namespaces of all nodes together, for safety.py.
+
+A dot always identifies the same version, only users create live rows, no row vanishes before its expiry, and no ended
+row becomes live again. The checker also knows which contents some version still refers to.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +14,7 @@ from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row
 
 
 class Written(NamedTuple):
-    """What a number of a writer stands for."""
+    """The version that a dot identifies."""
 
     path: str
     kind: Kind
@@ -18,19 +22,21 @@ class Written(NamedTuple):
 
 
 class NameRules:
+    """The history of all rows that any node has had, against which each changed namespace is checked."""
+
     def __init__(self) -> None:
         self._written: dict[Dot, Written] = {}
         self._by_users: set[Written] = set()
         self._until: dict[Dot, int] = {}
-        """Until when a row is kept, by whoever ended it first."""
+        """The earliest expiry that any node has given each row."""
         self._expired = 0
-        """The clock of the trash, where it is farthest."""
+        """The latest time up to which any node has expired its trash."""
         self._erased: set[Dot] = set()
         self._tables: dict[tuple[NodeId, int], dict[Dot, Row]] = {}
-        """By node and life of its disk, as they were when they changed last."""
+        """The latest rows of each node, keyed by node id and by the number of times that its disk was lost."""
 
     def wanted(self, disks: Iterable[tuple[NodeId, int]]) -> set[Root]:
-        """Contents that a user has now, or could bring back. `disks`: each node with the present life of its disk."""
+        """Return the contents that a user has or could restore. `disks` holds each node's id and current `life`."""
         return {
             row.content.root
             for disk in disks
@@ -41,7 +47,10 @@ class NameRules:
     def changed(
         self, disk: tuple[NodeId, int], table: Mapping[Dot, Row], expired: int, erased: set[Root], *, by_user: bool
     ) -> str:
-        """What is wrong with this table, and was not before. `erased`: contents that users have deleted for good."""
+        """Record a node's changed namespace, and return a new violation in words, or an empty string.
+
+        `erased` holds the contents that users have deleted for good.
+        """
         before = self._tables.get(disk, {})
         self._tables[disk] = dict(table)
         self._expired = max(self._expired, expired)

@@ -1,4 +1,4 @@
-"""What every planner must keep to, as a test class. A whole test file for a planner of yours:
+"""`PlannerContract` is the pytest suite that every planner plugin must pass. This is a whole test file for a planner:
 
     from ralnode.testing.planner_contract import PlannerContract
     from my_planner import MyPlanner
@@ -7,7 +7,7 @@
         def build(self):
             return MyPlanner()
 
-Run it with pytest. The class must stand at the top level of its file: one test plans in another process.
+The class must be at the top level of its file, because one test loads it in another process (planner_probe.py).
 """
 
 from __future__ import annotations
@@ -33,14 +33,17 @@ from ralnode.testing.planner_views import all_views, ample_view, large_view, nod
 
 
 class PlannerContract:
-    """Subclass it and say how to make the planner; the flag says what yours is meant to do."""
+    """The tests of the planner role. A subclass implements `build`, and may relax the flags below."""
 
     never_exceeds_copies: ClassVar[bool] = True
-    """No block is kept by more nodes than it asks copies of. Set it to False for mirrors and for planners whose nodes decide
-    without regard to each other."""
+    """Whether no block may get more replicas than it asks for. Set it to False for mirrors, and for planners whose
+    nodes decide without regard to each other.
+    """
 
     covers_at_once: ClassVar[bool] = True
-    """Given ample room, one plan has every copy. Only a planner with `needs_holdings` may set it to False."""
+    """Whether one plan must place every replica, given ample space. Only a planner with `needs_holdings` may say
+    False.
+    """
 
     seconds_max: ClassVar[float] = 5.0
 
@@ -55,7 +58,7 @@ class PlannerContract:
         assert planner.version >= 1, "versions count from 1"
 
     def test_every_view_gets_a_plan(self) -> None:
-        """It neither raises nor writes into the view, which is read-only, and says something about each block."""
+        """Check that the planner covers every block without raising or writing into the read-only view."""
         if check_source_plans(self._planner()):
             return
         for name, view, plan in self._plans():
@@ -63,7 +66,7 @@ class PlannerContract:
             assert ranks.max(initial=0) <= view.blocks.copies.max(initial=0), f"{name}: a copy that nobody asked for"
 
     def test_the_same_view_gives_the_same_plan(self) -> None:
-        """Twice in a row, from a new planner, and after other views in another order."""
+        """Plan all views in order, again in reverse order, and each with a new planner."""
         views = all_views()
         planner = self._planner()
         first = [described(planner.plan(named.view)) for named in views]
@@ -73,13 +76,13 @@ class PlannerContract:
             assert one == two == three, f"{named.name}: the plan depends on more than the view"
 
     def test_another_hash_seed_gives_the_same_plan(self) -> None:
-        """Nodes are different processes: the order of a set of bytes must not decide anything."""
+        """Check that the order of a set decides nothing, since it differs between the processes of nodes."""
         expected = fingerprint(self._planner())
         for seed in ("1", "2"):
             assert self._fingerprint_elsewhere(seed) == expected, f"PYTHONHASHSEED={seed} gives another plan"
 
     def test_it_stays_within_its_room(self) -> None:
-        """A node that is not planned for has none at all."""
+        """Check each node's space offer. A node outside the view has none."""
         for name, view, plan in self._plans():
             kept, room = kept_bytes(view.blocks, plan.mine), my_room_bytes(view)
             assert kept <= room, f"{name}: keeps {kept:,} bytes and has room for {room:,}"
@@ -92,7 +95,7 @@ class PlannerContract:
             assert not surplus.any(), f"{name}: {surplus.sum()} blocks with more copies than asked for"
 
     def test_with_ample_room_every_block_gets_its_copies(self) -> None:
-        """Each on another node: what is counted is how many nodes keep it."""
+        """Count the distinct nodes that keep each block."""
         if not self.covers_at_once and hasattr(self.build(), "needs_holdings"):
             return
         view = ample_view()
@@ -130,7 +133,7 @@ class PlannerContract:
         return planner
 
     def _plans(self) -> Iterator[tuple[str, View, Plan]]:
-        """Every view from every one of its nodes (of many: a few), and from a stranger."""
+        """Yield the plans for every view from up to eight of its nodes, from its `me`, and from a node outside it."""
         planner = self._planner()
         for name, view in all_views():
             for me in [*[node.id for node in view.nodes][:8], view.me, node_id(4711)]:

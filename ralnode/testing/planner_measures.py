@@ -1,4 +1,7 @@
-"""Kept for tests of planners of release 5bd0c8b. `ralnode plan simulate --json` gives these figures for any planner."""
+"""Re-exports the measures of plans that tests of planner plugins of release 5bd0c8b import from here.
+
+For any planner, `ralnode plan simulate --json` gives these figures.
+"""
 
 from ralnode.compat.testing.planner_measures import Movement, copies_histogram, copies_per_block, plans_everywhere
 

@@ -1,5 +1,7 @@
-"""Plans in a fresh process, for `PlannerContract`: `python -m ralnode.testing.planner_probe FILE CLASS` loads a test file,
-makes its planner, and prints one fingerprint for all its plans. With another PYTHONHASHSEED it must print the same.
+"""Runs a planner in a fresh process, so that `PlannerContract` can check that PYTHONHASHSEED does not change its plans.
+
+`python -m ralnode.testing.planner_probe FILE CLASS` loads a test class, builds its planner, and prints one fingerprint
+of its plans for all test views.
 """
 
 from __future__ import annotations
@@ -15,7 +17,7 @@ from ralnode.testing.planner_views import all_views
 
 
 def fingerprint(planner: Planner) -> str:
-    """Of everything that it plans for all views, in hex."""
+    """Return a hash, in hex, of a planner's plans for all test views."""
     digest = hashlib.blake2b(digest_size=16)
     for named in all_views():
         digest.update(described(planner.plan(named.view)))
@@ -23,7 +25,7 @@ def fingerprint(planner: Planner) -> str:
 
 
 def described(plan: Plan) -> bytes:
-    """A plan as bytes, so that plans can be compared."""
+    """Return a plan as bytes, so that plans can be compared."""
     return plan.mine.tobytes() + (b"" if plan.owners is None else plan.owners.astype("<i2").tobytes())
 
 

@@ -1,6 +1,6 @@
-"""Views to try planners on: ordinary, tight and odd ones, all made from fixed seeds so that every run is the same.
+"""Builds the `View`s on which planners are tested: ordinary pools, nearly full ones, and edge cases.
 
-Authors of planners get them through `PlannerContract`; simulations of placement may use `make_view` as well.
+All come from fixed seeds, so every run is the same. `PlannerContract` uses them, and other tests may use `make_view`.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ BLOCK_BYTES = 1 << 18
 
 
 def node_id(number: int) -> NodeId:
-    """32 bytes, as a public key has."""
+    """Return a reproducible 32-byte node id for a number."""
     return hashlib.blake2b(b"node %d" % number, digest_size=32).digest()
 
 
 def make_blocks(
     seed: int, count: int, *, sizes: Sequence[int] = (BLOCK_BYTES,), copies: int = 2, priority: int = 0
 ) -> Blocks:
-    """Other blocks for every seed; `sizes` in turn, in an order that has nothing to do with the keys."""
+    """Return blocks whose keys depend on `seed`. They take the `sizes` in turn, in an order unrelated to their keys."""
     keys = mixed(np.arange(count, dtype=np.uint64) + np.uint64(seed << 32))
     return joined(
         Blocks(
@@ -39,7 +39,7 @@ def make_blocks(
 
 
 def joined(*parts: Blocks) -> Blocks:
-    """All of them in the order of their keys, read-only as planners get them."""
+    """Merge sets of blocks, sorted by key and read-only, as planners get them."""
     keys = np.concatenate([part.keys for part in parts])
     order = np.argsort(keys, kind="stable")
     made = Blocks(
@@ -54,18 +54,18 @@ def joined(*parts: Blocks) -> Blocks:
 
 
 def data_bytes(blocks: Blocks) -> int:
-    """Each counted once."""
+    """Return the total size of the blocks, without replicas."""
     return int(blocks.sizes.sum(dtype=np.int64))
 
 
 def make_nodes(rooms: Sequence[int], zones: Sequence[str] = ()) -> tuple[PlanNode, ...]:
-    """Node `node_id(n)` has the n-th room; sorted by id. Zones are given out in turn."""
+    """Return nodes sorted by id, where `node_id(n)` offers `rooms[n]` bytes. They take the zones in turn."""
     made = [PlanNode(node_id(at), room, zones[at % len(zones)] if zones else "") for at, room in enumerate(rooms)]
     return tuple(sorted(made, key=lambda node: node.id))
 
 
 def make_view(shares: Sequence[int], blocks: Blocks, room: float, *, zones: Sequence[str] = (), me: int = 0) -> View:
-    """Nodes with these shares of a room of `room` times the data, counted once."""
+    """Return a view whose total space is `room` times the size of the blocks, divided in the ratio of `shares`."""
     whole = int(data_bytes(blocks) * room)
     return View(node_id(me), make_nodes([whole * share // sum(shares) for share in shares], zones), blocks)
 
@@ -76,17 +76,17 @@ class NamedView(NamedTuple):
 
 
 def ample_view() -> View:
-    """Every node has room for everything."""
+    """Return a view in which every node has space for all blocks."""
     return make_view([3, 4, 4, 5, 6], joined(make_blocks(1, 500), make_blocks(2, 77, copies=3)), room=12.0)
 
 
 def large_view() -> View:
-    """A quarter of a terabyte in a million blocks on six unequal machines."""
+    """Return a view with a quarter of a terabyte in a million blocks on six unequal machines."""
     return make_view([1, 1, 2, 4, 4, 8], make_blocks(1, 1_000_000), room=2.5)
 
 
 def all_views() -> tuple[NamedView, ...]:
-    """Ordinary ones first."""
+    """Return the ordinary views, followed by the edge cases."""
     return (*_ordinary(), *_odd())
 
 

@@ -1,7 +1,19 @@
-"""What must hold after every event of a simulated cluster (S1, S3 to S9), and the trace by which two runs are compared.
+"""Checks the safety invariants of a simulated cluster as it runs, and keeps a checksum of its events to compare runs.
 
-Cheap checks run after each event for the node concerned, a sweep over all nodes every so many events. A breach raises
-`InvariantError`; the message names the rule.
+Cheap checks follow each event, and a sweep over all nodes runs at intervals. A violation raises `InvariantError`, which
+names the rule:
+
+- S1: only blocks that a user has deleted for good are deleted.
+- S2: a replica is released only if enough others remain.
+- S3: a node stays within its capacity.
+- S4: stored bytes match their keys.
+- S5: a node claims only replicas that it has.
+- S6: versions and records are never lost, revived or renumbered (see name_rules.py).
+- S7: a live, connected node is not considered dead for long.
+- S8: equal views give equal plans.
+- S9: a foreign, damaged or replayed packet changes nothing.
+- S10: the status does not call files safe that lack replicas.
+- L6: no event takes long enough to stall the event loop.
 """
 
 from __future__ import annotations
@@ -24,20 +36,24 @@ from ralnode.testing.simulated_disk import SimulatedDisk
 from ralnode.testing.world import Machine, World
 
 SWEEP_EVENTS: Final = 500
-"""Between two sweeps in a small cluster. A sweep looks at every pair of nodes: in a large one they are rarer."""
+"""The events between two sweeps in a small cluster. A sweep checks all pairs of nodes, so large ones sweep less
+often.
+"""
 SMALL_NODES: Final = 12
 TURN_CALLS_MAX: Final = 50_000
-"""In a small cluster; about 20 ms. 256 new records, the most that one message brings, take 23,000; the busiest turn of the
-seeds, 4,000."""
+"""The most function calls for one event in a small cluster, about 20 ms. The largest message, with 256 new records,
+takes 23,000; the busiest event of the fixed seeds takes 4,000.
+"""
 PAIR_SECONDS: Final = 90.0
-"""So long after the last fault no node may take a live, connected node for dead (S7): SWIM needs 16 s at 1,000 nodes, a
-healed partition two rejoin rounds of 36 s at most."""
+"""The time after the last fault from which S7 applies. SWIM needs 16 s at 1,000 nodes, and a healed partition needs two
+rejoin rounds of at most 36 s.
+"""
 
 
 TRUTH_SECONDS: Final = 15.0
-"""So old may be what a status tells."""
+"""The greatest age of the facts on which a status may rest (S10)."""
 LOOK_SECONDS: Final = 3.0
-"""Between two looks at what the nodes say of the files."""
+"""The interval between checks of the nodes' statuses."""
 
 
 class InvariantError(AssertionError):
@@ -45,7 +61,7 @@ class InvariantError(AssertionError):
 
 
 class Watched(Machine, Protocol):
-    """What the checks look at."""
+    """The parts of a simulated node that the checks read."""
 
     disk: SimulatedDisk
     life: int
@@ -57,12 +73,12 @@ class Watched(Machine, Protocol):
 
     @property
     def engine(self) -> Engine:
-        """Of a node that is up."""
+        """The engine, which exists only while the node is up."""
         ...
 
 
 class Unwatched:
-    """Implements `Watch` for a node that is expected to do wrong."""
+    """A `Watch` that checks nothing, for a node that is expected to misbehave."""
 
     def before(self, node: Machine, event: Event) -> None: ...
 
@@ -88,25 +104,27 @@ class Unwatched:
 
 
 class Safety:
-    """Implements `Watch`. `nodes` is filled by the cluster."""
+    """The `Watch` that checks the invariants. The `Cluster` sets `world` and fills `nodes`."""
 
     def __init__(self) -> None:
         self.world: World | None = None
         self.nodes: dict[NodeId, Watched] = {}
         self.event_count = 0
         self.calls_max = 0
-        """Of one turn of any node; see testing/work.py."""
+        """The most function calls that one event of any node has taken; see work.py."""
         self.trace = 0
         self._sweep_at = SWEEP_EVENTS
         self._look_at = 0.0
         self._lacking_since: dict[Root, float] = {}
-        """When a file was first seen without all its copies; it had them all at no look since."""
+        """For each content that lacks replicas, the time since which every check has found it so."""
         self._copy_seen_at: dict[tuple[NodeId, BlockKey], float] = {}
-        """The copies that a status may still count: those seen within TRUTH_SECONDS."""
+        """The replicas that a status may still count, because they were seen within TRUTH_SECONDS."""
         self._awake_since: dict[NodeId, float] = {}
-        """Of nodes that have stood still: nobody can ask them meanwhile."""
+        """The time when each paused node resumes. Its status is not checked until TRUTH_SECONDS later."""
         self._needed_when_decided: dict[tuple[NodeId, BlockKey], Mapping[Root, int]] = {}
-        """For each block that a node is letting go of, the copies that each file had to keep when the node decided so."""
+        """For each block being released, the replicas that each content had to keep when the node decided to release
+        it.
+        """
         self._names = NameRules()
         self._written: dict[tuple[NodeId, int, int], bytes] = {}
         self._plans: dict[object, tuple[str, bytes]] = {}
@@ -120,7 +138,7 @@ class Safety:
         self.trace = zlib.crc32(line.encode(), self.trace)
 
     def worked(self, node: Machine, event: Event, calls: int) -> None:
-        """L6: no turn holds up the event loop, where probes wait to be answered."""
+        """Check L6: no event may stall the event loop, where gossip probes wait for their answers."""
         self.calls_max = max(self.calls_max, calls)
         if calls > TURN_CALLS_MAX * max(1, len(self.nodes) // SMALL_NODES):
             raise self._violation("L6", node, f"took {calls:,} function calls for {_in_short(event)!r}")
@@ -136,16 +154,15 @@ class Safety:
             self._status_is_true()
 
     def stopping(self) -> None:
-        """Files may have been whole until now."""
+        """Check the statuses before a node stops, while the files may still have all their replicas."""
         self._status_is_true()
 
     def saved(self, machine: Machine, items: Mapping[bytes, bytes | None]) -> None:
-        """Durable now, and only now shown to others."""
+        """Check S6 for node records that have just become durable, and so visible to peers."""
         self._numbers_are_used_once(self._watched(machine), items)
 
     def named(self, machine: Machine, *, by_user: bool) -> None:
-        """S6: what a user has deleted does not come back by itself, nothing vanishes without having been ended, and no number of a
-        writer stands for two versions."""
+        """Check S6 after a change of a node's namespace."""
         assert self.world is not None
         node = self._watched(machine)
         table = node.disk.table
@@ -156,7 +173,9 @@ class Safety:
             raise self._violation("S6", node, problem)
 
     def deleting(self, machine: Machine, keys: Sequence[BlockKey]) -> None:
-        """S1: it has decided to delete these. Only what a user has deleted for good goes, and never what a file here still has."""
+        """Check S1 for a decision to delete: the blocks belong to erased content, and to no file that the node
+        knows.
+        """
         assert self.world is not None
         node, going, contents = self._watched(machine), set(keys), self.world.contents
         for root in self.world.erased:
@@ -169,7 +188,7 @@ class Safety:
                 raise self._violation("S1", node, f"deletes blocks of {kept.name}, which is there")
 
     def deleted(self, machine: Machine, keys: Sequence[BlockKey]) -> None:
-        """S1: these go now."""
+        """Check S1 at the moment of deletion: no last replica of a wanted block goes."""
         assert self.world is not None
         node, going = self._watched(machine), set(keys)
         others = [other for other in self.nodes.values() if other is not node]
@@ -181,15 +200,15 @@ class Safety:
                     raise self._violation("S1", node, f"deletes the last copy of a block of {self._name_of(root)}")
 
     def decided_to_let_go(self, machine: Machine, keys: Sequence[BlockKey]) -> None:
-        """Note how many copies must stay by what the node knows now. Its disk may be done only after further news."""
+        """Record how many replicas must stay by what the node knows now. It may learn more before its disk acts."""
         node = self._watched(machine)
         needed = {root: self._copies_to_leave(node, root) for root in self._wanted()}
         self._needed_when_decided.update(((node.id, key), needed) for key in keys)
 
     def letting_go(self, machine: Machine, keys: Sequence[BlockKey]) -> None:
-        """S2: a block that becomes cache here has enough copies on other disks, of machines that are on or off.
+        """Check S2: a released block has enough replicas on other disks, whether their machines are on or off.
 
-        The copies are counted now. A wish for more of them counts only if the node knew of it when it decided.
+        The replicas are counted now. A raised replica count applies only if the node knew of it when it decided.
         """
         assert self.world is not None
         node, copies = self._watched(machine), Counter[BlockKey]()
@@ -215,7 +234,7 @@ class Safety:
         return min(2, known.copies, node.engine.least_copies)
 
     def planned(self, node: Machine, planner: str, view: View, plan: Plan) -> None:
-        """S8: equal views and planners, equal owners."""
+        """Check S8: the same planner gives the same owners for the same view on every node."""
         if plan.owners is None:
             return
         blocks = (view.blocks.keys, view.blocks.sizes, view.blocks.copies, view.blocks.priority)
@@ -232,7 +251,7 @@ class Safety:
             raise self._violation("S3", node, f"uses {usage}")
 
     def _numbers_are_used_once(self, node: Watched, items: Mapping[bytes, bytes | None]) -> None:
-        """S6: no number of a node's record stands for different bytes within one life of the disk."""
+        """Check S6: a record's number never stands for different bytes, unless the node has lost its disk."""
         prefix = RECORD + node.id
         for name, envelope in items.items():
             if envelope is None or not name.startswith(prefix):
@@ -247,7 +266,9 @@ class Safety:
     # --- now and then -----------------------------------------------------------------------------------------------
 
     def sweep(self) -> None:
-        """Over all nodes: what is stored (S4), what is advertised (S5), who is held for dead (S7)."""
+        """Check all nodes for their stored bytes (S4), their claimed replicas (S5) and their view of who is dead
+        (S7).
+        """
         assert self.world is not None
         for node in self.nodes.values():
             for key in node.disk.stored():
@@ -259,7 +280,7 @@ class Safety:
             self._no_live_node_stays_dead()
 
     def _copies_are_on_disk(self, node: Watched) -> None:
-        """S5: what a node would vouch for is there."""
+        """Check S5: every replica in the node's block table is on its disk."""
         assert self.world is not None
         rows = node.engine.table.all_rows()
         for key in self.world.contents.keys_of(rows.keys[rows.held == COPY]):
@@ -267,9 +288,9 @@ class Safety:
                 raise self._violation("S5", node, f"claims a copy of {key.hex()[-8:]} and has {node.disk.held(key)}")
 
     def _status_is_true(self) -> None:
-        """S10: no node calls the files safe unless each of their copies was there within the last seconds.
+        """Check S10: no node calls the files safe unless each of their replicas existed within TRUTH_SECONDS.
 
-        The copies need not have been there together: a status is made of reports, and each has its own age.
+        The replicas need not have existed at the same time, because a status combines reports of different ages.
         """
         assert self.world is not None
         up = [node for node in self.nodes.values() if node.is_up]
@@ -305,7 +326,7 @@ class Safety:
                 raise self._violation("S10", node, f"says {status.sentence!r} while {min(unsafe)} lacks copies")
 
     def _recent_copies(self, up: Sequence[Watched]) -> Counter[BlockKey]:
-        """Note the copies that are there now, and count those of each block that were within TRUTH_SECONDS."""
+        """Record the replicas that exist now, and count for each block those seen within TRUTH_SECONDS."""
         now = self._now
         self._copy_seen_at = {copy: at for copy, at in self._copy_seen_at.items() if now < at + TRUTH_SECONDS}
         self._copy_seen_at.update(((node.id, key), now) for node in up for key in node.disk.copies())
@@ -323,7 +344,7 @@ class Safety:
                     raise self._violation("S7", node, f"still holds {other.name} for dead")
 
     def check_inert(self, machine: Machine, data: bytes, sender: Address) -> None:
-        """S9: a packet that is foreign, damaged or repeated changes nothing. Timers that are due run before."""
+        """Check S9: deliver a foreign, damaged or replayed packet, after any due timers, and expect no change."""
         assert self.world is not None
         node = self._watched(machine)
         now = self.world.clock.now()
@@ -341,13 +362,15 @@ class Safety:
         return self.world.clock.seconds
 
     def _wanted(self) -> list[Root]:
-        """Contents that users have, or could bring back; but not what was deleted for good here and given another name there."""
+        """Return the contents that users have or could restore, except those erased on some node and not added
+        since.
+        """
         assert self.world is not None
         wanted = self._names.wanted((node.id, node.life) for node in self.nodes.values())
         return sorted(wanted - self.world.unsure)
 
     def _copies_of(self, root: Root) -> int:
-        """How many are wanted, by the nodes that are up and know the file."""
+        """Return the lowest replica count that a running node wants for a content, or 0 if none knows it."""
         known = [node.engine.files.get(root) for node in self.nodes.values() if node.is_up]
         return min((source.copies for source in known if source is not None), default=0)
 
@@ -364,13 +387,13 @@ class Safety:
 
 
 def _in_short(event: Event) -> object:
-    """Long bodies by their checksum: all of an exchange would take longer to print than to handle."""
+    """Replace an event's sync body by its checksum, since printing it would take longer than handling it."""
     if isinstance(event, ev.SyncRequested | ev.SyncAnswered):
         return replace(event, body=zlib.crc32(event.body).to_bytes(4, "big"))
     return event
 
 
 def _state(engine: Engine, now: Instant) -> object:
-    """All that a packet could change, as others can see it."""
+    """Return the engine's visible state that a packet could change."""
     held = engine.table.all_rows().held.tobytes()
     return list(engine.members), engine.files.turn, engine.nodes(), held, engine.made

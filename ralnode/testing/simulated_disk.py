@@ -1,7 +1,8 @@
-"""A disk in memory for simulated nodes: synchronous, reckons with the full size of tiny blocks, survives a crash.
+"""The disk of a simulated node: a synchronous block store in memory that survives the node's crashes.
 
-It refuses what the real store refuses (quota, full disk, read-only) and checks bytes when they are read. It does not know
-sources.
+Its tiny blocks count at their nominal size (see contents.py). Like the real store, it refuses writes when it is over
+quota, full or read-only, and verifies blocks when they are read. It also holds the node's saved state and its
+namespace.
 """
 
 from __future__ import annotations
@@ -18,30 +19,30 @@ DISK_BYTES: Final = 1 << 50
 
 
 class State(NamedTuple):
-    """What a backup of the disk has, but for the blocks."""
+    """A backup of a disk's state documents and namespace, without its blocks."""
 
     documents: Mapping[bytes, bytes]
     table: Table
 
 
 class SimulatedDisk:
-    """Blocks, links into the user's files, state documents, the table of names. `size_of` says how large a block counts."""
+    """One node's blocks, links, state documents and namespace table. `size_of` gives a block's nominal size."""
 
     def __init__(self, capacity_bytes: int, size_of: Callable[[BlockKey], int]) -> None:
         self.capacity_bytes = capacity_bytes
         self.used_bytes_max = capacity_bytes
-        """More than the capacity only after that was set to less than the copies take; it shrinks as they go."""
+        """The usage that invariant S3 allows. It exceeds the capacity only while replicas exceed a lowered capacity."""
         self.used_bytes = 0
         self.reserved_bytes = 0
         self.foreign_bytes = 0
-        """What others have put on the same disk."""
+        """The bytes that other programs have put on the same disk."""
         self.read_only_reason = ""
         self.documents: dict[bytes, bytes] = {}
         self.table = _memory_table()
         self._size_of = size_of
         self._blocks: dict[BlockKey, bytes] = {}
         self._cached: dict[BlockKey, None] = {}
-        """Of the blocks those that may go, the oldest first."""
+        """The keys of the cached blocks, oldest first."""
         self._links: dict[BlockKey, bytes] = {}
         self._rotten: set[BlockKey] = set()
 
@@ -69,7 +70,7 @@ class SimulatedDisk:
         return max(0, DISK_BYTES - self.foreign_bytes - self.used_bytes)
 
     def reserve(self, size_bytes: int) -> None:
-        """Evicts cache for it. Raises StorageFullError when that is not enough."""
+        """Reserve bytes, evicting cache as needed. Raises StorageFullError if that is not enough."""
         self._check_writable()
         while size_bytes > self._free_bytes and self._cached:
             self.delete([next(iter(self._cached))])
@@ -87,7 +88,7 @@ class SimulatedDisk:
         self.reserved_bytes -= size_bytes
 
     def set_capacity(self, capacity_bytes: int) -> None:
-        """Cache goes for it; copies stay, and nothing new is stored while they take more."""
+        """Set the capacity and evict cache to meet it. Replicas stay, even if they exceed it."""
         self.capacity_bytes = capacity_bytes
         while self._cached and self.used_bytes + self.reserved_bytes > capacity_bytes:
             self.delete([next(iter(self._cached))])
@@ -100,8 +101,10 @@ class SimulatedDisk:
     # --- blocks -----------------------------------------------------------------------------------------------------
 
     def put(self, blocks: Iterable[Block], reserved_bytes: int = 0) -> int:
-        """Stores verified blocks as copies, durable on return; up to `reserved_bytes` come out of what was reserved, and the
-        bytes that did are returned. Raises StorageError or StorageFullError, nothing changed."""
+        """Store verified blocks as replicas, and return how much of the caller's `reserved_bytes` that used.
+
+        Raises StorageError or StorageFullError without storing any of them.
+        """
         self._check_writable()
         offered = {block.key: block.data for block in blocks}
         fresh = {key: data for key, data in offered.items() if key not in self._blocks}
@@ -109,7 +112,7 @@ class SimulatedDisk:
         used_of_reserve = min(size_bytes, reserved_bytes)
         self.reserved_bytes -= used_of_reserve
         kept = [key for key in offered if key in self._cached]
-        for key in kept:  # what is wanted is not evicted to make room for the rest of it
+        for key in kept:  # blocks of this put must not be evicted to make space for its other blocks
             del self._cached[key]
         try:
             self.reserve(size_bytes)
@@ -125,14 +128,14 @@ class SimulatedDisk:
         return used_of_reserve
 
     def keep(self, keys: Iterable[BlockKey]) -> list[BlockKey]:
-        """Cache becomes copies; returns what is not here."""
+        """Turn cached blocks into replicas, and return the keys that are not stored here."""
         gone = [key for key in keys if key not in self._blocks]
         for key in keys:
             self._cached.pop(key, None)
         return gone
 
     def release(self, keys: Iterable[BlockKey]) -> None:
-        """Copies become cache."""
+        """Turn replicas into cached blocks."""
         self._cached.update(dict.fromkeys(key for key in keys if key in self._blocks))
         self.set_capacity(self.capacity_bytes)
 
@@ -159,7 +162,7 @@ class SimulatedDisk:
         return all(key in self._blocks for key in keys)
 
     def read(self, key: BlockKey) -> bytes | None:
-        """The bytes if they are what the key says; rotten ones are forgotten (ask `held` afterwards)."""
+        """Return a block's verified bytes, or None. A corrupt block is deleted."""
         data = self._blocks.get(key, self._links.get(key))
         if data is not None and not cid.verify(key, data):
             self.delete([key])
@@ -167,18 +170,18 @@ class SimulatedDisk:
         return data
 
     def peek(self, key: BlockKey) -> bytes | None:
-        """The bytes as they lie there, unchecked."""
+        """Return a block's bytes without verifying them."""
         return self._blocks.get(key)
 
     def is_rotten(self, key: BlockKey) -> bool:
         return key in self._rotten
 
     def copies(self) -> Sequence[BlockKey]:
-        """The keys of all copies."""
+        """Return the keys of all replicas."""
         return [key for key in self._blocks if key not in self._cached]
 
     def stored(self) -> Sequence[BlockKey]:
-        """Copies and cache."""
+        """Return the keys of all replicas and cached blocks."""
         return list(self._blocks)
 
     # --- state ------------------------------------------------------------------------------------------------------
@@ -191,23 +194,23 @@ class SimulatedDisk:
                 self.documents[name] = value
 
     def state(self) -> State:
-        """As it is now; later changes leave it alone."""
+        """Return a snapshot of the state documents and the namespace."""
         return State(dict(self.documents), _copied(self.table))
 
     def restore(self, state: State) -> None:
-        """While the node is down."""
+        """Replace the state documents and the namespace with a snapshot. The node must be down."""
         self.documents = dict(state.documents)
         self.table = _copied(state.table)
 
     # --- faults -----------------------------------------------------------------------------------------------------
 
     def restart(self) -> None:
-        """Reservations do not outlive the process."""
+        """Drop the reservations and the read-only state, which do not outlive a process."""
         self.reserved_bytes = 0
         self.read_only_reason = ""
 
     def fill(self, left_bytes: int) -> None:
-        """Others write to the disk until no more than this is free."""
+        """Simulate other programs filling the disk until only `left_bytes` are free."""
         self.foreign_bytes = max(0, DISK_BYTES - self.used_bytes - left_bytes)
 
     def wipe(self) -> None:
@@ -221,7 +224,7 @@ class SimulatedDisk:
         self.used_bytes = self.reserved_bytes = 0
 
     def rot(self, key: BlockKey) -> None:
-        """Flips a bit of an owned block."""
+        """Flip a bit of a stored block."""
         self._rotten.add(key)
         data = bytearray(self._blocks[key])
         data[0] ^= 1

@@ -1,4 +1,8 @@
-"""Saving state and exchanging it with peers, in virtual time."""
+"""The part of a simulated node's shell that saves the engine's state and carries its anti-entropy requests.
+
+A request travels to the peer's engine after the simulated latency, and the reply travels back. Crashes and partitions
+on the way end in a timeout. simulated_node.py passes the effects here.
+"""
 
 from __future__ import annotations
 
@@ -7,16 +11,18 @@ from ralnode.engine import events as ev
 from ralnode.testing.world import Machine, Shell
 
 CLIENT_PORT = 50_000
-"""Where requests seem to come from; no node listens there."""
+"""The source port of all requests. No node listens there."""
 
 
 class SimulatedExchanges:
-    """Of one node, for one run of it."""
+    """The open requests of one node, sent and received. A crash replaces the instance."""
 
     def __init__(self, node: Shell) -> None:
         self._node = node
         self._asked: dict[int, tuple[ev.SyncWith, Address]] = {}
+        """The requests that this node has sent, with the address dialled, by request number."""
         self._asking: dict[int, tuple[Machine, int]] = {}
+        """The requests that this node has to answer, with the sender and its run, by request number."""
 
     def save(self, effect: ev.SaveState) -> None:
         self._node.later(self._node.world.timings.save_seconds, self._saved, effect)
@@ -41,7 +47,7 @@ class SimulatedExchanges:
         node.later(world.timings.exchange_seconds_max, self._give_up, number)
 
     def _arrive(self, number: int, machine: Machine, run: int, my_run: int, body: bytes) -> None:
-        """At the peer; it may have gone since, and so may we."""
+        """Deliver a request to the peer, unless either node has restarted or they can no longer reach each other."""
         if machine.run == run and self._node.run == my_run and self._node.world.can_talk(self._node, machine):
             machine.exchanges.requested(number, self._node, body)
 

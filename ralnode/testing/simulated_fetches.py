@@ -1,4 +1,8 @@
-"""Blocks on their way in virtual time: from holders, from a user's file here, listed, let go of, deleted. Every fetch ends once."""
+"""The part of a simulated node's shell that carries out the engine's effects on blocks, in virtual time.
+
+It fetches leaves and interior nodes from peers, copies linked blocks, and lists, keeps, releases and deletes blocks on
+the simulated disk. Each fetch reports its end to the engine exactly once.
+"""
 
 from __future__ import annotations
 
@@ -16,24 +20,26 @@ from ralnode.testing.world import Machine, Shell
 
 @dataclass(slots=True)
 class _Stream:
+    """One running fetch of leaves."""
+
     effect: ev.FetchBlocks | ev.CopyLinked
     holder: Machine
     holder_run: int
     keys: list[BlockKey]
-    """What is still to come."""
+    """The keys that are still to be fetched."""
     reserved_bytes: int
 
 
 class SimulatedFetches:
-    """Of one node, for one run of it."""
+    """The running block operations of one node. A crash replaces the instance."""
 
     def __init__(self, node: Shell) -> None:
         self._node = node
         self._streams: dict[int, _Stream] = {}
         self._interiors: list[ev.FetchInterior] = []
-        """Under way. Each ends once."""
+        """The running fetches of interior nodes."""
         self._leaving: dict[int, list[BlockKey]] = {}
-        """What becomes cache or is deleted in a moment, by the number of the `ReleaseBlocks` or `DeleteBlocks`."""
+        """The blocks about to be released or deleted, by the number of their `ReleaseBlocks` or `DeleteBlocks`."""
 
     def carry(self, effect: Effect) -> None:
         match effect:
@@ -89,7 +95,7 @@ class SimulatedFetches:
         node.later(seconds, self._step, effect.task)
 
     def _step(self, task: int) -> None:
-        """The next few blocks, then the next step, or the end."""
+        """Fetch and store one batch of blocks, then schedule the next batch or end the fetch."""
         stream, node, timings = self._streams.get(task), self._node, self._node.world.timings
         if stream is None:
             return
@@ -112,7 +118,7 @@ class SimulatedFetches:
             node.later(size_bytes / timings.bytes_per_second, self._step, task)
 
     def _receive(self, holder: Machine, keys: Sequence[BlockKey]) -> tuple[list[Block], bool]:
-        """The good blocks up to the first bad one, and whether there was one."""
+        """Return the holder's good blocks up to the first corrupt one, and whether there was a corrupt one."""
         come: list[Block] = []
         for key in keys:
             data = holder.serve(key)
@@ -211,7 +217,7 @@ class SimulatedFetches:
         node.tell(ev.BlocksReleased(effect.number, np.unique(cid.short_keys(keys))))
 
     def rely_on(self, keys: Collection[BlockKey]) -> None:
-        """A file that is being added has these."""
+        """Exempt blocks from pending releases and deletions, because a file that is being added has them."""
         for number, leaving in self._leaving.items():
             self._leaving[number] = [key for key in leaving if key not in keys]
 

@@ -1,4 +1,8 @@
-"""A node's real table of names in virtual time: what its user changes, and what it asks others for."""
+"""The part of a simulated node's shell that runs its namespace, with the real `NamespaceStore`, in virtual time.
+
+It applies the user's changes, expires the trash, and pulls deltas from peers. Every change is reported to the invariant
+checks and to the engine.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ T = TypeVar("T")
 
 
 class SimulatedNames:
-    """Of one node, for one run of it; the table belongs to its disk."""
+    """The namespace of one node during one run. The table itself is on the node's disk, and survives a crash."""
 
     def __init__(self, node: Shell, token: Random) -> None:
         self._node = node
@@ -26,10 +30,10 @@ class SimulatedNames:
         self._expiry = TrashExpiry()
         self.names.table.ages = lambda now_ms: node.engine.clocks.ages(node.now, now_ms)
 
-    # --- what its user does -----------------------------------------------------------------------------------------
+    # --- local changes
 
     def change(self, work: Callable[[WriteBatch], T], blocks: Sequence[ev.Listed] = ()) -> T:
-        """Durable on return, and known to the engine. Raises RalnodeError, nothing changed."""
+        """Apply a user's change and report it to the engine. Raises RalnodeError, with nothing changed."""
         fault = self._node.engine.clock_fault(self._node.now)
         if fault:
             raise RefusedError(fault)
@@ -38,7 +42,7 @@ class SimulatedNames:
         return result
 
     def tend_regularly(self) -> None:
-        """As long as the node runs."""
+        """Run the expiry tasks that are due, and repeat that for as long as the node runs."""
         node, now = self._node, self._node.now
         if (dates := node.engine.clocks.trusted_dates(now)) is not None:
             for task in self._expiry.due(node.engine.files, dates, now):
@@ -47,16 +51,17 @@ class SimulatedNames:
         node.later(node.world.timings.tend_seconds, self.tend_regularly)
 
     def tend(self, until_ms: int) -> None:
-        """Moves the clock of the trash."""
+        """Expire the trash up to a time."""
         self._changed(self.names.expire_trash(until_ms, self._node.now.unix_ms), by_user=False)
 
     def _changed(self, changed: ev.NamesChanged, *, by_user: bool) -> None:
         self._node.world.watch.named(self._node, by_user=by_user)
         self._node.tell(changed)
 
-    # --- what it hears from others ----------------------------------------------------------------------------------
+    # --- changes from peers
 
     def pull(self, effect: ev.PullNames) -> None:
+        """Send this node's version vector to a peer, and merge the delta that it returns."""
         node = self._node
         holder, reason, seconds = node.world.dial(node, effect.peer)
         if holder is None:

@@ -1,6 +1,7 @@
-"""A node of the simulation: the real engine, gossip and planner, with a shell that carries effects out in virtual time.
+"""One node of the simulator: the real engine, gossip and planner, in a shell that carries out effects in virtual time.
 
-Its disk and its key outlive a crash. What moves over the transport is in simulated_exchanges.py and simulated_fetches.py.
+The node's disk and key outlive a crash. Parts of the shell are in simulated_exchanges.py (anti-entropy),
+simulated_fetches.py (blocks) and simulated_names.py (namespace). `Cluster` in simulation.py creates the nodes.
 """
 
 from __future__ import annotations
@@ -56,24 +57,24 @@ from ralnode.testing.world import World
 GOSSIP_PORT = 9090
 TRANSPORT_PORT = 10090
 COUNTED_TURNS = 4
-"""Of so many turns the work of one is counted: that doubles its time, and what takes long does not happen once only."""
+"""The work of one in this many events is counted. Counting doubles an event's time, and slow events recur anyway."""
 _STATES = {Held.NO: ABSENT, Held.CACHED: CACHED, Held.LINKED: LINKED, Held.COPY: COPY}
 _LOG = logging.getLogger("ralnode.testing")
 _LOG.setLevel(logging.CRITICAL)
 
 
 class Lie(StrEnum):
-    """How a node deceives."""
+    """A way in which a node misbehaves when it serves blocks."""
 
     NONE = "none"
     WRONG_BYTES = "wrong bytes"
-    """Serves other bytes than were asked for."""
+    """The node serves corrupt bytes."""
     WITHHOLDS = "withholds"
-    """Serves nothing of what it has."""
+    """The node serves none of its blocks."""
 
 
 class SimulatedNode:
-    """See the module. `engine` is None while it is down."""
+    """A node that a test can start, crash and use as its owner would. It has an engine only while it is up."""
 
     def __init__(
         self,
@@ -100,13 +101,13 @@ class SimulatedNode:
         self.run = 0
         self.boots = 0
         self.life = 0
-        """Grows when the disk is lost: numbers of records may then be used again."""
+        """The number of times that the disk was lost. After a loss, record numbers may be used again."""
         self.skew_ms = 0
         self.lie = Lie.NONE
         self.boasts: set[Root] = set()
-        """Files of which it claims blocks that it lacks."""
+        """The contents for which the node claims all blocks, whether it has them or not."""
         self.lost: set[BlockKey] = set()
-        """Found rotten, not yet taken back from what is advertised."""
+        """The blocks that were found corrupt and have not been reported to the engine yet."""
         self.options = options
         self._known = known
         self._make_planner = planner or world.parts.planner
@@ -122,7 +123,7 @@ class SimulatedNode:
         return f"<{self.name}{'' if self.is_up else ' (down)'}>"
 
     def take_address(self, number: int) -> None:
-        """For its next start."""
+        """Set the address, derived from `number`, that the node has from its next start on."""
         host = f"10.{number >> 16 & 255}.{number >> 8 & 255}.{number & 255}"
         self.gossip_address = Address(host, GOSSIP_PORT)
         self.transport_address = Address(host, TRANSPORT_PORT)
@@ -172,11 +173,11 @@ class SimulatedNode:
         self.later(self.world.timings.tend_seconds, self.names.tend_regularly)
 
     def _rng(self, what: str) -> Random:
-        """Of one part, for one run."""
+        """Return a reproducible random generator for one part of the node during this run."""
         return Random(f"{self.world.seed}/{self.name}/{self.boots}/{what}")
 
     def stop(self) -> None:
-        """Down at once, as by kill -9; what was not yet durable is lost."""
+        """Stop at once, as by kill -9. Everything that is not yet durable is lost."""
         self.world.watch.stopping()
         self.run += 1
         self._engine = None
@@ -188,7 +189,7 @@ class SimulatedNode:
         self.fetches = SimulatedFetches(self)
 
     def leave(self) -> None:
-        """Tells the others that it leaves for good, and stops."""
+        """Announce that this node leaves for good, and stop."""
         self.tell(ev.Stopping(for_good=True))
         self.stop()
 
@@ -211,7 +212,9 @@ class SimulatedNode:
     # --- events in --------------------------------------------------------------------------------------------------
 
     def tell(self, event: Event) -> None:
-        """One event at this instant; nothing happens while the node is down."""
+        """Pass an event to the engine, carry out its effects and check the invariants. A node that is down
+        ignores it.
+        """
         if self._engine is None:
             return
         self.world.watch.before(self, event)
@@ -226,7 +229,7 @@ class SimulatedNode:
         self._arm()
 
     def later(self, delay_seconds: float, action: Callable[..., object], *args: Any) -> None:
-        """Runs the action unless the node has crashed by then."""
+        """Schedule an action, which is dropped if the node stops before it is due."""
         self.world.clock.call_later(delay_seconds, self._if_same_run, self.run, action, args)
 
     def _if_same_run(self, run: int, action: Callable[..., object], args: tuple[Any, ...]) -> None:
@@ -254,8 +257,10 @@ class SimulatedNode:
             self._arm()
 
     def _hint(self) -> None:
-        """Static discovery: the known addresses, again and again until their node has been met. Finding nodes again
-        that were met once is the engine's business."""
+        """Imitate static discovery: report each known address regularly until a node with that address has been met.
+
+        Finding such a node again later is the engine's job.
+        """
         met = {address for info in self.engine.nodes() for address in info.addresses}
         for address in self._known:
             if address not in met:
@@ -267,7 +272,7 @@ class SimulatedNode:
         self.later(10 * self.world.timings.usage_seconds, self._measure_regularly)
 
     def usage_changed(self) -> None:
-        """The engine hears of it soon, at most once per `usage_seconds`."""
+        """Schedule a report of the disk's usage to the engine, at most one in `usage_seconds`."""
         if not self._usage_due:
             self._usage_due = True
             self.later(self.world.timings.usage_seconds, self._measure)
@@ -322,7 +327,7 @@ class SimulatedNode:
     # --- what is here -----------------------------------------------------------------------------------------------
 
     def listed(self, source: Source) -> ev.Listed:
-        """What the disk has of a file; without the interior nodes nobody can tell of which blocks it is made."""
+        """Return a content's leaves and how each is held. They are unknown while the disk lacks its interior nodes."""
         content = self.world.contents.of(source.root)
         if not self.disk.has_all(content.interior) and source.root not in self.boasts:
             return ev.Listed(source.root, None, np.empty(0, np.uint8))
@@ -337,7 +342,7 @@ class SimulatedNode:
         self.tell(ev.BlocksListed(tuple(map(self.listed, sources))))
 
     def serve(self, key: BlockKey) -> bytes | None:
-        """What a peer that asks for a block gets."""
+        """Return the bytes that a peer gets when it asks for a block, or None."""
         if self.lie is Lie.WITHHOLDS:
             return None
         was_held = self.disk.held(key) is not Held.NO
@@ -353,7 +358,7 @@ class SimulatedNode:
         return whole if len(whole) == len(found) else None
 
     def serve_names(self, seen: Mapping[bytes, int]) -> bytes:
-        """What a peer lacks that has seen so much."""
+        """Return the namespace delta for a peer with the version vector `seen`."""
         return self.names.names.delta_for(seen)
 
     def _lost(self, key: BlockKey) -> None:
@@ -369,7 +374,7 @@ class SimulatedNode:
     # --- what its owner does ----------------------------------------------------------------------------------------
 
     def add(self, content: Content, path: str = "", *, linked: bool = False, replaces: bool = False) -> bool:
-        """Adds a file that lies here; False when it does not fit or something else has its name, and then nothing has changed."""
+        """Add a local file to the pool. Return False if it does not fit or the namespace refuses it."""
         source, world = content.source, self.world
         leaves = world.blocks(content.leaves)
         try:
@@ -389,7 +394,9 @@ class SimulatedNode:
         return is_added
 
     def write(self, work: Callable[[WriteBatch], object], added: Sequence[Source] = ()) -> bool:
-        """A change of names; False when it is refused. `added`: files that have come with it."""
+        """Change the namespace, and return False if that is refused. `added` holds the contents that the change
+        adds.
+        """
         try:
             self.names.change(work, [self.listed(source) for source in added])
         except RalnodeError:
@@ -398,11 +405,11 @@ class SimulatedNode:
         return True
 
     def remove(self, path: str) -> bool:
-        """Into the trash."""
+        """Move a path to the trash."""
         return self.write(lambda batch: batch.delete(path))
 
     def erase(self, path: str) -> bool:
-        """For good, with all its versions."""
+        """Delete a path for good, with all its versions."""
 
         def erase(batch: WriteBatch) -> None:
             roots = batch.erase(path)
@@ -412,7 +419,7 @@ class SimulatedNode:
         return self.write(erase)
 
     def bring_back(self, path: str) -> bool:
-        """What was deleted there last."""
+        """Restore what was last deleted at a path."""
         rows = self.names.names.txn.deleted_last(path)
         return bool(rows) and self.write(lambda batch: batch.bring_back([(row.path, row) for row in rows]))
 
@@ -420,7 +427,7 @@ class SimulatedNode:
         return self.write(lambda batch: batch.move(old, new))
 
     def tree(self) -> dict[str, Root]:
-        """What people see, by path."""
+        """Return the roots of the live files, by path."""
         return {path: row.content.root for path, row in self.names.names.txn.everything() if not is_implied(row)}
 
     def forget(self, node: SimulatedNode) -> None:
@@ -436,15 +443,15 @@ class SimulatedNode:
         self.tell(ev.NodeChanged(draining=True, least_copies=1 if one_copy else 2))
 
     def stay(self) -> None:
-        """Not drained after all."""
+        """Cancel draining."""
         self.tell(ev.NodeChanged(draining=False, least_copies=2))
 
     def replace(self, node: SimulatedNode) -> None:
-        """Takes over the share of another."""
+        """Take over another node's share."""
         self.tell(ev.NodeChanged(replaces=node.id))
 
     def boast(self, root: Root) -> None:
-        """From now on it claims every block of this source."""
+        """Claim every block of this content from now on."""
         self.boasts.add(root)
         source = self.engine.files.get(root)
         if source is not None:

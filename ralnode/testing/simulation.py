@@ -1,7 +1,9 @@
-"""`cluster(seed, nodes, parts)`: a whole cluster in one thread, in virtual time; one seed, one trace.
+"""A deterministic simulator that runs a whole cluster in one thread, in virtual time. Start with `cluster(seed, nodes,
+parts)`.
 
-The engine, gossip and planner are the real ones; network, disks and users are imagined. The methods are what a user,
-a power cut or a careless cat would do. Safety is checked after every event; `settle` asks for liveness.
+The engine, namespace, gossip and planner are the real ones; the network, disks and users are simulated. A test calls
+the methods of `Cluster` to add files and inject faults. The invariants of safety.py are checked throughout, and
+`settle` checks those of liveness.py. One seed always gives the same trace.
 """
 
 from __future__ import annotations
@@ -23,23 +25,23 @@ from ralnode.testing.simulated_node import Lie, SimulatedNode
 from ralnode.testing.world import Parts, Timings, World
 
 VIEWS_SECONDS = 60.0
-"""L1: so long after the faults have stopped all views are equal."""
+"""The time after the last fault within which all nodes must agree (L1)."""
 VIEWS_SECONDS_PER_NODE = 0.2
-"""Beyond a hundred nodes it takes longer: each exchanges news with at most 20 others a second."""
+"""The extra time for each node beyond a hundred, since a node syncs with at most 20 others a second."""
 SUSPICION_SECONDS = 20.0
-"""What the faults have left behind (suspicions under way, packets late) is over by then."""
+"""The time after which the last fault's suspicions and delayed packets are over."""
 COPIES_SECONDS = 900.0
 SILENCE_SECONDS = 60.0
 KNOWN_PEERS_MAX = 20
-"""How many addresses a node is told when it joins, of those that joined before it."""
+"""The most addresses of earlier nodes that a joining node is given."""
 
 OPTIONS = EngineOptions(repair_grace_seconds=20.0, repair_grace_last_copy_seconds=5.0)
-"""Short graces, so that a death is repaired within a test."""
+"""Engine options with short grace periods, so that a dead node is repaired within a test."""
 
 
 @dataclass(frozen=True, slots=True)
 class NodeSpec:
-    """A node to begin with."""
+    """The settings of a node to create."""
 
     capacity_bytes: int = GIB
     zone: str = ""
@@ -48,7 +50,9 @@ class NodeSpec:
 
 
 class Cluster:
-    """See the module. Nodes are `c["n0"]`, `c["n1"]`, … or by their own name."""
+    """The nodes of one simulation, and their world. Get a node as `c["n0"]`, `c["n1"]` and so on, or by its own
+    name.
+    """
 
     def __init__(
         self,
@@ -87,11 +91,11 @@ class Cluster:
         return [node for node in self.nodes.values() if node.is_up]
 
     def honest(self) -> list[SimulatedNode]:
-        """Those that are up and honest."""
+        """Return the nodes that are up and neither lie nor claim blocks that they lack."""
         return [node for node in self.up() if node.lie is Lie.NONE and not node.boasts]
 
     def join(self, spec: NodeSpec = NodeSpec(), planner: Callable[[Context], Planner] | None = None) -> SimulatedNode:
-        """A new node, which knows the addresses of some that joined before it."""
+        """Create and start a node that knows the addresses of the nodes that joined last."""
         number = len(self.nodes)
         known = [node.transport_address for node in self.nodes.values()][-KNOWN_PEERS_MAX:]
         node = SimulatedNode(
@@ -112,7 +116,7 @@ class Cluster:
         return node
 
     def crash(self, name: str, *, lose_disk: bool = False) -> None:
-        """Down at once. With `lose_disk` everything on it is gone (its key is not)."""
+        """Stop a node at once. With `lose_disk` it also loses everything but its key."""
         node = self.nodes[name]
         if node.is_up:
             node.stop()
@@ -128,8 +132,10 @@ class Cluster:
     def copy_of(
         self, name: str, known: Sequence[Address] = (), skew_ms: int = 0, state: State | None = None
     ) -> SimulatedNode:
-        """Another machine starts with a copy of this one's disk, its key included, as it was then or is now. What that one does is not
-        checked."""
+        """Start a clone: another machine with this node's key, and a copy of its current state or of `state`.
+
+        The clone has no blocks, and the invariants are not checked for it.
+        """
         original = self.nodes[name]
         copy = SimulatedNode(
             replace(self.world, watch=Unwatched(), seed=~self.world.seed, _numbers=1 << 40),
@@ -147,7 +153,7 @@ class Cluster:
         return copy
 
     def move(self, name: str) -> None:
-        """The machine gets another address while it is off."""
+        """Give a stopped node another address."""
         node = self.nodes[name]
         assert not node.is_up
         del self.world.machines[node.transport_address]
@@ -169,19 +175,22 @@ class Cluster:
         first_content: int | None = None,
         replaces: bool = False,
     ) -> Source | None:
-        """None when it does not fit on the node, or something else has its name; `first_content` makes it share leaves with others."""
+        """Make a file and add it on a node. Return None if it does not fit or its name is taken.
+
+        `first_content` makes it share leaves with other files; see `Contents.make`.
+        """
         title = name or f"file {len(self.world.published)}"
         content = self.world.contents.make(title, leaf_count, block_bytes, copies, priority, first_content)
         return content.source if self.nodes[node].add(content, linked=linked, replaces=replaces) else None
 
     def add_again(self, node: str, source: Source, *, linked: bool = False) -> bool:
-        """The user adds something that was there before."""
+        """Add a content that was added before."""
         return self.nodes[node].add(self.world.contents.of(source.root), linked=linked)
 
     # --- faults -----------------------------------------------------------------------------------------------------
 
     def partition(self, *groups: Iterable[str]) -> None:
-        """Only members of one group reach each other; those named in none are together."""
+        """Split the cluster into groups that cannot reach each other. All unnamed nodes form one more group."""
         self.network.partition(*([self.nodes[name].gossip_address for name in group] for group in groups))
         self.world.fault()
 
@@ -194,14 +203,14 @@ class Cluster:
         self.world.fault()
 
     def weather(self, conditions: Conditions, stream_failures: float = 0.0) -> None:
-        """How well packets and streams pass, on all links."""
+        """Set the conditions of all links, and the probability that a stream fails."""
         self.network.conditions = conditions
         self.world.stream_failures = stream_failures
         self.world.is_stormy = conditions.loss > 0.05 or conditions.jitter_seconds > 0.1 or stream_failures > 0.1
         self.world.fault()
 
     def inject(self, name: str, data: bytes, sender: Address) -> None:
-        """A foreign, damaged or repeated packet (S9): the node's state must not change."""
+        """Deliver a foreign, damaged or replayed packet, and check that the node's state does not change (S9)."""
         self.safety.check_inert(self.nodes[name], data, sender)
 
     # --- time -------------------------------------------------------------------------------------------------------
@@ -210,7 +219,9 @@ class Cluster:
         self.clock.run_for(seconds)
 
     def run_until(self, problem: Callable[[], str], within_seconds: float, rule: str) -> None:
-        """Runs until nothing is the matter any more; an InvariantError with the last answer if that takes too long."""
+        """Run until `problem()` returns an empty string. Raises InvariantError with its last answer after the time
+        limit.
+        """
         look_every_seconds = max(1.0, len(self.nodes) / 100)
         if not self.clock.run_until_true(lambda: not problem(), within_seconds, look_every_seconds=look_every_seconds):
             raise InvariantError(
@@ -218,9 +229,9 @@ class Cluster:
             )
 
     def settle(self, *, has_exact_plans: bool = True) -> None:
-        """Stops all faults of the network and asks for L1 to L4 of the nodes that are up and honest.
+        """End all network faults, and check that the honest running nodes reach L1 to L4 (see liveness.py).
 
-        `has_exact_plans`: the planner promises min(copies, nodes) copies where there is room.
+        `has_exact_plans` says that the planner promises min(copies, nodes) replicas where there is space.
         """
         self.heal()
         self.weather(Conditions())
@@ -257,7 +268,7 @@ class Cluster:
 
     @property
     def trace(self) -> tuple[int, int, int]:
-        """What two runs of one seed must have in common: events, and checksums of them and of the packets."""
+        """The number of events, and checksums of the events and packets. Two runs of one seed must agree on them."""
         return self.safety.event_count, self.safety.trace, self.network.trace
 
 
@@ -269,7 +280,7 @@ def cluster(
     options: EngineOptions = OPTIONS,
     timings: Timings | None = None,
 ) -> Cluster:
-    """`nodes`: how many, with capacities that differ, or which."""
+    """Create and start a cluster. `nodes` is a list of specifications, or a count of nodes with random capacities."""
     if isinstance(nodes, int):
         rng = Random(f"{seed}/capacities")
         nodes = [NodeSpec(rng.choice((256, 512, 1024, 2048)) * MIB) for _ in range(nodes)]

@@ -1,4 +1,7 @@
-"""The part of the storage contract about copies and cache: what stays, what goes when there is no room, and in which order."""
+"""The tests of `StorageContract` (storage_contract.py) about copies, cache and staged blocks.
+
+They check which blocks a store evicts when it needs space, in which order, and how it lists and finds blocks.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,7 @@ _DAY_SECONDS: Final = 24 * 60 * 60
 
 
 class StorageCacheContract(StoreUnderTest):
-    """Mixed into `StorageContract`."""
+    """A base class of `StorageContract`. Plugins subclass that instead."""
 
     async def test_released_copies_are_cache_that_is_served_and_can_be_kept_again(
         self, store: Storage, data_dir: Path
@@ -179,7 +182,7 @@ class StorageCacheContract(StoreUnderTest):
         await store.close()
 
     async def test_the_room_that_is_told_is_there(self, store: Storage) -> None:
-        """Asked when the store is empty, and when it has a few blocks."""
+        """Compare `room_bytes` of an empty, a partly filled and a full store with what really fits."""
         for size_bytes in (BLOCK_BYTES, 64 * KIB):
             told = [store.usage().room_bytes] if size_bytes == BLOCK_BYTES else []
             taken = make_blocks(8, size_bytes, first_seed=size_bytes)

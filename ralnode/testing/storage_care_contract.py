@@ -1,4 +1,4 @@
-"""The part of the storage contract about links into users' files, scrubbing and rebuilding."""
+"""The tests of `StorageContract` (storage_contract.py) about linked blocks, scrubbing and rebuilding the index."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from ralnode.testing.store_under_test import (
 
 
 class StorageCareContract(StoreUnderTest):
-    """Mixed into `StorageContract`."""
+    """A base class of `StorageContract`. Plugins subclass that instead."""
 
     async def test_verify_finds_every_bad_block_in_one_pass(
         self, store: Storage, data_dir: Path, tmp_path: Path, lost: list[BlockKey]

@@ -1,11 +1,11 @@
-"""`StorageContract`: what every block store must do, as a test class. Subclass it and say how a store is built.
+"""`StorageContract` is the pytest suite that every storage plugin must pass. Subclass it and implement `build`:
 
     class TestMyStorage(StorageContract):
         def build(self, data_dir, capacity_bytes, disk_floor_bytes=0):
             return MyStorage(..., clock=self.clock)
 
-pytest with `asyncio_mode = "auto"` runs the rest. The suite knows nothing of how a store works; it asks for every
-sentence of the docstrings of `ralnode.api.Storage`.
+Run it with `asyncio_mode = "auto"`. The suite knows nothing of a store's internals, and checks the promises in the
+docstrings of `ralnode.api.Storage`. This file tests reading, writing and saved state; the base classes test the rest.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from ralnode.testing.store_under_test import BLOCK_BYTES, CAPACITY_BYTES, ignore
 
 
 class StorageContract(StorageQuotaContract, StorageCacheContract, StorageLifeContract, StorageCareContract):
-    """Give it `build`; see `StoreUnderTest` for that and for `damage`."""
+    """The tests of the storage role. `StoreUnderTest` explains `build` and `damage`."""
 
     async def test_a_new_store_is_empty(self, store: Storage) -> None:
         usage = store.usage()
@@ -63,7 +63,7 @@ class StorageContract(StorageQuotaContract, StorageCacheContract, StorageLifeCon
         assert store.usage().block_count == 0
 
     async def test_a_put_says_when_it_needs_the_content_no_longer(self, store: Storage) -> None:
-        """The caller then empties its list, and what is stored is whole all the same."""
+        """Empty the caller's list in the `written` callback, and expect complete blocks in the store."""
         blocks = make_blocks(6)
         puts = []
         for start in range(0, 6, 2):

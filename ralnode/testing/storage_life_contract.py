@@ -1,4 +1,7 @@
-"""The part of the storage contract about whole lives: whatever a store is told, in whatever order, it agrees with the model."""
+"""The randomised test of `StorageContract` (storage_contract.py).
+
+It applies random sequences of operations and crashes to a store, and compares it with storage_model.py after each step.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ _STEPS = 60
 
 
 class StorageLifeContract(StoreUnderTest):
-    """Mixed into `StorageContract`."""
+    """A base class of `StorageContract`. Plugins subclass that instead."""
 
     @pytest.mark.parametrize("seed", range(6))
     async def test_no_life_loses_a_copy_or_a_staged_block_or_takes_more_than_the_capacity(
@@ -32,7 +35,7 @@ class StorageLifeContract(StoreUnderTest):
             numbers = dice.sample(range(len(blocks)), dice.randint(1, 8))
             if change == "wait":
                 self.seconds += 2 * 24 * 60 * 60
-                # Begun and not ended: a crash may cost the store its last minutes, and it waits for longer.
+                # The change stays uncertain: after a crash a store may keep staged blocks for longer.
                 model.begin("wait a day", range(len(blocks)))
             elif change == "reserve":
                 if reservation is not None:
@@ -43,14 +46,14 @@ class StorageLifeContract(StoreUnderTest):
                 assert _is_within(store.usage()) or not store.usage().cache_bytes, "cache goes at once"
             elif change == "crash":
                 store, reservation = await self.crash(store, data_dir), None
-                model.end("wait a day", range(len(blocks)))  # the adds have ended with it
+                model.end("wait a day", range(len(blocks)))  # a crash ends all staging
             else:
                 await _carry_out(store, model, change, numbers, [blocks[number] for number in numbers])
             await _check(store, model, blocks)
         await store.close()
 
     async def crash(self, storage: Storage, data_dir: Path) -> Storage:
-        """Ends the store without closing it, if that can be done in one process, and opens it again."""
+        """Restart the store. Override this to skip the clean close, if that is possible in one process."""
         return await self.restart(storage, data_dir)
 
 

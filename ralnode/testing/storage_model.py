@@ -1,7 +1,7 @@
-"""`Model`: what may have become of each block, whatever a store was told to do and whenever it was killed.
+"""A reference model of a block store's promises, against which randomised and crash tests compare a real store.
 
-A model of the store's promises, and not of how it keeps them: blocks are in one of five states, and when more than one is
-possible all of them are remembered until somebody looks.
+Each block is in one of five states. Eviction and interrupted operations make several states possible, so the model
+keeps the set of them until an observation narrows it.
 """
 
 from __future__ import annotations
@@ -14,6 +14,10 @@ from ralnode.api import Held
 
 
 class State(Enum):
+    """A block's state, as the `Held` value that the store reports and a note that distinguishes states with equal
+    values.
+    """
+
     GONE = Held.NO, "gone"
     CACHE = Held.CACHED, "may be evicted"
     STAGED = Held.CACHED, "an add relies on it"
@@ -35,19 +39,22 @@ CHANGES: Final[Mapping[str, Mapping[State, State]]] = {
     "delete": {_GONE: _GONE, _CACHE: _GONE, _STAGED: _STAGED, _COPY: _GONE, _RELIED: _STAGED},
     "wait a day": {_GONE: _GONE, _CACHE: _CACHE, _STAGED: _CACHE, _COPY: _COPY, _RELIED: _COPY},
 }
+"""The transitions: for each operation, the new state that follows from each old state."""
 
 
 class Model:
-    """Blocks go by any number; those never heard of are gone."""
+    """The possible states of blocks, which are identified by numbers. An unknown block is gone."""
 
     def __init__(self) -> None:
         self.possible: dict[int, set[State]] = {}
         self._before: dict[int, set[State]] = {}
-        """Of changes that have begun and not ended."""
+        """The earlier states of the blocks for which an operation has begun and not ended."""
 
     def begin(self, change: str, numbers: Iterable[int]) -> None:
-        """From now on until `end` it may have happened or not. What was written and not yet entered when the store was killed
-        is found as a copy."""
+        """Record that an operation may or may not have taken effect, until `end`.
+
+        A staged block that was written but not yet indexed when the store was killed may be recovered as a copy.
+        """
         for number in numbers:
             before = self._before[number] = self._states(number)
             found = {_COPY} if change == "stage" and _GONE in before else set()
@@ -59,7 +66,7 @@ class Model:
             self.possible[number] = {CHANGES[change][state] for state in before}
 
     def see(self, number: int, held: Held) -> None:
-        """Raises AssertionError when that cannot be."""
+        """Narrow a block's states to those that match an observation. Raises AssertionError if none does."""
         states = self._states(number)
         self._before.pop(number, None)
         self.possible[number] = {state for state in states if state.held is held}
@@ -68,7 +75,7 @@ class Model:
         )
 
     def is_here(self, number: int) -> bool:
-        """Whatever it is. Ask after `see`."""
+        """Tell whether the store holds a block in any way. Call `see` first."""
         return _GONE not in self.possible.get(number, {_GONE})
 
     def _states(self, number: int) -> set[State]:

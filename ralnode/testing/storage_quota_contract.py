@@ -1,4 +1,4 @@
-"""The part of the storage contract about room: capacity, reservations, the disk floor, deleting."""
+"""The tests of `StorageContract` (storage_contract.py) about space: capacity, reservations, disk floor and deletion."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from ralnode.testing.store_under_test import (
 
 
 class StorageQuotaContract(StoreUnderTest):
-    """Mixed into `StorageContract`."""
+    """A base class of `StorageContract`. Plugins subclass that instead."""
 
     async def test_a_full_store_refuses_serves_deletes_and_takes_again(self, store: Storage) -> None:
         taken = await self.fill(store)

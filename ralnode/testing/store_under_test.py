@@ -1,4 +1,4 @@
-"""What the parts of the storage contract stand on: made-up blocks, and the fixtures around a store under test."""
+"""The pytest fixtures and the generated blocks that all parts of `StorageContract` (storage_contract.py) share."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ BLOCK_BYTES: Final = 256 * KIB
 
 
 def make_block(seed: int, size_bytes: int = BLOCK_BYTES) -> Block:
-    """The same raw block for the same seed and size."""
+    """Return a raw block of random bytes, which is the same for the same seed and size."""
     data = random.Random(seed).randbytes(size_bytes)
     return Block(cid.make(cid.RAW, data), data)
 
@@ -33,7 +33,7 @@ def keys_of(blocks: Sequence[Block]) -> list[BlockKey]:
 
 
 def write_file(path: Path, blocks: Sequence[Block]) -> list[FileSlice]:
-    """Writes the blocks side by side and says where they lie."""
+    """Write the blocks one after another into a file, and return their positions."""
     path.write_bytes(b"".join(block.data for block in blocks))
     slices, offset = [], 0
     for block in blocks:
@@ -43,24 +43,26 @@ def write_file(path: Path, blocks: Sequence[Block]) -> list[FileSlice]:
 
 
 def ignore(keys: Sequence[BlockKey]) -> None:
-    """An `on_lost` for tests that lose nothing."""
+    """Do nothing. This is the `on_lost` of tests that lose no blocks."""
 
 
 class StoreUnderTest:
-    """`build` is the one thing a subclass must give; `damage` only if blocks do not lie plainly in files."""
+    """The base of the storage tests. A subclass implements `build`, and `damage` if blocks are not stored verbatim."""
 
     seconds = 1000.0
-    """What `clock` says. Tests move it."""
+    """The time that `clock` returns. Tests advance it."""
 
     def clock(self) -> float:
         return self.seconds
 
     def build(self, data_dir: Path, capacity_bytes: int, disk_floor_bytes: int = 0) -> Storage:
-        """A store on `data_dir`, not open, that asks `self.clock` for the time. Called again for the same folder to restart it."""
+        """Return an unopened store on `data_dir` that uses `self.clock`. A restart calls this again for the same
+        folder.
+        """
         raise NotImplementedError
 
     def damage(self, storage: Storage, data_dir: Path, block: Block) -> None:
-        """Flips one bit of a block on the disk, behind the store's back."""
+        """Flip one bit of a block in the store's files, without the store's knowledge."""
         for path in sorted(data_dir.rglob("*")):
             content = bytearray(path.read_bytes()) if path.is_file() else bytearray()
             at = content.find(block.data)
@@ -81,7 +83,7 @@ class StoreUnderTest:
 
     @pytest.fixture
     def lost(self) -> list[BlockKey]:
-        """What `on_lost` was told, in order."""
+        """Return the list that collects the keys passed to `on_lost`, in order."""
         return []
 
     @pytest.fixture
@@ -99,7 +101,7 @@ class StoreUnderTest:
         return again
 
     async def fill(self, store: Storage, size_bytes: int = BLOCK_BYTES, first_seed: int = 1000) -> list[Block]:
-        """Puts copies one by one until one is refused; returns those that were taken."""
+        """Put copies one by one until the store is full, and return the blocks that it took."""
         taken: list[Block] = []
         while True:
             block = make_block(first_seed + len(taken), size_bytes)

@@ -1,10 +1,10 @@
-"""`TransportContract`: what every transport must do, as a test class. Subclass it and say how one is built.
+"""`TransportContract` is the pytest suite that every transport plugin must pass. Subclass it and implement two methods:
 
     class TestMyTransport(TransportContract):
         def build(self, context): return MyTransport(context, MyOptions())
         def identity(self, folder, secret): return open_identity(folder, secret)
 
-pytest with `asyncio_mode = "auto"` runs the rest: two or three transports on loopback, answering from memory.
+Run it with `asyncio_mode = "auto"`. Each test starts a few transports on loopback, which a `MemoryPeer` answers for.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from ralnode.testing.transport_under_test import MakeNode, Node, close, collect,
 
 
 class TransportContract(TransportLiesContract):
-    """Give it `build` and `identity`; see `TransportUnderTest`."""
+    """The tests of the transport role. `TransportUnderTest` has the fixtures, `build` and `identity`."""
 
     # --- sync and command
 
@@ -157,7 +157,7 @@ class TransportContract(TransportLiesContract):
         assert sorted(block.key for block in found) == sorted(set(them.service.sources[root].leaves))
 
     async def test_all_blocks_with_an_asked_key_may_come(self, us: Node, them: Node) -> None:
-        """The bytes of an interior node are also the content of some file: two blocks, one digest."""
+        """Send two blocks with one digest, as when an interior node's bytes are also a file's content."""
         root = await them.service.add(content("alike", 100_000))
         node = Block(root, (await them.service.storage.get(root)) or b"")
         alike = Block(cid.make(cid.RAW, node.data), node.data)
@@ -209,7 +209,7 @@ class TransportContract(TransportLiesContract):
     # --- pace and ends
 
     async def test_a_slow_consumer_holds_the_sender_back(self, us: Node, them: Node) -> None:
-        """96 MiB are there; a consumer that stops after one batch must not make anybody read them all."""
+        """Stop reading after one batch, and check that the sender does not read all 96 MiB."""
         root = await them.service.add(content("slow", 96 * limits.MIB), V1_2025)
         stream = us.transport.fetch_blocks(them.peer, them.service.leaves(root))
         await anext(aiter(stream))

@@ -1,4 +1,8 @@
-"""The part of `TransportContract` about peers that are members and send wrong things, by mistake or on purpose."""
+"""The tests of `TransportContract` (transport_contract.py) about members that send wrong blocks, by fault or on
+purpose.
+
+A transport must yield only verified blocks that were asked for, and must raise an error at the first wrong one.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ _LEAF_COUNT = 40
 
 class TransportLiesContract(TransportUnderTest):
     async def _fetch(self, us: Node, them: Node, *, interior: bool = False) -> tuple[list[Block], Exception]:
-        """What came before the error, and the error."""
+        """Run a fetch that must fail, and return the blocks that came before the error, with the error."""
         root = await them.service.add(content("lies", _LEAF_COUNT * 16 * 1024))
         leaves = us.transport.fetch_blocks(them.peer, them.service.leaves(root))
         stream = us.transport.fetch_interior(them.peer, root) if interior else leaves
@@ -53,7 +57,7 @@ class TransportLiesContract(TransportUnderTest):
         assert len(found) == 4
 
     async def test_one_content_under_ever_more_names_is_refused(self, us: Node, them: Node) -> None:
-        """A codec is any number: the same bytes, and so the same short key, could come for ever, each time as another block."""
+        """Send the same bytes under many codecs. They share a short key, so such a stream could go on for ever."""
 
         def rename(batch: Sequence[Block]) -> Sequence[Block]:
             return [Block(cid.make(codec, data), data) for _, data in batch for codec in range(0x70, 0x170)]
@@ -101,7 +105,7 @@ class TransportLiesContract(TransportUnderTest):
 
 
 def _from_batch(number: int, change: Tamper) -> Tamper:
-    """Changes batches from `number` on."""
+    """Return a tamper function that applies `change` to all batches from index `number` on."""
     seen = 0
 
     def tamper(batch: Sequence[Block]) -> Sequence[Block]:

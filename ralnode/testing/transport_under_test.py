@@ -1,4 +1,4 @@
-"""What the parts of the transport contract stand on: nodes with a transport under test, and small helpers."""
+"""The pytest fixtures that all parts of `TransportContract` (transport_contract.py) share: nodes on loopback."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _PATIENCE_SECONDS: Final = 20.0
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """A transport that is running, and what it answers with."""
+    """A running transport with its identity, and the service that answers its requests."""
 
     transport: Transport
     identity: Identity
@@ -40,19 +40,19 @@ class Node:
 
 
 class MakeNode(Protocol):
-    """Starts a node; the same name in the same cluster is the same identity."""
+    """A function that starts a node. The same name in the same cluster gives the same identity."""
 
     def __call__(self, name: str, *, port: int = 0, is_stranger: bool = False) -> Awaitable[Node]: ...
 
 
 class TransportUnderTest:
-    """`build` and `identity` are what a subclass must give."""
+    """The base of the transport tests. A subclass implements `build` and `identity`."""
 
     def build(self, context: Context) -> Transport:
         raise NotImplementedError
 
     def identity(self, folder: Path, secret: bytes) -> Identity:
-        """A real identity that keeps its key in `folder`."""
+        """Return a real identity that keeps its key in `folder`."""
         raise NotImplementedError
 
     @pytest.fixture
@@ -85,12 +85,12 @@ class TransportUnderTest:
 
     @pytest.fixture
     async def stranger(self, make_node: MakeNode) -> Node:
-        """A node of another cluster."""
+        """Start a node of another cluster."""
         return await make_node("stranger", is_stranger=True)
 
     @pytest.fixture
     def free_address(self) -> Address:
-        """Where no node listens."""
+        """Return a loopback address at which nothing listens."""
         with socket.socket() as taken:
             taken.bind(("127.0.0.1", 0))
             return Address(*taken.getsockname())
@@ -101,12 +101,12 @@ async def collect(stream: AsyncIterator[Sequence[Block]]) -> list[Block]:
 
 
 async def close(stream: AsyncIterator[Any]) -> None:
-    """What leaving an `async for` early should do."""
+    """Close a stream, as a consumer should that leaves its `async for` early."""
     await cast(Any, stream).aclose()
 
 
 async def until(condition: Callable[[], bool]) -> None:
-    """Waits for something that another task or thread brings about."""
+    """Poll until another task or thread makes a condition true. Raises TimeoutError."""
     async with asyncio.timeout(_PATIENCE_SECONDS):
         while not condition():  # noqa: ASYNC110 - what is waited for has no event to await
             await asyncio.sleep(0.01)

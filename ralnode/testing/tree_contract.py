@@ -1,6 +1,6 @@
-"""The contract of the tree that all doors use. Subclass `TreeContract` and give it a `tree`.
+"""The pytest suite for implementations of `ralnode.api.Tree`, the interface through which gateways use files.
 
-For a `VersionedTree`, subclass `VersionedTreeContract`.
+Subclass `TreeContract` and override the fixture `tree`. For a `VersionedTree`, subclass `VersionedTreeContract`.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ async def names(tree: Tree, folder: str, start: str = "", limit: int = 1000) -> 
 class TreeContract:
     @pytest.fixture
     def tree(self) -> Tree:
-        """An empty one."""
+        """Return an empty tree."""
         raise NotImplementedError
 
     async def test_what_was_written_is_read_again(self, tree: Tree) -> None:

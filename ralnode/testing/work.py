@@ -1,8 +1,8 @@
-"""How much a call costs, as a number that is the same on every machine and in every run: the Python functions that were called.
+"""Measures the cost of a call as a count of Python function calls, which is the same on every machine and in every run.
 
-50,000 of them take some 20 ms. Counted by the profiler of the standard library, with a timer that only counts; it doubles
-the time of what is measured. What it cannot see is how long one built-in call takes: numbers and byte strings of megabytes
-have tests and bounds of their own.
+The simulator uses it to find events that would stall the event loop; 50,000 calls take about 20 ms. The standard
+profiler does the counting, with a counter for its timer, and doubles the running time. It cannot see slow built-in
+calls, so operations on huge numbers and byte strings have tests and limits of their own.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ T = TypeVar("T")
 
 
 class Work:
-    """`of(call, …)` returns what the call returns, and `calls` is what it took."""
+    """A call counter. `of(call, …)` returns the call's result, and sets `calls` to its cost."""
 
     def __init__(self) -> None:
         self.calls = 0
@@ -30,4 +30,4 @@ class Work:
             return call(*args)
         finally:
             self._profile.disable()
-            self.calls = (next(self._ticks) - began) // 2  # a tick when it begins and one when it ends
+            self.calls = (next(self._ticks) - began) // 2  # each call ticks once on entry and once on exit

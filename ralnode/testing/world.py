@@ -1,4 +1,9 @@
-"""What all simulated nodes share: the clock, the network, the contents, the random generator, and the observers."""
+"""The `World` that all nodes of a simulation share: the clock, network, contents, random generator and invariant
+checks.
+
+It also decides whether a simulated connection succeeds. The protocols here let the parts of the simulator refer to a
+node without importing simulated_node.py.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +40,7 @@ from ralnode.testing.work import Work
 
 @dataclass(frozen=True, slots=True)
 class Parts:
-    """The plugins under test: built at every start of a node. The tests hand them in; testing imports no plugin."""
+    """The factories of the plugins under test, which run at every start of a node. This package imports no plugin."""
 
     gossip: Callable[[Context], Gossip]
     planner: Callable[[Context], Planner]
@@ -43,7 +48,7 @@ class Parts:
 
 @dataclass(frozen=True, slots=True)
 class Timings:
-    """How long the shell's work takes, in seconds."""
+    """The simulated durations, intervals and rates of the shell's work."""
 
     save_seconds: float = 0.002
     list_seconds: float = 0.005
@@ -60,7 +65,7 @@ class Timings:
 
 
 class Exchanges(Protocol):
-    """What arrives at a machine over the transport, beside requests for blocks."""
+    """The receiver of anti-entropy requests and replies at a machine."""
 
     def requested(self, number: int, asker: Machine, body: bytes) -> None: ...
 
@@ -68,14 +73,14 @@ class Exchanges(Protocol):
 
 
 class Machine(Protocol):
-    """A node as others meet it through the transport."""
+    """A node as its peers see it through the transport."""
 
     id: NodeId
     name: str
     gossip_address: Address
     transport_address: Address
     run: int
-    """Grows with every start and crash: an answer to an earlier run is dropped."""
+    """A number that grows with every start and crash, so that answers to an earlier run can be dropped."""
 
     @property
     def is_up(self) -> bool: ...
@@ -112,7 +117,7 @@ class Shell(Machine, Protocol):
 
 
 class Watch(Protocol):
-    """Is told of everything that happens, and raises when something must not be."""
+    """An observer of everything that nodes do, which raises if an invariant is violated. See safety.py."""
 
     def before(self, node: Machine, event: Event) -> None: ...
 
@@ -121,17 +126,17 @@ class Watch(Protocol):
     def after(self, node: Machine) -> None: ...
 
     def stopping(self) -> None:
-        """A node is about to stop."""
+        """Observe that a node is about to stop."""
         ...
 
     def saved(self, node: Machine, items: Mapping[bytes, bytes | None]) -> None: ...
 
     def named(self, node: Machine, *, by_user: bool) -> None:
-        """Its table of names has changed, by its user or by what others know."""
+        """Observe a change of a node's namespace, made by its user or otherwise."""
         ...
 
     def deleting(self, node: Machine, keys: Sequence[BlockKey]) -> None:
-        """It has decided to; `deleted` follows in a moment."""
+        """Observe a node's decision to delete blocks. `deleted` follows when its disk acts."""
         ...
 
     def deleted(self, node: Machine, keys: Sequence[BlockKey]) -> None: ...
@@ -145,7 +150,7 @@ class Watch(Protocol):
 
 @dataclass(slots=True)
 class World:
-    """One simulated world; `seed` decides everything."""
+    """The shared state of one simulation. `seed` decides all its randomness."""
 
     seed: int
     parts: Parts
@@ -156,42 +161,43 @@ class World:
     rng: Random
     watch: Watch
     machines: dict[Address, Machine] = field(default_factory=dict)
-    """By transport address."""
+    """The machines by transport address."""
     counters: Counter[str] = field(default_factory=Counter)
     work: Work = field(default_factory=Work)
     stream_failures: float = 0.0
     """Probability that a request over the transport fails."""
     last_fault_at: float = 0.0
-    """Virtual time of the last change for the worse or better: liveness may be asked for some time after it."""
+    """The virtual time at which a fault last began or ended. Some invariants apply only a while after it."""
     published: dict[Root, Source] = field(default_factory=dict)
-    """What users have ever added."""
+    """All contents that users have ever added."""
     erased: set[Root] = field(default_factory=set)
-    """What users have ever deleted for good, added again or not."""
+    """All contents that users have ever deleted for good, even if they were added again."""
     unsure: set[Root] = field(default_factory=set)
-    """Of these, what nobody has added since: who gave it another name elsewhere meanwhile may find its blocks gone."""
+    """The erased contents that were not added again. A concurrent rename of such content may find its blocks gone."""
     has_lost: bool = False
-    """Whether a disk or a block was ever lost: then copies may be fewer than they were when others vouched for them."""
+    """Whether a disk or block was ever lost, so that fewer replicas may exist than peers have confirmed."""
     is_stormy: bool = False
-    """While so much is lost, or so many streams fail, that live nodes may well be held for dead."""
+    """Whether so many packets or streams fail that live nodes may be considered dead."""
     received: deque[tuple[bytes, Address, Machine, int]] = field(default_factory=lambda: deque(maxlen=200))
-    """The last packets with their source, who got them and in which run, for those who would replay them."""
+    """The latest packets, each with its source, its receiver and the receiver's run, for tests of replays."""
     _numbers: int = 0
     refused_dials: set[tuple[NodeId, NodeId]] = field(default_factory=set)
     """Pairs of nodes of which the first cannot open a connection to the second, as behind NAT. Gossip passes."""
 
     def number(self) -> int:
+        """Return a new unique number."""
         self._numbers += 1
         return self._numbers
 
     def fault(self) -> None:
-        """Something has changed in the world."""
+        """Record that a fault has just begun or ended."""
         self.last_fault_at = self.clock.seconds
 
     def blocks(self, keys: Iterable[BlockKey]) -> list[Block]:
         return [Block(key, self.contents.data_of(key)) for key in keys]
 
     def latency_seconds(self) -> float:
-        """One direction of a stream: lost segments are sent again, 200 ms later."""
+        """Draw the one-way latency of a stream. Each lost segment adds 200 ms for its retransmission."""
         conditions = self.network.conditions
         seconds = conditions.delay_seconds
         if conditions.jitter_seconds:
@@ -203,13 +209,15 @@ class World:
         return seconds
 
     def can_talk(self, one: Machine, other: Machine) -> bool:
-        """Whether a stream between the two passes: both are up and neither direction is cut."""
+        """Tell whether a stream can pass between two machines: both are up, and neither direction is cut."""
         pair = (one.gossip_address, other.gossip_address)
         reach = self.network.reachable
         return one.is_up and other.is_up and reach(*pair) and reach(*reversed(pair))
 
     def dial(self, asker: Machine, peer: Peer) -> tuple[Machine | None, str, float]:
-        """Whom the peer's addresses lead to; or None, why not, and after how many seconds that is known."""
+        """Simulate connecting to a peer. Return the machine or None, the reason for a failure, and the seconds it
+        takes.
+        """
         reason, seconds = "no address is known", self.timings.refused_seconds
         for address in peer.addresses:
             machine = self.machines.get(address)
