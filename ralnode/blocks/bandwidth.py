@@ -1,7 +1,9 @@
-"""The limit on what this node sends and receives for copies, with all peers together. Reads, names and gossip never come here.
+"""Limits the bandwidth that this node uses for replication, with all peers together. Reads, namespace exchanges and
+gossip are not limited.
 
-No connection waits for long. A receiver asks for a little at a time, and pauses between requests, so the sender need not know of
-the limit. A sender pauses between blocks, and serves only as many streams as get a block each before their receivers give up.
+No connection is left waiting for long. A receiver requests a little at a time and pauses between requests, so the
+sender need not know of the limit. A sender pauses between blocks, and serves only as many streams as can each get a
+block before their receivers time out.
 """
 
 from __future__ import annotations
@@ -17,21 +19,23 @@ from ralnode.api.limits import BLOCK_BYTES_MAX, MIB
 from ralnode.api.quantities import format_size
 
 _PORTION_SECONDS: Final = 0.25
-"""A request asks for what the limit allows in this time, and for at least one block."""
+"""One request asks for as much as the limit allows in this time, and for at least one block."""
 _SILENCE_SECONDS_MAX: Final = 25.0
-"""Between two blocks of a stream. Receivers of every release give up after 30 s."""
+"""The longest pause between two blocks of a stream. Receivers of every release give up after 30 s."""
 _STREAMS_MAX: Final = 16
-"""A quarter of the requests that the transport answers at once: the rest stays free for reads and names."""
+"""The most streams that are sent at once. It is a quarter of the transport's concurrent requests; the rest stay free
+for reads and namespace exchanges.
+"""
 _READ_BLOCKS_MAX: Final = 16
-"""Read from the store at once for a stream: 32 MiB at the worst."""
+"""The most blocks that a stream reads from the store at once, which is 32 MiB at worst."""
 _SLOWING_SECONDS: Final = 3.0
-"""After the last pause the status still names the limit for so long."""
+"""The time after the last pause during which the status still mentions the limit."""
 
 Batches = AsyncGenerator[Sequence[Block], None]
 
 
 class Pacer:
-    """Gives out turns in one direction, in the order of asking."""
+    """A rate limiter for one direction. It serves callers in the order in which they ask."""
 
     def __init__(
         self,
@@ -49,7 +53,7 @@ class Pacer:
         return self._clock() < self._paused_until + _SLOWING_SECONDS
 
     async def take(self, size_bytes: int) -> None:
-        """Wait until all earlier bytes have had their time."""
+        """Account for a transfer of this size, and wait until the rate allows it to begin."""
         now = self._clock()
         turn_at = max(self._free_at, now - _PORTION_SECONDS)  # a timer that was late costs no bandwidth
         self._free_at = turn_at + size_bytes / self._bytes_per_second
@@ -58,12 +62,16 @@ class Pacer:
             await self._sleep(turn_at - now)
 
     def correct(self, more_bytes: int) -> None:
-        """Count bytes that came beyond what was taken; negative for those that did not come."""
+        """Account for the difference between the bytes that arrived and those given to `take`. It is negative if fewer
+        arrived.
+        """
         self._free_at += more_bytes / self._bytes_per_second
 
 
 class BandwidthLimit:
-    """One per node, and none while no limit is set. Each direction has the whole rate."""
+    """The node's limit for replication, which exists only while a limit is set. Sending and receiving each get the
+    whole rate.
+    """
 
     def __init__(self, bytes_per_second: int, make_pace: Callable[[int], Pacer] = Pacer) -> None:
         self._bytes_per_second = bytes_per_second
@@ -72,19 +80,21 @@ class BandwidthLimit:
 
     @property
     def sentence(self) -> str:
-        """For the status; empty unless the limit slows copying now."""
+        """Return a sentence for the status, or an empty string unless the limit is slowing replication now."""
         if not (self._receiving.is_slowing or self._sending.is_slowing):
             return ""
         return f"This machine limits copying to {format_size(self._bytes_per_second)}/s."
 
     def steady(self, measured: tuple[float, float]) -> tuple[float, float]:
-        """Return the rates (received, sent), with the limit in place of what swings with every block that it lets through."""
+        """Return the rates (received, sent) to display. A throttled direction shows the limit, because its measured
+        rate swings with every block.
+        """
         received, sent = measured
         rate = self._bytes_per_second
         return rate if self._receiving.is_slowing else received, rate if self._sending.is_slowing else sent
 
     async def receive(self, fetch: Callable[[Keys], Batches], keys: Keys, size_bytes: int) -> Batches:
-        """Yield what `fetch` yields for these keys, in several requests. `size_bytes`: of all their blocks."""
+        """Fetch these blocks in several paced requests, and yield the batches. `size_bytes` is their total size."""
         block_bytes = max(1, size_bytes // max(1, len(keys)))
         count = max(1, int(self._bytes_per_second * _PORTION_SECONDS) // block_bytes)
         for at in range(0, len(keys), count):
@@ -100,7 +110,9 @@ class BandwidthLimit:
                 self._receiving.correct(came_bytes - expected_bytes)
 
     async def send(self, storage: Storage, keys: Keys) -> Batches:
-        """Yield the blocks that are here, one a turn. Raises UnavailableError at once if too many streams share the limit."""
+        """Yield the stored blocks among `keys`, one at a time and paced. Raise UnavailableError at once if too many
+        streams share the limit.
+        """
         if not self._streams_left:
             raise UnavailableError("its bandwidth limit is taken up by other copies; try again in a moment")
         self._streams_left -= 1

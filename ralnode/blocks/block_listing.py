@@ -1,4 +1,9 @@
-"""Of which blocks a file is made, and which of them are here: looked up in the store's index, put together in threads."""
+"""Turns DAGs into the block lists that the engine needs, and asks the store about many blocks at once.
+
+A `Listed` names the blocks of one content, and says how this node holds each leaf. Commits and `DagIndex` use these
+functions. Large requests are split into portions and prepared in threads, so that they block neither the store nor the
+event loop.
+"""
 
 from __future__ import annotations
 
@@ -20,17 +25,21 @@ from ralnode.engine.events import Listed
 
 T = TypeVar("T")
 INLINE_KEYS_MAX: Final = 500
-"""Keys that are looked through at once: less than a thread costs."""
+"""Up to this many keys are processed on the event loop, which costs less than switching to a thread."""
 _PORTION: Final = 20_000
-"""Keys per question: building the list takes 5 ms of a thread, and other questions to the store come in between."""
+"""The keys in one request to the store. Building the list takes 5 ms of a thread, and other requests are served in
+between.
+"""
 STATES: Final = {Held.NO: ABSENT, Held.CACHED: CACHED, Held.LINKED: LINKED, Held.COPY: COPY}
 NO_STATES: Final = np.empty(0, np.uint8)
 _SINGLE: Final = {state: np.frombuffer(bytes([state]), np.uint8) for state in STATES.values()}
-"""Read-only, and shared by all files of one leaf: an array takes 128 bytes."""
+"""Read-only arrays of one state each. All files of one leaf share them, because every array takes 128 bytes."""
 
 
 async def list_files(storage: Storage, files: Sequence[tuple[Root, Dag]]) -> list[Listed]:
-    """What is here of each file: one look into the index for all of them."""
+    """Return the block list of each file, with the state of its leaves in the store. All files share one index
+    lookup.
+    """
     dags = [dag for _, dag in files]
     count = count_blocks(dags)
     keys = await in_thread_if_many(count, partial(_leaves_of, dags))
@@ -43,12 +52,12 @@ def count_blocks(dags: Sequence[Dag]) -> int:
 
 
 async def in_thread_if_many(count: int, work: Callable[[], T]) -> T:
-    """In a thread, if it is about many keys."""
+    """Run `work` in a thread if it handles more than INLINE_KEYS_MAX keys, and directly otherwise."""
     return work() if count <= INLINE_KEYS_MAX else await asyncio.to_thread(work)
 
 
 def all_keys(dags: Sequence[Dag]) -> KeyList:
-    """Of all blocks, leaves first."""
+    """Return the keys of all blocks of these DAGs, leaves first."""
     keys = _leaves_of(dags)
     for dag in dags:
         if len(dag.interior):
@@ -64,7 +73,7 @@ def _leaves_of(dags: Sequence[Dag]) -> KeyList:
 
 
 async def states_of(storage: Storage, keys: Sequence[BlockKey]) -> States:
-    """An element for each key, in their order."""
+    """Return how the store holds each block (absent, cached, linked or as a replica), in the order of the keys."""
     parts = [NO_STATES]
     for start in range(0, len(keys), _PORTION):
         held = await storage.held(await in_thread_if_many(len(keys), partial(_slice, keys, start)))
@@ -73,7 +82,7 @@ async def states_of(storage: Storage, keys: Sequence[BlockKey]) -> States:
 
 
 async def all_held(storage: Storage, keys: Sequence[BlockKey]) -> bool:
-    """Whether every one of them is in the store."""
+    """Tell whether all these blocks are in the store."""
     for start in range(0, len(keys), _PORTION):
         if Held.NO in await storage.held(await in_thread_if_many(len(keys), partial(_slice, keys, start))):
             return False
@@ -81,7 +90,9 @@ async def all_held(storage: Storage, keys: Sequence[BlockKey]) -> bool:
 
 
 async def keep_all(storage: Storage, keys: Sequence[BlockKey]) -> Keys:
-    """Make copies of the blocks that are cached or staged. Return the short keys of those absent or only linked."""
+    """Turn the cached and staged blocks among these into replicas. Return the short keys of the blocks that are absent
+    or only linked.
+    """
     others = [NO_KEYS]
     for start in range(0, len(keys), _PORTION):
         portion = await in_thread_if_many(len(keys), partial(_slice, keys, start))

@@ -1,7 +1,8 @@
-"""`PeerCircuitBreaker`: bounds how long a read of many files waits for peers that count as alive but do not answer.
+"""Limits how long a read of many files waits for peers that count as alive but do not answer.
 
-Without it each file that only such a peer has would cost its own timeout. It holds for one bulk read, including the tasks
-that this starts; other reads ask every live peer.
+Without a circuit breaker, each file on such a peer would cost its own timeout. A download enters `bulk_read`, and
+`BlockFinder` then consults and updates the shared breaker, also in the tasks that the download starts. Other reads ask
+every live peer.
 """
 
 from __future__ import annotations
@@ -14,18 +15,22 @@ from typing import Final, Literal, TypeAlias
 from ralnode.api import NodeId
 
 WASTED_SECONDS_MAX: Final = 20.0
-"""Of failed requests in a row. One that a busy machine misses must not exclude it."""
+"""A peer is skipped once consecutive failed requests have wasted this much time. One request that a busy machine misses
+must not exclude it.
+"""
 
 SKIPPED_SECONDS: Final = 600.0
-"""Ten times the longest timeout, so that asking again takes at most a tenth of a long read."""
+"""The time for which a peer is skipped. It is ten times the longest timeout, so that retries take at most a tenth of a
+long read.
+"""
 
 
 Request: TypeAlias = Literal["have", "fetch"]
-"""Counted apart: a peer whose disk hangs still answers `have`."""
+"""The kinds of request, which are counted separately: a peer whose disk hangs still answers have requests."""
 
 
 class PeerCircuitBreaker:
-    """Which peers one read has given up on. Times are seconds of one monotonic clock."""
+    """Tracks the peers that one bulk read has given up on. Times are seconds of one monotonic clock."""
 
     def __init__(self) -> None:
         self._wasted_seconds: dict[tuple[NodeId | None, Request], float] = {}
@@ -41,7 +46,7 @@ class PeerCircuitBreaker:
             self._skipped_until[peer] = now + SKIPPED_SECONDS
 
     def skipped(self, now: float) -> set[NodeId | None]:
-        """Return the peers that are not to be asked now."""
+        """Return the peers that must not be asked now."""
         return {peer for peer, until in self._skipped_until.items() if until > now}
 
 
@@ -59,5 +64,5 @@ def bulk_read() -> Iterator[None]:
 
 
 def current_breaker() -> PeerCircuitBreaker:
-    """Return that of the bulk read under way; outside of one, a new one that skips nobody."""
+    """Return the breaker of the current bulk read. Outside a bulk read, return a new breaker that skips no peer."""
     return _CURRENT.get() or PeerCircuitBreaker()

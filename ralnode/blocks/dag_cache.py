@@ -1,4 +1,7 @@
-"""`DagCache`: the DAGs walked last, bounded by their bytes, and one lock per root so that none is walked twice at once."""
+"""Caches the block lists of the DAGs that `DagIndex` has walked most recently.
+
+The cache also has one lock for each root, so that two tasks do not walk the same DAG at once.
+"""
 
 from __future__ import annotations
 
@@ -12,12 +15,17 @@ from ralnode.api import Root
 from ralnode.dag.walk import Dag
 
 IDLE_SECONDS: Final = 60.0
-"""How long a DAG larger than the whole bound stays after its last use: 10 TB in 1 MiB leaves take 400 MiB."""
+"""The time for which a DAG larger than the whole cache stays after its last use. The list of 10 TB in 1 MiB leaves
+takes 400 MiB.
+"""
 
 
 class DagCache:
-    """The one used last stays even if it is larger than the bound, so that a reader that asks group by group need not walk
-    each time; but only while it is used."""
+    """An LRU cache of DAGs, limited by the memory that they take.
+
+    The most recent DAG stays even if it exceeds the limit, so that a reader that asks group by group need not walk it
+    each time. Such a DAG is dropped after `idle_seconds` without use.
+    """
 
     def __init__(self, size_bytes_max: int, idle_seconds: float = IDLE_SECONDS) -> None:
         self._size_bytes_max = size_bytes_max
@@ -26,7 +34,7 @@ class DagCache:
         self._dags: OrderedDict[Root, Dag] = OrderedDict()
         self._size_bytes = 0
         self._locks: dict[Root, tuple[asyncio.Lock, int]] = {}
-        """Lock and how many hold it or wait for it."""
+        """The lock of each root, and the number of tasks that hold it or wait for it."""
 
     @property
     def size_bytes(self) -> int:
@@ -53,7 +61,7 @@ class DagCache:
             self._size_bytes -= _memory_bytes(dag)
 
     def _restart_idle_timer(self) -> None:
-        """Restarts the time after which a tree that is too large is dropped."""
+        """Restart the timer that drops an oversized DAG, if the cache holds one."""
         if self._size_bytes > self._size_bytes_max:
             if self._timer is not None:
                 self._timer.cancel()

@@ -1,7 +1,8 @@
-"""`DagIndex`: what the DAGs in the store look like: of which blocks a file is made, and which of them are here.
+"""Finds out which blocks a content consists of, by walking its interior nodes in the local store.
 
-It walks interior nodes with `ralnode.dag.walk` and remembers the result of the last walks. Reading is the store's work,
-decoding is done in threads, so the event loop is never held up. It changes nothing in the store.
+The engine's listings (inventory.py), the write path and the answers to peers use `DagIndex`. It walks with
+`ralnode.dag.walk`, decodes in threads, and caches recent results (dag_cache.py). It never changes the store, and never
+asks a peer.
 """
 
 from __future__ import annotations
@@ -30,30 +31,38 @@ from ralnode.engine.blockmap.block_rows import States
 from ralnode.engine.events import Listed
 
 CACHE_BYTES: Final = 32 * MIB
-"""About 800 GiB in 1 MiB leaves. A source larger than this is kept only while it is used."""
+"""The size of the cache, enough to list about 800 GiB in 1 MiB leaves. A larger DAG is kept only while it is in use."""
 
 STRANGE_REVISITS_MAX: Final = 1 << 15
-"""0.7 TiB of zeros in nodes of 22 MiB, as Kubo makes them; about ten seconds of walking."""
+"""The most repeated visits to interior nodes in the walk of an untrusted DAG. This allows 0.7 TiB of zeros in Kubo's
+nodes of 22 MiB, and takes about ten seconds.
+"""
 
 _PORTION_FILES: Final = 1000
 _PORTION_LEAVES: Final = 50_000
-"""Their root blocks take 2.5 MB."""
+"""The most leaves in one portion of files. The root blocks of such a portion take 2.5 MB."""
 
 _Plain: TypeAlias = dict[Root, tuple[list[bytes], int, int]]
-"""Files that `flat_leaves` has read: what it returns, and the bytes of all leaves."""
+"""The files that `flat_leaves` could read from their root alone: their leaf keys, their chunk size, and the total size
+of their leaves.
+"""
 
 
 class DagIndex:
+    """Lists the blocks of the DAGs in one store."""
+
     def __init__(self, storage: Storage, cache_bytes: int = CACHE_BYTES) -> None:
         self._storage = storage
         self._cache = DagCache(cache_bytes)
 
     async def leaf_keys(self, source: Source) -> LeafKeys:
-        """Raises NotFoundError when the interior nodes are not all here, or are not those of the record."""
+        """Return the leaves of a content. Raise NotFoundError as `dag` does."""
         return (await self.dag(source)).leaves
 
     async def dag(self, source: Source) -> Dag:
-        """The whole walk. Raises NotFoundError as `leaf_keys`."""
+        """Return all blocks of a content, from the cache if possible. Raise NotFoundError if interior nodes are
+        missing, or do not match the counts in `source`.
+        """
         async with self._cache.lock(source.root):
             dag = self._cache.get(source.root)
             if dag is None:
@@ -62,7 +71,7 @@ class DagIndex:
             return dag
 
     async def has_interior(self, source: Source) -> bool:
-        """Whether all interior nodes are in the store."""
+        """Tell whether all interior nodes of a content are in the store."""
         try:
             dag = await self.dag(source)
         except NotFoundError:
@@ -70,16 +79,19 @@ class DagIndex:
         return await all_held(self._storage, dag.interior)
 
     async def with_interior(self, sources: Sequence[Source]) -> set[Root]:
-        """Return the files whose interior nodes are all here. Where the root is the only one, it is not read."""
+        """Return the roots of the contents whose interior nodes are all in the store. A root that is the only interior
+        node is looked up but not read.
+        """
         flat = [each.root for each in sources if each.interior_count == 1 and cids.is_hash(each.root)]
         states = await states_of(self._storage, [cids.to_key(root) for root in flat])
         found, asked = {root for root, state in zip(flat, states.tolist(), strict=True) if state}, set(flat)
         return found | {each.root for each in sources if each.root not in asked and await self.has_interior(each)}
 
     async def list_blocks(self, sources: Sequence[Source]) -> list[Listed]:
-        """Return the blocks of these files, in any order, and which of them are here. Pass one of `portions`.
+        """Return the block lists of these contents, in any order, with the state of each leaf in the store. Pass one
+        group from `portions`.
 
-        A file has no `leaves` while interior nodes are missing, since leaves cannot be told from others then.
+        A content has no `leaves` while interior nodes are missing, since its leaves cannot be determined then.
         """
         larger = [source for source in sources if source.interior_count]
         flat = [each for each in larger if each.interior_count == 1 and cids.is_hash(each.root)]
@@ -114,17 +126,21 @@ class DagIndex:
         ]
 
     async def walk(self, root: Root, *, strict: bool = False, bounds: Bounds = Bounds()) -> Dag:  # noqa: B008 - immutable
-        """Of a DAG whose blocks are in the store. `strict` for a DAG that others made: every dag-pb block is looked at; `bounds` for a
-        stranger's, which may lead to more leaves than there is memory. Raises NotFoundError when a block is missing, DagError when the
-        DAG is malformed."""
+        """List the blocks of a DAG in the store, without using the cache.
+
+        For a DAG made elsewhere, `strict` inspects every dag-pb block, and `bounds` keeps the list from exhausting
+        memory. Raise MissingBlockError if a block is missing, and DagError if the DAG is malformed.
+        """
         return await drive(enumerate_dag(root, bounds, strict=strict), self._storage.get_many)
 
     def forget(self, root: Root) -> None:
-        """The source is gone, or its blocks have changed: what was known of it is dropped."""
+        """Drop a DAG from the cache, because its content is gone or its blocks have changed."""
         self._cache.forget(root)
 
     async def interior(self, source: Source) -> AsyncIterator[Sequence[Block]]:
-        """All interior nodes, depth first, each once. Raises NotFoundError if they are not all here."""
+        """Yield all interior nodes in batches, depth first and each once. Raise NotFoundError if one is not in the
+        store.
+        """
         keys = (await self.dag(source)).interior
         async with aclosing(read_in_groups(self._storage, keys, range(len(keys)), _no_size)) as read:
             async for group in read:
@@ -147,7 +163,9 @@ class DagIndex:
 
 
 def portions(sources: Iterable[Source]) -> Iterator[list[Source]]:
-    """Divide files into groups whose listing holds up neither the event loop nor much memory."""
+    """Divide contents into groups that are small enough to list without blocking the event loop or taking much
+    memory.
+    """
     portion, leaf_count = list[Source](), 0
     for source in sources:
         if portion and (len(portion) == _PORTION_FILES or leaf_count + source.leaf_count > _PORTION_LEAVES):
@@ -160,7 +178,9 @@ def portions(sources: Iterable[Source]) -> Iterator[list[Source]]:
 
 
 def _read_roots(sources: Sequence[Source], blocks: Sequence[bytes | None]) -> tuple[_Plain, dict[Root, Dag]]:
-    """Read files from their root blocks alone. Leave out those that need more, or do not match their records."""
+    """List contents from their root blocks alone. Leave out those that need more blocks, or do not match the counts in
+    their `Source`.
+    """
     plain: _Plain = {}
     dags = {}
     for source, block in zip(sources, blocks, strict=True):
@@ -178,6 +198,7 @@ def _read_roots(sources: Sequence[Source], blocks: Sequence[bytes | None]) -> tu
 
 
 def _list_plain(files: _Plain, states: States) -> list[Listed]:
+    """Build the block lists of many flat files at once, with each file's leaves sorted and distinct."""
     if not files:
         return []
     lists, chunks, totals = zip(*files.values(), strict=True)
@@ -196,17 +217,20 @@ def _list_plain(files: _Plain, states: States) -> list[Listed]:
 
 
 def untrusted_bounds(capacity_bytes: int) -> Bounds:
-    """Of a DAG that a stranger made: a few blocks that link to each other again and again could lead to more leaves than
-    there are atoms. Blocks of 128 KiB that fill the whole node, and a million more."""
+    """Return the limits for walking an untrusted DAG, in which a few blocks with repeated links could expand to any
+    number of leaves.
+
+    The limits allow enough blocks of 128 KiB to fill the capacity, and a million more.
+    """
     count = (1 << 20) + capacity_bytes // (128 * KIB)
     return Bounds(count, count, revisit_count=STRANGE_REVISITS_MAX)
 
 
 def bounds_of(source: Source) -> Bounds:
-    """What walking the source must come to."""
+    """Return the block counts that a walk of this content must arrive at."""
     is_single = source.interior_count == 0 and source.leaf_count == 1
     return Bounds(source.leaf_count, source.interior_count, source.leaf_bytes if is_single else None)
 
 
 def _no_size(_index: int) -> None:
-    """Interior nodes have no size on record; `read_in_groups` takes few at a time then."""
+    """Report the size of an interior node as unknown, so that `read_in_groups` reads few at a time."""

@@ -1,7 +1,10 @@
-"""What plugins can make again, such as thumbnails, kept as cache in the store: within the capacity, and evicted for files.
+"""Caches data that plugins can compute again, such as thumbnails, as cached blocks in the store.
 
-The store finds blocks only by their hash, so small documents lead from names to blocks. They are buckets of a fixed number
-and size, since nothing tells when a block is evicted. These blocks belong to no file and are never copied to other nodes.
+The data thus counts against the node's capacity, and is evicted when files need the space. It belongs to no file and is
+never copied to other nodes.
+
+The store finds blocks only by their hash, so state documents map names to blocks. These documents are hash buckets of a
+fixed number and size, because the store does not report evictions and stale entries must not pile up.
 """
 
 from __future__ import annotations
@@ -18,15 +21,19 @@ from ralnode.dag import cid
 
 DATA_BYTES_MAX: Final = MIB // 2
 _BUCKET_ENTRIES_MAX: Final = 16
-"""In 16,384 buckets: 260,000 entries and 14 MB at most. A bucket fits into a quarter of a database page."""
+"""The most entries in a bucket. The 16,384 buckets hold at most 260,000 entries in 14 MB, and each fits into a quarter
+of a database page.
+"""
 _TAG_BYTES: Final = 16
 _ENTRY_BYTES: Final = _TAG_BYTES + len(cid.make(cid.RAW, b""))
 _SALT_BYTES: Final = 16
-"""Random, so that no file has the same block, and nobody can guess its CID and ask a gateway for it."""
+"""The length of a random prefix of each block. It ensures that no file has the same block, and that nobody can guess
+the CID and request it from a gateway.
+"""
 
 
 class DerivedCache:
-    """A store that is full or failing only makes it forget."""
+    """A best-effort cache from names to small data. A full or failing store causes misses, never errors."""
 
     def __init__(self, storage: Storage) -> None:
         self._storage = storage
@@ -48,7 +55,7 @@ class DerivedCache:
         key = cid.to_key(cid.make(cid.RAW, salted))
         with suppress(RalnodeError):
             try:
-                await self._storage.put([Block(key, salted)], staged=True)  # never a copy, even after a crash
+                await self._storage.put([Block(key, salted)], staged=True)  # never a replica, even after a crash
             finally:
                 await self._storage.release([key])
             async with self._saving:
@@ -56,11 +63,12 @@ class DerivedCache:
                 await self._storage.save_state({bucket: b"".join([tag + key, *others][:_BUCKET_ENTRIES_MAX])})
 
     async def _entries(self, bucket: bytes) -> list[bytes]:
-        """Newest first."""
+        """Return the entries of a bucket, newest first. Each is a tag followed by a block's key."""
         found = (await self._storage.load_state(bucket)).get(bucket, b"")
         return [found[at : at + _ENTRY_BYTES] for at in range(0, len(found) - _ENTRY_BYTES + 1, _ENTRY_BYTES)]
 
 
 def _place(name: bytes) -> tuple[bytes, bytes]:
+    """Return the bucket of a name, and the tag that identifies the name within the bucket."""
     digest = hashlib.sha256(name).digest()
     return b"derived/%04x" % (int.from_bytes(digest[:2], "big") >> 2), digest[-_TAG_BYTES:]

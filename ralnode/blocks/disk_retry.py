@@ -1,4 +1,7 @@
-"""Lets the node's background work wait while its store fails, so that a disk error does not end the node."""
+"""Lets the node's background work wait while its disk fails, so that a disk error does not end the node.
+
+The listings for the engine and the start of the scrub wrap their reads of the store in `retry_while_disk_fails`.
+"""
 
 from __future__ import annotations
 
@@ -16,10 +19,11 @@ _RETRY_SECONDS_MAX: Final = 10.0
 
 
 async def retry_while_disk_fails(storage: Storage, attempt: Callable[[], Awaitable[T]]) -> T:
-    """Repeat a read for as long as it fails and the store reports a fault, which the status then names.
+    """Repeat a read, with growing pauses, for as long as it fails and the store reports a disk fault. The status shows
+    that fault.
 
-    A StorageError that the store's usage does not explain is raised if it comes twice in a row, since nothing else
-    would tell the user of it.
+    Raise a StorageError that occurs twice in a row without a reported fault, since the user would not learn of it
+    otherwise.
     """
     pause_seconds, was_explained = _RETRY_SECONDS, True
     while True:

@@ -1,4 +1,8 @@
-"""`FallbackVersions`: finds the last whole version of a file that cannot be read, and words how to get it."""
+"""Finds the latest readable version of a file whose requested version cannot be read.
+
+`Reader` adds the result to its errors as a `ralnode get` command. File descriptions and the list of damaged files show
+it too. A version is *whole* if each of its leaves has a replica on a machine that is online.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +19,7 @@ from ralnode.namespace.service.database import NamespaceDb
 
 
 class FallbackVersions:
-    """`path` and `root` name the version that was asked for."""
+    """Looks up whole earlier versions. In each method, `path` and `root` identify the version that was requested."""
 
     def __init__(self, db: NamespaceDb, copies: ReplicaCounter) -> None:
         self._db = db
@@ -23,7 +27,7 @@ class FallbackVersions:
 
     @asynccontextmanager
     async def advising(self, path: str, root: Root) -> AsyncIterator[None]:
-        """Add the advice to an UnavailableError from reading this version."""
+        """Append `advice` to an UnavailableError that is raised while this version is read."""
         try:
             yield
         except UnavailableError as error:
@@ -32,7 +36,9 @@ class FallbackVersions:
             raise
 
     async def advice(self, path: str, root: Root) -> str:
-        """Name the latest earlier version that machines online have in full; empty if there is none."""
+        """Return a sentence that says how to get the latest whole earlier version, or an empty string if there
+        is none.
+        """
         row = (await self.last_whole({path: root})).get(path)
         if row is None:
             return ""
@@ -40,7 +46,9 @@ class FallbackVersions:
         return f"The last whole version is from {born:%Y-%m-%d %H:%M} UTC: ralnode get {reference}"
 
     async def last_whole(self, roots: Mapping[str, Root]) -> dict[str, Row]:
-        """Find, by path, the latest earlier version that machines online have in full. The others are asked once for all."""
+        """Return the latest whole earlier version of each path that has one. All paths share one round of requests to
+        the peers.
+        """
         earlier = await self._db.read(
             lambda txn: {path: _earlier_versions(txn, path, root) for path, root in roots.items()}
         )
@@ -49,7 +57,7 @@ class FallbackVersions:
         return {path: row for path, rows in earlier.items() for row in reversed(rows) if row.content.root in whole}
 
     async def warning(self, path: str, root: Root) -> str:
-        """Warn if this version is not whole and an earlier one is; else return nothing."""
+        """Return a warning if this version is not whole and an earlier version is. Otherwise return an empty string."""
         advice = "" if await self._copies.whole([root]) else await self.advice(path, root)
         return advice and f"Part of this version has no copy on a machine that is online. {advice}"
 
@@ -61,7 +69,9 @@ def reference_of(row: Row) -> str:
 
 
 def _earlier_versions(txn: ReadTransaction, path: str, root: Root) -> list[Row]:
-    """List the versions before one, newest first, also under its former names. File managers write empty ones: these are left out."""
+    """List the versions before the given one, newest first, following renames. Leave out empty versions, which file
+    managers write before the real content.
+    """
     found: list[Row] = []
     row = next((each for each in txn.versions_at(path) if each.content.root == root), None)
     while row is not None:

@@ -1,6 +1,8 @@
-"""Carries out `FetchBlocks` and `CopyLinked`: from one holder, or from a user's file here, into the store, in durable groups.
+"""Carries out the engine's effects `FetchBlocks` and `CopyLinked`, which create replicas on this node.
 
-Every one of them ends with exactly one `FetchEnded`, whatever happens, cancellation included: the engine counts on it.
+`FetchBlocks` streams blocks from one peer, and `CopyLinked` copies linked blocks out of a user's file. Each durable
+group of blocks is reported as `BlocksStored`. The engine relies on every effect ending with exactly one `FetchEnded`,
+also after a failure or cancellation.
 """
 
 from __future__ import annotations
@@ -35,7 +37,7 @@ from ralnode.engine.events import BlocksGone, BlocksStored, CopyLinked, FetchBlo
 
 
 class Fetches:
-    """At most FETCH_TASKS_MAX streams at once, whatever the engine asks."""
+    """Runs the fetches of one node as tasks. At most FETCH_TASKS_MAX run at once, however many the engine requests."""
 
     def __init__(
         self,
@@ -48,7 +50,7 @@ class Fetches:
         *,
         limit: BandwidthLimit | None = None,
     ) -> None:
-        """`stored` is called whenever the use of the disk has changed."""
+        """Create the runner. `stored` is called whenever the disk usage has changed."""
         self._storage = storage
         self._transport = transport
         self._limit = limit
@@ -88,7 +90,9 @@ class Fetches:
             self._outcomes[number] = self._failed(number, error)
 
     def _done(self, number: int, work: Coroutine[Any, Any, None]) -> None:
-        """Also for a task that was cancelled before it began."""
+        """Send the one `FetchEnded` of a task. As a done callback, this also runs for a task that was cancelled before
+        it started.
+        """
         work.close()
         del self._running[number]
         ended = self._outcomes.pop(number, FetchEnded(number, reason="cancelled"))
@@ -97,7 +101,7 @@ class Fetches:
             self._tasks.spawn("fetch ended", self._inbox.put(ended))
 
     def _failed(self, number: int, error: Exception) -> FetchEnded:
-        """A store that went read-only takes no more than a full one does."""
+        """Describe a failure for the engine. A store that has become read-only counts as full."""
         full = isinstance(error, StorageFullError) or bool(self._storage.usage().read_only_reason)
         reason = str(error) or type(error).__name__
         return FetchEnded(number, reason, peer_fault=isinstance(error, BadBlockError), full=full)
@@ -115,7 +119,9 @@ class Fetches:
             await asyncio.shield(reservation.release())
 
     async def _copy(self, effect: CopyLinked) -> None:
-        """From a file of the user's, which may have changed."""
+        """Copy linked blocks from a user's file, which may have changed. Pause before reporting a local failure, so
+        that the engine does not retry at once.
+        """
         try:
             await self._copy_blocks(effect)
         except (LocalError, OSError) as error:
@@ -149,6 +155,6 @@ class Fetches:
 
 
 def _portions(keys: Sequence[BlockKey], block_bytes: int) -> list[Sequence[BlockKey]]:
-    """As many keys at a time as make up about one group."""
+    """Split keys into portions of about one write group each."""
     count = max(1, min(PUT_BATCH_BLOCKS, GROUP_BYTES // max(1, block_bytes)))
     return [keys[at : at + count] for at in range(0, len(keys), count)]

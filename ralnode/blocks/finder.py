@@ -1,9 +1,13 @@
-"""`BlockFinder`: verified blocks of the cluster by key, from the own store or from live nodes, several at once.
+"""Gets verified blocks by their keys, from the local store or from several live peers at once.
 
-A read asks nobody first: the request itself goes to the node that the plan names for a block. What is not there is asked of the
-next one, then of whoever added the file; only what is lacking then is looked for everywhere. What is read from others is not
-kept. Beside a node that is silent another is asked, since its machine may have been suspended. The same goes for a disk here
-that fails or is silent (hedged_read.py).
+`Reader` and the write path use `BlockFinder`. It also sends the have requests with which replicas are counted.
+
+A block that is not stored here is requested directly from a node that the plan assigns it to. If that node lacks it,
+the next one is tried, and then the node that added the file. Only then are peers asked which of them has the block.
+Fetched blocks are not stored.
+
+If a peer falls silent, another is asked in parallel, since the first may have been suspended. The same applies to a
+local disk that fails or hangs (hedged_read.py).
 """
 
 from __future__ import annotations
@@ -43,40 +47,46 @@ from ralnode.engine.replication.have import HaveRequest, HaveResponse, decode_re
 from ralnode.namespace.service.folder_dags import FolderDags
 
 _ASKED_AT_ONCE_MAX: Final = 16
-"""Of the live peers, when the plan does not say who has a block. In a larger cluster the others follow if these do not."""
+"""The most live peers that get a have request in a search for blocks. In a larger cluster, successive searches rotate
+through the peers.
+"""
 _ASKED_SECONDS_MAX: Final = 3.0
 
 
 @dataclass(frozen=True, slots=True)
 class WantedBlocks:
-    """Blocks of one file, or of none that is known (`source` None)."""
+    """A request for blocks. `source` is the content that they belong to, or None if that is unknown."""
 
     source: Source | None
     keys: Sequence[BlockKey]
     is_local_only: bool = False
-    """Nobody else is asked."""
+    """Whether to read only the local store, without asking peers."""
     path: str = ""
-    """Of the file that is read, for errors. The name of `source` may be that of another file with the same content."""
+    """The path of the file that is read, for error messages. The name in `source` may be that of another file with the
+    same content.
+    """
 
 
 @dataclass(slots=True, eq=False)
 class _Request:
-    """To one holder, under way."""
+    """A running request for blocks to one peer."""
 
     peer: Peer
     keys: dict[BlockKey, None]
     heard_at: float
-    """When it was asked, or blocks came last."""
+    """When the request was sent, or when blocks last arrived."""
     received_count: int = 0
 
     @property
     def has_all(self) -> bool:
-        """Whether nothing but the end of the answer is still to come."""
+        """Tell whether all blocks have arrived, so that only the end of the response is outstanding."""
         return self.received_count == len(self.keys)
 
 
 class _Search:
-    """For some blocks: what has come, and who is left to be asked for each."""
+    """The state of one search: the blocks that have arrived, the peers still to try for each block, and the running
+    requests.
+    """
 
     def __init__(self, holders: Mapping[BlockKey, Sequence[Peer]]) -> None:
         self.found: dict[BlockKey, bytes] = {}
@@ -89,7 +99,7 @@ class _Search:
 
 
 class BlockFinder:
-    """`get` returns all blocks asked for or raises. The caller bounds how much it asks for at once."""
+    """Reads blocks from anywhere in the pool. The caller limits how many blocks it requests at once."""
 
     def __init__(
         self,
@@ -107,12 +117,12 @@ class BlockFinder:
         self._hedge = HedgedRead(silence_seconds)
         self._turn = itertools.count()
         self._avoided: dict[NodeId | None, float] = {}
-        """Nodes that fell silent, and until when others are asked before them."""
+        """The peers that fell silent, each with the time until which other peers are preferred."""
         self._stored_together = Batcher(self._stored)
         self._fetched_together = Batcher(self._files_from_others)
 
     async def get(self, wanted: WantedBlocks) -> list[bytes]:
-        """In the order of the keys. Raises UnavailableError when no live node has one of them."""
+        """Return the blocks in the order of their keys. Raise UnavailableError if no live node has one of them."""
         author = self._author_of(wanted.source)
 
         async def from_others(keys: Sequence[BlockKey]) -> Blocks:
@@ -121,7 +131,9 @@ class BlockFinder:
         return await self._get(wanted, self._stored, from_others)
 
     async def get_file(self, key: BlockKey, path: str = "") -> bytes:
-        """As `get`, for a file of one raw block. Readers that come together share the look into the store, and requests to peers."""
+        """Return a file of one raw block, or raise as `get` does. Concurrent calls share their store lookups and their
+        requests to peers.
+        """
 
         async def from_store(_keys: Sequence[BlockKey]) -> Sequence[bytes | None]:
             try:
@@ -147,7 +159,9 @@ class BlockFinder:
         return [data for key in wanted.keys if (data := found[key]) is not None]
 
     async def stored(self, keys: Sequence[BlockKey]) -> list[bytes | None]:
-        """Return what this node has, or can make. While its disk fails, that is nothing."""
+        """Return the blocks that this node has or can rebuild, with None for the others. While its disk fails, all are
+        None.
+        """
         try:
             return await self._stored(keys)
         except StorageError:
@@ -160,7 +174,9 @@ class BlockFinder:
         return found
 
     async def are_here(self, keys: Sequence[BlockKey]) -> list[bool]:
-        """Tell for each block whether this node has it or can make it. While its disk fails, it has none."""
+        """Tell for each block whether this node has it or can rebuild it, as it can a folder's blocks. While its disk
+        fails, it has none.
+        """
         try:
             held = await self._storage.held(keys)
         except StorageError:
@@ -169,7 +185,9 @@ class BlockFinder:
         return [each is not Held.NO or bool(can) for each, can in zip(held, made, strict=True)]
 
     async def holders(self, key: BlockKey) -> list[NodeId]:
-        """Live nodes that can send a block: this one or not, then some of the peers, who are all asked at once."""
+        """Return live nodes that can send a block, beginning with this node if it can. In a large cluster, only some
+        peers are asked.
+        """
         short = cids.short_keys([key])
         (is_here,) = await self.are_here([key])
         there = await self.who_has(short)
@@ -193,16 +211,23 @@ class BlockFinder:
     async def who_has(
         self, keys: Keys, seen: Mapping[bytes, int] | None = None, *, is_urgent: bool = False
     ) -> Mapping[NodeId, HaveResponse]:
-        """What each peer that answers in time has of these blocks. `keys` ascending. `seen`: only who knows as much may speak of copies."""
+        """Send a have request to the live peers, and return the responses that arrive in time. `keys` must be
+        ascending.
+
+        With the version vector `seen`, every peer is asked, and only a peer that has merged those changes may report
+        replicas.
+        """
         peers = _rotated(self._live_peers(), next(self._turn))
-        peers = peers[:_ASKED_AT_ONCE_MAX] if seen is None else peers  # a count of copies needs every answer
+        peers = peers[:_ASKED_AT_ONCE_MAX] if seen is None else peers  # a count of replicas needs every answer
         answers = await asyncio.gather(*(self.ask_about(peer, keys, seen, is_urgent=is_urgent) for peer in peers))
         return {peer.id: found for peer, found in zip(peers, answers, strict=True) if peer.id and found is not None}
 
     async def ask_about(
         self, peer: Peer, keys: Keys, seen: Mapping[bytes, int] | None, *, is_urgent: bool = False
     ) -> HaveResponse | None:
-        """Ask one peer which of these blocks it has; None when it does not answer in time."""
+        """Ask one peer which of these blocks it has. Return None if it fails to answer in time, or the circuit breaker
+        skips it.
+        """
         breaker, asked_at = current_breaker(), _now()
         if peer.id in breaker.skipped(asked_at):
             return None
@@ -226,7 +251,9 @@ class BlockFinder:
         return [found[key] for key in keys]
 
     async def _from_others(self, lacking: Mapping[BlockKey, Peer | None]) -> Mapping[BlockKey, bytes | None]:
-        """`lacking`: each block with the node that added its file."""
+        """Fetch blocks from peers, with None for those not found. `lacking` maps each block to the node that added its
+        file.
+        """
         found: dict[BlockKey, bytes | None] = dict.fromkeys(lacking)
         named = self._engine.holders_of(cids.short_keys(lacking))
         start = next(self._turn)
@@ -241,7 +268,9 @@ class BlockFinder:
         return found
 
     async def _ask_all_peers(self, keys: Sequence[BlockKey]) -> Mapping[BlockKey, Sequence[Peer]]:
-        """Return who may have each block. `have` tells only of leaves, so all who answer are named for what may be an interior node."""
+        """Return the peers that may have each block. Have requests cover only leaves, so every responding peer is a
+        candidate for a possible interior node.
+        """
         short = np.unique(cids.short_keys(keys))
         there = await self.who_has(short)
         peers = {node: self._engine.peer(node) for node in there}
@@ -250,8 +279,11 @@ class BlockFinder:
         return {key: found[key] or ([] if cids.codec_of(key) == cids.RAW else list(peers.values())) for key in keys}
 
     async def _search(self, search: _Search) -> Mapping[BlockKey, bytes]:
-        """One request per holder for all that it is asked for; what it lacks, or has not sent when it falls silent, is asked of the
-        next holder. Who is silent may go on, it may be the only one; who is dead may not."""
+        """Request each block from its candidates in turn, with one request to each peer for all its blocks.
+
+        A block goes to the next candidate if a peer lacks it or falls silent. The request to a silent peer keeps
+        running, since that peer may be the only holder. It is cancelled once the peer is no longer alive.
+        """
         requests = search.requests
         try:
             while search.lacking:
@@ -278,7 +310,7 @@ class BlockFinder:
         return search.found
 
     def _assign(self, search: _Search) -> None:
-        """Each block that nobody is about to send, to the next of its holders."""
+        """Request each missing block that no responsive peer is sending from its next candidate."""
         awaited = {key for request in search.requests.values() if not self._is_silent(request) for key in request.keys}
         groups: dict[NodeId | None, tuple[Peer, dict[BlockKey, None]]] = {}
         for key in search.lacking:
@@ -292,7 +324,7 @@ class BlockFinder:
             search.requests[asyncio.create_task(self._receive(request, search.found))] = request
 
     async def _receive(self, request: _Request, found: dict[BlockKey, bytes]) -> None:
-        """Takes what comes; a failure leaves the rest to others."""
+        """Collect the blocks that one peer sends. After a failure, the search asks other peers for the rest."""
         breaker = current_breaker()
         if request.peer.id in breaker.skipped(_now()):
             return
@@ -309,7 +341,7 @@ class BlockFinder:
             breaker.answered(request.peer.id, "fetch")
 
     def _is_silent(self, request: _Request) -> bool:
-        """Whether nothing has come for so long that others should be asked, also by the reads that follow."""
+        """Tell whether a peer has sent nothing for too long. If so, also make later reads avoid it for a while."""
         if _now() - request.heard_at < self._silence_seconds:
             return False
         self._avoided[request.peer.id] = _now() + AVOIDED_SECONDS
@@ -321,6 +353,7 @@ class BlockFinder:
     # --- words ------------------------------------------------------------------------------------------------------
 
     def _unavailable_reason(self, wanted: WantedBlocks, missing: Sequence[BlockKey]) -> str:
+        """Return the error message for blocks that could not be found, with the likeliest cause."""
         source, block, what = wanted.source, f"block {cids.to_text(missing[0])}", _cannot_read(wanted, missing)
         if wanted.is_local_only:
             return f"{what}: {block} is not on this node, and no other was to be asked"
@@ -358,6 +391,6 @@ def _now() -> float:
 
 
 def _rotated(peers: Sequence[Peer], start: int) -> list[Peer]:
-    """So that equal holders share the work."""
+    """Rotate a list of peers, so that equally good holders share the load."""
     cut = start % len(peers) if peers else 0
     return [*peers[cut:], *peers[:cut]]

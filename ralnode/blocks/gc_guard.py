@@ -1,4 +1,9 @@
-"""`GcGuard`: keeps blocks that are being committed from being deleted or let go of, though no file has them yet."""
+"""Protects blocks that are being committed from garbage collection.
+
+Until a commit ends, the engine knows no file that needs these blocks, and may decide to delete or release them. The
+write path therefore protects them with `GcGuard`. The code that removes blocks (inventory.py, and the abort of a write)
+checks the guard right before each removal.
+"""
 
 from __future__ import annotations
 
@@ -13,14 +18,18 @@ from ralnode.engine.blockmap.key_sets import Flags, overlap, within
 
 
 class RemovalWatch:
-    """Remembers all that was relied on since it began, also what is over by now."""
+    """Records every block that has been protected since the watch began, even if its protection has ended. Call `end`
+    when the removal is over.
+    """
 
     def __init__(self, keys: list[Keys], watches: list[list[Keys]]) -> None:
         self._keys = keys
         self._watches = watches
 
     def free(self, keys: Keys) -> Flags:
-        """Tell which of these blocks nothing has relied on since the watch began. Ask right before they go."""
+        """Tell which of these blocks have not been protected since the watch began. Call this right before removing
+        them.
+        """
         return _not_in(keys, self._keys)
 
     def end(self) -> None:
@@ -28,7 +37,7 @@ class RemovalWatch:
 
 
 class GcGuard:
-    """One per node; only the event loop touches it."""
+    """Tracks the protected blocks and the running removals of one node. Only the event loop may use it."""
 
     def __init__(self) -> None:
         self._keys: list[Keys] = []
@@ -37,14 +46,18 @@ class GcGuard:
 
     @asynccontextmanager
     async def protecting(self, keys: Keys) -> AsyncIterator[None]:
-        """Bar new removals of these blocks, and enter once those under way have ended. `keys` ascending."""
+        """Protect blocks from new removals, and enter once their running removals have ended. `keys` must be
+        ascending.
+        """
         with self.relying_on(keys):
             await self.wait_for_removals(keys)
             yield
 
     @contextmanager
     def relying_on(self, keys: Keys) -> Iterator[None]:
-        """Bar new removals of blocks, from before they are made copies until the engine knows their file. `keys` ascending."""
+        """Protect blocks from new removals, from before they become replicas until the engine knows their file. `keys`
+        must be ascending.
+        """
         self._keys.append(keys)
         for watch in self._watches:
             watch.append(keys)
@@ -65,17 +78,19 @@ class GcGuard:
             ended.set()
 
     async def wait_for_removals(self, keys: Keys) -> None:
-        """Wait until none of these blocks is being removed: till then the store may still claim it. `keys` ascending."""
+        """Wait for the running removals of these blocks. Until those end, the store may report a block that is about to
+        go. `keys` must be ascending.
+        """
         for ended, removed in list(self._removals.items()):
             if overlap(keys, removed):
                 await ended.wait()
 
     def free(self, keys: Keys) -> Flags:
-        """Tell which of these blocks nothing relies on. Ask right before they are deleted."""
+        """Tell which of these blocks are not protected now. Call this right before removing them."""
         return _not_in(keys, self._keys)
 
     def watch(self) -> RemovalWatch:
-        """Begin recording which blocks are relied on, for a removal that is decided now and carried out later."""
+        """Begin recording protected blocks, for a removal that is decided now and carried out later."""
         watch = list(self._keys)
         self._watches.append(watch)
         return RemovalWatch(watch, self._watches)

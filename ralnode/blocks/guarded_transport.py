@@ -1,4 +1,9 @@
-"""A `Transport` whose every answer has passed the border: whatever a peer makes of it, callers see errors that they know."""
+"""Wraps the transport plugin, so that every request to a peer runs inside the fault boundary.
+
+A malformed response could make a transport raise any exception. The boundary turns it into an error that callers
+expect, so that a peer cannot end this node. The node hands the wrapped transport to the code that fetches blocks and
+exchanges state.
+"""
 
 from __future__ import annotations
 
@@ -11,12 +16,16 @@ from ralnode.engine.cluster.fault_boundary import PeerFaultBoundary
 
 
 def copy_fetcher(transport: Transport) -> Callable[[Peer, Keys], AsyncIterator[Sequence[Block]]]:
-    """Return the method by which a transport fetches copies."""
+    """Return the transport's method for fetching replicas. A transport without a special method for that uses
+    `fetch_blocks`.
+    """
     return transport.fetch_copies if isinstance(transport, CopyingTransport) else transport.fetch_blocks
 
 
 class GuardedTransport:
-    """A `Transport` around another one. What asks no peer is that one's own."""
+    """A `Transport` that guards the requests of another transport. All other attributes are passed through
+    unchanged.
+    """
 
     def __init__(self, transport: Transport, border: PeerFaultBoundary) -> None:
         self._transport = transport
@@ -51,7 +60,7 @@ class GuardedTransport:
         return self._guarded(self._transport.fetch_interior(peer, root))
 
     async def _guarded(self, stream: AsyncIterator[Sequence[Block]]) -> AsyncGenerator[Sequence[Block], None]:
-        """Closes `stream` when it is left early."""
+        """Yield the batches of a stream inside the fault boundary. Close the stream also if the caller stops early."""
         try:
             with self._boundary.around():
                 async for batch in stream:

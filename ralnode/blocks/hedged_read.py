@@ -1,4 +1,8 @@
-"""`HedgedRead` reads blocks from this node's store, and turns to the peers when the store fails or is slow to answer."""
+"""Reads blocks from the local store, and also asks peers if the store fails or is slow.
+
+This hedging keeps a hanging disk from stalling reads that other machines can serve. `BlockFinder` calls `HedgedRead`,
+and supplies the functions that read from the store and from peers.
+"""
 
 from __future__ import annotations
 
@@ -18,9 +22,11 @@ _SLOW_STORE_SECONDS: Final = 0.05
 
 
 class ReadResult(NamedTuple):
+    """The blocks that a read has found, and the store's error if it had one."""
+
     blocks: Blocks
     failure: StorageError | None = None
-    """Why the store could not supply what is missing."""
+    """The error that kept the store from supplying the missing blocks."""
 
 
 class HedgedRead:

@@ -1,4 +1,9 @@
-"""What the store has: interior nodes of files, which blocks are here and as what, blocks of no file, blocks that are lost."""
+"""Carries out the engine's effects on the store's contents, and reports the results as events.
+
+`Inventory` fetches interior nodes, lists the blocks of files, turns cached blocks into replicas, releases replicas and
+deletes unreferenced blocks. Each `begin_` method starts a task for one effect, and the task answers through the
+engine's inbox. Leaves are fetched by fetch.py.
+"""
 
 from __future__ import annotations
 
@@ -63,11 +68,13 @@ from ralnode.engine.events import (
 
 _NONE = np.empty(0, np.uint64)
 _FOUND_AT_ONCE = 4096
-"""Keys in one question to the store, so that others come in between."""
+"""The most keys in one request to the store, so that other requests are served in between."""
 
 
 class LostBlocks:
-    """`Storage.open`'s on_lost, which may come before there is anybody to tell."""
+    """Collects the blocks that the store reports as lost, until `Inventory.watch` passes them on. The store may report
+    losses while it opens, before the engine exists.
+    """
 
     def __init__(self) -> None:
         self.has_changes = asyncio.Event()
@@ -79,7 +86,9 @@ class LostBlocks:
         self.add_unlinked(keys)
 
     def add_unlinked(self, keys: Sequence[BlockKey]) -> None:
-        """Add blocks whose links were dropped on purpose. The engine must hear of them, but they are no loss."""
+        """Add blocks whose links were dropped on purpose. The engine must learn of them, but they do not count
+        as lost.
+        """
         self._keys += keys
         self.has_changes.set()
 
@@ -92,6 +101,8 @@ class LostBlocks:
 
 
 class Inventory:
+    """Runs the store effects of one node. Releases and deletions skip the blocks that `GcGuard` protects."""
+
     def __init__(
         self,
         storage: Storage,
@@ -104,7 +115,9 @@ class Inventory:
         stored: Callable[[], None],
         held: ListsHeld | None = None,
     ) -> None:
-        """`say(level, text)` writes into the event log; `stored` is called whenever the use of the disk has changed."""
+        """Create the inventory. `say(level, text)` writes to the event log, and `stored` is called whenever the disk
+        usage has changed. `held` is the store, if it can list its blocks by key range.
+        """
         self._storage = storage
         self._transport = transport
         self._dag = dag
@@ -159,7 +172,7 @@ class Inventory:
             await self._inbox.put(InteriorFailed(_roots(lacking), peer, reason, fault))
 
     async def _fetch_interior(self, effect: FetchInterior) -> None:
-        """What came before a failure stays."""
+        """Fetch and store the interior nodes of some contents. Blocks that arrived before a failure are kept."""
         sources, peer = effect.sources, effect.peer
         size_bytes = sum(source.interior_bytes for source in sources)
         reservation = await self._storage.reserve(size_bytes)
@@ -182,7 +195,7 @@ class Inventory:
             task.add_done_callback(self._listings.discard)
 
     async def finish_listings(self) -> None:
-        """Wait until the listings that are under way now have been told to the engine."""
+        """Wait until the listings that are running now have been sent to the engine."""
         if self._listings:
             await asyncio.wait(list(self._listings))
 
@@ -193,7 +206,9 @@ class Inventory:
             await self._inbox.put(BlocksListed(tuple(found)))
 
     async def watch(self, lost: LostBlocks) -> None:
-        """Never returns. Tells the engine which blocks turned out to be damaged, or whose file has changed."""
+        """Report to the engine the blocks that turn out to be damaged, or whose linked file has changed. Run until
+        cancelled.
+        """
         while True:
             await lost.has_changes.wait()
             await asyncio.sleep(LOST_SECONDS)
@@ -210,7 +225,9 @@ class Inventory:
         self._tasks.spawn("keep blocks", self._keep(effect))
 
     async def _keep(self, effect: KeepBlocks) -> None:
-        """What cannot be kept counts as gone: it is fetched then, and the store says what is wrong with it."""
+        """Turn cached blocks into replicas. A block that cannot be kept is reported as gone, so that the engine fetches
+        it; the store reports its own fault.
+        """
         kept = _NONE
         try:
             keys = await retry_while_disk_fails(self._storage, partial(self._storage.find, effect.keys))
@@ -253,7 +270,9 @@ class Inventory:
         await self._inbox.put(BlocksReleased(effect.number, keys))
 
     async def _no_longer_replicas(self, keys: Sequence[BlockKey]) -> Keys:
-        """Of a release that broke off: others must not be told that this is a copy when it is none any more."""
+        """Return the blocks that a failed release has already turned into cache. Peers must not be told that these are
+        replicas.
+        """
         try:
             held = await self._storage.held(keys)
         except StorageError:
@@ -266,7 +285,7 @@ class Inventory:
         self._tasks.spawn("delete blocks", self._delete(effect, self._guard.watch()))
 
     async def _delete(self, effect: DeleteBlocks, watch: RemovalWatch) -> None:
-        """In portions: what has been added meanwhile stays."""
+        """Delete blocks in portions. Before each portion, skip the blocks that a write has protected meanwhile."""
         count, keys = 0, _NONE
         try:
             for start in range(0, len(effect.keys), DELETE_BLOCKS_MAX):

@@ -1,4 +1,8 @@
-"""`ListCache`: saves the block lists that the engine is told, and tells them again after a start."""
+"""Saves the block lists of contents on disk, and replays them to the engine after a restart.
+
+Without this cache, a start would have to read the interior nodes of every file. `ListCache` picks the lists out of the
+events that the engine handles, and appends them to a file in the format of list_file.py.
+"""
 
 from __future__ import annotations
 
@@ -22,16 +26,19 @@ from ralnode.engine.pool_view import PoolView
 
 FRAME_FILES: Final = 1000
 FRAME_LEAVES: Final = 50_000
-"""A frame is written when it has so many files or leaves. Fewer are walked again at a start, and small pools have no file."""
+"""A frame is written once it has FRAME_FILES files or this many leaves. The rest is walked again after a restart, so a
+small pool has no cache file.
+"""
 RANGE_BLOCKS: Final = 32_768
-"""About so many blocks in one question to the store."""
+"""The approximate number of blocks in one range request to the store."""
 _WAITING_FRAMES_MAX: Final = 64
 
 
 class ListCache:
-    """Does nothing with a store that cannot list its blocks by range: saved lists have only short keys.
+    """The block list cache of one node. A failure to save is ignored, because unsaved lists are simply walked again.
 
-    Nothing here fails: what is not saved is walked.
+    The cache is inactive if the store cannot list its blocks by key range (`held` is None), since saved lists have only
+    short keys.
     """
 
     def __init__(self, folder: Path, storage: Storage, held: ListsHeld | None, engine: PoolView) -> None:
@@ -40,18 +47,20 @@ class ListCache:
         self._held = held
         self._engine = engine
         self._end = self._saved_count = 0
-        """Of the good frames in the file: where they end, and how many files they have."""
+        """The offset at which the valid frames of the file end, and the number of contents in them."""
         self._files: list[tuple[Root, Leaves, Keys]] = []
         self._leaf_count = 0
         self._frames: deque[BlockLists] = deque(maxlen=_WAITING_FRAMES_MAX)
         self._has_work = asyncio.Event()
 
     def exists(self) -> bool:
-        """Tell whether there is something to recall. Blocking."""
+        """Tell whether there are saved lists to replay. This reads the disk and blocks."""
         return self._held is not None and self._path.is_file()
 
     async def recall(self, emit: Callable[[Event], None]) -> None:
-        """Tell the saved lists, and then which blocks the store has. Raises StorageError."""
+        """Emit the saved lists as events, followed by the blocks that the store holds. Raise StorageError if the store
+        fails without reporting a disk fault.
+        """
         if self._held is None:
             return
         async for lists, end in self._read():
@@ -62,7 +71,7 @@ class ListCache:
             emit(HeldListed(first, last, *held))
 
     def watch(self, events: Sequence[Event]) -> None:
-        """Take note of the lists in events that the engine has handled."""
+        """Queue for saving the block lists in events that the engine has handled."""
         for event in events if self._held is not None else ():
             is_change = isinstance(event, NamesChanged | ContentsChanged)
             for each in event.blocks if is_change else event.files if isinstance(event, BlocksListed) else ():  # type: ignore[union-attr]
@@ -70,7 +79,9 @@ class ListCache:
                     self._add(each.root, each.leaves, each.interior)
 
     async def run(self) -> None:
-        """Never returns. Call it after `recall`."""
+        """Write the queued frames, and compact the file when it is mostly obsolete. Start this after `recall`; it runs
+        until cancelled.
+        """
         while True:
             await self._has_work.wait()
             self._has_work.clear()
@@ -106,7 +117,7 @@ class ListCache:
             await asyncio.shield(reservation.release())
 
     async def _compact(self) -> None:
-        """Write the file again without repeats and without contents that have gone."""
+        """Rewrite the file without duplicates and without contents that no longer exist."""
         new, end, count, files = self._path.with_suffix(".new"), 0, 0, self._engine.files
         are_due = files.known.flags.copy()
         try:

@@ -1,7 +1,8 @@
-"""The file `block-lists.cache`: of which blocks contents are made, so that a start need not read every interior node.
+"""Reads and writes `block-lists.cache`, the file in which list_cache.py saves the blocks of each content.
 
-A content's list follows from its root, so it never gets stale. The file is a series of frames, each with a checksum; what
-follows a bad one is not used. It is never synced, and may be deleted at any time. Blocking.
+The file spares a starting node from reading every interior node. A content's list follows from its root, so it never
+becomes stale. The file is a series of frames, each with a checksum, and everything after a bad frame is ignored. It is
+never synced, and may be deleted at any time. The functions block.
 """
 
 from __future__ import annotations
@@ -19,16 +20,19 @@ from ralnode.engine.blockmap.block_lists import BlockLists
 
 FILE: Final = "block-lists.cache"
 _FORMAT: Final = b"ralnode lists 1"
-"""Goes into each checksum, so that frames of another format count as damaged."""
+"""The format's name. It goes into each checksum, so that frames of another format count as damaged."""
 _HEAD: Final = struct.Struct("<Q16s")
-"""Bytes of the body, and their BLAKE2b."""
+"""A frame's header: the length of its body, and the body's BLAKE2b checksum."""
 _COUNTS: Final = struct.Struct("<III")
-"""Begin the body: files, leaves, interior nodes. Then come the arrays of `_KINDS`, and the roots."""
+"""The start of the body: the numbers of files, leaves and interior nodes. The arrays of `_KINDS` follow, and then the
+roots.
+"""
 _KINDS: Final = ("<u4", "<u4", "<u4", "<u4", "<u8", "<u8")
-"""Bytes of each root, then the arrays of `BlockLists` in their order."""
+"""The element types of the arrays: first the length of each root, then the arrays of `BlockLists` in their order."""
 
 
 def encode(lists: BlockLists) -> bytes:
+    """Return the lists as one frame."""
     columns = zip((list(map(len, lists.roots)), *lists[1:]), _KINDS, strict=True)
     counts = _COUNTS.pack(len(lists.roots), len(lists.keys), len(lists.interior))
     body = b"".join([counts, *(np.asarray(column, kind).tobytes() for column, kind in columns), *lists.roots])
@@ -36,7 +40,9 @@ def encode(lists: BlockLists) -> bytes:
 
 
 def read_frame(path: Path, start: int) -> tuple[BlockLists, int] | None:
-    """Return the frame at this offset and where it ends; None if there is no good one. Raises OSError."""
+    """Return the lists in the frame at this offset and the offset of its end, or None if there is no valid frame. Raise
+    OSError if the file cannot be read.
+    """
     with path.open("rb") as file:
         file.seek(start)
         if len(head := file.read(_HEAD.size)) < _HEAD.size:
@@ -55,10 +61,12 @@ def read_frame(path: Path, start: int) -> tuple[BlockLists, int] | None:
 
 
 def write_frame(path: Path, start: int, frame: bytes) -> int:
-    """Make this frame the last one, at this offset. Return where it ends. Raises OSError."""
+    """Truncate the file at this offset and append the frame. Return the offset of its end. Raise OSError if the file
+    cannot be written.
+    """
     path.touch(0o600)
     with path.open("r+b") as file:
-        start = min(start, os.fstat(file.fileno()).st_size)  # it may have been deleted
+        start = min(start, os.fstat(file.fileno()).st_size)  # the file may have been deleted
         file.truncate(start)
         file.seek(start)
         file.write(frame)

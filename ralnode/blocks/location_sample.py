@@ -1,4 +1,8 @@
-"""Who has which parts of a file, for people who look: the machines are asked about some blocks of each stretch of it."""
+"""Estimates which machines hold which parts of a file, for the block map in a file's description.
+
+The file's leaves are divided into cells, and the peers get a have request for a sample of each cell. The result is only
+for display. files/tree/browser.py calls `sample_map`.
+"""
 
 from __future__ import annotations
 
@@ -14,13 +18,17 @@ from ralnode.engine.pool_view import PoolView
 from ralnode.engine.replication.have import Flags, HaveResponse
 
 CELLS: Final = 32
-"""Stretches of a file: what fits a phone's width."""
+"""The most cells into which a file is divided. This many fit the width of a phone."""
 _EACH: Final = 256
-"""Blocks asked about in each: it tells tenths."""
+"""The leaves that are sampled in each cell, enough to estimate its share to a tenth."""
 
 
 async def sample_map(finder: BlockFinder, engine: PoolView, leaves: Keys) -> Mapping[NodeId, tuple[str, str]]:
-    """(copies, all that it can send) of each node that answers, this one too; a digit for each stretch, 0 none of it, 9 all."""
+    """Return two strings for this node and for each peer that answers: one for its replicas, and one for all blocks
+    that it can send.
+
+    Each string has a digit for each cell, from 0 (none of the cell) to 9 (all of it).
+    """
     places = np.unique(np.linspace(0, len(leaves) - 1, min(len(leaves), CELLS * _EACH)).astype(np.int64))
     if not len(leaves):
         return {}

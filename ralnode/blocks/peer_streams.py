@@ -1,5 +1,8 @@
-"""Streams of blocks from a peer, guarded: no batch may keep us waiting for ever, no stream is endless, one left early
-is closed."""
+"""Consumes streams of blocks from a peer safely.
+
+`with_limits` keeps a peer from stalling a stream or sending without end, and `store_stream` writes a stream to the
+store. Replication (fetch.py, inventory.py) uses both, and reads (finder.py) use the first.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +17,11 @@ from ralnode.core.limits import STALL_SECONDS_MAX
 async def with_limits(
     stream: AsyncIterator[Sequence[Block]], size_max: int | None = None, stall_seconds: float = STALL_SECONDS_MAX
 ) -> AsyncGenerator[Sequence[Block], None]:
-    """As `stream`, to be closed (`aclosing`). Raises UnavailableError when a batch takes longer than `stall_seconds`,
-    BadBlockError when more than `size_max` bytes come."""
+    """Yield the batches of a stream, and close the stream at the end. Use the result with `aclosing`.
+
+    Raise UnavailableError if a batch takes longer than `stall_seconds`, and BadBlockError if more than `size_max` bytes
+    arrive.
+    """
     size_bytes = 0
     try:
         while True:
@@ -38,7 +44,9 @@ async def with_limits(
 
 
 async def store_stream(batches: AsyncIterator[Sequence[Block]], writer: GroupWriter) -> None:
-    """Stores a stream to its end. What came before the peer failed is verified, so it is kept."""
+    """Store all blocks of a stream durably. If the peer fails, keep the blocks that have arrived, since they are
+    verified, and raise its error.
+    """
     try:
         async for batch in batches:
             await writer.add(batch)

@@ -1,4 +1,7 @@
-"""Reads blocks from the store in groups of bounded size; while one is being used the next is read."""
+"""Reads many blocks from the store in groups of limited size, with one group of read-ahead.
+
+The node uses this to stream leaves and interior nodes to peers with bounded memory.
+"""
 
 from __future__ import annotations
 
@@ -12,17 +15,17 @@ from ralnode.api import Block, BlockKey, Keys, Storage
 from ralnode.api.limits import BLOCK_BYTES_MAX, PUT_BATCH_BYTES
 
 GROUP_BYTES: Final = PUT_BATCH_BYTES // 2
-"""One being used and one read ahead are PUT_BATCH_BYTES."""
+"""The size of a group. The group in use and the group that is read ahead add up to PUT_BATCH_BYTES."""
 _GROUP_COUNT: Final = 64
-"""So that sizes that are lies (a block may have 2 MiB, whatever its parent says) stay bearable: 128 MiB at the worst."""
+"""The most blocks in a group. A block may have 2 MiB whatever its parent claims, so this limits a group to 128 MiB."""
 _UNKNOWN_BYTES: Final = 128 * 1024
-"""Reckoned for a block whose size is not on record: an interior node of 1,024 links has 50 KiB."""
+"""The size that is assumed for a block of unknown size. An interior node of 1,024 links has 50 KiB."""
 
 Group: TypeAlias = list[tuple[BlockKey, bytes | None]]
 
 
 async def find_blocks(storage: Storage, keys: Keys) -> AsyncGenerator[Sequence[Block], None]:
-    """The blocks that are here with these short keys, in the order in which they were found."""
+    """Yield in batches the stored blocks that have these short keys, in the order in which the store finds them."""
     found, mean_bytes = await storage.find(keys), BLOCK_BYTES_MAX
     async with aclosing(read_in_groups(storage, found, range(len(found)), lambda _index: mean_bytes)) as read:
         async for group in read:
@@ -37,8 +40,11 @@ async def read_in_groups(
     indexes: Iterable[SupportsIndex],
     size_of: Callable[[int], int | None],
 ) -> AsyncGenerator[Group, None]:
-    """The blocks at these positions of `keys`, in order; None for one that is not held. Close it (`aclosing`): what is
-    being read ahead is given up then."""
+    """Yield the blocks at these positions of `keys`, in order, with None for a block that is not stored. `size_of`
+    returns the expected size at a position, or None.
+
+    Use the result with `aclosing`, which cancels the read-ahead.
+    """
     positions = iter(indexes)
     ahead: asyncio.Task[Group] | None = _begin(storage, keys, positions, size_of)
     try:
@@ -55,7 +61,7 @@ async def read_in_groups(
 def _begin(
     storage: Storage, keys: Sequence[BlockKey], positions: Iterator[SupportsIndex], size_of: Callable[[int], int | None]
 ) -> asyncio.Task[Group] | None:
-    """Begins to read the next group; None when there is none left."""
+    """Start reading the next group, or return None if no positions are left."""
     wanted: list[BlockKey] = []
     size_bytes = 0
     for position in islice(positions, _GROUP_COUNT):

@@ -1,4 +1,9 @@
-"""Reading files and folders of the cluster: by name, by CID, by a path below either; whole or a range, verified, in order."""
+"""Opens and reads the files and folders of the pool, by path, by path and time, or by CID.
+
+`Reader` resolves a reference in the namespace or in a DAG, and returns a `ralnode.api.Reading` of a folder, a symbolic
+link or a DAG node. Content comes from `BlockFinder`, verified and in order. Downloads, gateways and shared links all
+read through this module.
+"""
 
 from __future__ import annotations
 
@@ -40,6 +45,11 @@ _RECENT_OVERHEAD_BYTES: Final = 256
 
 
 class RecentFiles:
+    """An LRU cache of small files, because asking the store or a peer costs more than sending such a file.
+
+    A CID always means the same bytes, so no entry can become stale.
+    """
+
     def __init__(self) -> None:
         self._contents: OrderedDict[Root, bytes] = OrderedDict()
         self._held_bytes = 0
@@ -58,14 +68,17 @@ class RecentFiles:
 
 
 class ReadAhead:
-    """How far reads fetch ahead: a few of them far, all others one block. Each holds two windows, also while its client takes nothing."""
+    """Decides how far each read fetches ahead: a few reads get a large window, and all others get one block.
+
+    This limits memory, since each read holds two windows even while its client takes nothing.
+    """
 
     def __init__(self) -> None:
         self._far_count = 0
 
     @contextmanager
     def window_bytes(self) -> Iterator[int]:
-        """For as long as one read lasts."""
+        """Yield the window size for one read, and keep its slot until the read ends."""
         is_far = self._far_count < _FAR_READS_MAX
         self._far_count += is_far
         try:
@@ -75,7 +88,7 @@ class ReadAhead:
 
 
 class Reader:
-    """Opens what a reference names."""
+    """Opens the file or folder that a reference names."""
 
     def __init__(
         self, finder: BlockFinder, engine: PoolView, namespace_db: NamespaceDb, clock: Callable[[], Instant]
@@ -89,8 +102,12 @@ class Reader:
         self.fallbacks = FallbackVersions(namespace_db, ReplicaCounter(engine, finder))
 
     async def open(self, reference: str) -> Reading:
-        """`NAME`, `NAME/path`, `NAME@TIME`, `CID`, `CID/path`; what exists as it is written goes first. Raises NotFoundError, UsageError,
-        UnavailableError when a block on the way is out of reach."""
+        """Open `NAME`, `NAME/path`, `NAME@TIME`, `CID` or `CID/path`. An existing path of that exact spelling takes
+        precedence.
+
+        Raise NotFoundError if nothing matches, UsageError for a malformed time, and UnavailableError if a block on the
+        way cannot be fetched.
+        """
         path = reference.strip("/") if reference != "/" else ""
         found = await self._named(await self.resolve(path))
         if found is None and "@" in path:
@@ -98,18 +115,22 @@ class Reader:
         return found or await self._by_cid(reference)
 
     async def resolve(self, path: str, *, with_trash: bool = False) -> str:
-        """Return the stored spelling of a path that somebody typed."""
+        """Return the stored spelling of a path that a user has typed."""
         return await resolve_path(
             self._namespace_db, lambda keys: self._finder.get(WantedBlocks(None, keys)), path, with_trash=with_trash
         )
 
     async def resolve_new(self, path: str, *, replaces: bool) -> str:
-        """Resolve a path that is to be written. Its last name stays as it is, unless the user has asked to replace."""
+        """Resolve a path that is to be written. Its last name keeps the typed spelling, unless the user has asked to
+        replace a file.
+        """
         folder, slash, name = path.rpartition("/")
         return await self.resolve(path) if replaces else await self.resolve(folder) + slash + escape_typed(name)
 
     async def _named(self, path: str) -> Reading | None:
-        """What the table has under this name, or what is in a folder that came by its CID."""
+        """Open a path in the namespace, or inside a folder that was added by its CID. Return None if neither
+        applies.
+        """
         seen = await self._namespace_db.read(lambda txn: txn.stat(path))
         if seen is not None:
             return await self.opened(CurrentTree(self._namespace_db), seen)
@@ -122,7 +143,7 @@ class Reader:
         return None
 
     async def _past(self, reference: str) -> Reading | None:
-        """`photos@yesterday`, `photos/a.jpg@2026-12-01`."""
+        """Open a reference with a time, such as `photos@yesterday` or `photos/a.jpg@2026-12-01`."""
         path, _, when = reference.rpartition("@")
         path = await self.resolve(path, with_trash=True)
         time_ms = parse_time(when, self._clock().unix_ms)
@@ -142,11 +163,13 @@ class Reader:
             raise await self.not_found_error(reference) from None
         try:
             return await self.dag(root, rest, reference)
-        except UnavailableError as error:  # with the CID as it was typed, not as blocks are known
+        except UnavailableError as error:  # show the CID as it was typed, not as a block key
             raise UnavailableError(str(error).replace(cids.to_text(cids.to_key(root)), text)) from error
 
     async def not_found_error(self, reference: str) -> NotFoundError:
-        """Says what there is instead, as near as possible."""
+        """Return the error for a path that does not exist. It suggests a similar name from the deepest folder that
+        does.
+        """
         path = await self.resolve(reference.strip("/"))
         for missing in (*folders_above(path), path):
             if await self._namespace_db.read(partial(ReadTransaction.stat, path=missing)) is None:
@@ -157,6 +180,7 @@ class Reader:
         return NotFoundError(f"no file or folder is called {reference[:200]!r}{near} (`ralnode ls` shows all)")
 
     async def opened(self, tree: CurrentTree | PastTree, seen: DirEntry) -> Reading:
+        """Open an entry that was found in `tree`."""
         row = seen.row
         if row is None or row.content.kind is Kind.FOLDER:
             return FolderReading(self, tree, seen)
@@ -165,7 +189,7 @@ class Reader:
             return LinkReading(seen, facts)
         found = await self.dag(row.content.root, "", seen.path, file=seen.path)
         found.name, found.mode = seen.name, facts.mode
-        if row.facts:  # else what the file says itself
+        if row.facts:  # otherwise the DAG's own metadata applies
             found.mtime_ms, found.is_executable = facts.mtime_ms, facts.is_executable
         return found
 
@@ -205,13 +229,13 @@ class Reader:
         )
 
     def _source_of(self, root: Root) -> Source | None:
-        """Whichever version of its CID it was added or asked for with."""
+        """Return the pool's content with this root, whichever CID version it was added or requested with."""
         forms = (root, cids.to_key(root), cids.to_v0(cids.to_key(root)))
         return next((found for form in forms if form and (found := self._engine.files.get(form)) is not None), None)
 
 
 class CurrentTree:
-    """The tree as it is now."""
+    """Lists folders as they are now, a page at a time."""
 
     def __init__(self, namespace_db: NamespaceDb) -> None:
         self._namespace_db = namespace_db
@@ -228,7 +252,7 @@ class CurrentTree:
 
 
 class PastTree:
-    """The tree as it was."""
+    """Lists folders as they were at some time, from the rows that were live then."""
 
     def __init__(self, rows: Sequence[Row]) -> None:
         self._rows = {row.path: row for row in rows}
@@ -247,7 +271,7 @@ class PastTree:
 
 
 class FolderReading:
-    """`Reading` of ralnode.api over the names in the table."""
+    """The `ralnode.api.Reading` of a folder in the namespace."""
 
     kind = "directory"
     cid = b""
@@ -278,7 +302,7 @@ class FolderReading:
 
 
 class LinkReading:
-    """`Reading` of a symbolic link."""
+    """The `ralnode.api.Reading` of a symbolic link in the namespace."""
 
     kind = "symlink"
     cid = b""
@@ -301,7 +325,7 @@ class LinkReading:
 
 
 class DagReading:
-    """`Reading` of ralnode.api over one opened node of a DAG."""
+    """The `ralnode.api.Reading` of a file, directory or link in a DAG."""
 
     def __init__(self, found: Resolved, name: str, get: Get, ahead: ReadAhead) -> None:
         node = found.node
@@ -318,7 +342,7 @@ class DagReading:
         self._ahead = ahead
 
     async def read(self, offset: int = 0, length: int | None = None) -> AsyncGenerator[bytes, None]:
-        """See `Reading`. Raises UsageError for what is no file, or a negative range."""
+        """Yield a range of the file in order. Raise UsageError if this is not a file, or if the range is negative."""
         if self.kind != "file":
             raise UsageError(f"{self.name!r} is a {self.kind}, it has no bytes to read")
         if offset < 0 or (length is not None and length < 0):
@@ -335,7 +359,9 @@ class DagReading:
             raise NotFoundError(f"{self.name!r} is malformed: {error}") from error
 
     async def entries(self) -> AsyncIterator[Listed]:
-        """See `Reading`. Names that are not UTF-8 come with surrogate escapes. Raises UsageError for what is no directory."""
+        """Yield the directory's entries. Names that are not UTF-8 come with surrogate escapes. Raise UsageError if this
+        is not a directory.
+        """
         if self.kind != "directory":
             raise UsageError(f"{self.name!r} is a {self.kind}, it has no entries")
         try:
@@ -348,7 +374,7 @@ class DagReading:
             raise NotFoundError(f"{self.name!r} is malformed: {error}") from error
 
     async def child(self, listed: Listed) -> DagReading:
-        """What `entries` has named, opened without walking the path again: for reading a whole tree."""
+        """Open an entry from `entries` without resolving its path again, which makes reading a whole tree cheaper."""
         name = listed.name
         try:
             found = await drive(resolve(listed.cid, []), self._get)

@@ -1,4 +1,8 @@
-"""`Recoveries` updates the engine's block table after the store has restored quarantined blocks or rebuilt its index."""
+"""Updates the engine's block table after the store has restored quarantined blocks or rebuilt its index.
+
+The store reports these recoveries through callbacks. `Recoveries` then asks the store how it holds the blocks, and
+sends the differences to the engine as events.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +28,9 @@ from ralnode.engine.pool_view import PoolView
 
 
 class Recoveries:
-    """Give `note_blocks` and `note_rebuild` to a `RecoveringStorage`. They may be called before `run` has begun."""
+    """Collects the store's recoveries. Give `note_blocks` and `note_rebuild` to a `RecoveringStorage`, which may call
+    them before `run` has begun.
+    """
 
     def __init__(self) -> None:
         self._keys: list[BlockKey] = []
@@ -42,7 +48,9 @@ class Recoveries:
     async def run(
         self, storage: Storage, table: BlockTable, inbox: Inbox, listed: Callable[[], Awaitable[None]]
     ) -> None:
-        """Never returns. `listed` waits for the listings under way, whose older answers must reach the engine first."""
+        """Report recoveries to the engine until cancelled. `listed` waits for the running listings, whose older results
+        must reach the engine first.
+        """
         while True:
             await self._has_work.wait()
             self._has_work.clear()
@@ -58,7 +66,9 @@ class Recoveries:
 
 
 def missed_blocks(engine: PoolView, keys: Sequence[BlockKey]) -> list[BlockKey]:
-    """Return those of these absent blocks that the plan gives to this node, or that an unreadable file may need."""
+    """Return the absent blocks among `keys` that the plan assigns to this node. While any file is unreadable, return
+    all of them, since it may need any.
+    """
     if len(engine.damage(clock())):
         return list(keys)
     short = cid.short_keys(keys)
@@ -72,7 +82,9 @@ async def _emit_held(storage: Storage, inbox: Inbox, keys: Sequence[BlockKey]) -
 
 
 async def _compare_all(storage: Storage, table: BlockTable, inbox: Inbox) -> None:
-    """Tell which blocks a new index lacks, and which it holds that were absent or cache."""
+    """Compare the block table with a rebuilt index. Report the blocks that the index lacks, and the blocks in it that
+    the table does not have as replicas.
+    """
     for keys, _ in table.keys_where(lambda rows: np.ones(len(rows), bool)):
         before = table.held_of(keys)
         found = await storage.find(keys)

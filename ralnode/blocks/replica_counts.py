@@ -1,4 +1,8 @@
-"""On how many machines files are: the others are asked, since nobody keeps lists of what they have."""
+"""Counts on how many machines a content has replicas.
+
+No node keeps a list of the blocks of other nodes, so each count sends have requests to the peers. The write path,
+restores and the search for readable versions rely on these counts.
+"""
 
 from __future__ import annotations
 
@@ -18,25 +22,32 @@ from ralnode.engine.placement.space_offer import has_failed
 from ralnode.engine.pool_view import PoolView
 
 _ATTEMPTS: Final = 20
-"""For blocks that no machine says it has: one of them may be busy, or copies on their way."""
+"""The number of times that peers are asked for blocks which none of them reports. A peer may be busy, or replicas may
+be on their way.
+"""
 
 
 class ReplicaCounter:
+    """Counts replicas by combining this node's block table with the answers of its peers."""
+
     def __init__(self, engine: PoolView, finder: BlockFinder) -> None:
         self._engine = engine
         self._finder = finder
 
     async def have_all_seen(self, seen: Mapping[bytes, int]) -> bool:
-        """Tell whether every peer that answers has merged these changes of names, and urge those that have not."""
+        """Tell whether every responding peer has merged the changes up to this version vector. The request urges the
+        others to catch up.
+        """
         answers = await self._finder.who_has(np.zeros(1, np.uint64), seen, is_urgent=True)
         return not any(answer.is_behind for answer in answers.values())
 
     async def of(
         self, roots: Iterable[Root], seen: Mapping[bytes, int] | None = None, *, is_urgent: bool = False
     ) -> Mapping[Root, int]:
-        """Count the machines with a copy of each content's rarest block. Contents that are not known here are left out.
+        """Return, for each content, how many machines have a replica of its rarest leaf. Leave out contents whose
+        leaves are not known here.
 
-        Only peers count that answer and have `seen` these changes of names: by default, all that this node has.
+        A peer counts only if it answers and has merged the version vector `seen`, which defaults to this node's.
         """
         seen = self._engine.seen() if seen is None else seen
         table = self._engine.table
@@ -56,12 +67,15 @@ class ReplicaCounter:
         return dict(zip(leaves, found.tolist(), strict=True))
 
     async def whole(self, roots: Iterable[Root]) -> set[Root]:
-        """Those of which every block is a copy on some machine."""
+        """Return the contents of which every leaf has a replica on some machine that answers."""
         return {root for root, count in (await self.of(roots)).items() if count}
 
     async def confirm(self, roots: Iterable[Root]) -> None:
-        """Of old versions that have got a name again: some machine that knows of it must have a copy of every block, since the old ones may
-        expire at any moment. Raises UnavailableError."""
+        """Wait until restored old versions are safe, or raise UnavailableError.
+
+        Their old rows may expire at any moment. So each leaf needs a replica on a machine that already knows the new
+        row.
+        """
         left = set(roots)
         for _ in range(_ATTEMPTS):
             left -= await self.whole(left)
@@ -74,7 +88,9 @@ class ReplicaCounter:
         )
 
     async def are_elsewhere(self, keys: Keys) -> bool:
-        """Whether parts that were published before have these blocks, and other machines that answer can send each of them."""
+        """Tell whether all these blocks belong to published content, such as spilled parts, and a responding peer can
+        send each of them.
+        """
         if not self._engine.table.has(keys).all():
             return False
         for start in range(0, len(keys), KEYS_MAX):

@@ -1,4 +1,9 @@
-"""The check of every block on disk against its hash, and of the names: one at a time, begun by a person, or by itself every month."""
+"""Runs the scrub: a check of the namespace, and then of every stored block against its hash.
+
+A scrub starts about once a month, or when a user runs `ralnode verify`. Only one runs at a time. The store does the
+reading (`Storage.verify`); this module schedules the scrub and saves its position, so that it continues after a
+restart.
+"""
 
 from __future__ import annotations
 
@@ -17,29 +22,33 @@ from ralnode.core.limits import CHECK_BYTES_PER_SECOND, CHECK_LOOK_SECONDS, CHEC
 
 BAD_SHOWN_MAX: Final = 100
 DOCUMENT: Final = b"verify"
-"""In the store: where a check stopped, and when the next one is due."""
+"""The key of the state document that holds the scrub's position and the time when the next scrub is due."""
 
 _DAY_MS: Final = 24 * 3600 * 1000
 _INTERVAL_MS: Final = 30 * _DAY_MS
 _SPREAD: Final = 0.2
-"""Nodes that were set up on one day should not all read their disks on one day."""
+"""The random variation of the interval, so that nodes that were set up on the same day do not all scrub on the same
+day.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class VerifyState:
+    """The progress and findings of the current or last scrub."""
+
     state: str = "idle"
-    """idle, running, paused, done, stopped or failed."""
+    """One of idle, running, paused, done, stopped and failed."""
     progress: VerifyProgress = field(default_factory=lambda: VerifyProgress(0, 0, 0))
     bad: tuple[BlockKey, ...] = ()
-    """The first BAD_SHOWN_MAX."""
+    """The first BAD_SHOWN_MAX bad blocks."""
     bad_count: int = 0
     reason: str = ""
     ended_unix_ms: int = 0
-    """When all blocks had been checked last; 0 is never. A check that found no blocks does not count."""
+    """When a scrub last finished, or 0 if none has. A scrub that found no blocks does not count."""
     due_unix_ms: int = 0
-    """When the next check begins by itself, or the one that was cut off goes on."""
+    """When the next scheduled scrub begins, or an interrupted scrub continues."""
     names: str = ""
-    """What the check of the names found: good, repaired or incomplete. Empty until it has ended."""
+    """The result of checking the namespace: good, repaired or incomplete. It is empty until that check has ended."""
 
     @property
     def status(self) -> CheckStatus:
@@ -50,7 +59,7 @@ class VerifyState:
 
 
 class VerifyJob:
-    """Belongs to one node. `storage` is asked for when it is needed, since the store is opened later than this is made."""
+    """The scrub of one node. `storage` is a function, because the store is opened after this object is created."""
 
     def __init__(
         self,
@@ -61,7 +70,9 @@ class VerifyJob:
         check_names: Callable[[], Awaitable[str]] | None = None,
         missed: Callable[[Sequence[BlockKey]], Sequence[BlockKey]] = list,
     ) -> None:
-        """`missed` picks the quarantined blocks that the pool still needs from this node. They count as bad."""
+        """Create an idle job. `missed` selects the quarantined blocks that the pool still needs from this node, which
+        count as bad.
+        """
         self._missed = missed
         self._check_names = check_names
         self._storage = storage
@@ -70,21 +81,25 @@ class VerifyJob:
         self._task: asyncio.Task[None] | None = None
         self._is_unpaused = asyncio.Event()
         self._changing = asyncio.Lock()
-        """Held from before a check is ended until the next one is under way: two would read the whole disk at once."""
+        """A lock that is held from before one scrub is ended until the next has started. Otherwise two could read the
+        whole disk at once.
+        """
         self._is_scheduled = False
         self.state = VerifyState()
 
     # --- by itself
 
     async def run(self) -> None:
-        """Never returns."""
+        """Load the saved state, and start each scrub when it is due. Run until cancelled."""
         await retry_while_disk_fails(self._storage(), self.load)
         while True:
             self.begin_if_due()
             await asyncio.sleep(CHECK_LOOK_SECONDS)
 
     async def load(self) -> None:
-        """What an earlier run of this node has left. Blocks of a new store are first checked after a month."""
+        """Load the state that an earlier run of this node has saved. Without one, schedule the first scrub in about a
+        month.
+        """
         document = (await self._storage().load_state(DOCUMENT)).get(DOCUMENT, b"")
         try:
             position, *numbers = json.loads(document)
@@ -99,7 +114,7 @@ class VerifyJob:
         )
 
     def begin_if_due(self) -> None:
-        """Goes on where the last check was cut off."""
+        """Start the scheduled scrub if it is due. It continues where the last one was interrupted."""
         now, due = self._unix_ms(), self.state.due_unix_ms
         is_far = due > now + (1 + _SPREAD) * _INTERVAL_MS  # the clock was wrong when it was set
         if not self._is_running and not self._changing.locked() and (due <= now or is_far):
@@ -113,8 +128,9 @@ class VerifyJob:
     # --- by a person
 
     async def start(self, bytes_per_second: int | None = None) -> None:
-        """All blocks from the first on, also when the check that runs by itself is under way. Raises RefusedError when one
-        that a person began is."""
+        """Start a scrub from the first block at a user's request, replacing a scheduled one. Raise RefusedError if a
+        user's scrub is already running.
+        """
         async with self._changing:
             if self._is_running and not self._is_scheduled:
                 raise RefusedError("a check is already running. To see its progress: ralnode verify --progress")
@@ -123,7 +139,7 @@ class VerifyJob:
             self._begin(bytes_per_second, b"", 0)
 
     def pause(self) -> None:
-        """Reads no further until `resume`, or until the next start of the node. Raises RefusedError when none is running."""
+        """Pause the scrub until `resume` or the next start of the node. Raise RefusedError if none is running."""
         if self.state.state == "paused":
             raise RefusedError("the check is already paused. To continue: ralnode verify --resume")
         if self.state.state != "running":
@@ -132,21 +148,21 @@ class VerifyJob:
         self.state = replace(self.state, state="paused")
 
     def resume(self) -> None:
-        """Raises RefusedError when none was paused."""
+        """Continue a paused scrub. Raise RefusedError if none is paused."""
         if self.state.state != "paused":
             raise RefusedError("no check is paused. Nothing was changed")
         self.state = replace(self.state, state="running")
         self._is_unpaused.set()
 
     async def stop(self) -> None:
-        """Ends it if it runs; it goes on by itself a day later. What was found bad stays found."""
+        """Stop a running scrub, and schedule its continuation a day later. Its findings are kept."""
         async with self._changing:
             if self._is_running:
                 self.state = replace(self.state, due_unix_ms=self._unix_ms() + _DAY_MS)
                 await self._end()
 
     async def close(self) -> None:
-        """Ends it if it runs; it resumes at the next start of the node."""
+        """Stop a running scrub for shutdown. It continues at the next start of the node."""
         async with self._changing:
             await self._end()
 
@@ -200,7 +216,9 @@ class VerifyJob:
         self.state = replace(self.state, progress=progress, bad=bad, bad_count=count)
 
     async def _save(self) -> None:
-        """On a full or read-only disk not: then a part is read twice."""
+        """Save the position and the schedule. A failure, as on a full disk, only means that some blocks are read
+        again.
+        """
         state = self.state
         left = [state.progress.position.hex(), state.bad_count, state.ended_unix_ms, state.due_unix_ms]
         with suppress(RalnodeError):

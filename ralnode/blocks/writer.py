@@ -1,6 +1,9 @@
-"""Hands verified blocks to the store in groups, without waiting for the disk: while the store makes some durable, the next
-are written and further ones gathered. What is bounded is content in memory, by a budget that writers may share, and how
-much is not durable yet."""
+"""Writes verified blocks to the store in groups, without waiting for the disk after each group.
+
+While the store makes one group durable, the next groups are written and gathered. Two limits apply: a `MemoryBudget`
+for the content in memory, which writers may share, and the number of groups that are not durable yet. Replication
+(fetch.py) and write transactions both use `GroupWriter`.
+"""
 
 from __future__ import annotations
 
@@ -21,13 +24,13 @@ Stored: TypeAlias = Callable[[Sequence[BlockKey], int], Awaitable[None]]
 Notes: TypeAlias = Callable[[], Awaitable[Mapping[bytes, bytes | None]]]
 Put: TypeAlias = Callable[[Reservation], Awaitable[None]]
 _SCALE_MAX: Final = 16
-"""Larger groups would hold up the event loop."""
+"""The largest factor by which groups of tiny blocks grow. Larger groups would block the event loop."""
 _ROOM_BYTES_PER_SCALE: Final = 64 * MIB
-"""While it commits, a store may need two pages for each block."""
+"""The free space that each unit of that factor requires. During a commit, a store may need two pages for each block."""
 
 
 class MemoryBudget:
-    """Bytes that writers which share it hold in memory, gathered or not written yet."""
+    """Counts the bytes that the writers sharing it hold in memory, from when a block is added until it is written."""
 
     def __init__(self, limit_bytes: int = GROUPS_BYTES_MAX) -> None:
         self.limit_bytes = limit_bytes
@@ -47,14 +50,19 @@ class _Group:
 
 
 class GroupWriter:
-    """`stored` is awaited with the keys of each group, and the bytes of its content, once it is durable. `notes` gives
-    documents about what is durable already: they are saved together with the group that follows, so that they cost no
-    fsync of their own, and for the last time at the end. `beside` is other work that each group waits for. `staged`: for an add, see
-    `Storage.put`. `with_room` finds the room for each group and puts it, where there is not enough for all in the beginning.
-    `under_way_max`: groups that are not durable yet; others wait for the disk behind them.
+    """Gathers blocks into groups, and stores several groups concurrently. Its options are:
 
-    Use as an async context manager: leaving it waits for the writes under way, also when cancelled, so that no block is
-    stored after its source was dropped."""
+    - `stored` is awaited with the keys and the size of each group, once the group is durable.
+    - `notes` returns state documents about blocks that are durable already. They are saved with the next group, so that
+      they need no fsync of their own, and once more at the end.
+    - `beside` is other work that runs with each group, and that the group waits for.
+    - `staged` stores the blocks as staged blocks of an unfinished write; see `Storage.put`.
+    - `with_room` finds space for each group and then stores it. It is for writes without a reservation for all blocks.
+    - `under_way_max` limits the groups that are not durable yet, since other writers queue behind them for the disk.
+
+    Use it as an async context manager. The exit waits for the running writes, also after a cancellation, so that no
+    block is stored after its source was dropped.
+    """
 
     def __init__(
         self,
@@ -81,7 +89,7 @@ class GroupWriter:
         self._group_bytes = group_bytes
         self._budget = budget or MemoryBudget(2 * group_bytes)
         self._scale = 1
-        """By how much the limits of a group in blocks and in time are raised."""
+        """The factor by which a group's limits on blocks and time are currently raised."""
         self._group = _Group()
         self._running: deque[asyncio.Task[None]] = deque()
         self._unwritten_bytes = 0
@@ -100,8 +108,9 @@ class GroupWriter:
                 await self._storage.save_state(await self._notes())
 
     async def add(self, blocks: Sequence[Block], then: Callable[[], None] | None = None) -> None:
-        """Returns when there is room for more. `then` is called when this and all that was added before is durable. Raises
-        what storing an earlier group raised."""
+        """Add blocks, and return when there is room for more. `then` is called once they and all earlier blocks are
+        durable. Raise the error of an earlier group that has failed.
+        """
         for block in blocks:
             if self._is_group_full():
                 await self.begin()
@@ -113,7 +122,7 @@ class GroupWriter:
             await self.begin()
 
     async def finish(self) -> None:
-        """All that was added is durable. Raises what storing raised."""
+        """Wait until all added blocks are durable. Raise the error of the first group that has failed."""
         await self.begin()
         await self._settle(0)
 
@@ -133,8 +142,9 @@ class GroupWriter:
         self._scale = max(1, min(2 * self._scale, _SCALE_MAX, room_bytes // _ROOM_BYTES_PER_SCALE))
 
     async def begin(self) -> None:
-        """Hands over what has been gathered. While too much is in memory, waits for what came from here; others see to their
-        own."""
+        """Start storing the gathered group. While the budget is spent, wait until this writer's own blocks are written,
+        but not for those of other writers.
+        """
         await self._settle(max(1, self._under_way_max // self._scale) - (self._scale == 1))
         group, self._group = self._group, _Group()
         if group.blocks or group.then:
@@ -148,7 +158,7 @@ class GroupWriter:
             await self._written.wait()
 
     async def _settle(self, left_count: int) -> None:
-        """Waits for the oldest until so many are under way."""
+        """Wait for the oldest groups until at most `left_count` are running."""
         while self._running and (len(self._running) > left_count or self._running[0].done()):
             await asyncio.shield(self._running[0])
             self._running.popleft()
@@ -163,7 +173,7 @@ class GroupWriter:
         try:
             await await_all(*saving, *putting, *([self._beside()] if self._beside is not None else []))
         finally:
-            drop_content()  # if the store has not said that it has written it, it never will
+            drop_content()  # in case the store failed before it reported the write
         if self._stored is not None:
             await self._stored(keys, size_bytes)
         if before is not None:
@@ -178,7 +188,7 @@ class GroupWriter:
         await (put(self._reservation) if self._with_room is None else self._with_room(blocks, put))
 
     def _drop_content(self, group: _Group) -> None:
-        """Frees the memory of content that the store no longer needs. Again is harmless."""
+        """Free the memory of a group that the store no longer needs. Idempotent."""
         size_bytes, group.size_bytes = group.size_bytes, 0
         group.blocks.clear()
         self._budget.held_bytes -= size_bytes
@@ -187,7 +197,9 @@ class GroupWriter:
 
 
 async def await_all(*work: Awaitable[None]) -> None:
-    """Waits for all, whatever happens to one of them, then raises the first failure: nothing goes on behind our back."""
+    """Wait for all the work even if some of it fails, so that nothing keeps running unobserved. Then raise the first
+    failure.
+    """
     for outcome in await asyncio.gather(*work, return_exceptions=True):
         if isinstance(outcome, BaseException):
             raise outcome

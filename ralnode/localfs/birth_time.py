@@ -1,6 +1,8 @@
-"""When a file was created. File systems reuse an inode at once, so only both together tell one file from the next.
+"""Reads the creation (birth) time of a file, and whether a folder is a mount point.
 
-Python's `os.stat` has no birth time on Linux, so this calls statx(2).
+File systems reuse inode numbers at once, so only the inode and the birth time together identify a file. Python's
+`os.stat` has no birth time on Linux, so this module calls statx(2). file_identity.py and watched folders use it. The
+calls block.
 """
 
 from __future__ import annotations
@@ -15,22 +17,28 @@ _AT_EMPTY_PATH: Final = 0x1000
 _STATX_BTIME: Final = 0x800
 _STATX_ATTR_MOUNT_ROOT: Final = 0x2000
 _ANSWER: Final = struct.Struct("=I4xQ64xqI164x")
-"""`stx_mask`, `stx_attributes` and `stx_btime`. The layout is the same on every architecture."""
+"""The fields `stx_mask`, `stx_attributes` and `stx_btime` of `struct statx`. The layout is the same on every
+architecture.
+"""
 
 
 class ExtendedStatus(NamedTuple):
+    """The facts about a file that statx(2) reports and `os.stat` does not."""
+
     birth_ns: int = 0
     is_mount: bool = False
-    """Something is mounted here. Linux reports this since 5.8, also for a bind mount of the same disk."""
+    """Whether the path is a mount point. Linux reports this since 5.8, also for a bind mount of the same disk."""
 
 
 def birth_ns(path: bytes) -> int:
-    """Return the birth time of a file or folder, following links, or 0 if it cannot be had. Blocking."""
+    """Return the birth time of a file or folder, following links, or 0 if the system does not report it."""
     return extended_status(path).birth_ns
 
 
 def extended_status(file: bytes | int) -> ExtendedStatus:
-    """Ask about a descriptor, or a path whose links are followed. What cannot be had keeps its default. Blocking."""
+    """Call statx(2) on a descriptor, or on a path whose links are followed. A field that is not available keeps its
+    default.
+    """
     answer = ctypes.create_string_buffer(_ANSWER.size)
     where = (file, b"", _AT_EMPTY_PATH) if isinstance(file, int) else (_AT_FDCWD, file, 0)
     if _STATX is None or _STATX(*where, _STATX_BTIME, answer):

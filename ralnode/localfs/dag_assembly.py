@@ -1,7 +1,8 @@
-"""`DagAssembler`: takes hashed parts in their order and makes the DAG of each file: interior blocks, links into files, checkpoints.
+"""Builds the DAG of each file from the hashed parts that hashing.py produces.
 
-One call at a time, in a thread unless it `is_quick`. Knows no store: it says what has to be stored, and what may be noted
-once it is.
+`DagAssembler` does no IO. It returns the blocks to store, the leaves to link to a user's file, and the checkpoints to
+save once those are durable. The node's ingest stores this output; the command line uses the assembler to compute CIDs
+locally.
 """
 
 from __future__ import annotations
@@ -20,14 +21,16 @@ from ralnode.localfs.hashing import Part
 from ralnode.localfs.model import FILE, IngestedFile, Item
 
 CHECKPOINT_BYTES: Final = 64 * MIB
-"""Content between two checkpoints inside a file. An interruption costs this and what was being stored."""
+"""The amount of content between two checkpoints within a file. An interruption loses at most this much, plus the blocks
+that were being stored.
+"""
 _QUICK_LINKS: Final = 2048
 _QUICK_LEAVES: Final = 32
 
 
 @dataclass(slots=True)
 class LinkedRun:
-    """Leaves that lie behind each other in a file."""
+    """Consecutive leaves of one file, which the store is to reference in place instead of copying."""
 
     item: Item
     slices: list[FileSlice]
@@ -35,7 +38,9 @@ class LinkedRun:
 
 @dataclass(slots=True)
 class Checkpoint:
-    """Leaves `number * leaves_per_checkpoint(profile)` and following of a file that is not finished."""
+    """A stretch of leaves of an unfinished file. The first leaf has the index `number *
+    leaves_per_checkpoint(profile)`.
+    """
 
     item: Item
     number: int
@@ -44,7 +49,9 @@ class Checkpoint:
 
 @dataclass(slots=True)
 class AssemblerOutput:
-    """To be stored, and then noted."""
+    """The result of one call of the assembler. The caller first stores `blocks` and `runs`, and then saves checkpoints
+    for `checkpoints` and for the finished entries in `made`.
+    """
 
     blocks: list[Block] = field(default_factory=list)
     runs: list[LinkedRun] = field(default_factory=list)
@@ -56,7 +63,7 @@ class AssemblerOutput:
 
     @property
     def finished(self) -> list[tuple[Item, Built]]:
-        """Files that were read to their end."""
+        """Return the files that were read to their end, each with its root."""
         return [(made.item, made.built) for made in self.made if made.built is not None and made.dag is not None]
 
 
@@ -65,6 +72,8 @@ def leaves_per_checkpoint(profile: Profile) -> int:
 
 
 class _OpenFile:
+    """The state of the file whose DAG is being built."""
+
     __slots__ = ("builder", "dag", "interior", "item", "leaf_count", "slices", "waiting")
 
     def __init__(self, item: Item, profile: Profile) -> None:
@@ -74,12 +83,16 @@ class _OpenFile:
         self.interior: set[bytes] = set()
         self.leaf_count = 0
         self.waiting: list[Leaf] = []
-        """Since the last checkpoint."""
+        """The leaves since the last checkpoint."""
         self.slices: list[FileSlice] = []
-        """Not handed out yet."""
+        """The slices that have not been put into an output yet."""
 
 
 class DagAssembler:
+    """Turns hashed parts, which must arrive in order, into files. Make one call at a time, in a thread unless
+    `is_quick` is true.
+    """
+
     def __init__(self, profile: Profile) -> None:
         self._profile = profile
         self._per_checkpoint = leaves_per_checkpoint(profile)
@@ -87,14 +100,20 @@ class DagAssembler:
         self._failed: Item | None = None
 
     def take(self, parts: Sequence[Part]) -> AssemblerOutput:
+        """Consume the next parts, and return what must be stored for them. The parts of a file that has failed are
+        dropped.
+        """
         output = AssemblerOutput()
         for part in parts:
             self._take(part, output)
         return output
 
     def is_quick(self, parts: Sequence[Part]) -> bool:
-        """Whether `take` is done sooner than a thread could begin with it: the middle of a file. At most one node of
-        2,048 links is made then, in 2 ms."""
+        """Tell whether `take` would finish these parts sooner than a thread could start on them.
+
+        That holds for a few leaves in the middle of a file. They complete at most one interior node of 2,048 links,
+        which takes 2 ms.
+        """
         if self._profile.max_links > _QUICK_LINKS or len(parts) > 1:
             return False
         return all(part.item.kind == FILE and not part.is_last and len(part.leaves) <= _QUICK_LEAVES for part in parts)
@@ -148,7 +167,9 @@ class DagAssembler:
             self._end(file, output)
 
     def _emit_checkpoints(self, file: _OpenFile, leaves: Sequence[Leaf], output: AssemblerOutput) -> None:
-        """Slices are handed out with the checkpoint that they belong to, so that its blocks are durable before it is."""
+        """Count new leaves, and emit each checkpoint that they complete. The slices go out with their checkpoint, so
+        that they are durable before it is.
+        """
         file.waiting += leaves
         file.leaf_count += len(leaves)
         while len(file.waiting) >= self._per_checkpoint:
@@ -170,7 +191,7 @@ class DagAssembler:
     def _add_interior(file: _OpenFile, blocks: Sequence[Block], output: AssemblerOutput) -> None:
         output.blocks += blocks
         for block in blocks:
-            if block.key not in file.interior:  # zeros lead to the same node again and again
+            if block.key not in file.interior:  # a run of zeros repeats the same node
                 file.interior.add(block.key)
                 file.dag.interior.append(block.key)
                 file.dag.interior_bytes += len(block.data)

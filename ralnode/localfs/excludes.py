@@ -1,4 +1,8 @@
-"""Which entries of a local folder are not meant to be stored: `--exclude`, `.ralignore` files, and litter."""
+"""Decides which entries of a local folder are left out of an add or a watched folder.
+
+The rules come from `--exclude` and from `.ralignore` files, both in gitignore syntax (gitignore.py). The module also
+recognises litter, the files that operating systems create by themselves, and the data folder of a node.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +30,9 @@ class Excludes:
 
     given: tuple[Pattern, ...] = ()
     from_files: tuple[tuple[int, tuple[Pattern, ...]], ...] = ()
-    """Nearest first, each with the length of the path that leads to it."""
+    """The patterns of each `.ralignore`, nearest first. Each comes with the length of its folder's path, which is cut
+    off before matching.
+    """
     obeys_files: bool = True
 
     @classmethod
@@ -35,7 +41,9 @@ class Excludes:
         return cls(_compile(map(os.fsencode, patterns)), obeys_files=obeys_files)
 
     def enter_folder(self, folder: bytes, local_path: bytes) -> Excludes:
-        """Add the `.ralignore` of a folder, given relative to the top and on disk. Raises OSError."""
+        """Return the patterns in force inside a folder, by reading its `.ralignore` if it has one. `folder` is relative
+        to the top of the scan. Raise OSError if the file cannot be read.
+        """
         file = Path(os.fsdecode(local_path + b"/" + IGNORE_FILE))
         return self.with_file(folder, file.read_bytes()) if self.obeys_files and file.is_file() else self
 
@@ -45,9 +53,11 @@ class Excludes:
         return replace(self, from_files=((len(folder) + bool(folder), patterns), *self.from_files))
 
     def match(self, path: bytes, *, is_folder: bool) -> bool | None:
-        """Tell whether an entry is excluded: False if `!pattern` asks for it, None if no pattern is about it.
+        """Tell whether an entry is excluded. Return False if a `!pattern` includes it, and None if no pattern matches
+        it.
 
-        The last matching pattern decides. The caller has already found that no folder above the entry is excluded.
+        The last matching pattern decides. The caller must already have found that no folder above the entry is
+        excluded.
         """
         for start, patterns in ((0, self.given), *self.from_files):
             inside = path[start:]

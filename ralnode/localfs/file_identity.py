@@ -1,7 +1,12 @@
-"""Tells an edited file from another one that has taken its name, for an `add` that cannot see files go.
+"""Distinguishes an edited file from a different file that has taken the same name.
 
-Editors save by renaming, so a file is known by the folder that it is in. It is known by itself if it is added alone, or if its
-folder has no exact birth time: the folders of two FAT cards, or of one that was formatted again, may look the same.
+`ralnode add` sees a folder only now and then, so it cannot observe deletions. It gives each item a *lineage* instead: a
+number that survives edits. A later add with the same lineage makes a new version, and one with another lineage keeps
+both files.
+
+Editors save by renaming a new file over the old one, so a file's lineage is normally derived from the inode and birth
+time of its folder. The file's own identity is used if it is added alone, or if its folder has no exact birth time. The
+folders of two FAT cards, or of a reformatted card, could otherwise look the same.
 """
 
 from __future__ import annotations
@@ -17,7 +22,9 @@ _FAT_TICK_NS: Final = 10_000_000
 
 
 def with_lineage(items: Iterable[Item]) -> Iterator[Item]:
-    """Fill in `lineage`, `since_ms` and `birth_ns` of items that come depth first. Blocking."""
+    """Yield the items, which must come depth first, with `lineage`, `since_ms` and `birth_ns` filled in. This reads the
+    disk and blocks.
+    """
     folders: list[tuple[int, int]] = []
     for item in items:
         del folders[len(item.path) :]
@@ -38,11 +45,13 @@ def is_coarse(time_ns: int) -> bool:
 
 
 def _identify(item: Item, birth: int) -> tuple[int, int]:
+    """Return the lineage of an entry, and the Unix time in milliseconds at which it began (0 if unknown)."""
     if not is_coarse(birth):
         return _digest(item.stamp.inode, birth), birth // 1_000_000
-    if not birth and not is_coarse(item.stamp.ctime_ns):  # NFS, for one
+    if not birth and not is_coarse(item.stamp.ctime_ns):  # for example, on NFS
         return _digest(item.stamp.inode), 0
-    # FAT numbers its inodes anew at each mount, and a camera without a clock repeats its dates: no change counts as an edit.
+    # FAT renumbers its inodes at each mount, and a camera without a clock repeats its dates. So any change counts as
+    # another file.
     return _digest(birth, *item.stamp), 0
 
 

@@ -1,8 +1,8 @@
-"""Parses patterns in the syntax of `.gitignore`, and matches them as git does.
+"""Parses patterns in the syntax of `.gitignore`, and matches them as git does. excludes.py applies them to a scan.
 
-A pattern is matched against one entry, byte by byte, and says nothing about the entries below it. The walk that asks must
-therefore not enter an excluded folder. Libraries such as pathspec judge whole paths of files instead, and disagree with git
-when they are asked about folders.
+A pattern is matched against one entry, byte by byte, and says nothing about the entries below it. The caller must
+therefore not enter an excluded folder. Libraries such as pathspec judge whole paths of files instead, and disagree with
+git when they are asked about folders.
 """
 
 from __future__ import annotations
@@ -50,14 +50,14 @@ class Pattern:
     is_negated: bool
     is_for_folders: bool
     is_anchored: bool
-    """Whether it is matched against the whole path, rather than the last name."""
+    """Whether the pattern is matched against the whole path, rather than the last name."""
     regex: re.Pattern[bytes]
     composed_regex: re.Pattern[bytes] | None
-    """Matches paths in Unicode NFC. Only a pattern that is not ASCII has one."""
+    """The same pattern for paths in Unicode NFC. It is None if the pattern is ASCII."""
 
     @classmethod
     def parse(cls, text: bytes) -> Pattern:
-        """Compile one pattern, which is no comment. Raises PatternError."""
+        """Compile one pattern, which must not be a comment. Raise PatternError if it is malformed."""
         glob = text.removeprefix(b"!").removesuffix(b"/")
         is_anchored, glob = b"/" in glob, glob.removeprefix(b"/")
         regex, composed_regex = _compile(glob), None if glob.isascii() else _compile(_composed(glob))

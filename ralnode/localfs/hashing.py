@@ -1,4 +1,8 @@
-"""Cuts content into leaves and hashes it: the work that threads do. Blocking; knows no store and no event loop."""
+"""Reads content, cuts it into chunks and hashes each chunk into a leaf.
+
+The caller describes the work as `Span`s, and runs `Hasher.run` in a thread, since it blocks. The resulting `Part`s go
+to dag_assembly.py. A file that changes while it is read is detected by its stamp and refused.
+"""
 
 from __future__ import annotations
 
@@ -18,15 +22,18 @@ from ralnode.localfs.model import FILE, Item, PassedFile, PoolContent
 from ralnode.localfs.walk import stamp_of
 
 JOB_BYTES: Final = 2 * MIB
-"""Content per call: hashed in 2 ms, which is worth the hop; several calls are under way at once."""
+"""The content for one call of `Hasher.run`. It is hashed in 2 ms, which justifies the switch to a thread. Several calls
+run at once.
+"""
 JOB_ITEMS: Final = 256
-"""Small files per call."""
+"""The most small files for one call of `Hasher.run`."""
 
 
 @dataclass(frozen=True, slots=True)
 class Span:
-    """Part of an item to hash: the `data` that was uploaded, else it is read from the file that was lent, else from the
-    one at the item's local path."""
+    """A range of an item that is to be hashed. The bytes come from `data` if they were uploaded, else from the passed
+    file `lent`, else from the item's own path.
+    """
 
     item: Item
     offset: int = 0
@@ -38,7 +45,11 @@ class Span:
 
 @dataclass(slots=True)
 class Part:
-    """A span hashed; or what is known of an item without reading it (`known`, or `leaves` of an earlier, interrupted add)."""
+    """A hashed span, or the stand-in for content that need not be read.
+
+    `known` is the root of a file that an interrupted add had finished. With `is_resumed`, the `leaves` come from the
+    checkpoints of such an add.
+    """
 
     item: Item
     is_last: bool = True
@@ -47,7 +58,7 @@ class Part:
     slices: list[FileSlice] = field(default_factory=list)
     known: Built | None = None
     same: PoolContent | None = None
-    """See `Made.same`."""
+    """The content in the pool, if the file has not changed since it was last added."""
     is_resumed: bool = False
     has_failed: bool = False
 
@@ -59,17 +70,22 @@ class Part:
 
 
 class Hasher:
-    """`link`: nothing is kept of the content, leaves are remembered as slices of their file."""
+    """Hashes spans with one profile. With `link`, it keeps no content and describes each leaf as a slice of its
+    file.
+    """
 
     def __init__(self, profile: Profile, *, link: bool, failed: dict[Item, LocalError] | None = None) -> None:
-        """`failed` collects the files that cannot be read whole; without it, the first one raises."""
+        """Create a hasher. If `failed` is given, it collects the files that cannot be read completely; otherwise the
+        first such file raises.
+        """
         self._failed = failed
         self._profile = profile
         self._link = link
 
     def run(self, work: Sequence[Span | Part]) -> list[Part]:
-        """In the same order; parts that are known already stay as they are. Raises LocalError when a file cannot be read
-        or has changed since it was found."""
+        """Hash the spans and return all parts in order. Parts in the input pass through unchanged. Raise LocalError if
+        a file cannot be read or has changed since the scan.
+        """
         return [self._attempt(each) if isinstance(each, Span) else each for each in work]
 
     def _attempt(self, span: Span) -> Part:
@@ -110,7 +126,7 @@ class Hasher:
                 self._add(part, chunk)
 
     def _hash_in_place(self, span: Span, part: Part) -> None:
-        """Into one buffer: content that is not kept needs no memory of its own."""
+        """Hash a span that will be linked. One buffer serves all chunks, since their content is not kept."""
         buffer = bytearray(min(self._profile.chunk_bytes, span.length))
         with _CheckedFile(span) as file, memoryview(buffer) as view:
             for offset, length in self._chunks(span):
@@ -121,7 +137,7 @@ class Hasher:
                 part.slices.append(FileSlice(key, offset, length))
 
     def _chunks(self, span: Span) -> Iterator[tuple[int, int]]:
-        """(offset, length) of each chunk; an empty file has one."""
+        """Yield the offset and length of each chunk. An empty file has one empty chunk."""
         end = span.offset + span.length
         for offset in range(span.offset, max(end, span.offset + 1), self._profile.chunk_bytes):
             yield offset, min(self._profile.chunk_bytes, end - offset)
@@ -133,7 +149,9 @@ class Hasher:
 
 
 class _CheckedFile:
-    """An open file, checked at the end to be the one that was found, and as it was then."""
+    """A context manager that opens the file of a span. On exit, it checks that the file is still the one that was
+    scanned, and unchanged.
+    """
 
     def __init__(self, span: Span) -> None:
         self._item = span.item
@@ -147,7 +165,7 @@ class _CheckedFile:
                 return self
         except OSError as error:
             raise LocalError(f"cannot read {self._item.display_name}: {error.strerror or error}") from error
-        os.close(self.descriptor)  # reading anything else might never end
+        os.close(self.descriptor)  # reading a pipe or device might never end
         raise LocalError(f"cannot read {self._item.display_name}: it is not a file")
 
     def _open(self) -> int:

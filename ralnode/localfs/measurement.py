@@ -1,7 +1,7 @@
-"""Measures what a source would add to the pool, by hashing it without storing anything.
+"""Measures how many bytes a source would add to the pool, by hashing it without storing anything.
 
-The node does this for the files that it reads itself, and the command line for those that it sends. Both go through
-the blocks in order, ask admission how many bytes each would add, and sum the answers up in a `Tally`.
+The node does this for the files that it reads itself, and the command line for the files that it sends. Both go through
+the blocks in order, ask admission how many bytes each would add, and sum the answers in a `Tally`.
 """
 
 from __future__ import annotations
@@ -10,11 +10,11 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 BLOCKS_ASKED_MAX: Final = 4096
-"""The most blocks in one question to admission."""
+"""The most blocks in one request to admission."""
 
 
 class Measurement(NamedTuple):
-    """What hashing the source of a write has shown."""
+    """The real size of a write, found by hashing its source."""
 
     new_bytes: int
     """The size of the distinct blocks that the pool lacks."""

@@ -1,4 +1,8 @@
-"""The values that describe a local file on its way into the pool."""
+"""Defines the values that describe a local file on its way into the pool.
+
+A scan (walk.py) or an upload produces an `Item` for each entry. Hashing and DAG assembly turn the item into an
+`IngestedFile`. The node's ingest, the command line and watched folders all use these types.
+"""
 
 from __future__ import annotations
 
@@ -21,41 +25,51 @@ SYMLINK = "symlink"
 
 
 class Stamp(NamedTuple):
-    """By which a file is known to be the one that was read before. `inode` is 0 for a file on another machine."""
+    """The `stat` fields that show whether a file has changed since it was read. `inode` is 0 for a file on another
+    machine.
+    """
 
     size_bytes: int
     mtime_ns: int
     inode: int = 0
     ctime_ns: int = 0
-    """No program can set it back. 0 if a client has not sent it."""
+    """The inode's change time, which no program can set back. It is 0 if a client has not sent it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """One entry of what is added, in depth-first order. `path` is relative, and empty for the top itself."""
+    """One file, directory or symbolic link of an add. `path` is relative to the top of the add, and empty for the top
+    itself.
+    """
 
     path: tuple[bytes, ...]
     kind: str
-    """file, directory or symlink."""
+    """FILE, DIRECTORY or SYMLINK."""
     stamp: Stamp
-    """Zero bytes for anything but a file."""
+    """The entry's size and times. Only a file has a size above zero."""
     origin: str = ""
-    """Absolute path, under which an interrupted add is found again; empty if it cannot be."""
+    """The absolute path under which the checkpoints of an interrupted add are found. If it is empty, the item cannot be
+    resumed.
+    """
     local_path: bytes = b""
-    """Where to read it; empty for an upload."""
+    """The path from which the content is read. It is empty for an upload."""
     target: bytes = b""
-    """Of a symlink."""
+    """The target of a symbolic link."""
     is_executable: bool = False
     mode: int | None = None
-    """Permission bits."""
+    """The permission bits, if they are known."""
     lineage: int = 0
-    """Stays the same while a file is edited, and differs for another file of its name: see localfs/file_identity.py. 0 if unknown."""
+    """A number that stays the same while a file is edited, and differs for another file of the same name. It is 0 if
+    unknown. See file_identity.py.
+    """
     since_ms: int = 0
-    """When that lineage began; 0 if unknown."""
+    """The Unix time at which the lineage began, or 0 if unknown."""
     birth_ns: int = 0
-    """When the file itself was created; 0 if unknown."""
+    """The Unix time at which the file itself was created, or 0 if unknown."""
     opener: Callable[[], int] | None = field(default=None, compare=False)
-    """Returns a new descriptor of the file, in place of opening `local_path`. Raises OSError and LocalError."""
+    """A function that returns a new descriptor of the file, used instead of opening `local_path`. It may raise OSError
+    or LocalError.
+    """
 
     @property
     def wire_path(self) -> str:
@@ -77,7 +91,10 @@ class Item:
 
 
 class PassedFile:
-    """A file that a client has opened and lent to us. Closed when nothing refers to it any more, or before; by any thread."""
+    """A file descriptor that a client has passed ("lent") to the node over a Unix socket.
+
+    Any thread may use or close it. It is also closed when the object is garbage collected.
+    """
 
     __slots__ = ("__weakref__", "_descriptor", "_lock")
 
@@ -86,12 +103,15 @@ class PassedFile:
         self._lock = Lock()
 
     def open(self) -> int:
-        """A descriptor of the caller's own. Raises OSError."""
+        """Return a duplicate of the descriptor, which the caller must close. Raise OSError if the file is closed."""
         with self._lock:
             return os.dup(self._descriptor)
 
     def proves(self, found: os.stat_result) -> bool:
-        """Whether the client has that very file open to read it. To open it with O_PATH takes no such right."""
+        """Tell whether the descriptor proves that the client may read the file with this status.
+
+        The empty read rules out a descriptor opened with O_PATH, which needs no read permission.
+        """
         try:
             with self._lock:
                 os.pread(self._descriptor, 0, 0)
@@ -120,10 +140,12 @@ class PoolContent(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class IngestedFile:
-    """What has become of an item: a file has its root and its blocks, others have neither."""
+    """An item after ingest. A file that was read has its root (`built`) and its block list (`dag`); directories and
+    links have neither.
+    """
 
     item: Item
     built: Built | None = None
     dag: Dag | None = None
     same: PoolContent | None = None
-    """Instead: it has not changed since it was added last."""
+    """The content in the pool, if the file has not changed since it was last added. It replaces `built` and `dag`."""

@@ -1,4 +1,8 @@
-"""Reads and writes POSIX ACLs, in the format of linux/posix_acl_xattr.h. Blocking."""
+"""Reads and writes POSIX ACLs as extended attributes, in the format of linux/posix_acl_xattr.h.
+
+A scan uses `plain_mode`, so that a file's stored mode grants no more than its ACL did. The installer edits ACLs to give
+the service access to folders. All calls block.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 Acl = dict[tuple[int, int], int]
-"""Rights by tag and id."""
+"""The permission bits of each ACL entry, by its tag and its user or group id."""
 
 ACCESS: Final = "system.posix_acl_access"
 DEFAULT: Final = "system.posix_acl_default"
@@ -20,8 +24,10 @@ _ENTRY: Final = struct.Struct("<HHI")
 
 
 def plain_mode(path: bytes, mode: int) -> int:
-    """Return permission bits that are safe without the ACL: with one, `stat` shows its mask as the group's rights."""
-    if not mode >> 3 & ~mode & 7:  # the group has no more than everybody
+    """Return permission bits that are safe without the file's ACL. For a file with an ACL, `stat` shows the mask in
+    place of the group's rights, which may grant too much.
+    """
+    if not mode >> 3 & ~mode & 7:  # the group has no more rights than others
         return mode & 0o777
     try:
         return mode & (0o707 | read_acl(path, ACCESS).get(GROUP, 7) << 3)
@@ -30,7 +36,7 @@ def plain_mode(path: bytes, mode: int) -> int:
 
 
 def read_acl(path: Path | bytes, kind: str) -> Acl:
-    """Return an ACL; empty if there is none. Raises OSError."""
+    """Return the ACCESS or DEFAULT ACL of a path, which is empty if there is none. Raise OSError on other failures."""
     try:
         data = os.getxattr(path, kind)
     except OSError as error:

@@ -1,5 +1,8 @@
-"""Walks a local file or folder depth first, names sorted, and tells what it would come to. Symlinks below are kept as such;
-the path that was given is itself followed. Blocking: call it in a thread."""
+"""Scans a local file or folder into `Item`s, and estimates how much space they need in the store.
+
+The scan goes depth first, with names sorted. It follows the given path if that is a symbolic link, and keeps the links
+below it as links. Both the command line and the node's ingest call it. It blocks, so the node runs it in a thread.
+"""
 
 from __future__ import annotations
 
@@ -24,26 +27,28 @@ from ralnode.localfs.posix_acl import plain_mode
 
 @dataclass(frozen=True, slots=True)
 class Totals:
+    """The size of an add, as it is known before any content is read."""
+
     content_bytes: int
     stored_bytes: int
-    """Upper bound of the blocks, with what the index needs for them."""
+    """An upper bound of the size of the blocks, including their entries in the store's index."""
     linked_bytes: int
-    """Likewise when the content stays where it is."""
+    """The same upper bound for an add by reference, whose content stays in the user's files."""
     here_bytes: int = 0
-    """Of the content, stored already by an earlier, interrupted add."""
+    """The part of the content that an interrupted add has stored already."""
     entry_count: int = 0
 
 
 ENTRY_BYTES: Final = 512
-"""Upper bound of an entry's link in its directory and of a symlink, with 255-byte names."""
+"""An upper bound of the size of an entry's link in its directory, and of a symbolic link, with names of 255 bytes."""
 _TARGET_BYTES_MAX: Final = 2028
-"""What a row's facts have room for beside the date."""
+"""The longest link target that fits into a row's facts beside the date."""
 LEAF_BYTES: Final = 256
-"""Upper bound of a leaf's link in its parent, and of its row in the index."""
+"""An upper bound of the size of a leaf's link in its parent, and of its row in the index."""
 
 
 def resolve(path: Path) -> Path:
-    """The real place of what the user named. Raises NotFoundError."""
+    """Return the absolute path with all links resolved. Raise NotFoundError if that fails."""
     try:
         return path.resolve(strict=True)
     except (OSError, RuntimeError) as error:
@@ -56,12 +61,12 @@ def pool_name(name: str) -> str:
 
 
 def text_of(name: str) -> str:
-    """Replace the bytes of a local path that are not UTF-8, as stored origins have it."""
+    """Return a local path as valid text, by replacing bytes that are not UTF-8. Origins are stored in this form."""
     return os.fsencode(name).decode("utf-8", "replace")
 
 
 def measure(items: Iterable[Item], profile: Profile) -> Totals:
-    """Add up what storing these items would take."""
+    """Add up how much space these items would take in the store."""
     content = stored = linked = 0
     for item in items:
         size = item.stamp.size_bytes
@@ -73,21 +78,29 @@ def measure(items: Iterable[Item], profile: Profile) -> Totals:
 
 @dataclass(slots=True)
 class Selection:
-    """Makes one scan obey patterns and `.ralignore` files, and go on after a failure. Collects what became of the entries."""
+    """The options and results of one scan. With a selection, a scan obeys exclude patterns, continues after a failure,
+    and lists the skipped entries in `left_out`.
+    """
 
     excludes: Excludes
     prefix_bytes: int | None = None
-    """The length of the destination, with its slash. None if the limits of the pool's paths do not apply."""
+    """The length of the destination path, including its slash. It is None if the limits of the pool's paths do not
+    apply.
+    """
     left_out: list[SkippedFile] = field(default_factory=list)
     keeps_sent: bool = False
     sent: list[Item] = field(default_factory=list)
-    """Only the links, unless it `keeps_sent`."""
+    """The items that the caller has sent to the node: all of them with `keeps_sent`, otherwise only the symbolic
+    links.
+    """
 
 
 def scan(top: Path, *, hidden: bool, selection: Selection | None = None) -> Iterator[Item]:
-    """Yield every entry, directories before what is in them, except names that are too long once they are escaped.
+    """Yield every entry, each directory before its contents. Skip names that are too long once they are escaped, and
+    names that begin with a dot unless `hidden` is set.
 
-    Raises LocalError for what cannot be read and UsageError for what cannot be stored; with a `selection`, only for `top`.
+    Raise LocalError for an entry that cannot be read, and UsageError for an entry that cannot be stored. With a
+    `selection`, only `top` itself raises.
     """
     try:
         first = local_item(os.fsencode(top), (), top.stat())
@@ -158,7 +171,9 @@ def brief_reason(error: Exception, name: str) -> str:
 
 
 def local_item(place: bytes, path: tuple[bytes, ...], found: os.stat_result) -> Item:
-    """Describe an entry on disk. Raises UsageError for a pipe, socket or device, and OSError."""
+    """Describe the entry at `place` on disk, whose path within the add is `path`. Raise UsageError for a pipe, socket
+    or device, and OSError if a link cannot be read.
+    """
     origin, mode = os.fsdecode(place), plain_mode(place, found.st_mode)
     if stat.S_ISREG(found.st_mode):
         return Item(path, FILE, stamp_of(found), origin, place, is_executable=bool(mode & 0o100), mode=mode)
