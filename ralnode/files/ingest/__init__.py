@@ -1,6 +1,8 @@
-"""Adding content to this node: from a local path (kept or by reference) or from a client's upload. See ingest.py.
+"""Turns local files and uploads into blocks and rows.
 
-Only the values are named here: the command line uses them, and need not wait for the rest of the node to be imported.
+ingest.py stores the content of an add, and publish.py then gives it its names. staging.py does both for the uploads of
+gateways. resume.py and previous_adds.py avoid reading files again. The package itself exports only the value types of
+model.py.
 """
 
 from ralnode.files.ingest.model import Added, AddOptions, Progress, UploadEntry, UploadFile

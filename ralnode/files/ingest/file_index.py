@@ -1,6 +1,8 @@
-"""`files.db`: what this machine has published of each local file, for watched folders and repeated adds.
+"""Keeps `files.db`, the index of what this machine has published of each local file.
 
-It is never shared and frees no block. Without it every file is read again, so a damaged one is simply started anew.
+Watched folders and repeated adds (previous_adds.py) use it to skip unchanged files. The index is never shared with
+peers, and no block is freed because of it. Without it, files are merely read again, so a damaged index is deleted and
+started anew.
 """
 
 from __future__ import annotations
@@ -37,7 +39,7 @@ CREATE TABLE files(
 CREATE INDEX by_inode ON files(inode);
 CREATE INDEX unconfirmed ON files(folder) WHERE presence = 2;
 """
-"""`stamp` is text because inodes and nanosecond dates can exceed SQLite's integers."""
+"""The schema. `stamp` is text because inodes and nanosecond dates can exceed SQLite's integers."""
 SCHEMA: Final = Schema("the index of local files", 1, partial(run_script, script=_TABLES))
 _FOLDER: Final = "folder = (SELECT id FROM folders WHERE key = ?)"
 _INODE_MASK: Final = (1 << 63) - 1
@@ -46,17 +48,19 @@ NO_VERSION: Final = Dot(b"", 0)
 
 
 class Presence(IntEnum):
+    """Whether an indexed file is still on the local disk."""
+
     HERE = 0
     GONE = 1
     GONE_UNCONFIRMED = 2
-    """Gone from the disk, and not yet known to be whole in the pool."""
+    """The file has left the disk, and its content is not yet known to be complete in the pool."""
 
 
 class IndexEntry(NamedTuple):
     """A local file, link or folder as it was when it was last read."""
 
     path: bytes
-    """Relative to its indexed folder."""
+    """The path relative to the indexed folder."""
     kind: str
     stamp: Stamp
     birth_ns: int = 0
@@ -68,7 +72,9 @@ class IndexEntry(NamedTuple):
 
 
 class FileIndex:
-    """Entries by folder key and path. Opened on first use. Every method blocks, in any thread, and raises LocalError."""
+    """The index, whose entries are addressed by a folder key and a path. The database is opened on first use. Any
+    thread may call the methods, which block and raise LocalError on failure.
+    """
 
     def __init__(self, data_dir: Path, monitor: FolderMonitor | None = None) -> None:
         self._path = data_dir / FILE
@@ -85,7 +91,7 @@ class FileIndex:
             self._disconnect()
 
     def state(self, folder: str) -> dict[str, Any]:
-        """Return what was saved about a folder as a whole; nothing if it is unknown."""
+        """Return the state that was saved for a folder as a whole. It is empty for an unknown folder."""
         with self._connected() as db:
             found = db.execute("SELECT state FROM folders WHERE key = ?", (folder,)).fetchone()
             return dict(json.loads(found[0])) if found else {}
@@ -98,7 +104,7 @@ class FileIndex:
         return {entry.path: entry for entry in self._select(folder, "parent = ?", parent)}
 
     def with_paths(self, folder: str, paths: Iterable[bytes]) -> dict[bytes, IndexEntry]:
-        """Return the entries of a few thousand paths at most, by path."""
+        """Return the entries at these paths, by path. Pass at most a few thousand paths."""
         names: dict[bytes, list[bytes]] = {}
         for parent, name in map(split_local, paths):
             names.setdefault(parent, []).append(name)
@@ -116,7 +122,9 @@ class FileIndex:
         return self._select(folder, "presence = 2", source="files INDEXED BY unconfirmed")
 
     def page(self, folder: str, after: bytes, limit: int) -> list[IndexEntry]:
-        """Return the next entries that are on the disk; `after` is the path of the last one, or empty."""
+        """Return the next entries that are still on the disk. `after` is the last path of the previous page, or empty
+        for the first page.
+        """
         where = "(parent, name) > (?, ?) AND presence = 0 ORDER BY parent, name LIMIT ?"
         return self._select(folder, where, *split_local(after), limit)
 
@@ -150,7 +158,9 @@ class FileIndex:
                     db.execute(update, (folder,))
 
     def forget_unseen(self, folder: str, seen: Mapping[Writer, int]) -> None:
-        """Drop the entries whose version the table of names has never seen: it was lost or set back since."""
+        """Drop the entries whose rows are not covered by the version vector `seen`. The namespace has been lost or
+        rolled back since they were published.
+        """
         with self._transaction() as db:
             query = f"SELECT writer, max(number) FROM files WHERE {_FOLDER} GROUP BY writer"
             for writer, last in db.execute(query, (folder,)).fetchall():
@@ -160,13 +170,15 @@ class FileIndex:
                     )
 
     def forget(self, folder: str) -> None:
-        """Drop all that is known of a folder."""
+        """Drop a folder with its state and all its entries."""
         with self._transaction() as db:
             db.execute(f"DELETE FROM files WHERE {_FOLDER}", (folder,))
             db.execute("DELETE FROM folders WHERE key = ?", (folder,))
 
     def forget_unused(self, prefix: str, before_seconds: int) -> None:
-        """Drop the folders with this key prefix whose state has an earlier `used`. Looks once a day at most."""
+        """Drop the folders with this key prefix whose state has a `used` time before `before_seconds`. Do this at most
+        once a day.
+        """
         if before_seconds < self._pruned_seconds + 86_400:
             return
         self._pruned_seconds = before_seconds
@@ -192,7 +204,9 @@ class FileIndex:
 
     @contextmanager
     def _bulk_transaction(self) -> Iterator[sqlite3.Connection]:
-        """Use a rollback journal: that takes more syncs, but writes new pages once, and the WAL twice."""
+        """Run a transaction with a rollback journal. That takes more syncs than the WAL, but writes each new page once
+        instead of twice.
+        """
         with self._connected() as db:
             self._monitor.check_folder()
             db.execute("PRAGMA journal_mode = TRUNCATE")
@@ -215,7 +229,7 @@ class FileIndex:
             except OSError as error:
                 raise LocalError(f"cannot use {self._path}: {error.strerror}") from error
             except sqlite3.Error as error:
-                self._disconnect()  # after a passing error SQLite may have opened the file only for reading
+                self._disconnect()  # after a transient error, SQLite may have opened the file read-only
                 raise database_error(f"cannot use {self._path}", error) from error
 
     @contextmanager
@@ -229,7 +243,9 @@ class FileIndex:
             raise LocalError(f"{self._path} was damaged ({error}) and is started anew. Try again") from error
 
     def _is_damaged(self, error: sqlite3.Error) -> bool:
-        """Tell whether an error is damage that a new connection finds too. Raises OSError if the disk fails."""
+        """Tell whether an error means damage that a new connection also finds. Raise OSError if the disk itself is
+        failing.
+        """
         if not is_damage(error):
             return False
         self._disconnect()

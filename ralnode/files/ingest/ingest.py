@@ -1,10 +1,15 @@
-"""`Ingest`: adds content, for the control socket and for whatever seeds a folder.
+"""Stores the content of an add: local files, or a tree that a client uploads. The control socket and watched folders
+call `Ingest`.
 
-    local tree / upload  →  jobs  →  hash in threads  →  DAG in a thread  →  store, note checkpoints  →  Source
-       part_sources.py            pipeline.py  localfs/hashing.py        localfs/dag_assembly.py         node/write, resume.py
+An add is a pipeline of four steps:
 
-Several jobs are under way at once, and the sum of what they hold is bounded, whatever the size of the content. Nothing is
-published here: the caller gets the files, whose blocks are all durable.
+1. part_sources.py divides the content into jobs, and skips what an earlier add has stored.
+2. localfs/hashing.py hashes several jobs at once in threads; pipeline.py keeps their order.
+3. localfs/dag_assembly.py builds the DAG of each file.
+4. A `WriteTransaction` stores the blocks, together with the checkpoints of resume.py.
+
+The content in memory is bounded, whatever the size of the add. The result is an `Added` whose blocks are durable. Its
+files have no names in the pool until the caller hands it to publish.py.
 """
 
 from __future__ import annotations
@@ -46,23 +51,29 @@ from ralnode.localfs.walk import ENTRY_BYTES, LEAF_BYTES, Totals, measure, pool_
 T = TypeVar("T")
 
 _THREADS: Final = 2
-"""SHA-256 and reads of the disk leave the interpreter to others; two keep a disk and a core busy."""
+"""The number of worker threads. Hashing and reading release the GIL, and two threads keep a disk and a core busy."""
 _JOBS_AHEAD: Final = 6
-"""Hashed and not yet part of the DAG; with what is being written about 44 MiB of content."""
+"""The most jobs that are started but not yet part of a DAG. Together with the blocks being written, they hold about 44
+MiB of content.
+"""
 _NOTED_BYTES_MIN: Final = 16 * KIB
-"""In a spooled add, or by itself. To note a smaller file costs as much as to read it again."""
+"""The smallest file that gets a checkpoint in a spooled add, or when it is added alone. For a smaller file, a
+checkpoint costs as much as reading it again.
+"""
 _LINKS_AHEAD: Final = 32
-"""Small files are linked one by one; the store groups what waits."""
+"""The most concurrent calls of `Storage.link`. Each small file needs its own call, and the store commits waiting calls
+together.
+"""
 _PREVIOUS_ADDS_SECONDS: Final = 30.0
 
 
 def _silent(_progress: object) -> None:
-    """Progress is not reported."""
+    """Ignore a progress report."""
 
 
 @dataclass(slots=True)
 class _AddState:
-    """One add, and how far it is."""
+    """The options, progress and results of one running add."""
 
     options: AddOptions
     totals: Totals
@@ -71,14 +82,14 @@ class _AddState:
     progress: Progress
     reused_bytes: int = 0
     stored: list[AssemblerOutput] = field(default_factory=list)
-    """Durable, not noted yet."""
+    """The outputs that are durable, and whose checkpoints are not saved yet."""
     runs: list[LinkedRun] = field(default_factory=list)
-    """Hashed, not linked yet."""
+    """The leaves that are hashed, but not yet linked in the store."""
     made: list[IngestedFile] | SpooledFiles = field(default_factory=list)
     failed: dict[Item, LocalError] = field(default_factory=dict)
     spool: Spool | None = None
     is_stale: bool = False
-    """A block has gone that an earlier add had left."""
+    """Whether a block that an interrupted add had stored has since been evicted."""
 
     async def parts(self) -> AsyncIterator[list[IngestedFile]]:
         """Yield the entries that have not failed, as many at a time as fit in memory."""
@@ -89,7 +100,9 @@ class _AddState:
             yield [made for made in self.made if made.item not in self.failed] if self.failed else self.made
 
     def count(self, output: AssemblerOutput, transaction: WriteTransaction) -> None:
-        """Record output that has become durable. What may leave this machine gets no checkpoint."""
+        """Record output that has become durable, and report the progress. Blocks that may spill to peers get no
+        checkpoint.
+        """
         if self.options.link or not transaction.is_spilling:
             self.stored.append(output)
         self.reused_bytes += output.reused_bytes
@@ -98,12 +111,13 @@ class _AddState:
         self.report(self.progress)
 
     async def notes(self) -> Mapping[bytes, bytes | None]:
+        """Return the checkpoint documents for the output that has become durable since the last call."""
         stored, self.stored = self.stored, []
         return await self.checkpoints.notes(stored)
 
 
 class Ingest:
-    """One per node. Adds may run beside each other; each takes its own bounded memory."""
+    """Runs the adds of one node. Several may run at once, each with its own bounded memory."""
 
     def __init__(self, writes: WritePath, make_before: Callable[[AddOptions], PreviousAdds] | None = None) -> None:
         self._make_previous_adds = make_before
@@ -114,21 +128,22 @@ class Ingest:
         self._threads = ThreadPoolExecutor(_THREADS, thread_name_prefix="ingest")
 
     def close(self) -> None:
-        """After the last add has ended or was cancelled."""
+        """Stop the worker threads. Call this after the last add has ended or was cancelled."""
         self._threads.shutdown(wait=False, cancel_futures=True)
 
     async def add_path(self, path: Path, options: AddOptions, report: Report = _silent) -> Added:
-        """Adds a local file or folder. Goes on where an interrupted add of the same files stopped.
+        """Store a local file or folder, resuming an interrupted add of the same files.
 
-        Raises UsageError, NotFoundError, LocalError (cannot be read, was changed meanwhile), StorageFullError before
-        anything is stored."""
+        Raise UsageError for bad options, NotFoundError for a missing path, LocalError if a file cannot be read or
+        changes meanwhile, and StorageFullError if the add does not fit.
+        """
         _check(options)
         top = await asyncio.to_thread(resolve, path)
         items = await self._in_thread(lambda: list(scan(top, hidden=options.hidden)))
         return await self.add_items(items, replace(options, name=options.name or _name_of(path, top)), report)
 
     async def add_items(self, items: Sequence[Item], options: AddOptions, report: Report = _silent) -> Added:
-        """Store entries of this machine's disks, in any order. Raises as `add_path`."""
+        """Store scanned entries from this machine's disks, in any order. Raise the same errors as `add_path`."""
         totals = await self._in_thread(partial(measure, items, options.profile))
         for reuse in (True, False):
             add = self._begin(options, totals, report)
@@ -136,7 +151,7 @@ class Ingest:
             added = await self._run(add, jobs, partial(self._measure, add, items))
             if added is not None:
                 return added
-            await add.checkpoints.forget(_files(items))  # what an earlier add left has gone from the store
+            await add.checkpoints.forget(_files(items))  # the resumed blocks were evicted, so read everything again
         raise LocalError(f"cannot add {options.name}: some of its blocks were deleted while it was added. Try again.")
 
     async def add_tree(
@@ -150,12 +165,17 @@ class Ingest:
         spool_folder: Path | None = None,
         measurement: Measurement | None = None,
     ) -> Added:
-        """Adds what a client uploads: depth-first, a single entry with an empty path for a file by itself. `announced`
-        is made with `uploaded_totals`. If that is many entries, they are kept in `spool_folder` instead of memory.
-        A client that has hashed the content beforehand gives its `measurement`.
+        """Store the entries that a client uploads, depth first. A single file is one entry with an empty path.
 
-        By reference (`options.link`) the entries name files on this machine, and each has been lent as a proof that the client
-        may read it. Raises UsageError, StorageFullError before anything is stored, LocalError."""
+        `announced` comes from `uploaded_totals`. If it counts many entries, they are kept in `spool_folder` instead of
+        memory. A client that has hashed the content beforehand gives its `measurement`.
+
+        With `options.link`, the entries name files on this machine. The client passes a descriptor of each, as proof
+        that it may read the file.
+
+        Raise UsageError for a bad entry, StorageFullError if the add does not fit, and LocalError if it cannot be read
+        or resumed.
+        """
         _check(options)
         spool = None
         if spool_folder is not None and announced.entry_count > WHOLE_ENTRIES_MAX:
@@ -176,19 +196,21 @@ class Ingest:
         return added
 
     async def resume_offsets(self, files: Sequence[UploadFile], options: AddOptions = AddOptions()) -> list[int]:  # noqa: B008
-        """How much of each file, from its beginning, need not be sent again: 0, a part, or all of it."""
+        """Return, for each file, how many bytes from its start the client need not send again."""
         checkpoints = Checkpoints(
             self._storage, options.profile, self._cached_previous_adds(options), link=False, rereads=options.rereads
         )
         return [await checkpoints.here_bytes(_asked_item(file)) for file in files]
 
     async def release(self, files: Sequence[UploadFile], options: AddOptions) -> list[bool]:
-        """Tell which originals may be removed: see `PreviousAdds.release`."""
+        """Tell for each file whether its local original may be deleted. See `PreviousAdds.release`."""
         earlier = self.earlier(options)
         return [False] * len(files) if earlier is None else await earlier.release(list(map(_asked_item, files)))
 
     def earlier(self, options: AddOptions) -> PreviousAdds | None:
-        """Return the index of an explicit add from this machine's disks."""
+        """Return the record of previous adds with the same origin and destination. Only an explicit add with an origin
+        has one.
+        """
         return (
             self._make_previous_adds(options)
             if self._make_previous_adds and options.origin and options.is_explicit
@@ -214,10 +236,12 @@ class Ingest:
         return add
 
     def _cached_previous_adds(self, options: AddOptions) -> PreviousAdds | None:
-        """A client asks about the files of one folder again and again, 256 at a time."""
+        """Return `earlier(options)` if unchanged files may be skipped. Cache it briefly, since a client asks about the
+        files of one folder in many requests of 256.
+        """
         if (
             options.rereads or options.link or not options.is_explicit
-        ):  # references are made again where they are lacking
+        ):  # an add by reference must restore any links that are missing
             return None
         last, now = self._last_previous_adds, time.monotonic()
         if last is None or last[0] != options or now > last[1] + _PREVIOUS_ADDS_SECONDS:
@@ -225,7 +249,7 @@ class Ingest:
         return last[2]
 
     async def _run(self, add: _AddState, jobs: Jobs, measure_source: Measure | None) -> Added | None:
-        """Store an add in a transaction. Return None if a block that an earlier add had left is gone."""
+        """Store an add in a transaction. Return None if a block from an interrupted add turns out to be gone."""
         is_linked = add.options.link
         size = replace(upper_bound(add.totals, is_linked=is_linked), measure=measure_source)
         options = WriteOptions(
@@ -276,7 +300,9 @@ class Ingest:
             await transaction.flush(waits=False)
 
     async def _remember(self, add: _AddState, output: AssemblerOutput) -> None:
-        """Move the finished entries from `output` to the add, but for those that are still to be noted."""
+        """Append the finished entries of `output` to the add. Leave in `output` only those that still need a
+        checkpoint.
+        """
         files = [made if made.built is None or made.dag else await self._with_dag(add, made) for made in output.made]
         output.made = [made for made in output.made if add.checkpoints.is_noted(made.item)]
         if isinstance(add.made, list):
@@ -285,7 +311,9 @@ class Ingest:
             await self._in_thread(partial(add.made.extend, files))
 
     async def _with_dag(self, add: _AddState, made: IngestedFile) -> IngestedFile:
-        """List the blocks of a file that an earlier add has finished."""
+        """Add the block list to a file that an interrupted add has finished. Mark the add as stale if the list cannot
+        be read or does not match.
+        """
         assert made.built is not None
         with suppress(MissingBlockError):
             made = replace(made, dag=await self._writes.index.walk(made.built.cid))
@@ -299,7 +327,7 @@ class Ingest:
             raise next(iter(add.failed.values()))
 
     async def _finish(self, add: _AddState, transaction: WriteTransaction) -> Added | None:
-        """None when a block has gone that an earlier add had left."""
+        """Return the result of a stored add, or None if a block from an interrupted add is gone."""
         options, made = add.options, add.made
         if isinstance(made, SpooledFiles):
             await self._in_thread(partial(made.extend, [], is_last=True))
@@ -315,7 +343,9 @@ class Ingest:
         return replace(added, files=files)
 
     async def _is_held(self, add: _AddState, transaction: WriteTransaction) -> bool:
-        """Tell whether all blocks are still there, as far as that is not left to the commit."""
+        """Tell whether all blocks of the add are still in the store. Blocks that have spilled to peers are checked by
+        the commit instead.
+        """
         has_left = transaction.is_spilling and not add.options.link  # the commit checks that peers have what has left
         if add.spool is not None and not add.reused_bytes and not has_left:  # all was staged by this add
             return True
@@ -332,13 +362,15 @@ class Ingest:
 
 
 def upper_bound(totals: Totals, *, is_linked: bool) -> WriteSize:
-    """Return the most that an add with these totals can take."""
+    """Return the most space that an add with these totals can take."""
     stored_bytes = totals.linked_bytes if is_linked else max(0, totals.stored_bytes - totals.here_bytes)
     return WriteSize(totals.content_bytes, stored_bytes, is_linked=is_linked, name_count=totals.entry_count)
 
 
 def uploaded_totals(content_bytes: int, entry_count: int, profile: Profile = V1_2025, here_bytes: int = 0) -> Totals:
-    """What an upload comes to. `content_bytes` of all files; of these `here_bytes` are known from `resume_offsets`."""
+    """Estimate the totals of an upload from the size of its files and the number of its entries. `here_bytes` is the
+    sum from `resume_offsets`.
+    """
     stored = profile.stored_bytes(content_bytes) + entry_count * (ENTRY_BYTES + profile.stored_bytes(0))
     linked = entry_count * (ENTRY_BYTES + LEAF_BYTES) + LEAF_BYTES * (content_bytes // profile.chunk_bytes)
     return Totals(content_bytes, stored, linked, here_bytes, entry_count)
@@ -372,7 +404,9 @@ def _is_unchanged(item: Item) -> bool:
 
 
 def _asked_item(file: UploadFile) -> Item:
-    """Raises UsageError for text that no name can be. Whether the pool can take the name is checked when the file comes."""
+    """Convert a file that a client asks about into an item. Raise UsageError if its path cannot be encoded; whether the
+    pool accepts the name is checked when the file arrives.
+    """
     try:
         path, _ = encode_name(file.path), encode_name(file.origin)
     except PathError as error:

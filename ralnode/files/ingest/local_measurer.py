@@ -1,4 +1,8 @@
-"""`LocalMeasurer`: measures files that the node reads itself, such as those of a watched folder."""
+"""Measures how many new bytes local files would add to the pool, without storing them.
+
+`Ingest` needs this for files that the node reads itself, such as those of a watched folder, when their upper bound does
+not fit. The files are hashed, and admission says which of their blocks are new.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ from ralnode.localfs.model import FILE, Item, Stamp
 
 _JOBS_AHEAD: Final = 4
 _CACHE_BYTES_MAX: Final = 16 << 20
-"""This is enough for the leaves of a terabyte."""
+"""The size of the cache, enough for the leaves of a terabyte."""
 _CACHED_FILE_BYTES: Final = 400
 _CACHE_SECONDS: Final = 86_400.0
 _Leaves: TypeAlias = "array[int]"
@@ -26,7 +30,9 @@ _Leaves: TypeAlias = "array[int]"
 
 
 class LocalMeasurer:
-    """Keeps the leaves of hashed files for a day, since a watched folder offers a refused file again and again."""
+    """Measures local files. It caches their leaves for a day, since a watched folder offers a refused file again and
+    again.
+    """
 
     def __init__(self, admission: Admission) -> None:
         self._admission = admission
@@ -37,7 +43,9 @@ class LocalMeasurer:
     async def measure(
         self, items: Sequence[Item], profile: Profile, copies: int, jobs_for: Callable[[Iterator[Item]], Jobs]
     ) -> Measurement:
-        """Return what these items would add with so many copies. `jobs_for` reads files as the add itself will."""
+        """Return what these items would add to the pool with this number of replicas. `jobs_for` reads the files as the
+        add itself will.
+        """
         if time.monotonic() > self._cached_since + _CACHE_SECONDS:
             self._cache, self._cache_bytes, self._cached_since = {}, 0, time.monotonic()
         tally, waiting, number = Tally(), list[HashedBlock](), 0

@@ -1,4 +1,8 @@
-"""The values of adding content: what is asked, what comes in, how far it is, what came of it."""
+"""Defines the values of an add: its options, the entries that a client uploads, its progress and its result.
+
+The control socket and the plugins pass these values to `Ingest`, and hand its result to publish.py. The values that
+describe a single local file are in localfs/model.py.
+"""
 
 from __future__ import annotations
 
@@ -19,33 +23,41 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class AddOptions:
+    """The options of one add."""
+
     name: str = ""
-    """At the top of the pool; empty takes the last part of the path."""
+    """The name of the added file or folder within `to`. If it is empty, the last part of the source path is used."""
     profile: Profile = V1_2025
     link: bool = False
-    """By reference: the file stays where it is and no second copy is made. Needs raw leaves."""
+    """Whether to add by reference: the store links to the user's file instead of copying it. This needs a profile with
+    raw leaves.
+    """
     hidden: bool = False
-    """Take in entries whose name begins with a dot."""
+    """Whether to include entries whose name begins with a dot."""
     copies: int | None = None
     priority: int = 0
-    """Defaults for a new top-level name, instead of the node's. What a user demands goes in `asked`."""
+    """`copies` and `priority` are defaults for a new top-level name, in place of the node's. Settings that the user
+    demands go in `asked`.
+    """
     to: str = ""
-    """The folder that it goes into; empty is the top."""
+    """The destination folder in the pool. An empty string is the top."""
     origin: str = ""
-    """Where it lies, as `attic:/home/ann/photos`: what was added from there before gets new versions."""
+    """The source, as in `attic:/home/ann/photos`. Files that were added from there before get new versions."""
     replaces: bool = False
     mirrors: bool = False
     skips_failed: bool = False
-    """Go on without files that cannot be read or that change meanwhile: see `Added.failed`."""
+    """Whether to continue without files that cannot be read or that change meanwhile. They are listed in
+    `Added.failed`.
+    """
     notes_small_files: bool = True
-    """Leave a checkpoint for every file, not only for those that take long to read again."""
+    """Whether small files get checkpoints too, and not only files that take long to read again."""
     asked: PolicyChange = field(default_factory=dict)
     """Settings that the user has given with this write."""
     keeps_both: bool = False
     is_explicit: bool = False
-    """See `AddTarget` for both."""
+    """Whether a user asks for this add now. `AddTarget` explains this field, `replaces`, `mirrors` and `keeps_both`."""
     rereads: bool = False
-    """Read every file, whatever the index and the checkpoints say."""
+    """Whether to read every file, ignoring the file index and the checkpoints."""
 
     def at(self, path: str) -> AddOptions:
         """Return these options for another spelling of their path."""
@@ -73,23 +85,23 @@ class AddOptions:
 
 @dataclass(frozen=True, slots=True)
 class UploadEntry:
-    """An entry that a client sends. Depth-first: everything below a directory comes in one go."""
+    """An entry that a client sends. Entries come depth first, so the contents of a directory are contiguous."""
 
     path: str
-    """Relative, `/`-separated; empty for the top itself when a single file is added."""
+    """The relative path, separated by `/`. It is empty for the top itself, as when a single file is added."""
     kind: str
     size_bytes: int = 0
     target: str = ""
     origin: str = ""
-    """What the client calls the file (absolute path, with its machine), to continue an interrupted upload."""
+    """The client's name for the file: its machine and absolute path. An interrupted upload is resumed by this name."""
     mtime_ns: int = 0
     is_executable: bool = False
     offset: int = 0
-    """Where `chunks` begins: 0, or what `Ingest.resume_offsets` said."""
+    """The position in the file at which `chunks` begins: 0, or the result of `Ingest.resume_offsets`."""
     chunks: AsyncIterator[bytes] | None = None
-    """Content from `offset` on, in pieces of any size; None if there is none to come."""
+    """The content from `offset` on, in pieces of any size, or None if no content follows."""
     lent: PassedFile | None = None
-    """Where to read the content instead."""
+    """A descriptor that the client has passed, from which the content is read instead of from `chunks`."""
     inode: int = 0
     ctime_ns: int = 0
     lineage: int = 0
@@ -100,7 +112,7 @@ class UploadEntry:
 
 @dataclass(frozen=True, slots=True)
 class UploadFile:
-    """A file that a client means to send, to ask how much of it is here already."""
+    """A file that a client intends to send. The client first asks how much of it the node has already."""
 
     origin: str
     size_bytes: int
@@ -112,23 +124,25 @@ class UploadFile:
 
 
 class WithdrawnError(LocalError):
-    """A client could not read a file to its end, and goes on with the next."""
+    """The client could not read a file to its end, and continues with the next file."""
 
 
 @dataclass(frozen=True, slots=True)
 class Progress:
+    """The progress of a running add."""
+
     bytes_done: int = 0
-    """Durable, what an earlier, interrupted add left here included."""
+    """The content that is durable, including what an interrupted add had stored."""
     bytes_total: int = 0
     files_done: int = 0
 
 
 Report: TypeAlias = Callable[[Progress], None]
-"""Called on the event loop, a few times a second at full speed."""
+"""A progress callback. It is called on the event loop, a few times a second at full speed."""
 
 
 class EntryTotals(NamedTuple):
-    """Of the entries of an add; folders are no files."""
+    """Sums over the entries of an add. Directories do not count as files."""
 
     file_count: int = 0
     size_bytes: int = 0
@@ -145,21 +159,27 @@ class EntryTotals(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Added:
-    """All blocks are in the store, staged or in the user's file; publishing makes copies of them."""
+    """The result of an add that is stored but not published. Its blocks are staged, or linked to the user's files;
+    publishing turns the staged blocks into replicas.
+    """
 
     files: Sequence[IngestedFile]
     place: AddTarget
     reused_bytes: int = 0
-    """Of content that did not have to be read again."""
+    """The size of the content that did not have to be read again."""
     is_linked: bool = False
     transaction: WriteTransaction | None = None
-    """Holds the blocks until they are published."""
+    """The open transaction that holds the blocks until they are published."""
     failed: Mapping[Item, LocalError] = field(default_factory=dict)
-    """Files that could not be read whole, and are not among `files`."""
+    """The files that could not be read completely. They are not among `files`."""
     earlier: PreviousAdds | None = None
-    """Tells other files from new versions, and indexes what is published."""
+    """The record of previous adds from the same source. Publishing uses it to tell new versions from unrelated files,
+    and then updates it.
+    """
     forget_notes: Callable[[Sequence[IngestedFile]], Awaitable[None]] | None = None
-    """For each page of a spooled add, once that is published."""
+    """A function that drops the checkpoints of some files. It is called for each page of a spooled add once that page
+    is published.
+    """
 
     @property
     def sums(self) -> EntryTotals:

@@ -1,5 +1,9 @@
-"""Where parts come from: a local tree that is scanned and read, or a stream that a client uploads. Both yield jobs (see
-pipeline.py), each of which becomes hashed parts, in depth-first order."""
+"""Divides the content of an add into hashing jobs, for `Ingest`.
+
+There are three sources: local files, files that a client adds by reference, and a stream that a client uploads. Each
+yields jobs in the order of its entries, and each job results in a list of hashed parts (localfs/hashing.py). Content
+that is unchanged, or that an interrupted add has stored, becomes a part without being read.
+"""
 
 from __future__ import annotations
 
@@ -27,13 +31,13 @@ from ralnode.namespace.model.rows import check_path
 
 Jobs: TypeAlias = AsyncGenerator[Awaitable[list[Part]], None]
 Hash: TypeAlias = Callable[[Sequence[Span | Part]], Awaitable[list[Part]]]
-"""Begins to hash in a thread."""
+"""A function that starts hashing some spans in a thread."""
 _RESUMED_LEAVES: Final = 65_536
-"""Leaves of an earlier add that are taken in at once."""
+"""The most leaves from checkpoints that go into one part."""
 
 
 class _Batch:
-    """Work gathered for one job."""
+    """Gathers spans and parts until there are enough for one job."""
 
     def __init__(self, profile: Profile, hashing: Hash) -> None:
         self.job_bytes = max(1, JOB_BYTES // profile.chunk_bytes) * profile.chunk_bytes
@@ -42,20 +46,21 @@ class _Batch:
         self._size_bytes = 0
 
     def add(self, each: Span | Part) -> Iterator[Awaitable[list[Part]]]:
-        """Yields a job when enough has come together."""
+        """Add a span or part, and yield a job if the batch is now full."""
         self._work.append(each)
         self._size_bytes += each.length if isinstance(each, Span) else 0
         if self._size_bytes >= self.job_bytes or len(self._work) >= JOB_ITEMS:
             yield from self.rest()
 
     def rest(self) -> Iterator[Awaitable[list[Part]]]:
+        """Yield a job for whatever has been gathered, if anything."""
         if self._work:
             work, self._work, self._size_bytes = self._work, [], 0
             yield self._hashing(work)
 
 
 async def local_jobs(items: Iterator[Item], profile: Profile, checkpoints: Checkpoints | None, hashing: Hash) -> Jobs:
-    """`checkpoints` None: everything is read."""
+    """Yield the jobs for items on this machine's disks. If `checkpoints` is None, every file is read in full."""
     batch = _Batch(profile, hashing)
     while listed := await asyncio.to_thread(lambda: list(islice(items, JOB_ITEMS))):
         for item in listed:
@@ -73,8 +78,11 @@ async def linked_jobs(
     *,
     failed: dict[Item, LocalError],
 ) -> Jobs:
-    """As `local_jobs`, for files that a client names and has lent, each one. What was lent is read, not what has the name by
-    then: so we read nothing for a client that it may not read itself. `failed` collects those that we may not read."""
+    """Yield the jobs for an add by reference, in which the client names each file and passes a descriptor of it.
+
+    Content is read from the descriptor, not from the path, so the node reads nothing that the client may not read
+    itself. `failed` collects the files that the node may not open.
+    """
     batch = _Batch(profile, hashing)
     async for entry in entries:
         try:
@@ -84,7 +92,7 @@ async def linked_jobs(
             continue
         async for job in _local(item, checkpoints, batch, entry.lent):
             yield job
-        for job in batch.rest():  # files that wait for others to fill a job would keep clients from lending those
+        for job in batch.rest():  # descriptors that wait for a full job would keep the client from passing more
             yield job
 
 
@@ -97,7 +105,9 @@ async def _local(item: Item, checkpoints: Checkpoints | None, batch: _Batch, len
 
 
 def _verified_item(entry: UploadEntry) -> Item:
-    """Raises UsageError when the file that was lent is not the one that is named, LocalError when we cannot read that."""
+    """Return the item for an entry that is added by reference. Raise UsageError if the passed descriptor is not of the
+    named file, and LocalError if the node cannot open that file.
+    """
     item = item_of(entry)
     if item.kind != FILE:
         return item
@@ -123,7 +133,9 @@ def _verified_item(entry: UploadEntry) -> Item:
 async def uploaded_jobs(
     entries: AsyncIterator[UploadEntry], profile: Profile, checkpoints: Checkpoints, hashing: Hash
 ) -> Jobs:
-    """Raises UsageError for an entry that cannot be, or a file that is not as long as was said."""
+    """Yield the jobs for entries that a client uploads. Raise UsageError for an invalid entry, or a file whose length
+    differs from the announced one.
+    """
     batch = _Batch(profile, hashing)
     async for entry in entries:
         item = item_of(entry)
@@ -146,7 +158,7 @@ async def uploaded_jobs(
 
 
 def item_of(entry: UploadEntry) -> Item:
-    """Raises UsageError for a name, kind or size that cannot be."""
+    """Convert an uploaded entry into an item. Raise UsageError for an invalid name, kind or size."""
     try:
         raw = encode_name(entry.path)
         check_path(escape_path(raw) or "x")
@@ -175,7 +187,7 @@ def item_of(entry: UploadEntry) -> Item:
 
 
 async def _known(item: Item, checkpoints: Checkpoints | None) -> list[Part]:
-    """What need not be read: all of the file, or its beginning."""
+    """Return parts for the content of a file that need not be read: all of it, its beginning, or nothing."""
     if item.kind != FILE or checkpoints is None:
         return []
     same = await checkpoints.previous_adds.content(item) if checkpoints.previous_adds is not None else None
@@ -198,7 +210,9 @@ def _resumed(item: Item, leaves: list[Leaf]) -> list[Part]:
 
 
 def _up_to(entry: UploadEntry, known: list[Part], profile: Profile) -> list[Part]:
-    """What makes up the content before `entry.offset`. Raises UsageError when that is not here."""
+    """Return the known parts that make up the content before `entry.offset`. Raise UsageError if that content is not
+    stored.
+    """
     is_whole = bool(known) and (known[0].known is not None or known[0].same is not None)
     if is_whole and entry.offset == entry.size_bytes:
         return known
@@ -235,7 +249,7 @@ async def _unless_withdrawn(item: Item, spans: AsyncIterator[Span]) -> AsyncIter
 
 
 async def _received(item: Item, entry: UploadEntry, job_bytes: int) -> AsyncIterator[Span]:
-    """The content that comes, as spans of whole chunks."""
+    """Yield the content of an uploaded entry as spans. All but the last consist of whole chunks."""
     if item.kind != FILE:
         yield Span(item)
         return

@@ -1,4 +1,7 @@
-"""`in_order`: several jobs under way at once, their results in the order in which they were begun."""
+"""Runs several jobs concurrently and yields their results in the order in which they were started.
+
+Ingest uses this to hash ahead in threads, while DAG assembly receives the parts of each file in sequence.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,10 @@ T = TypeVar("T")
 
 
 async def in_order(jobs: AsyncGenerator[Awaitable[T], None], ahead_count: int) -> AsyncGenerator[T, None]:
-    """At most `ahead_count` begun and not yet taken. Close it (`aclosing`): what is under way is awaited then."""
+    """Yield the result of each job in order, with at most `ahead_count` jobs started and not yet yielded.
+
+    Use the result with `aclosing`, which cancels the remaining jobs and waits for them.
+    """
     waiting: deque[asyncio.Future[T]] = deque()
     try:
         async with aclosing(jobs) as begun:

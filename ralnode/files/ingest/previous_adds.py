@@ -1,6 +1,11 @@
-"""What this machine has added from the same place before, by the index of local files.
+"""Remembers what this machine has added from the same source to the same destination, using the file index
+(file_index.py).
 
-It answers which files need not be read again, and which only share their name with an older file.
+`Ingest` asks which files are unchanged and need not be read again. publish.py asks which files are *newcomers*:
+different files that only share their name with an older one, and so must not replace it. Afterwards it records the add.
+
+A *refilled* directory is one whose files have all been replaced by others, as on a camera's card. Every file in it is a
+newcomer.
 """
 
 from __future__ import annotations
@@ -33,17 +38,19 @@ _log = logging.getLogger(__name__)
 _Stored: TypeAlias = dict[bytes, tuple[IndexEntry, Content]]
 _KEY_PREFIX: Final = "add:"
 _UNUSED_SECONDS_MAX: Final = 400 * 86_400
-"""After so long a place is forgotten. A yearly add still finds its entries."""
+"""The time after which an unused source is forgotten. A yearly add still finds its entries."""
 _CACHED_ENTRIES_MAX: Final = 4096
-"""Beside those of the folders that a client is in. It asks about 256 entries ahead of those that it sends."""
+"""The most cached entries, apart from those of the folders that the client is working in. A client asks about 256
+entries ahead of those that it sends.
+"""
 _FOLDER_WEIGHT: Final = 12
-"""What a folder counts for by itself."""
+"""The number of entries that a cached folder counts for by itself."""
 _ASKED_ENTRIES: Final = 900
 _PAGE_ENTRIES: Final = 5000
 
 
 class PreviousAdds:
-    """The index of one origin and destination. Its entries hold `Item.lineage` in place of a birth time."""
+    """The index of one source and destination. Its entries store `Item.lineage` in the field `birth_ns`."""
 
     def __init__(
         self,
@@ -52,7 +59,9 @@ class PreviousAdds:
         whole: Callable[[Iterable[Root]], Awaitable[set[Root]]],
         options: AddOptions,
     ) -> None:
-        """`whole` returns the contents of which every block is a copy on some machine."""
+        """Create the index for these options. `whole` returns the contents of which every leaf has a replica on some
+        machine.
+        """
         self._index = index
         self._names = names
         self._whole = whole
@@ -61,12 +70,14 @@ class PreviousAdds:
         self._folders: dict[bytes, _Stored] = {}
         self._refilled: set[bytes] = set()
         self._state: dict[str, Any] = {}
-        """Of the index, before this add."""
+        """The state that the index had for this source before this add."""
         self._paths = array("q")
-        """Hashes of the paths that were recorded."""
+        """The hashes of the paths that this add has recorded."""
 
     async def content(self, item: Item) -> Content | None:
-        """Return the content of a file that is unchanged, and live and whole in the pool; None if it must be read."""
+        """Return a file's content in the pool if the file is unchanged, and the content is live and complete. Return
+        None if the file must be read.
+        """
         if item.kind != FILE or not item.stamp.ctime_ns or not item.lineage:
             return None
         parent = b"/".join(item.path[:-1])
@@ -78,7 +89,9 @@ class PreviousAdds:
         return _unchanged(item, files)
 
     def _make_room(self, parent: bytes) -> None:
-        """Forget the oldest folders, but neither those above `parent` nor the latest, which a client may still be sending."""
+        """Evict the oldest folders from the cache. Keep those above `parent` and the most recent one, which the client
+        may still be sending.
+        """
         others = [each for each in self._folders if each and not parent.startswith(each + b"/")][:-1]
         count = sum(_FOLDER_WEIGHT + len(self._folders[each]) for each in others)
         for each in others:
@@ -87,9 +100,10 @@ class PreviousAdds:
             count -= _FOLDER_WEIGHT + len(self._folders.pop(each))
 
     async def release(self, items: Sequence[Item]) -> list[bool]:
-        """Tell which originals may be removed, and record that a later file of such a name is another one.
+        """Tell for each file whether its original may be deleted, and record that a later file of that name is a
+        newcomer.
 
-        Asks what `content` does, without a cache. Raises LocalError.
+        The test is that of `content`, without its cache. Raise LocalError if the index fails.
         """
         entries = await asyncio.to_thread(self._index.with_paths, self._key, [b"/".join(item.path) for item in items])
         files = await self._stored(list(entries.values()))
@@ -112,7 +126,7 @@ class PreviousAdds:
             return []
 
     def compare(self, added: Added) -> None:
-        """Find out what `newcomers` and `record` need to know of the add as a whole. Blocking."""
+        """Compare the whole add with the index, in preparation for `newcomers` and `record`. This blocks."""
         self._refilled, self._paths = set(), array("q")
         try:
             self._state = self._index.state(self._key)
@@ -122,9 +136,11 @@ class PreviousAdds:
             self._state = {}
 
     def forget_refilled(self) -> None:
-        """Drop the entries of refilled directories, after `compare` and before an add in parts. Blocking; raises LocalError.
+        """Drop the entries of refilled directories. Call this after `compare` and before publishing in parts. It
+        blocks, and raises LocalError if the index fails.
 
-        Else the next try would find this one's first part among them, and take the other new files for edits of the old.
+        Otherwise a retry would find the files of the first part in such a directory, and take the other new files for
+        edits of the old ones.
         """
         if self._refilled:
             self._index.update(
@@ -132,7 +148,7 @@ class PreviousAdds:
             )
 
     def newcomers(self, files: Sequence[IngestedFile]) -> dict[str, int]:
-        """Return `AddTarget.newcomers` for some files, after `compare`. Blocking."""
+        """Return the value of `AddTarget.newcomers` for some files. Call this after `compare`. It blocks."""
         is_indexed = bool(self._state)
         try:
             lineages = {
@@ -149,7 +165,9 @@ class PreviousAdds:
     def record(
         self, pages: Iterable[tuple[Sequence[IngestedFile], AddOutcome]], place: AddTarget, *, is_last: bool = True
     ) -> None:
-        """Index files that were published; at last forget files and places that are gone. Blocking; a failure is only logged."""
+        """Index the files that were published. With `is_last`, also drop the entries of files that are gone. Forget
+        long-unused sources too. This blocks, and only logs a failure.
+        """
         now, is_same_cut = int(time.time()), self._state.get("profile") == self._profile
         try:
             new: list[IndexEntry] = []
@@ -159,7 +177,7 @@ class PreviousAdds:
                 if self._state:
                     self._paths.extend(hash(entry.path) for entry in entries)
                 new += (entry for entry in entries if old.get(entry.path) != entry)
-            # While entries of two cuts are mixed, none may be used.
+            # While entries of two profiles are mixed, none may be used.
             state = {"profile": self._profile if is_last or is_same_cut or not self._state else "", "used": now}
             gone = self._gone(place, is_same_cut=is_same_cut) if is_last and self._state else []
             self._index.update(self._key, new, gone, state)
@@ -189,7 +207,7 @@ class PreviousAdds:
     def _refilled_folders(self, added: Added) -> set[bytes]:
         """Return the directories that had several files and have none of them left, as after `rm camera/*`.
 
-        An editor's save also makes a new file, but seldom of every file in a directory.
+        An editor's save also creates a new file, but seldom for every file in a directory.
         """
         with_survivor = {
             split_local(entry.path)[0]
@@ -223,7 +241,9 @@ def _unchanged(item: Item, files: _Stored) -> Content | None:
 
 
 def _entries_of(files: Sequence[IngestedFile], place: AddTarget, outcome: AddOutcome) -> Iterator[IndexEntry]:
-    """Yield the entries of an add. The lineage is negated where another file has kept the name in the pool."""
+    """Yield the index entries for the files of an add. A file that was stored under another name gets a negated
+    lineage, so that it stays a newcomer.
+    """
     for made in files:
         item = made.item
         if item.kind != DIRECTORY:

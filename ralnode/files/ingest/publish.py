@@ -1,4 +1,9 @@
-"""Turns what an add, an import or a pull has stored into rows of the namespace, and commits them."""
+"""Publishes stored content: turns the result of an add, an import or a pull into rows of the namespace, and commits
+them.
+
+The node calls `publish` with the `Added` that `Ingest` or a plugin has produced. An ordinary add is one atomic change.
+An add with very many entries is spooled to disk (spooled_files.py) and published in parts.
+"""
 
 from __future__ import annotations
 
@@ -27,11 +32,13 @@ from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.large_add import LargeAdd
 
 _RECORDED_PAGES: Final = 16
-"""Put into the index of local files at a time: 5 MiB of entries."""
+"""The pages that are written to the file index at a time, which is about 5 MiB of entries."""
 
 
 def added_by_root(root: Root, dag: Dag, options: AddOptions, top: FsNode | None = None) -> Added:
-    """Of a file or folder that came by its CID: a folder stays one row with that root. `top`: the node there, which may have a date."""
+    """Describe a file or folder that was stored by its CID. A folder becomes a single row with that root. `top` is the
+    decoded root node, which may carry a date and a mode.
+    """
     kind = DIRECTORY if dag.is_directory else FILE
     built = Built(root, dag.leaves.total_bytes + dag.interior_bytes, dag.content_bytes)
     place = replace(options, name=options.name or cids.to_text(root)).place
@@ -42,7 +49,9 @@ def added_by_root(root: Root, dag: Dag, options: AddOptions, top: FsNode | None 
 
 
 def new_files(files: Sequence[IngestedFile]) -> list[NewFile]:
-    """Folders only where nothing is in them: the others are there by what they hold."""
+    """Describe the rows for these entries. A directory gets a row only if it is empty, since the paths below it imply
+    the others.
+    """
     filled = {made.item.path[:depth] for made in files for depth in range(len(made.item.path))}
     return [
         new_file(made, made.item.pool_path)
@@ -52,7 +61,7 @@ def new_files(files: Sequence[IngestedFile]) -> list[NewFile]:
 
 
 def new_file(made: IngestedFile, path: str) -> NewFile:
-    """Describe a stored item as its row will. Raises RefusedError for content that is inlined in its CID."""
+    """Describe the row for a stored item. Raise RefusedError for content that is inlined in its CID."""
     facts = encode_facts(made.item.facts)
     if made.same is not None:
         return NewFile(path, cast("Content", made.same), facts, is_known=True)
@@ -72,9 +81,10 @@ def new_file(made: IngestedFile, path: str) -> NewFile:
 async def publish(
     writes: WritePath, adds: Sequence[Added], prepare: Callable[[Added], Awaitable[None]]
 ) -> list[AddOutcome]:
-    """Commit adds that share a transaction after `prepare` has made their places ready: all or none, but a spooled one in parts.
+    """Commit adds that share one transaction, after calling `prepare` for each destination. The commit is atomic,
+    except that a spooled add is committed in parts.
 
-    Raises RefusedError when something else has one of the names, and what `WriteTransaction.commit` raises.
+    Raise RefusedError if a name is taken by something else, and any error of `WriteTransaction.commit`.
     """
     async with adds[0].transaction or await writes.begin(adds[0].place) as transaction:
         for added in adds:
@@ -112,7 +122,7 @@ def _named(added: Added) -> tuple[list[NewFile], AddTarget]:
 
 
 class _SpooledPublisher:
-    """Publishes a spooled add; see `LargeAdd`."""
+    """Publishes a spooled add in several changes, one for each part. `LargeAdd` decides the names across the parts."""
 
     def __init__(self, writes: WritePath, added: Added, files: SpooledFiles, transaction: WriteTransaction) -> None:
         self._writes = writes
@@ -163,7 +173,7 @@ class _SpooledPublisher:
         await self._record(part, [outcome for outcome, _ in written])
 
     def _write_pages(self, part: SpooledPart, batch: WriteBatch) -> list[tuple[AddOutcome, int]]:
-        """Return what came of each page, and the number of its files."""
+        """Write the rows of a part. Return the outcome and the number of files for each page."""
         earlier, written = self._added.earlier, []
         for made in map(self._files.files_of, part.pages):
             outcome = self._names.write(batch, new_files(made), earlier.newcomers(made) if earlier else {})
@@ -172,7 +182,7 @@ class _SpooledPublisher:
         return written
 
     async def _record(self, part: SpooledPart, outcomes: Sequence[AddOutcome]) -> None:
-        """Put the files of a published part into the index of local files, and drop the notes for resuming them."""
+        """Record the files of a published part in the file index, and drop their checkpoints."""
         added, files = self._added, self._files
         if added.earlier is not None:
             for start in range(0, len(part.pages), _RECORDED_PAGES):
@@ -181,13 +191,15 @@ class _SpooledPublisher:
                 is_last = part is files.parts[-1] and some.stop >= len(part.pages)
                 await asyncio.to_thread(added.earlier.record, pages, added.place, is_last=is_last)
         if added.forget_notes is not None:
-            with suppress(StorageError):  # a note that stays is checked before it is used
+            with suppress(StorageError):  # a leftover checkpoint is checked before it is used
                 for page in part.pages:
                     await added.forget_notes(await asyncio.to_thread(files.files_of, page))
 
 
 def _inherit_mode(batch: WriteBatch, added: Added, files: list[NewFile]) -> list[NewFile]:
-    """Give a single upload without a mode, as from the page or a pipe, that of the file that it replaces."""
+    """Give a single uploaded file without a mode, as from the web page or a pipe, the mode of the file that it
+    replaces.
+    """
     if len(added.files) != 1 or (item := added.files[0].item).kind != FILE or item.mode is not None:
         return files
     batch.check_name(added.place.path)

@@ -1,11 +1,13 @@
-"""What an add leaves behind so that it can go on after an interruption, as state documents beside the blocks:
+"""Saves and loads the checkpoints from which an interrupted add resumes. `Ingest` keeps them as state documents in the
+store:
 
-    ingest/file/<folder><file>      a finished file: its stamp and what it became
-    ingest/head/<file>              a file that is being added: its stamp
-    ingest/part/<file><number>      leaves of such a file, one document per checkpoint
+    ingest/file/<folder><file>      a finished file: its stamp and its root
+    ingest/head/<file>              an unfinished file: its stamp
+    ingest/part/<file><number>      the leaves of an unfinished file, one document per checkpoint
 
-<folder> and <file> are hashes of the origin, the profile and whether content is kept. A document is written only after
-all that it describes is durable. It may outlive the blocks, which may be evicted after a day or a restart, so each use checks them in the end.
+<folder> and <file> are hashes of the origin, the profile and whether the add is by reference. A document is written
+only after the blocks that it describes are durable. Those blocks may be evicted after a day or a restart, so an add
+that resumes checks that they are still there.
 """
 
 from __future__ import annotations
@@ -34,18 +36,22 @@ PART_PREFIX: Final = b"ingest/part/"
 _VERSION: Final = 1
 _HASH_BYTES: Final = 16
 _DOCUMENTS_MAX: Final = 1000
-"""Per transaction."""
+"""The number of documents that are deleted in one transaction of the store."""
 _SIZES: Final = struct.Struct(">II")
 
 
 @dataclass(frozen=True, slots=True)
 class FinishedFile:
+    """The checkpoint of a file that was read to its end."""
+
     stamp: Stamp
     built: Built
 
 
 class Checkpoints:
-    """Of adds with one profile, kept or linked. Remembers the documents of the folder it was asked about last."""
+    """The checkpoints of adds with one profile and one value of `link`. It caches the documents of the folder that it
+    was last asked about.
+    """
 
     def __init__(
         self,
@@ -57,9 +63,13 @@ class Checkpoints:
         bytes_min: int = 0,
         rereads: bool = False,
     ) -> None:
-        """Files below `bytes_min` get no checkpoint. If it `rereads`, checkpoints are written but not used."""
+        """Create the view. Files smaller than `bytes_min` get no checkpoint. With `rereads`, checkpoints are written
+        but not used.
+        """
         self._small: set[bytes] = set()
-        """Notes that another add has left of files below `bytes_min`."""
+        """The documents that another add has left for files smaller than `bytes_min`. They are deleted on
+        publishing.
+        """
         self._rereads = rereads
         self._bytes_min = bytes_min
         self.previous_adds = previous_adds
@@ -72,7 +82,7 @@ class Checkpoints:
         self._known: dict[bytes, bytes] = {}
 
     async def finished(self, item: Item) -> Built | None:
-        """What this very file became, if it was added to the end."""
+        """Return the root of a file that an earlier add has finished and that has not changed since, or None."""
         if self._rereads or not item.origin:
             return None
         if (folder := item.origin.rpartition("/")[0]) != self._folder:
@@ -87,7 +97,9 @@ class Checkpoints:
         return found.built if found is not None and found.stamp == item.stamp else None
 
     async def leaves(self, item: Item) -> list[Leaf]:
-        """The leaves of an unfinished file that are here, from its beginning; a whole number of checkpoints."""
+        """Return the leading leaves of an unfinished file that are still in the store, as a whole number of
+        checkpoints.
+        """
         if self._rereads:
             return []
         if not item.origin or item.stamp.size_bytes < self._checkpoint_bytes:
@@ -105,14 +117,14 @@ class Checkpoints:
         return leaves[: held.index(Held.NO) // per_document * per_document] if Held.NO in held else leaves
 
     async def here_bytes(self, item: Item) -> int:
-        """How much of the file, from its beginning, need not be read again."""
+        """Return how many bytes from the start of a file need not be read again."""
         is_same = self.previous_adds is not None and await self.previous_adds.content(item) is not None
         if is_same or await self.finished(item) is not None:
             return item.stamp.size_bytes
         return sum(leaf.content_bytes for leaf in await self.leaves(item))
 
     async def notes(self, outputs: Sequence[AssemblerOutput]) -> dict[bytes, bytes | None]:
-        """Documents to save, now that all of this is durable."""
+        """Return the documents to save for outputs that have become durable. A value of None deletes a document."""
         if not any(output.finished or output.checkpoints for output in outputs):
             return {}
         documents = await asyncio.to_thread(self._documents, outputs)
@@ -122,7 +134,9 @@ class Checkpoints:
         return documents
 
     async def published(self, files: Sequence[IngestedFile]) -> None:
-        """Drop the notes of files that are whole now. Those of linked files stay, so that adding them again is cheap."""
+        """Drop the checkpoints of files whose add is complete. Those of linked files stay, so that adding them again is
+        cheap.
+        """
         if self._link:
             return
         items = [made.item for made in files if made.built is not None and self.is_noted(made.item)]
@@ -132,7 +146,7 @@ class Checkpoints:
             await self._storage.save_state(dict.fromkeys(names))
 
     async def forget(self, items: Iterable[Item]) -> None:
-        """These files have to be read again."""
+        """Drop the checkpoints of these files, so that they are read again."""
         documents: dict[bytes, bytes | None] = {}
         for item in items:
             documents[self._file_name(item.origin)] = None
@@ -156,6 +170,7 @@ class Checkpoints:
         return documents
 
     def is_noted(self, item: Item) -> bool:
+        """Tell whether a file gets a checkpoint when it is finished."""
         return bool(item.origin) and item.stamp.size_bytes >= self._bytes_min
 
     def _add_checkpoint(self, checkpoint: Checkpoint, documents: dict[bytes, bytes | None]) -> None:
@@ -185,8 +200,10 @@ def encode_head(stamp: Stamp) -> bytes:
 
 
 async def forget_old(storage: Storage) -> None:
-    """What was noted of files whose blocks are gone: nobody went on with them for a day. For once after the start."""
-    with suppress(StorageError):  # next time
+    """Drop the checkpoints of unfinished files whose blocks were evicted, because nobody resumed them for a day. Call
+    this once after the node starts.
+    """
+    with suppress(StorageError):  # the next start tries again
         for name in await storage.load_state(HEAD_PREFIX):
             parts = PART_PREFIX + name.removeprefix(HEAD_PREFIX)
             first = decode_part((await storage.load_state(parts + b"%08x" % 0)).get(parts + b"%08x" % 0, b""))
@@ -200,13 +217,13 @@ async def forget_old(storage: Storage) -> None:
 
 
 def encode_leaves(leaves: list[Leaf]) -> bytes:
-    """All leaves of a file have CIDs of one length."""
+    """Encode the leaves of one checkpoint. All leaves of a file have CIDs of the same length."""
     sizes = b"".join(_SIZES.pack(leaf.stored_bytes, leaf.content_bytes) for leaf in leaves)
     return dagcbor.encode([_VERSION, len(leaves[0].cid), b"".join(leaf.cid for leaf in leaves), sizes])
 
 
 def decode_leaves(documents: Mapping[bytes, bytes], per_document: int, prefix: bytes) -> list[Leaf]:
-    """Those of the documents number 0, 1, 2 … up to the first that is missing or spoilt."""
+    """Return the leaves of the documents 0, 1, 2 and so on, up to the first document that is missing or damaged."""
     leaves: list[Leaf] = []
     for number in range(len(documents)):
         found = decode_part(documents.get(prefix + b"%08x" % number, b""))
@@ -217,7 +234,7 @@ def decode_leaves(documents: Mapping[bytes, bytes], per_document: int, prefix: b
 
 
 def decode_part(document: bytes) -> list[Leaf]:
-    """None of them if the document is spoilt."""
+    """Return the leaves of one checkpoint, or an empty list if the document is damaged or of another version."""
     try:
         version, width, cids, sizes = dagcbor.decode(document)
         if version != _VERSION:
@@ -229,7 +246,7 @@ def decode_part(document: bytes) -> list[Leaf]:
 
 
 def decode_finished(document: bytes) -> FinishedFile | None:
-    """None for a document that is spoilt or of another version."""
+    """Decode the checkpoint of a finished file. Return None if the document is damaged or of another version."""
     try:
         version, size, mtime, inode, ctime, cid, tsize, content = dagcbor.decode(document)
         found = FinishedFile(Stamp(size, mtime, inode, ctime), Built(cid, tsize, content))

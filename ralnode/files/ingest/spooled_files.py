@@ -1,4 +1,9 @@
-"""`SpooledFiles`: the entries of a large add, kept on the disk from when they are stored until they are published."""
+"""Keeps the entries of a large add on disk, from when they are stored until they are published.
+
+`Ingest` appends entries to `SpooledFiles`, and publish.py reads them back. Three sizes bound the memory: a *page* is
+read at a time, a *part* of several pages is published in one change, and the blocks of a *stretch* of parts become
+replicas in one pass.
+"""
 
 from __future__ import annotations
 
@@ -24,26 +29,32 @@ from ralnode.localfs.model import DIRECTORY, IngestedFile, Item, Stamp
 from ralnode.namespace.model.rows import Content, Kind
 
 WHOLE_ENTRIES_MAX: Final = 10_000
-"""An add of no more entries stays in memory, at about 4 KB each, and is published in one step."""
+"""An add with at most this many entries stays in memory, at about 4 KB each, and is published in one change."""
 PART_ENTRIES: Final = 16_384
-"""Published in one step. Each step rewrites much of the index of contents, so smaller ones write more."""
+"""The entries at which a part is full. Each change rewrites much of the namespace's index of contents, so smaller parts
+would write more in total.
+"""
 _PART_BLOCKS: Final = 1 << 15
-"""Or so many blocks, which take memory too."""
+"""The blocks at which a part is full, since their keys take memory too."""
 PAGE_ENTRIES: Final = 512
-"""Of a part, in memory at a time."""
+"""The entries at which a page is full."""
 _STRETCH_BLOCKS: Final = 1 << 19
-"""Made copies in one pass over the store's index: 18 MiB of keys."""
+"""The most blocks that become replicas in one pass over the store's index. Their keys take 18 MiB."""
 _content_fields: Final = attrgetter(*(each.name for each in fields_of(Content)[1:]))
 
 
 class Page(NamedTuple):
+    """The positions in the spool of the entries that are read together."""
+
     rows: list[Record]
     keys: list[Record]
-    """Of the blocks of each record of `rows`, packed."""
+    """For each record in `rows`, the record with the packed keys of its blocks."""
 
 
 @dataclass(slots=True)
 class SpooledPart:
+    """The pages that are published in one change."""
+
     pages: list[Page] = field(default_factory=list)
     entry_count: int = 0
     block_count: int = 0
@@ -54,19 +65,24 @@ class SpooledPart:
 
 
 class SpooledFiles(Sequence[IngestedFile]):
-    """Depth first, in parts of pages. A folder shares its page with the first thing in it. Methods block, and raise as `Spool`."""
+    """The entries of an add in depth-first order. A directory shares its page with its first child, so that it is not
+    taken for empty. The methods block, and raise the errors of `Spool`.
+    """
 
     def __init__(self, spool: Spool, failed: Container[Item]) -> None:
-        """What is among `failed` by the time it is read is left out."""
+        """Create an empty list. Items that are in `failed` by the time they are read back are left out."""
         self.parts = [SpooledPart()]
         self.sums = EntryTotals()
         self._spool = spool
         self._failed = failed
         self._folders: list[IngestedFile] = []
-        """Not written yet, since something in them may follow."""
+        """The trailing directories that are held back, because their first child may follow."""
         self._count = self._page_count = 0
 
     def extend(self, files: Sequence[IngestedFile], *, is_last: bool = False) -> None:
+        """Append entries. The final call must set `is_last`, which writes those held back and merges a small last part
+        into the one before.
+        """
         files = [*self._folders, *files]
         end = len(files)
         while not is_last and end and _is_open(files, end - 1):
@@ -101,7 +117,7 @@ class SpooledFiles(Sequence[IngestedFile]):
         return [page for part in self.parts for page in part.pages]
 
     def recount(self) -> None:
-        """Take files that have failed after they were spooled out of the sums."""
+        """Compute the totals again, without the files that failed after they were spooled."""
         self.sums, self._count = EntryTotals(), 0
         for files in map(self.files_of, self.pages):
             self.sums, self._count = self.sums.plus(files), self._count + len(files)
@@ -156,20 +172,20 @@ class SpooledFiles(Sequence[IngestedFile]):
     def __getitem__(self, index: slice) -> list[IngestedFile]: ...
 
     def __getitem__(self, index: int | slice) -> IngestedFile | list[IngestedFile]:
-        """Read all that comes before."""
+        """Return an entry or a slice. This is slow, since it reads all entries before the index."""
         if isinstance(index, slice):
             return list(islice(self, *index.indices(len(self))))
         return next(islice(self, range(len(self))[index], None))
 
 
 def _is_open(files: Sequence[IngestedFile], index: int) -> bool:
-    """Tell whether an entry is a folder in which the last entry lies, or that entry itself."""
+    """Tell whether an entry is a directory that contains the last entry, or is itself the last entry."""
     item = files[index].item
     return item.kind == DIRECTORY and files[-1].item.path[: len(item.path)] == item.path
 
 
 def _row(made: IngestedFile, keys: list[bytes]) -> tuple[Any, ...]:
-    """Return an entry as plain values, and append the keys of its blocks."""
+    """Return an entry as plain values for `marshal`, and append the keys of its blocks to `keys`."""
     item, dag, same = made.item, made.dag, cast("Content | None", made.same)
     fields = (
         item.origin, item.local_path, item.target, item.is_executable, item.mode, item.lineage, item.since_ms, item.birth_ns,
@@ -184,6 +200,7 @@ def _row(made: IngestedFile, keys: list[bytes]) -> tuple[Any, ...]:
 
 
 def _made(row: tuple[Any, ...], keys: BytesIO) -> IngestedFile:
+    """Rebuild an entry from the values of `_row`, reading the keys of its blocks from `keys`."""
     path, kind, stamp, fields, built, shape, content = row
     dag = None
     if shape is not None:

@@ -1,4 +1,9 @@
-"""Cuts the uploads of gateways into blocks, and joins the parts of an upload into one file when it gets its name."""
+"""Stores the uploads of gateways, and later commits one or several of them as a file.
+
+Gateways write in two steps, through the tree (tree/contents.py). `stage` chunks and hashes a stream into a transaction
+that stays open. `put` joins the staged parts and gives the file its name. A file smaller than one chunk stays in memory
+until `put`.
+"""
 
 from __future__ import annotations
 
@@ -26,19 +31,21 @@ from ralnode.namespace.write.batch import WriteBatch
 
 T = TypeVar("T")
 _TURNS: Final = 4
-"""Chunks that are hashed and written at once. Other uploads wait with one chunk in memory, and read no more from their clients."""
+"""The most chunks that are hashed and written at once. Other uploads wait with one chunk in memory, and read no more
+from their clients.
+"""
 _QUICK_BYTES: Final = 65_536
-"""Hashed without a thread."""
+"""Content up to this size is hashed on the event loop, without a thread."""
 _PIECES_MAX: Final = 2048
-"""Of one chunk: a client may send byte by byte."""
+"""The most pieces of a chunk that are kept before they are joined. A client may send byte by byte."""
 _GROUPS_MAX: Final = 3
-"""Not durable yet, of each upload. Small files beside it wait for the disk behind them."""
+"""The most groups of one upload that are not durable yet. Concurrent small files queue behind them for the disk."""
 _HELD_BYTES_MAX: Final = 16 * MIB
-"""Of all uploads together, gathered and not written yet."""
+"""The most content that all uploads together have gathered and not yet written."""
 
 
 class Staging:
-    """One per node. `read` returns the content of a file by its root and size."""
+    """The staged uploads of one node. `read` returns the content of a file by its root and size."""
 
     def __init__(self, writes: WritePath, read: Callable[[Root, int], AsyncIterator[bytes]]) -> None:
         self._writes = writes
@@ -47,10 +54,12 @@ class Staging:
         self._options = WriteOptions(budget=MemoryBudget(_HELD_BYTES_MAX), under_way_max=_GROUPS_MAX)
         self._hash_thread = Workers("upload cut")
         self._summer = Workers("upload md5")
-        """One thread, so in order. It is the slowest step, and has the next chunks waiting."""
+        """The thread that computes MD5 sums. A single thread keeps the chunks in order. This is the slowest step, so
+        further chunks queue for it.
+        """
 
     def close(self) -> None:
-        """After the last upload has ended or was cancelled."""
+        """Stop the worker threads. Call this after the last upload has ended or was cancelled."""
         self._hash_thread.stop()
         self._summer.stop()
 
@@ -79,7 +88,7 @@ class Staging:
         return staged
 
     def was_discarded(self, staged: Staged) -> bool:
-        """Tell whether the node has ended the upload of this content."""
+        """Tell whether the node has ended the upload that this part belongs to."""
         return self._writes.uploads.was_ended(staged.id)
 
     async def forget(self, staged: Staged) -> None:
@@ -121,9 +130,9 @@ class Staging:
             summing = self._summer.run(partial(md5.update, chunk))
             both = asyncio.gather(storing, summing, return_exceptions=True)
             both.add_done_callback(lambda _: self._turns.release())
-            chunk = b""  # it goes as soon as it is written
+            chunk = b""  # free the chunk as soon as it is written
             try:
-                chunk = await chunks.next()  # comes in while the one before is hashed
+                chunk = await chunks.next()  # arrives while the previous chunk is hashed
             finally:
                 await storing
             if not chunk:
@@ -135,7 +144,9 @@ class Staging:
         return Staged(built.cid, built.content_bytes, md5.hexdigest(), transaction.id)
 
     async def _aligned(self, parts: Sequence[Staged], transaction: WriteTransaction) -> list[Staged]:
-        """Return the same content in stored parts of whole chunks, but for the last. What is not so is cut again."""
+        """Return stored parts with the same content, of which all but the last consist of whole chunks. Everything from
+        the first unaligned part on is chunked again.
+        """
         full = [part for part in parts if part.size_bytes] or list(parts[:1])
         odd = next((at for at, part in enumerate(full) if part.size_bytes % V1_2025.chunk_bytes), len(full))
         odd = min(odd, len(full) - 1)
@@ -144,7 +155,7 @@ class Staging:
         return full
 
     async def _join(self, parts: Sequence[Staged], transaction: WriteTransaction) -> tuple[Built, Dag]:
-        """Build one file of aligned parts: only the nodes above the leaves are new."""
+        """Build one file from aligned parts. The leaves are reused, and only the interior nodes are new."""
         dags = [await self._walk(part.cid, part.size_bytes) for part in parts]
         if len(dags) == 1:
             return _built(parts[0].cid, dags[0]), dags[0]
@@ -178,12 +189,14 @@ class _Chunker:
         self._held_bytes = 0
 
     async def all_if_small(self) -> bytes | None:
-        """Before `next`. None, and nothing is taken, if there is a whole chunk."""
+        """Return the whole content if it is smaller than a chunk. Otherwise consume nothing and return None. Call this
+        before `next`.
+        """
         await self._fill()
         return self._take() if self._held_bytes < V1_2025.chunk_bytes else None
 
     async def next(self) -> bytes:
-        """Shorter than a chunk at the end, and empty from then on."""
+        """Return the next chunk. The last chunk may be shorter, and after it the result is empty."""
         await self._fill()
         return self._take()
 

@@ -1,4 +1,6 @@
-"""The one write path. Every entrance hands its blocks and names to a `WriteTransaction` (transaction.py).
+"""Implements the write path, through which all content enters the pool.
 
-Nothing here imports the block producers in node/add, or node/tree.
+Every entrance hands its blocks and rows to a `WriteTransaction` (transaction.py). admission.py finds space for the
+blocks, spill.py moves them to peers if this node is too small, and commit.py publishes them. sync.py makes a commit
+wait for its replicas. This package imports neither ingest/ nor tree/.
 """

@@ -1,10 +1,16 @@
-"""Decides whether a write fits, and finds room for its blocks: here, then on peers, then in old trash.
+"""Decides whether a write fits, and finds space for its blocks: on this node, then on peers, then by evicting old
+trash. `WriteTransaction` calls `Admission` before the first block, and for each group of blocks that has no
+reservation.
 
-A write is refused if it exceeds a quota, or if neither this machine has room for it nor the pool for all its copies.
-Where a user has set `copies` or `sync`, only the pool counts. Only new blocks count, so an upper bound never refuses
-a write: a source that can be read twice is measured first, and a stream is judged as it arrives. Interrupted writes,
-idle uploads and trash go, in this order, when blocks that have arrived need their room. The last two go only
-if the upper bound of the write fits its quotas, and the upper bound of its rest fits the room that can be made.
+A write is refused if it exceeds a quota, or if neither this machine has room for it nor the pool for all its replicas.
+Where a user has set `copies` or `sync`, only the pool's room counts.
+
+Only new blocks count, so a write is never refused for its upper bound alone. A source that can be read twice is
+measured first, and a stream is judged as it arrives.
+
+When blocks that have arrived need space, interrupted writes, idle uploads and trash are evicted, in this order. The
+last two are evicted only if the write's upper bound fits its quotas, and the upper bound of its remainder fits the
+space that can be freed.
 """
 
 from __future__ import annotations
@@ -38,21 +44,23 @@ from ralnode.files.write.upload_evictor import UploadEvictor
 from ralnode.namespace.model.rows import is_within
 
 _INDEX_BYTES: Final = 256
-"""Reserved for each block beside its content."""
+"""The space that is reserved for each block's entry in the store's index."""
 _HEADROOM_BYTES: Final = 6 * MIB
-"""Left when spilling begins: a full machine could not even tell its peers what to take."""
+"""The free space at which spilling begins. A completely full machine could not even tell its peers what to take."""
 _MARGINS_BYTES: Final = (0, MIB // 4, MIB, 4 * MIB)
-"""Reserved beside a group, in one attempt after the other."""
+"""The extra space that is reserved with a group of blocks, in each successive attempt to store it."""
 _WAIT_SECONDS_MAX: Final = 600.0
-"""Without room for so long a write fails: nobody takes what is here."""
+"""A write fails after waiting this long for space, since no peer is taking its blocks."""
 _SETTLED_SECONDS: Final = 60.0
-"""So long a write waits for machines to come back before it is refused."""
+"""The time for which a write waits for absent machines to return before it is refused."""
 _LISTED_COPIES_MAX: Final = 200_000
-"""A larger store is not looked through each time that a write waits for room."""
+"""A store with more blocks than this is not scanned each time that a write waits for space."""
 _FREEING_SECONDS: Final = 30.0
 """The longest that the blocks of evicted trash may take to become free."""
 _STEP_PARTS: Final = 8
-"""Room for a stream is freed in steps of an eighth of what it has stored so far, since the rest may need no room."""
+"""Space for a stream is freed in steps of an eighth of what it has stored so far, since its remainder may need no
+space.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +73,9 @@ class InterruptedWrite:
 
 
 class Trash(Protocol):
-    """What admission needs of files/tree/trash.py. Sizes are those of all copies, except for quotas."""
+    """The methods of files/tree/trash.py that admission calls. Sizes include all replicas, except the size for
+    quotas.
+    """
 
     async def expire(self) -> None: ...
 
@@ -82,7 +92,7 @@ class Trash(Protocol):
 
 @dataclass(slots=True)
 class SpaceRequest:
-    """One write's demand for room."""
+    """One write's demand for space, which lasts as long as its transaction."""
 
     destination: Destination
     spill: Spill
@@ -91,11 +101,13 @@ class SpaceRequest:
     is_withdrawn: bool = False
     can_link: bool = False
     storing_count: int = 0
-    """How many groups of blocks the store is writing. Until they are durable, the store overestimates their size."""
+    """The number of groups of blocks that the store is writing. Until they are durable, the store overestimates their
+    size.
+    """
 
 
 class Admission:
-    """One per node."""
+    """Admits the writes of one node, and shares out its space among them."""
 
     def __init__(
         self,
@@ -107,7 +119,7 @@ class Admission:
         upload_evictor: UploadEvictor,
     ) -> None:
         self.interrupted: dict[str, InterruptedWrite] = {}
-        """By path. They yield to whatever needs their room."""
+        """The interrupted writes by path. Their blocks are discarded as soon as anything needs the space."""
         self._storage = storage
         self._engine = engine
         self._spiller = spiller
@@ -115,39 +127,48 @@ class Admission:
         self._committer = committer
         self._upload_evictor = upload_evictor
         self._queue: list[object] = []
-        """Groups get room in the order in which they came: leaves can only become a part after those before them."""
+        """The groups that wait for space. They are served in order of arrival, because leaves can spill only after the
+        leaves before them.
+        """
         self._queue_moved = asyncio.Event()
         self._refused: dict[str, float] = {}
-        """By spill: until when others wait for the room of a write that was refused halfway."""
+        """The writes that were refused halfway, by the name of their spill. Other writes wait until the given time for
+        that space to become free.
+        """
         self._unnamed = (0, 0.0)
-        """A checksum of the copies that no file has, and when it last changed."""
+        """A checksum of the replicas that belong to no file, and the time when it last changed."""
         self._offers: dict[tuple[bytes, int], list[tuple[int, float]]] = {}
-        """By node and capacity: recent offers in falling order, and until when each counts."""
+        """The recent space offers in falling order, each with its expiry time, by node and capacity."""
         self._overcommitted: tuple[object, bool] = (None, False)
 
     # --- the pool ---------------------------------------------------------------------------------------------------
 
     def lacking_bytes(self, size_bytes: int = 0, copies: int = 0) -> int | None:
-        """Return how much the pool must free for its files, the open writes and this content. None without peers."""
+        """Return how much the pool must free to hold its files, the open writes and this much new content. Return None
+        if there are no peers.
+        """
         spills = self._spiller.spills.values()
         pending = [(each.new_bytes + each.left_bytes * each.is_active, each.copies) for each in spills]
         return self._shortfall([*pending, (size_bytes, copies)])[1] if self._has_peers() else None
 
     def unplaced_bytes(self) -> int:
-        """Return the size of those copies of committed files for which the pool has no room."""
+        """Return the size of the replicas of committed files for which the pool has no room."""
         return self._shortfall()[0]
 
     def is_overcommitted(self) -> bool:
-        """Tell whether the plan in force lacks room for some copies. Cheap enough for every small file."""
+        """Tell whether the active plan lacks room for some replicas. The result is cached, so this is cheap enough for
+        every small file.
+        """
         made = self._engine.made
         if made is not None and made is not self._overcommitted[0]:
             self._overcommitted = made, bool(self._shortfall(demand=made.demand)[0])
         return self._overcommitted[1]
 
     def note_offers(self) -> list[int]:
-        """Record the room that each node offers to the plan, and return the most that each machine has offered lately.
+        """Record each node's space offer, and return the most that each host has offered recently.
 
-        An offer dips between deleting blocks and getting their space back. That must not refuse a write or cost trash.
+        An offer dips between the deletion of blocks and the return of their space. Such a dip must neither refuse a
+        write nor evict trash.
         """
         made, now, offers = self._engine.made, time.monotonic(), {}
         for node in made.view.nodes if made else ():
@@ -185,7 +206,8 @@ class Admission:
     async def measure_blocks(self, short_keys: Sequence[int], sizes: Sequence[int], copies: int) -> list[int]:
         """Return the `new_sizes` of the blocks of a source that is being measured.
 
-        Blocks that another open write has stored here are free too, and so are copies that the engine does not know yet.
+        Blocks that another open write has stored here add nothing either, nor do replicas that the engine does not know
+        yet.
         """
         keys = np.array(short_keys, np.uint64)
         stored = await self._storage.find(np.unique(keys[~self._engine.table.has(keys)]))
@@ -196,7 +218,9 @@ class Admission:
         return [int(each) for each in found]
 
     def _shortfall(self, extra: Sequence[tuple[int, int]] = (), demand: Demand | None = None) -> tuple[int, int]:
-        """Return the bytes of copies without a place, given `extra` (size, copies), and the bytes to free for them."""
+        """Return the size of the replicas that have no place, and the bytes that must be freed for them. `extra` lists
+        further content as (size, copies).
+        """
         if not self._has_peers():
             return 0, 0
         rooms = self.note_offers()
@@ -220,7 +244,9 @@ class Admission:
             await self._wait_for_quotas(destination.path, new_bytes)
 
     async def _wait_for_quotas(self, path: str, new_bytes: int) -> None:
-        """Check the quotas over a path, and again once the old versions there are no longer held. Raises QuotaError."""
+        """Check the quotas over a path. If they are exceeded, wait briefly for held old versions there to be released,
+        and check again. Raise QuotaError if they still are.
+        """
         try:
             await self._trash.check_quotas(path, new_bytes)
         except StorageFullError:
@@ -228,7 +254,7 @@ class Admission:
             await self._trash.check_quotas(path, new_bytes)
 
     async def check_copies(self, destination: Destination, new_bytes: int) -> None:
-        """Raise StorageFullError if the destination needs all its copies, and no room can be made for them."""
+        """Raise StorageFullError if the destination requires all its replicas, and no room can be made for them."""
         began = time.monotonic()
         while to_free := self._lacking_for_copies(destination, new_bytes):
             if await self._can_free(to_free, destination.path, with_staged=False):
@@ -244,7 +270,9 @@ class Admission:
         return to_free if unplaced and unplaced > self.unplaced_bytes() else 0
 
     async def fits_policy(self, destination: Destination, size_bytes: int) -> bool:
-        """Tell whether the quotas and the copies of a destination allow this much, even if all of it is new."""
+        """Tell whether the quotas and the required replicas of a destination allow this much content, even if all of it
+        is new.
+        """
         try:
             await self.check_quotas(destination, size_bytes)
         except StorageFullError:
@@ -264,7 +292,9 @@ class Admission:
         return reservation is not None
 
     async def _would_fit_here(self, size_bytes: int, freeable_bytes: int) -> bool:
-        """Tell whether this much would fit once so much is freed, also in a store that is beyond its capacity now."""
+        """Tell whether `size_bytes` would fit once `freeable_bytes` are freed, even if the store is over its capacity
+        now.
+        """
         if await self.fits_here(size_bytes - freeable_bytes):
             return True
         usage = self._storage.usage()
@@ -272,10 +302,11 @@ class Admission:
         return size_bytes <= freeable_bytes + min(0, content_room_bytes) and not self._is_disk_full()
 
     async def admit_stream(self, request: SpaceRequest) -> None:
-        """Prepare for a stream whose upper bound does not fit here. If it fits the pool, peers take blocks at once.
+        """Prepare for a stream whose upper bound does not fit on this node. If it fits the pool, start spilling at
+        once.
 
-        It first waits until the parts of failed writes are erased. The stream may repeat one of them, and would otherwise
-        rely on blocks that are about to go.
+        First wait until the spilled parts of failed writes are erased. The stream may repeat such a write, and would
+        otherwise rely on blocks that are about to be deleted.
         """
         deadline, has_waited = time.monotonic() + _SETTLED_SECONDS, False
         while self._spiller.has_leftovers() or (has_waited and await self._is_freeing()):
@@ -288,9 +319,8 @@ class Admission:
             await self._spiller.activate(request.spill)
 
     async def admit_oversize(self, request: SpaceRequest, size_bytes: int) -> None:
-        """Admit a measured write that does not fit here now, if peers have the room or it can be made.
-
-        Raises StorageFullError.
+        """Admit a measured write that does not fit on this node now, if peers have the space or it can be freed.
+        Otherwise raise StorageFullError.
         """
         destination, began = request.destination, time.monotonic()
         yielding_bytes = sum(each.size_bytes for each in self.interrupted.values())
@@ -298,7 +328,7 @@ class Admission:
             return
         await self.drop_interrupted()
         await self._expire_trash()
-        await self._storage.measure()  # the table of names may have shrunk a moment ago
+        await self._storage.measure()  # the namespace's file may have shrunk a moment ago
         while not await self.fits_here(size_bytes):
             lacking = self._lacking_for(request.spill, size_bytes)
             freeable_bytes = sum(each.staged_bytes for each in await self._upload_evictor.candidates(destination.path))
@@ -342,9 +372,11 @@ class Admission:
     # --- while blocks come ------------------------------------------------------------------------------------------
 
     async def with_room(self, request: SpaceRequest, blocks: Sequence[Block], put: Put) -> None:
-        """Call `put` with room for a group of blocks, waiting while it is being made. Raises StorageFullError.
+        """Reserve space for a group of blocks, waiting while it is freed, and call `put` with the reservation. Raise
+        StorageFullError if there is none.
 
-        A full store may refuse in spite of a reservation, since the names and the index grow without one.
+        A full store may refuse despite a reservation, because the namespace and the index grow without one. The group
+        is then retried with a larger margin.
         """
         for margin_bytes in _MARGINS_BYTES:
             reservation = await self._reserve(request, blocks, margin_bytes)
@@ -369,7 +401,7 @@ class Admission:
         return {key: size_bytes for key, size_bytes in found if size_bytes and key not in spill.new_sizes}
 
     def _count(self, request: SpaceRequest, blocks: Sequence[Block]) -> None:
-        """Record that a group of blocks has got its room."""
+        """Count a group of blocks that has got its space in the totals of its write."""
         spill, new = request.spill, self._new_blocks(request.spill, blocks)
         spill.count_new(new)
         spill.left_bytes = max(0, spill.left_bytes - sum(new.values()))
@@ -397,7 +429,9 @@ class Admission:
 
     @asynccontextmanager
     async def _turn(self, request: SpaceRequest) -> AsyncIterator[None]:
-        """Wait for the groups that came earlier. Those of a failed write do not: others may be waiting for its end."""
+        """Wait until the groups that came earlier have been served. A group of a failed write skips the queue, since
+        others may be waiting for that write to end.
+        """
         self._queue.append(ticket := object())
         try:
             while self._queue[0] is not ticket and not request.is_withdrawn:
@@ -409,6 +443,9 @@ class Admission:
             self._queue_moved.set()
 
     async def _wait_for_room(self, request: SpaceRequest, blocks: Sequence[Block], margin_bytes: int) -> Reservation:
+        """Reserve space for a group, by spilling to peers and evicting until the reservation succeeds. Raise
+        StorageFullError once no more space can be expected.
+        """
         spill, began = request.spill, time.monotonic()
         held = await self._storage.held([block.key for block in blocks])
         here = (Held.COPY,) if margin_bytes else (Held.COPY, Held.CACHED)  # cache may have gone since the first attempt
@@ -454,11 +491,13 @@ class Admission:
             await asyncio.sleep(ROOM_SECONDS)
 
     def _lacking_for(self, spill: Spill, rest_bytes: int) -> int | None:
-        """Return `lacking_bytes` if the rest of a write has this size."""
+        """Return `lacking_bytes`, assuming that the remainder of this write has the size `rest_bytes`."""
         return self.lacking_bytes(rest_bytes - spill.left_bytes * spill.is_active, spill.copies)
 
     async def _disk_may_empty(self) -> bool:
-        """Tell whether blocks are on their way out: copies that the plan gives to others, or those of files that have gone."""
+        """Tell whether blocks are about to leave this disk: replicas that the plan assigns to other nodes, or those of
+        deleted files.
+        """
         figures = self._engine.table.figures()
         return figures.copy_bytes > figures.planned_bytes - figures.missing_bytes or await self._is_freeing()
 
@@ -480,7 +519,9 @@ class Admission:
     # --- idle uploads and trash -------------------------------------------------------------------------------------
 
     async def _check_may_evict(self, destination: Destination, most_charged_bytes: int) -> None:
-        """Raise QuotaError unless every quota of a destination is sure to allow a write that needs others' room."""
+        """Raise QuotaError unless every quota of the destination is sure to allow the write. Nothing may be evicted for
+        a write that could still be refused.
+        """
         for folder in destination.quota_folders:
             if await self._fits_quota(destination.path, folder, most_charged_bytes):
                 continue
@@ -492,7 +533,7 @@ class Admission:
             )
 
     async def _fits_quota(self, path: str, folder: str, size_bytes: int) -> bool:
-        """Tell whether the quota of a folder, above or below the path of a write, has room for so much."""
+        """Tell whether the quota of a folder, above or below the path of a write, has room for this size."""
         try:
             await self._wait_for_quotas(path if is_within(path, folder) else folder, size_bytes)
         except StorageFullError:
@@ -500,16 +541,17 @@ class Admission:
         return True
 
     async def check_early_copies(self, destination: Destination, new_bytes: int, most_charged_bytes: int) -> None:
-        """Raise QuotaError if trash or idle uploads would go for the copies of a write that a quota may refuse.
+        """Raise QuotaError if trash or idle uploads would be evicted for the replicas of a write that a quota may
+        refuse.
 
-        Under `sync`, the copies are made before the commit checks the quotas.
+        This is needed under `sync`, where the replicas are made before the commit checks the quotas.
         """
         lacks_room = new_bytes and self._shortfall([(new_bytes, destination.policy.copies)])[1]
         if lacks_room and await self._can_free(1, destination.path, with_staged=False):
             await self._check_may_evict(destination, most_charged_bytes)
 
     async def make_room_for_copies(self, path: str) -> None:
-        """End idle uploads and evict old trash, if that gives every copy of the committed files a place."""
+        """End idle uploads and evict old trash, if that gives every replica of the committed files a place."""
         if not (self._engine.files.trash_bytes or self._spiller.has_blocks()):
             return
         if (to_free := self._shortfall()[1]) and await self._can_free(to_free, path, with_staged=False):
@@ -521,7 +563,7 @@ class Admission:
                 await self._trash.make_room(to_free - sum(sizes), path)
 
     async def make_room_for_planned(self, size_bytes: int) -> None:
-        """End idle uploads if that lets this machine store so many bytes of the copies that are planned here."""
+        """End idle uploads, if that lets this node store `size_bytes` of the replicas that the plan assigns to it."""
         idle = await self._upload_evictor.candidates(None)
         sizes = [each.staged_bytes for each in idle]
         if idle and not await self.fits_here(size_bytes) and await self.fits_here(size_bytes - sum(sizes)):
@@ -563,20 +605,20 @@ class Admission:
         return sum(each.unseen_bytes + (0 if each.is_active else each.left_bytes) for each in others)
 
     async def _can_free(self, size_bytes: int, path: str, *, with_staged: bool = True) -> bool:
-        """Tell whether idle uploads and old trash hold this much of the pool's room."""
+        """Tell whether evicting idle uploads and old trash would free this much of the pool's space."""
         idle = await self._upload_evictor.candidates(path)
         size_bytes -= sum(each.pool_bytes(self._machine_count(), with_staged=with_staged) for each in idle)
         return size_bytes <= await self._trash.reclaimable_bytes(path)
 
     async def _expire_trash(self) -> bool:
-        """Let go of trash whose time is up. Return whether there was any."""
+        """Delete the trash that has expired, and return whether there was any."""
         before = self._engine.files.trash_bytes
         if before:
             await self._trash.expire()
         return self._engine.files.trash_bytes < before
 
     async def _is_freeing(self) -> bool:
-        """Tell whether files that have just gone still have copies in the store."""
+        """Tell whether recently deleted files still have replicas in the store, whose space will be free soon."""
         if self._storage.usage().block_count > _LISTED_COPIES_MAX:
             return self._engine.is_freeing
         if not self._engine.is_listed():

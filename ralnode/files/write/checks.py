@@ -1,4 +1,8 @@
-"""`WriteChecks`: the conditions that a write must meet, whichever entrance it comes through."""
+"""Checks the conditions that every write must meet, whichever entrance it comes through.
+
+These checks concern the path and the state of the pool, not the size of the write, which is admission's job.
+`NamespaceAccess` offers them to the tree and to the write path.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +30,8 @@ class WriteChecks:
     async def check(self, path: str, *, adds_content: bool = True) -> None:
         """Raise RefusedError or BadNameError if nothing may be written at a path now.
 
-        The limits of the pool apply only to a write that `adds_content`, so that a full pool can still be tidied.
+        The limits on rows and blocks apply only to a write that `adds_content`, so that a full pool can still be
+        tidied.
         """
         self._check_clock()
         check_not_hidden(path)

@@ -1,4 +1,9 @@
-"""Turns staged blocks into copies and names, or back into cache. Both happen under the GC guard."""
+"""Ends a write: a commit turns its staged blocks into replicas and writes its rows, and an abort turns the blocks into
+cache.
+
+Write transactions, spills and synchronous commits call `Committer`. Both operations run under the `GcGuard`, so that
+garbage collection cannot remove a block between its becoming a replica and its getting a row.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +38,7 @@ Dags: TypeAlias = Sequence[tuple[Root, Dag]]
 
 
 class Committer:
-    """One per node."""
+    """Commits and discards the staged blocks of one node."""
 
     def __init__(
         self, storage: Storage, guard: GcGuard, names: NamespaceDb, engine: PoolView, copies: ReplicaCounter
@@ -47,16 +52,18 @@ class Committer:
 
     @asynccontextmanager
     async def keeping(self, keys: KeyList) -> AsyncIterator[Keys]:
-        """Make copies of stored blocks, and protect them meanwhile. Yield the short keys of those absent or only linked."""
+        """Turn stored blocks into replicas, and protect them until the context exits. Yield the short keys of the
+        blocks that are absent or only linked.
+        """
         async with self._guard.protecting(await in_thread_if_many(len(keys), partial(_distinct_short_keys, keys))):
             not_kept = await keep_all(self._storage, keys)
             del keys  # up to 18 MiB, which would stay for as long as the caller publishes
             yield not_kept
 
     async def commit(self, path: str, dags: Dags, change: Callable[[WriteBatch], T]) -> T:
-        """Make copies of the stored blocks of these DAGs, then apply the change that names them.
+        """Turn the stored blocks of these DAGs into replicas, then apply the change that writes their rows.
 
-        Raises what `change` raises, and UnavailableError if a block is neither here nor on a peer.
+        Raise any error of `change`, and UnavailableError if a block is neither here nor on a peer.
         """
         each = [dag for _, dag in dags]
         async with self.keeping(await in_thread_if_many(count_blocks(each), lambda: all_keys(each))) as not_kept:
@@ -65,12 +72,14 @@ class Committer:
     async def commit_kept(
         self, path: str, pages: Iterator[Dags], change: Callable[[WriteBatch], T], not_kept: Keys
     ) -> T:
-        """As `commit`, for a caller that is `keeping` the blocks and passes what that has yielded. Reads `pages` in a thread."""
+        """Apply a change like `commit`, for a caller that is already inside `keeping` and passes its result as
+        `not_kept`. `pages` is read in a thread.
+        """
         blocks: list[Listed] = []
         while (dags := await asyncio.to_thread(lambda: next(pages, None))) is not None:
             blocks += await list_files(self._storage, dags)
         result = await self._publish(path, blocks, change, not_kept)
-        blocks.clear()  # the writer of names refers to its last work until the next one comes
+        blocks.clear()  # the namespace's thread keeps a reference to its last job until the next one
         return result
 
     async def _publish(
@@ -129,7 +138,7 @@ def _absent(blocks: Sequence[Listed]) -> Keys:
 
 
 def content_of(built: Built, dag: Dag) -> Content:
-    """Describe a DAG as a row of the namespace does."""
+    """Return the `Content` with which a row of the namespace refers to this DAG."""
     return Content(
         Kind.DAG if dag.is_directory else Kind.FILE, built.cid, dag.content_bytes, built.tsize, len(dag.leaves),
         dag.leaves.total_bytes, len(dag.interior), dag.interior_bytes,

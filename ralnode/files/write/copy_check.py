@@ -1,4 +1,8 @@
-"""Asks peers whether written content would outlive this machine: the evidence for `sync` and `add --wait`."""
+"""Asks peers whether written content has enough replicas to survive the loss of this machine.
+
+Commits under `sync`, `add --wait` and the release of held versions rely on `CopyCheck`. It adds a check of the interior
+nodes to the counts of leaves from blocks/replica_counts.py.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +17,10 @@ from ralnode.engine.pool_view import PoolView
 
 
 class CopyCheck:
+    """Checks contents against a wanted number of replicas. A `seen` argument is a version vector that a peer must have
+    merged for its replicas to count.
+    """
+
     def __init__(self, engine: PoolView, finder: BlockFinder, index: DagIndex) -> None:
         self._engine = engine
         self._finder = finder
@@ -21,20 +29,24 @@ class CopyCheck:
         self.have_all_seen = self._copies.have_all_seen
 
     def machine_count(self) -> int:
-        """Return how many machines are online, can be reached from here, and take copies."""
+        """Return how many hosts are online, reachable from here, and accepting replicas."""
         cut_off = self._engine.cut_off - {self._engine.me.id}
         infos = filter(None, (self._engine.node(node) for node in self._engine.live() if node not in cut_off))
         return self._engine.machines().count(each.id for each in infos if not (each.draining or has_disk_problem(each)))
 
     async def count(self, wanted: Mapping[Root, int], seen: Mapping[bytes, int]) -> tuple[int, bool]:
-        """Return the fewest copies of any leaf, and whether each content has those `wanted`, on peers that have `seen`."""
+        """Return the lowest replica count of any leaf, and whether every content has its `wanted` replicas, including
+        its interior nodes.
+        """
         found = await self._copies.of(wanted, seen, is_urgent=True)
         least = min((found.get(root, 0) for root in wanted), default=self.machine_count())
         has_leaves = all(found.get(root, 0) >= copies for root, copies in wanted.items())
         return least, has_leaves and await self._have_interiors(wanted)
 
     async def confirmed(self, wanted: Mapping[Root, int], seen: Mapping[bytes, int] | None = None) -> set[Root]:
-        """Return the contents that have the `wanted` copies, of their interior nodes too. With `seen`, a write waits for it."""
+        """Return the contents that have their `wanted` replicas, including their interior nodes. Passing `seen` marks
+        the requests as urgent, since a write is waiting.
+        """
         found = await self._copies.of(wanted, seen, is_urgent=seen is not None)
         copied = {root: copies for root, copies in wanted.items() if found.get(root, 0) >= copies}
         if self._plans_agree():
@@ -42,14 +54,18 @@ class CopyCheck:
         return {root for root, copies in copied.items() if await self._have_interiors({root: copies})}
 
     def _plans_agree(self) -> bool:
-        """Tell whether all nodes have made the same plan, which takes the interior nodes of the same files."""
+        """Tell whether all nodes have computed the same plan. If so, they all have the interior nodes of the same
+        files.
+        """
         engine = self._engine
         reports = (engine.node(node) for node in (engine.made.holders if engine.made else ()) if node != engine.me.id)
         digest = engine.made.digest if engine.made else None
         return engine.table.is_planned and all(each and each.report.digest == digest for each in reports)
 
     async def _have_interiors(self, wanted: Mapping[Root, int]) -> bool:
-        """Check the interior nodes: a peer may have the leaves from a spill, and no way yet to put them together."""
+        """Tell whether enough hosts have the interior nodes. A peer may have the leaves from a spill, but nothing yet
+        to assemble them with.
+        """
         engine = self._engine
         if self._plans_agree():
             return True

@@ -1,4 +1,8 @@
-"""Where a write goes, and the policy that it will have there."""
+"""Looks up the policy that governs a write: its replicas, its quotas and whether it is synchronous.
+
+`WritePath.begin` resolves the target of each write into a `Destination`, which admission and the commit then consult.
+All lookups read the namespace, and change nothing in it.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ from ralnode.namespace.write.add_rules import AddTarget
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """A path, and its policy once the settings that were `asked` for with the write apply."""
+    """The path of a write and the policy there, with the settings that the user has `asked` for already applied."""
 
     path: str
     policy: Policy = field(default_factory=Policy)
@@ -30,7 +34,11 @@ class Destination:
 
     @property
     def needs_all_copies(self) -> bool:
-        """Tell whether room for a first copy is not enough. A raised priority takes its room from other files."""
+        """Tell whether the pool must have room for all replicas, and not only for the first.
+
+        That is so under `sync`, or if a user has set `copies`. A raised priority lifts the latter, because it takes its
+        room from other files.
+        """
         return self.policy.sync or ("copies" in self.policy.set_at and self.policy.priority <= 0)
 
 
@@ -40,12 +48,14 @@ class QuotaFolders(NamedTuple):
     every: frozenset[str]
 
     def over(self, path: str) -> frozenset[str]:
-        """Return those whose quotas count a file at this path."""
+        """Return the paths whose quotas count a file at this path."""
         return frozenset(folder for folder in self.every if is_within(path, folder))
 
 
 class Destinations:
-    """Reads policies for writes. `prepare` raises RefusedError if the pool cannot take a change with these settings."""
+    """Reads policies for writes. The callback `prepare` raises RefusedError if the pool cannot accept a write with the
+    given settings.
+    """
 
     def __init__(
         self, names: NamespaceDb, default_copies: int, prepare: Callable[[str, PolicyChange], Awaitable[None]]
@@ -55,7 +65,7 @@ class Destinations:
         self._prepare = prepare
 
     async def resolve(self, place: AddTarget) -> Destination:
-        """Return the destination of a write. Raises UsageError and RefusedError for settings that cannot be honoured."""
+        """Return the destination of a write. Raise UsageError or RefusedError for settings that cannot be honoured."""
         path, asked = place.path, place.asked
         await self._prepare(path, asked)
 
@@ -98,7 +108,7 @@ class Destinations:
         return await self._names.read(read)
 
     async def wanted_copies(self, path: str) -> dict[Root, int]:
-        """Return the contents at and below a path, with the most copies that one of their files there inherits."""
+        """Return each content at or below a path, with the highest replica count that any of its files there wants."""
 
         def read(names: ReadTransaction) -> dict[Root, int]:
             policies, found = Policies(names.table), dict[Root, int]()

@@ -1,4 +1,8 @@
-"""`GroupCommit`: files of one block that come together share one write to the store and one change of names."""
+"""Commits concurrent files of one block together, with one write to the store and one change of the namespace.
+
+Programs that copy many small files through a gateway would otherwise pay these two commits for each file.
+`WritePath.write_block` tries this path first, and falls back to a full transaction.
+"""
 
 from __future__ import annotations
 
@@ -22,13 +26,15 @@ from ralnode.namespace.write.batch import WriteBatch
 
 T = TypeVar("T")
 _GROUP_FILES_MAX: Final = 64
-"""Less than 64 MiB, which the store takes at once. The content is in memory anyway: each file has a request that waits."""
+"""The most files in a group. They total less than 64 MiB, which the store accepts at once. Their content is in memory
+anyway, since each has a waiting request.
+"""
 _WAIT_SECONDS_MAX: Final = 0.005
 """The longest that a group waits for the next files of the clients that were just answered."""
 
 
 class NeedsTransactionError(RalnodeError):
-    """The policy of a file's path asks for more than a group commit does."""
+    """A file cannot be committed in a group, because its path has `sync` or its replicas need admission."""
 
 
 class _File(NamedTuple):
@@ -38,7 +44,7 @@ class _File(NamedTuple):
 
 
 class GroupCommit:
-    """`run` is an essential service."""
+    """The queue of small files of one node. The node cannot work without the task that calls `run`."""
 
     def __init__(self, storage: Storage, guard: GcGuard, namespace_db: NamespaceDb) -> None:
         self._storage = storage
@@ -49,10 +55,10 @@ class GroupCommit:
         self._enough = asyncio.Event()
 
     def put(self, block: Block, name: Callable[[WriteBatch], T]) -> asyncio.Future[T]:
-        """Store a block and apply the change that names it. The future is done when both are durable.
+        """Store a block and apply `name`, the change that writes its row. The future is done when both are durable.
 
-        `name` may raise BadNameError, ChangedError, OccupiedError, QuotaError or NeedsTransactionError before it changes
-        anything; the block is stored then. Any other error is that of the whole group.
+        `name` may raise BadNameError, ChangedError, OccupiedError, QuotaError or NeedsTransactionError before it
+        changes anything. That fails only this file, whose block stays stored. Any other error fails the whole group.
         """
         done: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         self._waiting.append(_File(block, name, done))
@@ -63,8 +69,9 @@ class GroupCommit:
     async def run(self) -> None:
         """Commit groups until cancelled.
 
-        A program that copies a folder sends the next file as soon as it is answered. So the next group waits for as many,
-        but no longer than a group takes; a single client never waits."""
+        A program that copies a folder sends its next file as soon as it is answered. So the next group waits for as
+        many files as the last one had, but no longer than that group took. A single client never waits.
+        """
         while True:
             await self._wait_for(1)
             group = [file for file in self._waiting[:_GROUP_FILES_MAX] if not file.done.cancelled()]

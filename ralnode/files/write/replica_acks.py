@@ -1,4 +1,8 @@
-"""`ReplicaAcks`: all writes that wait for other machines share one series of questions to them."""
+"""Waits until peers acknowledge the rows and replicas of synchronous writes.
+
+All waiting writes share one polling task, so the number of have requests does not grow with the number of writes.
+`SyncCommitter` (sync.py) calls `ReplicaAcks.wait`.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,9 @@ from ralnode.core.limits import ROOM_SECONDS
 from ralnode.files.write.copy_check import CopyCheck
 
 FIRST_PAUSE_SECONDS: Final = 0.01
-"""About what a peer needs to merge a change; asking sooner only slows it down."""
+"""The first pause between polls. A peer needs about this long to merge a change, and asking sooner only slows it
+down.
+"""
 
 
 def next_pause(seconds: float) -> float:
@@ -29,21 +35,22 @@ class _Waiter:
 
 
 class ReplicaAcks:
-    """`seen` returns how far this node knows the changes of names."""
+    """Polls the peers for all waiting writes of one node. `seen` returns this node's version vector."""
 
     def __init__(self, copies: CopyCheck, seen: Callable[[], Mapping[bytes, int]]) -> None:
         self._copies = copies
         self._seen = seen
         self._reached: Mapping[bytes, int] | None = None
-        """What all have confirmed since the last waiter came."""
+        """The version vector that all peers have confirmed since the last waiter arrived."""
         self._waiters: set[_Waiter] = set()
         self._has_new_waiter = asyncio.Event()
         self._asking: asyncio.Task[None] | None = None
 
     async def wait(self, wanted: Mapping[Root, int], check: Callable[[], None] = lambda: None) -> None:
-        """Return once every reachable machine knows all names written so far, and each content has its `wanted` copies.
+        """Return once every reachable machine has merged all rows written so far, and each content has its `wanted`
+        replicas.
 
-        Raises what `check` raises, which is called between the questions.
+        `check` is called between polls, and its error ends the wait.
         """
         loop = asyncio.get_running_loop()
         self._waiters.add(waiter := _Waiter(wanted, check, loop.create_future()))
@@ -76,7 +83,9 @@ class ReplicaAcks:
             pause = next_pause(pause)
 
     async def _ask_for(self, group: list[_Waiter], seen: Mapping[bytes, int]) -> None:
-        """Keep to one mark until all have reached it: beside other writers they would never reach a moving one."""
+        """Wait until all peers have reached `seen`, then wake the waiters whose replicas are confirmed. The target
+        stays fixed, because peers would never catch up with a moving one while other writes go on.
+        """
         pause = FIRST_PAUSE_SECONDS
         while (group := _checked(group)) and seen != self._reached:
             if await self._copies.have_all_seen(seen):
@@ -94,7 +103,7 @@ class ReplicaAcks:
 
 
 def _checked(group: list[_Waiter]) -> list[_Waiter]:
-    """End the waiters whose check fails, and return those that still wait."""
+    """Fail the waiters whose check raises, and return those that are still waiting."""
     for waiter in group:
         try:
             if not waiter.done.done():

@@ -1,4 +1,9 @@
-"""The two ways to state the size of a write: an upper bound that is known at once, and a measurement that hashes it."""
+"""Describes the size of a write for admission.
+
+Every entrance states a `WriteSize`, an upper bound that is known at once. If the source can be read twice, it adds a
+function that measures the real size by hashing. `WriteTransaction.admit` calls that function only if the upper bound
+does not fit.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +27,7 @@ Measure: TypeAlias = Callable[[], Awaitable[Measurement]]
 
 
 def constant_measure(measurement: Measurement | None) -> Measure | None:
-    """Return the `measure` of a write that its client has measured, or None if it has not."""
+    """Wrap a measurement that the client has made as a `Measure` function. Return None if there is no measurement."""
     if measurement is None:
         return None
 
@@ -34,15 +39,17 @@ def constant_measure(measurement: Measurement | None) -> Measure | None:
 
 @dataclass(frozen=True, slots=True)
 class WriteSize:
-    """The upper bound of a write, which counts holes, repeats and the blocks that the pool already has."""
+    """The upper bound of a write. It includes holes, repeated blocks and blocks that the pool already has."""
 
     content_bytes: int
     stored_bytes: int
     """The most that the write takes in this machine's store."""
     measure: Measure | None = None
-    """Hashes a source that can be read twice. It is called only if the upper bound does not fit."""
+    """A function that hashes the source, if that can be read twice. It is called only if the upper bound does
+    not fit.
+    """
     is_linked: bool = False
-    """The content stays in the user's files, so `stored_bytes` is needed whatever the measurement says."""
+    """Whether the content stays in the user's files. Then `stored_bytes` is needed whatever the measurement says."""
     name_count: int = 1
 
 

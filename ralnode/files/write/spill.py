@@ -1,8 +1,9 @@
-"""Moves the blocks of uncommitted writes to peers, so that a write may be larger than this machine.
+"""Moves the blocks of uncommitted writes to peers, so that a write may be larger than this node. Admission decides when
+to spill.
 
-The leaves stored so far are published as a *part*: a UnixFS file under a hidden name. Peers take their copies of it as
-of any file, and this machine lets go of what the plan gives to them. When the write has ended its parts are erased; the
-blocks of a committed file stay, since it has them too.
+The leaves stored so far are published as a *part*: a UnixFS file in a hidden folder of the namespace. Peers replicate
+it like any file, and this node releases the blocks that the plan assigns to them. When the write has ended, its parts
+are erased. If it was committed, the blocks stay, because the new file refers to them too.
 """
 
 from __future__ import annotations
@@ -35,10 +36,10 @@ from ralnode.namespace.write.batch import WriteBatch
 
 _PART_BYTES: Final = 64 * MIB
 _PARTS: Final = 256
-"""About so many parts at most, unless there is no room before one is full."""
+"""The approximate limit on the parts of one write. There are more if space runs out before a part is full."""
 _PART_LEAVES: Final = 16_384
 _SPARE_BYTES: Final = 1 * MIB
-"""For the interior nodes of the next part: 46 bytes a leaf."""
+"""The space that is reserved for the interior nodes of the next part, which take 46 bytes for each leaf."""
 _AGREEMENT_SECONDS: Final = 600.0
 _TEND_SECONDS: Final = 60.0
 _ABANDONED_MS: Final = 24 * 3_600_000
@@ -46,7 +47,9 @@ _ABANDONED_MS: Final = 24 * 3_600_000
 
 @dataclass(slots=True)
 class Spill:
-    """The hidden folder of one write, and the leaves that may go into it next."""
+    """The spill state of one write: its hidden folder, the leaves for its next part, and the sizes that admission
+    counts.
+    """
 
     copies: int
     priority: int = 0
@@ -60,7 +63,7 @@ class Spill:
     is_active: bool = False
     """Whether the write is storing blocks and short of room here."""
     leaves: list[Leaf] = field(default_factory=list)
-    """Durable, and in no part yet."""
+    """The leaves that are durable, and not in a part yet."""
     leaf_bytes: int = 0
     new_sizes: dict[int, int] = field(default_factory=dict)
     """The bytes that the stored blocks add to the pool, by short key, until they are in a part."""
@@ -75,7 +78,7 @@ class Spill:
         self.new_sizes.update(sizes)
 
     def count_spilled(self, leaves: Sequence[Leaf]) -> None:
-        """Record that these leaves are in a part, where the pool's own figures count them."""
+        """Record that these leaves are in a part. From now on the engine's figures include them."""
         size_bytes = sum(self.new_sizes.pop(cids.short_key(leaf.cid), 0) for leaf in leaves)
         self.new_bytes -= size_bytes
         self.spilled_bytes += size_bytes
@@ -89,7 +92,7 @@ class Spill:
         return self.leaf_bytes >= self.part_bytes // share or len(self.leaves) >= _PART_LEAVES
 
     def write_parts(self, contents: Iterable[Content], batch: WriteBatch) -> None:
-        """Name contents in the hidden folder."""
+        """Write a row for each content into the hidden folder."""
         batch.claim(self.name, self.copies, self.priority)
         for content in contents:
             batch.put_new(f"{self.name}/{self.part_count}", content)
@@ -97,20 +100,22 @@ class Spill:
 
 
 class Spiller:
-    """One per node. `run` is an essential service."""
+    """Publishes and erases the parts of one node's writes. The node cannot work without the task that calls `run`."""
 
     def __init__(
         self, storage: Storage, index: DagIndex, engine: PoolView, names: NamespaceDb, committer: Committer
     ) -> None:
         self.spills: dict[str, Spill] = {}
-        """Those of open transactions, by name."""
+        """The spills of open transactions, by the name of their hidden folder."""
         self._storage = storage
         self._index = index
         self._engine = engine
         self._names = names
         self._committer = committer
         self._spare: Reservation | None = None
-        """One for all active spills: a dozen would leave a small machine no room for a block."""
+        """The reservation for interior nodes. All active spills share it, since a dozen reservations would leave a
+        small node no room for a block.
+        """
         self._closed = asyncio.Event()
 
     def open(self, copies: int, priority: int) -> Spill:
@@ -129,7 +134,7 @@ class Spiller:
         spill.part_bytes = max(spill.part_bytes, size_bytes // _PARTS)
 
     async def activate(self, spill: Spill) -> None:
-        """Mark a write as short of room, and set aside what publishing its parts will take."""
+        """Mark a write as short of space, and reserve the space that publishing its parts will take."""
         spill.is_active = True
         self.expect(spill, spill.left_bytes)
         if self._spare is None:
@@ -142,14 +147,18 @@ class Spiller:
             await self._set_spare(None)
 
     async def publish_all(self, *, is_urgent: bool) -> None:
-        """Publish a part of every open write that has enough for a small one; if `is_urgent`, that has anything."""
+        """Publish a part for each open write that has an eighth of a full part. If `is_urgent`, or if a write is not
+        active, publish whatever it has.
+        """
         for spill in list(self.spills.values()):
             if is_urgent or not spill.is_active or spill.is_due(8):
                 with suppress(UnavailableError):  # blocks of that write have gone: its commit will say so
                     await self.publish(spill)
 
     async def publish(self, spill: Spill) -> None:
-        """Publish the waiting leaves as a part. They wait on if there is no room for the part's own blocks."""
+        """Publish the waiting leaves as a part. If there is no room for the part's own blocks, the leaves keep
+        waiting.
+        """
         leaves, spill.leaves = spill.leaves[:_PART_LEAVES], spill.leaves[_PART_LEAVES:]
         spill.leaf_bytes -= sum(leaf.stored_bytes for leaf in leaves)
         if not leaves or spill.name not in self.spills:
@@ -176,7 +185,9 @@ class Spiller:
         return any(map(self._is_over, self._engine.files.parts()))
 
     async def run(self) -> None:
-        """Erase the parts of ended writes until cancelled, also those of a run that was killed."""
+        """Erase the parts of ended writes until cancelled. This includes parts left by an earlier run of the node that
+        was killed.
+        """
         while True:
             await self._wait_for_agreement()
             for name in {_folder_of(part) for part in self._engine.files.parts() if self._is_over(part)}:
@@ -188,7 +199,7 @@ class Spiller:
             self._closed.clear()
 
     async def _renew_spare(self) -> None:
-        with suppress(StorageFullError):  # what is left of the last one does for some more
+        with suppress(StorageFullError):  # the rest of the old reservation lasts for some more parts
             await self._set_spare(await self._storage.reserve(_SPARE_BYTES))
 
     async def _set_spare(self, spare: Reservation | None) -> None:
@@ -197,9 +208,10 @@ class Spiller:
             await before.release()
 
     async def _wait_for_agreement(self) -> None:
-        """Wait until peers know the blocks of the committed file, so that none moves when its parts go.
+        """Wait until peers know the blocks of the committed file, so that no block moves when the parts are erased.
 
-        After a start, also wait until the blocks of the parts are known here, or they would stay.
+        After a start, also wait until this node has listed the blocks of its parts. Otherwise they would not be
+        deleted.
         """
         deadline = time.monotonic() + _AGREEMENT_SECONDS
         while self._engine.files.parts() and time.monotonic() < deadline:
@@ -210,6 +222,9 @@ class Spiller:
             await asyncio.sleep(ROOM_SECONDS)
 
     def _is_over(self, part: Source) -> bool:
+        """Tell whether a part may be erased: it is from an ended write of this node, or over a day old and from a node
+        that is not alive.
+        """
         if _folder_of(part) in self.spills:
             return False
         is_old = part.added_unix_ms < self._engine.clocks.ages(clock()).date_before(_ABANDONED_MS)
@@ -217,7 +232,9 @@ class Spiller:
 
 
 def leaves_among(blocks: Sequence[Block]) -> list[Leaf]:
-    """Return the blocks without links. Each counts as all content, so that no walk of a part needs to read it."""
+    """Return the blocks that have no links. Each is described as pure content, so that a walk of a part need not read
+    it.
+    """
     return [Leaf(block.key, len(block.data), len(block.data)) for block in blocks if _is_leaf(block)]
 
 
@@ -235,7 +252,9 @@ def _folder_of(part: Source) -> str:
 
 
 def _part_file(name: str, leaves: Sequence[Leaf]) -> tuple[Built, list[Block]]:
-    """Build a part. It begins with a leaf of its own, so that it has neither another part's CID nor a user's file's."""
+    """Build the DAG of a part. It begins with a unique leaf, so that its CID differs from that of every other part and
+    user's file.
+    """
     first, block = make_leaf(V1_2025, name.encode())
     builder = FileBuilder(V1_2025)
     blocks = [block, *builder.add(first)]

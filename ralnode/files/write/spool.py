@@ -1,4 +1,7 @@
-"""`Spool`: what a large write has to remember until its commit, on the disk instead of in memory."""
+"""Provides a temporary file for what a large write must remember until its commit, so that this takes no memory.
+
+A large add keeps its entries there (ingest/spooled_files.py), and its transaction keeps the keys of its blocks there.
+"""
 
 from __future__ import annotations
 
@@ -14,12 +17,16 @@ from ralnode.api import LocalError, RalnodeError, StorageFullError
 
 
 class Record(NamedTuple):
+    """The position of one record in a spool."""
+
     offset: int
     length: int
 
 
 class Spool:
-    """Records in a file without a name, which goes with this object or the process. Every method blocks, in any thread."""
+    """An append-only list of records in an unnamed file, which disappears with this object or the process. Any thread
+    may call the methods, which block.
+    """
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -32,7 +39,9 @@ class Spool:
         weakref.finalize(self, self._file.close)
 
     def append(self, data: bytes) -> Record:
-        """Raises StorageFullError and LocalError."""
+        """Append a record and return its position. Raise StorageFullError if the disk is full, and LocalError for other
+        failures.
+        """
         with self._lock:
             record, done = Record(self._end, len(data)), 0
             try:
@@ -44,7 +53,7 @@ class Spool:
             return record
 
     def read(self, record: Record) -> bytes:
-        """Raises LocalError."""
+        """Return the data of a record. Raise LocalError if the disk fails."""
         try:
             return os.pread(self._file.fileno(), record.length, record.offset)
         except OSError as error:

@@ -1,4 +1,9 @@
-"""Commits to paths with `sync`: copy the content under a hidden name, publish it, then wait until peers know the name."""
+"""Commits writes to paths with the `sync` policy, which succeed only once their replicas exist.
+
+The commit has three steps. It first publishes the content under a hidden name, and waits until peers have replicated
+it. It then writes the real rows and erases the hidden ones. Finally it waits until the peers know the new rows.
+`WriteTransaction` calls `SyncCommitter` instead of the plain `Committer` for such paths.
+"""
 
 from __future__ import annotations
 
@@ -24,11 +29,11 @@ from ralnode.namespace.write.batch import WriteBatch
 T = TypeVar("T")
 _TIMEOUT_SECONDS: Final = 60.0
 _BYTES_PER_SECOND_MIN: Final = 500_000
-"""Copying gets the time that it would take at this rate, on top of the timeout."""
+"""The slowest expected rate of replication. The time that the content takes at this rate is added to the timeout."""
 
 
 class SyncCommitter:
-    """One per node."""
+    """Runs the synchronous commits of one node."""
 
     def __init__(
         self,
@@ -57,7 +62,9 @@ class SyncCommitter:
     async def commit(
         self, destination: Destination, dags: Dags, wanted: Mapping[Content, int], change: Callable[[WriteBatch], T]
     ) -> T:
-        """Apply a change once each of its contents has the `wanted` copies. Raises UnavailableError on a timeout."""
+        """Apply a change once each of its contents has the `wanted` replicas. Raise UnavailableError if too few
+        machines are online, or on a timeout.
+        """
         path, most = destination.path, max(wanted.values(), default=1)
         self.check_machines(path, most)
         spills = [self._spiller.open(copies, destination.policy.priority) for copies in set(wanted.values())]
@@ -95,12 +102,14 @@ class SyncCommitter:
         return result
 
     async def confirm(self, path: str, wanted: Mapping[Content, int]) -> None:
-        """Wait until the holders and every other reachable machine know all names written so far."""
+        """Wait until the contents have their replicas, and every reachable machine knows all rows written so far. Raise
+        UnavailableError on a timeout.
+        """
         if not await self._is_confirmed(wanted):
             raise _unconfirmed(path)
 
     async def _is_confirmed(self, wanted: Mapping[Content, int], check: Callable[[], None] = lambda: None) -> bool:
-        """Return whether names and copies were confirmed in time."""
+        """Wait for the rows and replicas, and return whether they were confirmed in time."""
         seconds = _TIMEOUT_SECONDS + sum(content.size_bytes for content in wanted) / _BYTES_PER_SECOND_MIN
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
@@ -110,7 +119,7 @@ class SyncCommitter:
 
 
 async def wait_until_known(path: str, is_known: Callable[[], Awaitable[bool]]) -> None:
-    """Wait for the others to confirm a change of names alone. Raises UnavailableError on a timeout."""
+    """Poll `is_known` until peers have confirmed a change that wrote only rows. Raise UnavailableError on a timeout."""
     deadline, pause = time.monotonic() + _TIMEOUT_SECONDS, FIRST_PAUSE_SECONDS
     while not await is_known():
         if time.monotonic() > deadline:

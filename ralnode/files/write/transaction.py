@@ -1,10 +1,11 @@
-"""`WriteTransaction`: the way of all content into the pool. `WritePath` holds what the transactions of a node share.
+"""Defines `WriteTransaction`, through which all content enters the pool, and `WritePath`, which holds what the
+transactions of a node share. Every entrance uses them like this:
 
     async with await writes.begin(place, size) as transaction:  # policy and admission; an exception aborts
-        await transaction.put(blocks)                           # room: here, on peers, in old trash
+        await transaction.put(blocks)                           # finds space: here, on peers, in old trash
     await transaction.commit(dags, files, change)               # GC guard, quotas, sync
 
-Nobody sees anything before the commit, which may come with a later request.
+Nothing is visible before the commit, which may come with a later request.
 """
 
 from __future__ import annotations
@@ -57,30 +58,32 @@ from ralnode.namespace.write.batch import WriteBatch
 
 T = TypeVar("T")
 UNCOMMITTED_SECONDS: Final = 86_400.0
-"""So long stored content waits for its commit."""
+"""The time for which stored content waits for its commit before it is discarded."""
 _TEND_SECONDS: Final = 10.0
 _SYNCED_ENTRIES_MAX: Final = 16
 _RESERVED_GROUP_BYTES: Final = 8 * MIB
-"""Stored at a time into room that is reserved. Half as much took a tenth longer."""
+"""The size of a group of blocks if the write has a reservation. Groups of half this size took a tenth longer."""
 _GROUP_BYTES: Final = 2 * MIB
-"""Stored at a time otherwise: no more than what a full machine keeps free for exchanges."""
+"""The size of a group without a reservation. It is no more than a full node keeps free for exchanging blocks."""
 _BUFFER_BYTES: Final = 32 * MIB
 _SPOOLED_KEYS: Final = 1 << 17
-"""Moved to the spool at a time."""
+"""The number of keys that are moved to the spool at a time."""
 
 
 @dataclass(frozen=True, slots=True)
 class WriteOptions:
-    """How a producer's blocks are stored. See `GroupWriter` for the last four."""
+    """The options for storing the blocks of a write. `GroupWriter` explains the last four."""
 
     reserves: bool = False
-    """Reserve the whole size at once. Not for sizes that a remote program announces and may never send."""
+    """Whether to reserve the whole size at once. Do not set this for a size that a remote program announces and may
+    never send.
+    """
     is_resumable: bool = False
-    """After an interruption, keep the blocks for another attempt until their room is needed."""
+    """Whether to keep the blocks after an interruption, for another attempt, until their space is needed."""
     can_link: bool = False
-    """The content is in local files, so a refusal may suggest `add --link`."""
+    """Whether the content is in local files, so that a refusal may suggest `add --link`."""
     spool: Spool | None = None
-    """Where to keep the keys of the blocks when they are many. `has` and `close` then know only the last of them."""
+    """A spool for the keys of the blocks, if they are many. `has` and `close` then know only the most recent keys."""
     notes: Notes | None = None
     beside: Callable[[], Awaitable[None]] | None = None
     budget: MemoryBudget | None = None
@@ -91,7 +94,7 @@ _PLAIN: Final = WriteOptions()
 
 
 class WriteTransaction:
-    """One write to one destination. Made by `WritePath.begin`; ends with `commit`, `abort` or `close`."""
+    """One write to one destination. `WritePath.begin` creates it, and `commit`, `abort` or `close` ends it."""
 
     def __init__(self, writes: WritePath, destination: Destination, options: WriteOptions) -> None:
         self.destination = destination
@@ -139,9 +142,9 @@ class WriteTransaction:
             await asyncio.shield(self._end_storing(error))
 
     async def admit(self, size: WriteSize) -> None:
-        """Refuse a write that is sure not to fit. Raises StorageFullError or QuotaError, and nothing is changed.
+        """Raise StorageFullError or QuotaError if the write is sure not to fit. Otherwise prepare the space for it.
 
-        It may be called again once more is known about the size.
+        This may be called again once more is known about the size.
         """
         admission, claim = self._writes.admission, self._request
         self._spill.unseen_bytes = size.stored_bytes
@@ -166,13 +169,15 @@ class WriteTransaction:
             await admission.admit_stream(claim)
 
     async def _check_least_charge(self, size_bytes: int) -> None:
-        """Refuse unread content that exceeds a quota even if it repeats what is there. The commit knows exactly."""
+        """Refuse unread content that would exceed a quota even if it duplicates existing files. The commit makes the
+        exact check.
+        """
         if self.destination.policy.quota_bytes:
             least_bytes = await self._writes.destinations.least_charged_bytes(self.destination.path, size_bytes)
             await self._writes.admission.check_quotas(self.destination, least_bytes)
 
     async def _take_room(self, size_bytes: int) -> bool:
-        """Tell whether this machine has so much room, and reserve it if the producer has asked for that."""
+        """Tell whether this node has this much free space, and reserve it if the options ask for that."""
         if not self._options.reserves:
             return await self._writes.admission.fits_here(size_bytes)
         self._reservation = await self._writes.admission.try_reserve(size_bytes)
@@ -191,12 +196,14 @@ class WriteTransaction:
             await admission.admit_oversize(self._request, size_bytes)
 
     def as_part(self, size_bytes: int) -> UploadPart:
-        """Describe this transaction as a stored part. From now on it expires with its upload, not by itself."""
+        """Describe this transaction as a part of an upload. From now on it expires with that upload, not by itself."""
         self.expires_at = float("inf")
         return UploadPart(size_bytes, self._spill, self.abort)
 
     def expect_unsized_file(self, earlier_bytes: int) -> None:
-        """Count the blocks as one file of which so much came earlier, and have `put` stop it once it outgrows its quota."""
+        """Treat the blocks as the continuation of a file of which `earlier_bytes` have arrived. `put` then refuses them
+        once the file outgrows its quota.
+        """
         self._put_bytes += earlier_bytes
         self._is_sized = False
         self._limit_bytes = self.destination.policy.quota_bytes
@@ -206,7 +213,9 @@ class WriteTransaction:
         self._request.most_charged_bytes, self._is_sized = most_charged_bytes(size_bytes), True
 
     async def put(self, blocks: Sequence[Block], then: Callable[[], None] | None = None) -> None:
-        """Store verified blocks, one call at a time. `then` is called once they and all before them are durable."""
+        """Store verified blocks. Calls must not overlap. `then` is called once these and all earlier blocks are
+        durable.
+        """
         self._track(cids.short_keys([block.key for block in blocks]))
         if self._options.spool is not None and len(self._keys) >= _SPOOLED_KEYS:
             await self._spool_keys(self._options.spool)
@@ -229,7 +238,7 @@ class WriteTransaction:
         await self._writer.add(blocks, stored)
 
     async def flush(self, *, waits: bool = True) -> None:
-        """Hand all blocks that were put to the store and, if it `waits`, return once they are durable."""
+        """Hand all blocks that were put to the store. With `waits`, return only once they are durable."""
         if self._writer is not None:
             await (self._writer.finish() if waits else self._writer.begin())
 
@@ -253,7 +262,9 @@ class WriteTransaction:
         return found
 
     async def walk_untrusted(self, root: Root) -> Dag:
-        """Check and list a DAG that a stranger has made. Raises DagError."""
+        """Validate a DAG from outside the pool, and list its blocks. Raise DagError if it is malformed, incomplete or
+        too large.
+        """
         return await drive(enumerate_dag(root, self._writes.untrusted_bounds(), strict=True), self.get_many)
 
     def _track(self, keys: Keys) -> None:
@@ -314,16 +325,19 @@ class WriteTransaction:
     # --- the end ----------------------------------------------------------------------------------------------------
 
     async def commit(self, dags: Dags, files: Iterable[tuple[str, Content]], change: Callable[[WriteBatch], T]) -> T:
-        """Keep the blocks of `dags` and apply `change`, which gives `files` their paths. Durable on return.
+        """Turn the blocks of `dags` into replicas and apply `change`, which writes the rows of `files`. The result is
+        durable on return.
 
-        Raises what `change` raises, StorageFullError and UnavailableError; then the transaction is aborted.
+        Raise any error of `change`, StorageFullError or UnavailableError. The transaction is then aborted.
         """
         async with self.committing():
             return await self._commit(dags, files, change)
 
     @asynccontextmanager
     async def committing(self) -> AsyncIterator[None]:
-        """End the transaction after some calls of `commit_part`. An exception aborts what these have not published."""
+        """Enclose the calls of `commit_part`, and end the transaction on exit. An exception discards the blocks that
+        are not published yet.
+        """
         self.expires_at = float("inf")
         try:
             yield
@@ -342,7 +356,9 @@ class WriteTransaction:
         change: Callable[[WriteBatch], T],
         not_kept: Keys,
     ) -> T:
-        """As `commit`, within `committing`. `pages` and `files` are read in threads. See `Committer.commit_kept`."""
+        """Commit one part of a large write, inside `committing`. `pages` and `files` are read in threads. `not_kept`
+        comes from `Committer.keeping`.
+        """
         if self.destination.needs_all_copies or self.destination.has_sync:
             return await self._commit(await asyncio.to_thread(lambda: list(chain.from_iterable(pages))), files, change)
         return await self._writes.committer.commit_kept(self.destination.path, pages, change, not_kept)
@@ -366,7 +382,9 @@ class WriteTransaction:
         self._writes.admission.note_aborted(self._request)
 
     def close(self) -> Keys:
-        """End the transaction and leave its blocks as they are, since a file has them. Return them. Idempotent."""
+        """End the transaction without discarding its blocks, as when a file refers to them, and return their short
+        keys. Idempotent.
+        """
         keys, self._keys = np.array(self._keys, np.uint64), array("Q")
         self._writes.committer.uncommitted.remove(keys)
         if self._spooled_counts is not None:
@@ -393,9 +411,9 @@ class WriteTransaction:
 
 
 class WritePath:
-    """One per node. `run`, `spiller.run` and `group_commit.run` are essential services.
+    """Builds and holds the parts that all writes of one node share, and begins transactions.
 
-    `say` takes a line for the event log.
+    The node must keep `run`, `spiller.run` and `group_commit.run` running. `say` writes a line to the event log.
     """
 
     def __init__(
@@ -426,17 +444,19 @@ class WritePath:
         self.sync = SyncCommitter(engine, names, self.copies, self.committer, self.spiller, self.admission)
         self.group_commit = GroupCommit(storage, guard, names)
         self.open: dict[str, WriteTransaction] = {}
-        """By id."""
+        """The open transactions, by id."""
         self._synced_entries: deque[str] = deque(maxlen=_SYNCED_ENTRIES_MAX)
-        """Top-level names in which a file had `sync`. There it pays to look before a group commit that would be in vain."""
+        """The top-level names under which a file recently had `sync`. For these, the policy is checked first, to avoid
+        a group commit that would be refused.
+        """
 
     async def begin(
         self, place: AddTarget, size: WriteSize | None = None, options: WriteOptions = _PLAIN
     ) -> WriteTransaction:
-        """Open a transaction. A size that is known only later goes to its `admit`.
+        """Open a transaction. If the size is not known yet, pass it to the transaction's `admit` later.
 
-        Raises RefusedError for settings that the pool cannot honour, UnavailableError under `sync` with too few
-        machines, and what `admit` raises.
+        Raise RefusedError for settings that the pool cannot honour, UnavailableError under `sync` with too few
+        machines, and any error of `admit`.
         """
         destination = await self.destinations.resolve(place)
         if destination.policy.sync:
@@ -457,9 +477,10 @@ class WritePath:
         return fits_policy and (size.is_linked or await self.admission.fits_here(size.stored_bytes))
 
     async def write_block(self, path: str, block: Block, name: Callable[[Content, WriteBatch], T]) -> T:
-        """Write a file of one raw block. `name` must raise its refusals before it changes anything.
+        """Write a file that consists of one raw block. `name` writes its row, and must raise any refusal before it
+        changes anything.
 
-        It is committed in a group with others, unless room must be made for it or its path has `sync`.
+        The file is committed in a group with others, unless space must be freed for it or its path has `sync`.
         """
         size_bytes, is_overcommitted = len(block.data), self.admission.is_overcommitted()
         content = Content(Kind.FILE, block.key, size_bytes, size_bytes, 1, size_bytes)
@@ -491,7 +512,7 @@ class WritePath:
 
     @asynccontextmanager
     async def syncing(self, path: str) -> AsyncIterator[None]:
-        """Apply `sync` around a change that puts content which the pool already has at a path."""
+        """Apply the `sync` policy around a change, such as a copy or move, that puts existing content at a path."""
         destination = await self.destinations.resolve(AddTarget(path))
         if destination.policy.sync:
             self.sync.check_machines(path, destination.policy.copies)
@@ -502,7 +523,7 @@ class WritePath:
             await self.sync.confirm(path, await self.destinations.under_sync(destination, files))
 
     def untrusted_bounds(self) -> Bounds:
-        """Return the limits for a stranger's DAG, which may be as large as the pool."""
+        """Return the limits for walking a DAG from outside the pool, which may be as large as the pool."""
         rooms = [node.room_bytes for node in self.engine.made.view.nodes] if self.engine.made else []
         return untrusted_bounds(max(self.storage.usage().capacity_bytes, sum(rooms)))
 
@@ -532,9 +553,10 @@ class WritePath:
         return ended
 
     async def run(self, announce: Callable[[int], Awaitable[None]]) -> None:
-        """Clean up after abandoned writes until cancelled. They yield to the copies that are planned here.
+        """Clean up after abandoned writes until cancelled. They give up their space to the replicas that the plan
+        assigns to this node.
 
-        `announce` tells the other machines how many bytes wait in uploads whose programs have paused.
+        `announce` tells the peers how many bytes are held by uploads that have paused.
         """
         while True:
             await asyncio.sleep(_TEND_SECONDS)

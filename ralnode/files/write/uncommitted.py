@@ -1,4 +1,9 @@
-"""Counts the open transactions that need each block, so that aborting one does not take a block from another."""
+"""Tracks which blocks open transactions need, so that aborting one write does not discard a block that another has also
+stored.
+
+Each `WriteTransaction` adds its blocks before it stores them, and removes them when it ends. `Committer.discard` skips
+the blocks that are still needed.
+"""
 
 from __future__ import annotations
 
@@ -10,12 +15,14 @@ from ralnode.api import Keys
 from ralnode.engine.blockmap.key_sets import Flags
 
 _SLOTS: Final = 2**20
-"""4 MiB. Blocks that share a slot count as needed while one of them is: of a write that is aborted beside open ones of
-100 GiB, a tenth of the blocks stays for a day."""
+"""The number of counters, which take 4 MiB. Blocks that share a counter all count as needed while one of them is.
+
+If a write is aborted while others have 100 GiB open, a tenth of its blocks therefore stays staged for a day.
+"""
 
 
 class UncommittedBlocks:
-    """A counting filter over short keys. It may call a block needed that is not, never the reverse."""
+    """A counting filter over short keys. It may report an unneeded block as needed, but never the reverse."""
 
     def __init__(self) -> None:
         self._counts = np.zeros(_SLOTS, np.uint32)

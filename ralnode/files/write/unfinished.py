@@ -1,4 +1,8 @@
-"""Tracks the uploads of gateways from their first part until they get a name, and ends those that must give way."""
+"""Tracks the uploads of gateways, such as S3 multipart uploads, from their first stored part until they become a file.
+
+ingest/staging.py registers each part. An upload is ended, and its parts are discarded, after a day without activity, at
+the owner's request, or when it is idle and another write needs its space (upload_evictor.py).
+"""
 
 from __future__ import annotations
 
@@ -27,13 +31,13 @@ class UploadPart(NamedTuple):
 
 @dataclass(slots=True, eq=False)
 class Upload:
-    """Content that waits for a name. The ids of its parts are those of their transactions."""
+    """An upload that has not become a file yet. `parts` is keyed by the id of each part's transaction."""
 
     id: str
     path: str
     parts: dict[str, UploadPart] = field(default_factory=dict)
     request_count: int = 0
-    """The requests that are storing or joining its parts now."""
+    """The number of requests that are storing or joining its parts now."""
     is_joining: bool = False
     """Whether its parts are becoming a file. They must not be discarded meanwhile."""
     active_at: float = field(default_factory=time.monotonic)
@@ -48,7 +52,7 @@ class Upload:
 
 
 class UnfinishedUploads:
-    """The uploads of one node. Only the event loop touches them."""
+    """The unfinished uploads of one node. Only the event loop may use this class."""
 
     def __init__(self) -> None:
         self._uploads: dict[str, Upload] = {}
@@ -72,7 +76,9 @@ class UnfinishedUploads:
 
     @contextmanager
     def joining(self, part_ids: Sequence[str]) -> Iterator[None]:
-        """Count the uploads of these parts as active. Raises NotFoundError if one of them has been ended."""
+        """Count the uploads of these parts as active while they become a file. Raise NotFoundError if one of them has
+        been ended.
+        """
         if any(map(self.was_ended, part_ids)):
             raise NotFoundError(
                 "this upload was ended, because it was idle or the pool's owner said so. Nothing was changed. Begin again"

@@ -1,4 +1,8 @@
-"""Chooses the idle uploads that may give way to a write, and works out how much room each would free."""
+"""Chooses the idle uploads that may be ended to make space for a write, and works out how much each would free.
+
+Admission asks for the candidates, and has them ended if that lets the write fit. The uploads themselves are tracked in
+unfinished.py.
+"""
 
 from __future__ import annotations
 
@@ -19,18 +23,20 @@ class IdleUpload(NamedTuple):
 
     upload: Upload
     staged_bytes: int
-    """These blocks are only on this machine."""
+    """The size of its blocks that are only on this node."""
     spilled_bytes: int
-    """These blocks are in hidden parts, which the pool keeps like files."""
+    """The size of its blocks in spilled parts, which the pool replicates like files."""
     copies: int
 
     def pool_bytes(self, machine_count: int, *, with_staged: bool = True) -> int:
-        """Return the room that all copies of these blocks take, or would take."""
+        """Return the space that all replicas of these blocks take, or would take."""
         return (self.spilled_bytes + self.staged_bytes * with_staged) * min(self.copies, machine_count)
 
 
 class UploadEvictor:
-    """An upload gives way only to a write under exactly the same quotas. `log_event` takes a line for the event log."""
+    """Ends idle uploads. An upload gives way only to a write under exactly the same quotas. `log_event` writes a line
+    to the event log.
+    """
 
     def __init__(
         self,
@@ -49,8 +55,8 @@ class UploadEvictor:
     async def candidates(self, path: str | None) -> list[IdleUpload]:
         """Return the uploads that may give way to a write to `path`, the longest idle first.
 
-        `path` is None when the room is for copies of existing files. Those may belong under any quota, so in a pool
-        with quotas no upload gives way to them.
+        `path` is None if the space is for replicas of existing files. Those may fall under any quota, so in a pool with
+        quotas no upload gives way to them.
         """
         if not self._uploads.idle():
             return []
@@ -64,6 +70,9 @@ class UploadEvictor:
         return [found for upload in idle if (found := self._candidate(upload, counted)).pool_bytes(1)]
 
     def _candidate(self, upload: Upload, counted: set[int]) -> IdleUpload:
+        """Work out how much an upload would free. Skip the blocks in `counted`, and add the upload's own blocks to that
+        set.
+        """
         spills = [part.spill for part in upload.parts.values()]
         sizes = {key: size for spill in spills for key, size in spill.new_sizes.items() if key not in counted}
         counted.update(sizes)
