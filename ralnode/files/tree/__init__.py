@@ -1,1 +1,6 @@
-"""The names of files: the thread in which their table is read and written, its exchange with peers, the tree that all doors show."""
+"""Implements the file tree that commands, the web page and gateways see.
+
+`NodeTree` (node_tree.py) is the entry point. It delegates listing, searching, history, policies and uploads to the
+other modules, which share one `NamespaceAccess` (access.py). The package also expires the trash, and manages keys for
+programs and shared links. The rows themselves are stored by ralnode/namespace.
+"""

@@ -1,4 +1,8 @@
-"""`NamespaceAccess`: transactions on rows, and the readers of their blocks. The parts of `NodeTree` share it."""
+"""Gives the parts of `NodeTree` their shared access to the namespace and to the content of files.
+
+`NamespaceAccess` wraps the transactions of `NamespaceDb` with the rules that every change by a user must obey. It also
+builds the helpers that several parts need, such as the `Reader` and the `DagExpander`.
+"""
 
 from __future__ import annotations
 
@@ -27,9 +31,10 @@ T = TypeVar("T")
 
 
 class NamespaceAccess:
-    """Every change first calls `check_clock`, which raises RefusedError if this machine's clock is wrong.
+    """Reads and changes the namespace on behalf of users.
 
-    A change at a path with `sync` returns once every reachable machine knows it.
+    Every change first calls `check_clock`, which raises RefusedError if this machine's clock is wrong. A change at a
+    path with `sync` returns only once every reachable machine knows it.
     """
 
     def __init__(
@@ -55,14 +60,16 @@ class NamespaceAccess:
 
     @property
     def change_count(self) -> int:
-        """See `NamespaceDb.change_count`."""
+        """Return a counter that grows whenever the namespace changes, for invalidating caches."""
         return self._namespace_db.change_count
 
     async def read(self, question: Callable[[ReadTransaction], T]) -> T:
         return await self._namespace_db.read(question)
 
     async def stat(self, path: str) -> DirEntry:
-        """Return the entry at a path. Raises NotFoundError that suggests similar names."""
+        """Return the entry at a path that a user has typed. If there is none, raise a NotFoundError that suggests a
+        similar name.
+        """
         seen = await self.read(partial(ReadTransaction.stat, path=await self.reader.resolve(path.strip("/"))))
         if seen is None or not seen.path:
             raise await self.reader.not_found_error(path)
@@ -75,11 +82,13 @@ class NamespaceAccess:
     # --- changes ----------------------------------------------------------------------------------------------------
 
     async def change(self, work: Callable[[WriteBatch], T]) -> T:
-        """Run a transaction that writes no blocks. Raises what `work` raises."""
+        """Run `work` in a transaction that writes no blocks, and return its result or raise its error."""
         return await self._apply(self._namespace_db.change, work)
 
     async def remove(self, work: Callable[[WriteBatch], T]) -> T:
-        """Remove names, also on a full disk. Raises what `work` raises, which may run more than once."""
+        """Run `work` like `change`, for a removal that must succeed even on a full disk. `work` may run more
+        than once.
+        """
         return await self._apply(self._namespace_db.remove, work)
 
     async def _apply(
@@ -94,10 +103,14 @@ class NamespaceAccess:
         return result
 
     async def wait_for_peers(self, path: str) -> None:
-        """Wait until every reachable machine knows all changes so far, such as that of `path`. Raises UnavailableError."""
+        """Wait until every reachable machine knows all changes so far. On a timeout, raise an UnavailableError that
+        names `path`.
+        """
         await wait_until_known(path, partial(self.copies.have_all_seen, dict(self._engine.seen())))
 
     async def prepare(self, path: str) -> None:
-        """Make a path writable: expand a folder above it that came by its CID. Raises as `WriteChecks.check`."""
+        """Make a path writable, by expanding any folder above it that was added by its CID. Raise the errors of
+        `WriteChecks.check`.
+        """
         await self.check_write(path, adds_content=False)
         await self.expander.above(path)

@@ -1,4 +1,8 @@
-"""`Browser`: lists, searches and describes files and folders. Changes nothing."""
+"""Lists, searches and describes files and folders, for commands such as `ralnode ls` and for the web page.
+
+`NodeTree` delegates these read-only requests to `Browser`. Most answers come from the namespace; a folder that was
+added by its CID is listed from its DAG. `ralnode.api.PoolTree` documents the methods.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +50,7 @@ class Browser:
         return await self._marked(await self._list(await self._namespace.reader.resolve(path), start, limit))
 
     async def _marked(self, folder: FolderAnswer) -> FolderAnswer:
-        """Add the counts of unreadable files."""
+        """Return the listing with the number of unreadable files added to the folder and to each entry."""
         damaged = await self._namespace.damaged.paths()
         if not (count := damaged.count(folder.path)):
             return folder
@@ -64,10 +68,11 @@ class Browser:
         return await self._namespace.read(partial(_folder, path=path, start=start, limit=limit))
 
     async def _list_dag(self, path: str, start: str, limit: int) -> FolderAnswer:
+        """List one page of a folder that was added by its CID, or of a folder inside it."""
         opened = await self._namespace.reader.open(path)
         if opened.kind != "directory":
             return FolderAnswer(path, is_folder=False)
-        if not opened.cid:  # as it was at a time: what is in it has other names than this path and its own
+        if not opened.cid:  # a folder at a past time, whose entries cannot be addressed below this path
             raise await self._namespace.reader.not_found_error(path)
         found: list[Listed] = []
         async with aclosing(opened.entries()) as entries:  # type: ignore[type-var]
@@ -131,13 +136,13 @@ class Browser:
         return " ".join([*needs, await self._namespace.reader.fallbacks.warning(path, root)]).strip()
 
     def _keys_of(self, roots: list[bytes]) -> Keys:
-        """Return the leaves of these contents, as far as they are known here."""
+        """Return the short keys of the leaves of these contents, as far as the block table knows them."""
         table = self._engine.table
         return distinct(table.leaves(table.roots.numbers_of(roots)).keys)
 
 
 def _folder(txn: ReadTransaction, path: str, start: str, limit: int) -> FolderAnswer:
-    """Read one page of a folder, and where the next starts."""
+    """Read one page of a folder, together with the name at which the next page starts."""
     *found, last = [*txn.page(path, start, limit + 1), None]
     if len(found) > limit:
         last = found.pop()

@@ -1,4 +1,8 @@
-"""`ContentWriter`: the part of the tree that takes in the content of files."""
+"""Accepts the content of files from gateways, and reports how much space is left for more.
+
+`NodeTree` delegates its upload methods to `ContentWriter`, which checks the path and then calls `Staging`
+(ingest/staging.py). This module also writes the row of an uploaded file. `ralnode.api.Tree` documents the methods.
+"""
 
 from __future__ import annotations
 
@@ -53,7 +57,8 @@ class ContentWriter:
     async def room(self) -> Room:
         used_bytes = sum(entry.size_bytes for entry in self._engine.files.entries.values())
         status = self._engine.status(self._now())
-        live = [node for node in status.nodes if node.liveness is Liveness.ALIVE]  # alone it keeps one copy
+        # a single node keeps only one replica
+        live = [node for node in status.nodes if node.liveness is Liveness.ALIVE]
         reclaimable_bytes = await self._trash.reclaimable_bytes()
         if len(live) == 1:
             return Room(used_bytes, live[0].free_bytes + reclaimable_bytes)
@@ -92,13 +97,13 @@ class ContentWriter:
         except OccupiedError:
             if not await self._namespace.expander.above(
                 path
-            ):  # a folder that came by its CID takes no files before that
+            ):  # a folder that was added by its CID must be expanded before it takes files
                 raise
             return await self._staging.put(path, parts, new.write)
 
 
 class _NewFile(NamedTuple):
-    """A file to be written, without its content."""
+    """The path, facts and precondition of a file that is about to be written."""
 
     path: str
     facts: Facts
@@ -106,7 +111,9 @@ class _NewFile(NamedTuple):
     only_if: Condition
 
     def write(self, content: Content, batch: WriteBatch) -> Item:
-        """Raises BadNameError, ChangedError and OccupiedError before it changes anything."""
+        """Write the file's row and return its item. Raise BadNameError, ChangedError or OccupiedError before changing
+        anything.
+        """
         path = self.path
         batch.check_name(path)
         if self.only_if != ANY:

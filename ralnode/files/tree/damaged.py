@@ -1,4 +1,8 @@
-"""`DamageIndex`: the paths of the contents that the engine reports as unreadable. Reads no blocks and changes nothing."""
+"""Finds the paths of the files that cannot be read now.
+
+The engine reports damage by content root. `DamageIndex` maps those roots to paths in the namespace, for the list of
+damaged files and for the counts in folder listings. It reads no blocks and changes nothing.
+"""
 
 from __future__ import annotations
 
@@ -23,11 +27,13 @@ from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
 
 _ROOTS_PER_QUERY: Final = 500
-"""Other questions to the table come in between."""
+"""The most roots in one query, so that other reads of the namespace are served in between."""
 _PAGE_CHARACTERS_MAX: Final = 100_000
-"""Keeps a page of very long paths small enough for a peer."""
+"""The limit on the total length of the paths in a page, which keeps the page small enough to send to a peer."""
 _PAGING_SECONDS: Final = 30.0
-"""How old the names behind a following page may be. Else a pool that is being written to would redo all for each page."""
+"""The age up to which cached paths may serve the pages after the first. Otherwise a pool that is being written to would
+redo the lookup for each page.
+"""
 
 
 class _File(NamedTuple):
@@ -44,7 +50,7 @@ class DamagedPaths:
     damage: Mapping[Root, Damage]
     roots: frozenset[Root] = frozenset()
     files: Sequence[_File] = ()
-    """In the order of their paths."""
+    """The damaged files, sorted by path."""
 
     def count(self, path: str) -> int:
         """Count the damaged files at and below a path."""
@@ -64,7 +70,9 @@ class DamagedPaths:
 
 
 class DamageIndex:
-    """Keeps its last answer until the names or the damaged contents change."""
+    """Maps damaged contents to paths. It caches the result until the namespace or the set of damaged contents
+    changes.
+    """
 
     def __init__(self, db: NamespaceDb, engine: PoolView, reader: Reader, now: Callable[[], Instant]) -> None:
         self._db = db
@@ -77,7 +85,9 @@ class DamageIndex:
         self._known_at_seconds = 0.0
 
     async def paths(self, *, names_age_seconds_max: float = 0.0) -> DamagedPaths:
-        """Return what cannot be read now."""
+        """Return the files that cannot be read now. A cached result younger than `names_age_seconds_max` is used even
+        if the namespace has changed.
+        """
         async with self._lock:
             now, change_count = self._now(), self._db.change_count
             damage = self._engine.damage(now)
@@ -92,7 +102,7 @@ class DamageIndex:
             return self._known
 
     async def page(self, path: str = "", start: str = "", limit: int = PAGE_FILES_MAX) -> DamagedPage:
-        """See `PoolTree.damaged`."""
+        """Return one page of the damaged files at or below a path. This implements `PoolTree.damaged`."""
         if not 1 <= limit <= PAGE_FILES_MAX:
             raise UsageError(f"limit = {limit}: must be from 1 to {PAGE_FILES_MAX:,}")
         path = await self._row_path(path)
@@ -110,7 +120,9 @@ class DamageIndex:
         return DamagedPage(path, len(span), await self._describe(files, known), following, is_exact)
 
     async def _row_path(self, typed: str) -> str:
-        """Return the stored path; for one inside a folder that came by its CID, that folder. Raises NotFoundError."""
+        """Return the stored spelling of a path. For a path inside a folder that was added by its CID, return that
+        folder. Raise NotFoundError if neither exists.
+        """
         path = await self._reader.resolve(typed)
         if await self._db.read(partial(ReadTransaction.stat, path=path)) is not None:
             return path
@@ -142,7 +154,7 @@ class DamageIndex:
 
 
 def _shown_with(txn: ReadTransaction, roots: Sequence[Root]) -> list[_File]:
-    """List the files that people see with these contents, sorted."""
+    """List the visible files that have these contents, sorted by path."""
     rows = txn.table.db.execute(
         "SELECT parent, shown, root, size, kind FROM rows INDEXED BY by_root "  # noqa: S608 - only question marks are put in
         f"WHERE root != x'' AND shown IS NOT NULL AND root IN ({', '.join('?' * len(roots))})",

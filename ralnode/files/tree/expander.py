@@ -1,5 +1,9 @@
-"""A folder that came by its CID is one row, until somebody writes into it: then it becomes rows, one for each file, in one change.
-The folder as it came stays in the trash."""
+"""Expands a folder that was added by its CID into one row for each of its files.
+
+Such a folder is at first a single row that points to a directory DAG. The tree calls `DagExpander` before it changes
+anything inside the folder, or shows its files to a gateway. The expansion is one atomic change, and the original row
+stays in the trash.
+"""
 
 from __future__ import annotations
 
@@ -28,18 +32,26 @@ from ralnode.namespace.write.add_rules import NewFile
 from ralnode.namespace.write.batch import WriteBatch
 
 ENTRIES_MAX: Final = 1_000_000
-"""A few blocks that link to each other again and again could lead to more files than there are atoms."""
+"""The most entries that a folder may expand to. A few blocks with repeated links could otherwise describe any number of
+files.
+"""
 _FOLDERS: Final = (NodeKind.DIRECTORY, NodeKind.SHARD)
 
 
 class DagExpander:
+    """Reads directory DAGs and replaces their rows with the rows of their files."""
+
     def __init__(self, finder: BlockFinder, namespace_db: NamespaceDb) -> None:
         self._finder = finder
         self._namespace_db = namespace_db
 
     async def above(self, path: str, *, must_exist: bool = False) -> bool:
-        """Before something is written at this path: if a folder above it came by its CID, that becomes rows. `must_exist`: only if it has
-        this path in it. Returns whether there was one. Raises RefusedError for names that the pool cannot have, UnavailableError; nothing was changed then."""
+        """Expand the folder above this path that was added by its CID, and return whether there was one. With
+        `must_exist`, expand it only if it contains the path.
+
+        Raise RefusedError if the folder has names that the pool does not allow, and UnavailableError if its blocks
+        cannot be fetched. Nothing is changed then.
+        """
         found = await self._namespace_db.read(partial(_dag_above, path=path))
         if found is None or (must_exist and not await self.is_within(path)):
             return False
@@ -52,7 +64,7 @@ class DagExpander:
         return True
 
     async def is_within(self, path: str) -> bool:
-        """Whether this is in a folder that came by its CID and is no rows yet."""
+        """Tell whether this path exists inside a folder that was added by its CID and is not expanded yet."""
         found = await self._namespace_db.read(partial(_dag_above, path=path))
         if found is None:
             return False
@@ -76,6 +88,7 @@ def _dag_above(txn: ReadTransaction, path: str) -> tuple[str, Root] | None:
 
 
 def _open(batch: WriteBatch, folder: str, root: Root, files: Sequence[NewFile]) -> None:
+    """Replace the row of a folder with the rows of its files, unless the folder has another root by now."""
     found = batch.table.shown_at(folder)
     if found is None or found.content.root != root:
         return  # somebody else has changed it meanwhile
@@ -87,7 +100,9 @@ def _open(batch: WriteBatch, folder: str, root: Root, files: Sequence[NewFile]) 
 
 
 async def _entries(root: Root, get: Get) -> AsyncIterator[IngestedFile]:
-    """Everything in a folder, at any depth, and the folder itself. Raises DagError."""
+    """Yield a directory and everything in it, at any depth. Raise DagError if it is malformed or has too many
+    entries.
+    """
     yield IngestedFile(Item((), DIRECTORY, Stamp(0, 0)))
     waiting: list[tuple[tuple[bytes, ...], Root]] = [((), root)]
     count = 0
@@ -107,7 +122,7 @@ async def _entries(root: Root, get: Get) -> AsyncIterator[IngestedFile]:
 async def _entry(path: tuple[bytes, ...], root: Root, tsize: int, get: Get) -> IngestedFile:
     if (
         cids.codec_of(root) == cids.RAW and cids.identity_data(root) is None
-    ):  # all that there is to know stands in its link
+    ):  # the link describes a raw leaf completely, so the block need not be read
         dag = await drive(enumerate_dag(root, Bounds(single_leaf_bytes=tsize)), get)
         return _file(path, Built(root, tsize, tsize), replace(dag, content_bytes=tsize))
     node = (await drive(read_node(root), get)).node

@@ -1,4 +1,9 @@
-"""`FormerNames`: frees the room of names after `rm --now` and `rm --trash`. See namespace/write/former_names.py for the reasons."""
+"""Frees the space of former names after `rm --now` and `rm --trash`.
+
+A former name is what the namespace keeps of an erased file, so that a node that missed the removal can still merge
+correctly. Many of them can fill a quota or a small disk. `History` calls `FormerNames` to drop them early;
+namespace/write/former_names.py explains when that is safe.
+"""
 
 from __future__ import annotations
 
@@ -19,14 +24,18 @@ from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.former_names import drop_former, former_bytes, paths_worth_pruning
 
 _WORTHWHILE_BYTES: Final = 1_000_000
-"""Outside quotas, former names that take less room than this are left to expire."""
+"""Outside quotas, former names that take less space than this are left to expire."""
 _HARMFUL_SHARE: Final = 0.1
-"""Former names go even while a member is offline if they take this share of a quota, of the smallest node or of the row limit."""
+"""Former names are dropped even while a node is offline if they take this share of a quota, of the smallest node or of
+the row limit.
+"""
 _CONFIRMING_SECONDS: Final = 15.0
 
 
 class FormerNames:
-    """Drops former names once every member knows that their files were erased, or if they do harm."""
+    """Drops former names once every node knows that their files were erased, or earlier if they take a harmful share of
+    the space.
+    """
 
     def __init__(self, names: NamespaceDb, engine: PoolView, finder: BlockFinder) -> None:
         self._names = names
@@ -34,9 +43,9 @@ class FormerNames:
         self._finder = finder
 
     async def free(self, path: str, erased_ms: int) -> tuple[int, int]:
-        """Drop the former names at and below a path, whose trash the owner has erased at this time.
+        """Drop the former names at and below a path whose trash the owner erased at `erased_ms`.
 
-        Return how many names were dropped, and the bytes that they took.
+        Return how many names were dropped, and how many bytes they took.
         """
         capacities = [each.capacity_bytes for each in self._engine.nodes() if each.capacity_bytes]
         harmful_bytes = int(_HARMFUL_SHARE * min([*capacities, ROW_BYTES * limits.NAME_ROWS_MAX]))

@@ -1,4 +1,9 @@
-"""`History`: old versions and the trash, as users list, fill, restore and empty them."""
+"""Implements the user's operations on old versions and the trash: listing them, removing and restoring files, and
+emptying the trash.
+
+`NodeTree` delegates these requests to `History`, and `ralnode.api.PoolTree` documents them. The automatic expiry of the
+trash is in trash.py.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +31,7 @@ from ralnode.namespace.write.former_names import former_bytes
 from ralnode.namespace.write.restore import Restored, restore_as_of, restore_deleted
 
 _EXAMPLE_PATHS_MAX: Final = 5
-"""Paths that the answer of a restore gives as examples of each count."""
+"""The number of example paths that the answer of a restore gives for each of its counts."""
 _TAKEN: Final = "{} {} not restored, since a file is where a folder was, or the reverse"
 
 
@@ -37,7 +42,7 @@ class History:
         self._namespace = namespace
         self._now = now
         self._listed: tuple[tuple[int, str, int], TrashAnswer] | None = None
-        """The last listing of the trash, with the digest of the rows, the folder and the limit that it is for."""
+        """The last listing of the trash. Its key is the digest of the namespace, the folder and the limit."""
 
     async def history(self, path: str, limit: int = 1000) -> LogAnswer:
         def read(txn: ReadTransaction, name: str, until_ms: int | None = None) -> tuple[VersionLine, ...]:
@@ -132,7 +137,9 @@ class History:
         return _restore_answer(path, done, unreadable, advice, trash_later=trash_later)
 
     async def _split_time(self, reference: str) -> tuple[str, int | None]:
-        """Split `PATH@TIME`, unless the whole is the name of something."""
+        """Split `PATH@TIME` into a path and a time. The time is None if there is no `@`, or if a present or deleted
+        file has the whole text as its name.
+        """
         path = await self._namespace.reader.resolve(reference, with_trash=True)
         if "@" not in path or await self._namespace.read(
             lambda names: bool(names.stat(path) or names.deleted_last(path))
@@ -210,7 +217,7 @@ def _restore_answer(
 
 
 def _counted(paths: Sequence[str], noun: str, words: str) -> str:
-    """Put a count and its noun into `words`, and add the first few paths."""
+    """Format the number of paths and its noun into the template `words`, and append the first few paths."""
     more = f" and {len(paths) - _EXAMPLE_PATHS_MAX:,} more" if len(paths) > _EXAMPLE_PATHS_MAX else ""
     return f"{words.format(f'{len(paths):,}', noun + 's' * (len(paths) != 1))}: {', '.join(paths[:_EXAMPLE_PATHS_MAX])}{more}"
 
@@ -222,7 +229,7 @@ def _check_given(path: str) -> None:
 
 
 def _kept_until(policies: Policies, path: str, ended_ms: int, until_ms: int) -> int:
-    """Return when the content of an ended row goes. The row itself stays for a day even under a shorter `keep`."""
+    """Return when the content of an ended row expires. The row itself stays for a day even under a shorter `keep`."""
     keep_ms = policies.at(path).keep_seconds * 1000
     return min(until_ms, ended_ms + keep_ms) if keep_ms < DAY_MS else until_ms
 

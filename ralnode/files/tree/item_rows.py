@@ -1,4 +1,8 @@
-"""Converts between rows of the table of names and the `Item`s and `Facts` of ralnode.api."""
+"""Converts between the rows of the namespace and the `Item`s and `Facts` that gateways see through `ralnode.api.Tree`.
+
+`NodeTree` and its parts call these functions, most of them inside a transaction. Hidden rows and symbolic links never
+become items.
+"""
 
 from __future__ import annotations
 
@@ -17,12 +21,12 @@ from ralnode.namespace.write.batch import WriteBatch
 
 
 def complete_facts(now: Instant, facts: Facts, etag: str = "") -> Facts:
-    """Fill in the time of change and the ETag where the writer gave none."""
+    """Fill in the modification time and the ETag if the caller gave none."""
     return replace(facts, mtime_ms=clamp_time(facts.mtime_ms or now.unix_ms), etag=facts.etag or etag)
 
 
 def checked_facts(facts: Facts) -> bytes:
-    """Encode facts for a row. Raises UsageError if they are too large."""
+    """Encode facts for a row. Raise UsageError if they are too large."""
     try:
         return encode_facts(facts)
     except ValueError as error:
@@ -30,7 +34,7 @@ def checked_facts(facts: Facts) -> bytes:
 
 
 def require_item(batch: WriteBatch, path: str) -> Item:
-    """Return the item at a path during a change. Raises NotFoundError."""
+    """Return the item at a path during a change. Raise NotFoundError if there is none."""
     found = item_at(ReadTransaction(batch.table), path)
     if found is None:
         raise NotFoundError(f"there is no file or folder {path[:200]!r} any more. Nothing was changed")
@@ -38,6 +42,7 @@ def require_item(batch: WriteBatch, path: str) -> Item:
 
 
 def check_condition(there: Item | None, path: str, only_if: Condition) -> None:
+    """Raise ChangedError unless the item that is `there` meets the precondition of a write."""
     if not only_if.allows(there):
         raise ChangedError(f"something else is at {path} than expected. Nothing was changed")
 
@@ -48,6 +53,7 @@ def item_at(txn: ReadTransaction, path: str) -> Item | None:
 
 
 def list_items(txn: ReadTransaction, folder: str, start: str, limit: int) -> Sequence[Item]:
+    """Return up to `limit` items of a folder, beginning at the name `start`."""
     found: list[Item] = []
     while len(found) < limit:
         page = txn.page(folder, start, limit)
@@ -68,6 +74,7 @@ def _shown(txn: ReadTransaction, seen: DirEntry) -> Item | None:
 
 
 def item_of(path: str, row: Row | None) -> Item:
+    """Convert a row into an item. None stands for a folder that exists only through the paths below it."""
     if row is None:
         return Item(path, is_folder=True)
     facts = decode_facts(row.facts)
@@ -86,4 +93,5 @@ def version_rows(txn: ReadTransaction, path: str) -> dict[str, Row]:
 
 
 def version_of(row: Dot) -> str:
+    """Return the version id that gateways show for the row with this dot."""
     return f"{base64.urlsafe_b64encode(row.writer).decode()}-{row.number}"

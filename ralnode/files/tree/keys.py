@@ -1,5 +1,8 @@
-"""Keys for programs: who may use S3, WebDAV and the like. Every node knows them; their secrets are derived from the cluster's, so that none is
-stored, and `ralnode rotate` changes them all."""
+"""Manages the keys with which programs sign in to gateways such as S3 and WebDAV.
+
+Each key is a hidden row with a name, a scope, a folder and a salt, so every node knows it. Its secret is derived from
+the cluster's secret and is never stored. `ralnode rotate` therefore changes the secrets of all keys.
+"""
 
 from __future__ import annotations
 
@@ -23,15 +26,18 @@ _SECRET_BYTES: Final = 20
 
 
 class ProgramKeys:
+    """Lists, adds and removes the pool's keys for programs."""
+
     def __init__(self, identity: Identity, engine: PoolView, namespace: NamespaceAccess) -> None:
         self._identity = identity
         self._engine = engine
         self._namespace = namespace
         self._given: Mapping[str, GivenKey] = {}
         self._derived: Mapping[str, ProgramKey] = {}
-        """Of `_given`."""
+        """The keys of `_given` with their derived secrets. They are cached until the engine has another set of keys."""
 
     def all(self) -> Mapping[str, ProgramKey]:
+        """Return the keys by name. Leave out rows with an invalid name or an unknown scope."""
         given = self._engine.files.keys
         if given is not self._given:
             good = {name: key for name, key in given.items() if _NAME.fullmatch(name) and key.scope in SCOPES}
@@ -44,7 +50,11 @@ class ProgramKeys:
         return ProgramKey(name, secret, cast("KeyScope", given.scope), given.folder)
 
     async def add(self, name: str, scope: KeyScope, folder: str) -> ProgramKey:
-        """On every machine, as soon as it hears of it. The folder need not be there yet. Raises UsageError, RefusedError."""
+        """Create a key for a folder, which need not exist yet. The key works on each node as soon as the row arrives
+        there.
+
+        Raise UsageError for an invalid name or folder, and RefusedError if the namespace does not accept the key.
+        """
         if not _NAME.fullmatch(name):
             raise UsageError(
                 f"{name[:80]!r} cannot be the name of a key for programs: it needs 1 to 64 letters, digits, dots, hyphens or underscores, "
@@ -60,5 +70,7 @@ class ProgramKeys:
         return self._key(name, given)
 
     async def remove(self, name: str) -> None:
-        """Raises NotFoundError, RefusedError."""
+        """Revoke a key. Raise NotFoundError if there is none of this name, and RefusedError if this node may not change
+        the namespace now.
+        """
         await self._namespace.change(partial(remove_key, name=name))

@@ -1,4 +1,8 @@
-"""`NameFinder`: searches and counts the names below a folder, now or at a time. Changes nothing."""
+"""Searches and counts the files below a folder, now or at a past time, for `ralnode find` and `ralnode du`.
+
+`NodeTree` delegates these read-only requests to `NameFinder`, and `ralnode.api.PoolTree` documents them. Each
+transaction does a bounded amount of work, so a large folder is answered in pages that are linked by a cursor.
+"""
 
 from __future__ import annotations
 
@@ -75,7 +79,9 @@ class NameFinder:
         return await self._namespace.read(lambda txn: totals.later_count(txn.table, path, time_ms))
 
     async def locate(self, reference: str) -> tuple[DirEntry, int | None]:
-        """Return what `PATH` or `PATH@TIME` names, and that time. What exists as it is written goes first."""
+        """Return the entry that `PATH` or `PATH@TIME` names, and the time if there is one. An existing path of that
+        exact spelling takes precedence.
+        """
         reader, typed = self._namespace.reader, reference.strip("/")
         path = await reader.resolve(typed)
         if FORBIDDEN_IN_NAMES.search(path) or path.startswith(HIDDEN):
@@ -104,7 +110,11 @@ class NameFinder:
 
 
 def parse_cursor(top: str, time_ms: int | None, start: str) -> tuple[int | None, str]:
-    """Return the time and the place of a step. The time is that of the first, since `3h` means another each moment."""
+    """Return the time and the position at which a page starts. Raise UsageError for an invalid cursor.
+
+    The cursor carries the time of the first page, since a relative time such as `3h` means something else at each
+    request.
+    """
     if not start:
         return time_ms, ""
     time, _, place = start.partition(":")
@@ -117,6 +127,7 @@ def parse_cursor(top: str, time_ms: int | None, start: str) -> tuple[int | None,
 
 
 def make_cursor(time_ms: int | None, place: str) -> str:
+    """Return the cursor for the next page, or an empty string if there is no further position."""
     return f"{'' if time_ms is None else time_ms}:{place}" if place else ""
 
 
@@ -154,6 +165,7 @@ def _is_wanted(line: ListingLine, search: Search) -> bool:
 
 
 def line_of(seen: DirEntry) -> ListingLine:
+    """Convert an entry of the namespace into a line of a listing."""
     if seen.row is None:
         return ListingLine(seen.name, "", kind="directory")
     content, facts = seen.row.content, decode_facts(seen.row.facts)

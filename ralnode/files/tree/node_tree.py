@@ -1,4 +1,9 @@
-"""`NodeTree`: the one tree behind commands, the page and gateways. Every change is one transaction."""
+"""Defines `NodeTree`, the file tree behind all commands, the web page and the gateways.
+
+It implements `ralnode.api.PoolTree`, which documents the methods. Lookups and changes that write only rows, such as
+copy, move and delete, are implemented here; each change is one transaction of the namespace. Uploads, listings, history
+and policies are delegated to the other modules of this package.
+"""
 
 from __future__ import annotations
 
@@ -57,13 +62,17 @@ from ralnode.namespace.write.batch import WriteBatch
 
 _FOLDER: Final = Content(Kind.FOLDER)
 _STAT_CACHE_MAX: Final = 4096
-"""Answers of `stat` that are remembered until any name changes: about 3 MiB, more with long names and facts."""
+"""The most results of `stat` that are cached until the namespace changes. They take about 3 MiB, or more with long
+names and facts.
+"""
 _CACHED_META_MAX: Final = 8
-"""Pairs of a file that is remembered. A program may give it hundreds, which take 34 KB."""
+"""A file with more metadata pairs than this is not cached. A program may set hundreds, which take 34 KB."""
 
 
 class NodeTree:
-    """Implements `ralnode.api.PoolTree`. It changes names itself, and hands the other jobs to its parts."""
+    """One node's implementation of `ralnode.api.PoolTree`. The constructor binds the delegated methods directly to its
+    parts.
+    """
 
     def __init__(
         self,
@@ -120,10 +129,12 @@ class NodeTree:
         return found
 
     async def _present(self, path: str) -> Item | None:
-        """Look up a path, cached until any name changes: programs ask again for each range that they read."""
+        """Return the current item at a path, or None. Results are cached until the namespace changes, since programs
+        ask again for each range that they read.
+        """
         if self._stat_cache_change_count != self._namespace.change_count or len(self._stat_cache) >= _STAT_CACHE_MAX:
             self._stat_cache, self._stat_cache_change_count = {}, self._namespace.change_count
-        known = self._stat_cache  # after a change it is another one, which this answer must not get into
+        known = self._stat_cache  # a change replaces the cache, and this result must not enter the new one
         found = known.get(path) or await self._namespace.read(partial(item_at, path=path))
         if found is not None and len(found.facts.meta) <= _CACHED_META_MAX:
             known[path] = found
@@ -167,7 +178,7 @@ class NodeTree:
             if start < end
             else _no_pieces()
         )
-        first = await anext(pieces, b"")  # so that the caller hears of an error before it has answered
+        first = await anext(pieces, b"")  # so that an error is raised before the caller has begun its response
         return _prepend(first, pieces)
 
     # --- content ----------------------------------------------------------------------------------------------------
@@ -238,7 +249,7 @@ class NodeTree:
         return await self._namespace.change(work)
 
     async def mark_folder(self, path: str, *, is_marked: bool = True, facts: Facts = NO_FACTS) -> None:
-        """Write or remove the key `folder/`."""
+        """Set or clear a folder's marker, which S3 shows as the key `folder/`."""
         await self._namespace.prepare(joined(path, "-"))
         await self._namespace.change(partial(WriteBatch.mark_folder, path=path, is_marked=is_marked, facts=facts))
 
@@ -349,15 +360,17 @@ class NodeTree:
 
 
 def _copies_at(batch: WriteBatch, path: str, tails: set[str]) -> dict[str, int]:
-    """Return the wanted copies at a path with each of these endings."""
+    """Return the wanted number of replicas at the path plus each of these suffixes."""
     policies, top = batch.policies, batch.table.shown_at(path)
-    own = top.path if top else path  # files that stand beside each other share their settings
+    own = top.path if top else path  # conflict copies share the settings of their plain name
     inherited = policies.for_write(path, default_copies=0).copies
     return {tail: policies.at(own + tail, inherited).copies for tail in tails}
 
 
 def _fewer_copies(path: str, fewer: Sequence[tuple[int, int, int]]) -> str:
-    """Word the warning for files that lost copies by moving to a path, given as (how many, copies before, after)."""
+    """Return the warning for files that get fewer replicas after a move to `path`. Each tuple is (file count, replicas
+    before, replicas after).
+    """
     if not fewer:
         return ""
     count, had, has = sum(each[0] for each in fewer), max(each[1] for each in fewer), min(each[2] for each in fewer)

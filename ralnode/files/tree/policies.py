@@ -1,4 +1,8 @@
-"""`PathPolicies`: reads and changes the policy of paths, and activates the feature that this needs."""
+"""Reads, previews and changes the policies of paths, as `ralnode set` does.
+
+`NodeTree` delegates its policy methods to `PathPolicies`, and the write path calls `prepare` before each write. Most
+settings need the feature PATH_POLICY, so a change first has that feature activated for the whole pool.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,9 @@ from ralnode.namespace.write.batch import WriteBatch
 
 
 class PathPolicies:
-    """Implements the policy methods of `PoolTree`. `require_feature` is `Node.require_feature`."""
+    """Implements the policy methods of `PoolTree`. `require_feature` activates a feature, or raises RefusedError if
+    some node does not support it.
+    """
 
     def __init__(
         self,
@@ -113,12 +119,16 @@ class PathPolicies:
         return await self.describe(path)
 
     async def prepare(self, path: str, change: PolicyChange) -> None:
-        """Make sure that the pool can take a write with these settings. Raises as `WriteChecks.check`."""
+        """Check that the pool can accept a write to this path with these settings. Raise the errors of
+        `WriteChecks.check`, or RefusedError if a node is too old for the settings.
+        """
         await self._namespace.check_write(path)
         await self._check_honoured(path, change)
 
     async def _check_honoured(self, path: str, change: PolicyChange) -> None:
-        """Make sure that the pool can honour a change. Raises RefusedError that names the machines to upgrade."""
+        """Check that the pool can honour a change of policy. Otherwise raise a RefusedError that names the machines to
+        upgrade.
+        """
         check_policy_change(change)
         if not change:
             return
@@ -143,7 +153,9 @@ def _settings_path(txn: ReadTransaction, path: str) -> str:
 
 
 def _expiring(txn: ReadTransaction, path: str, keep_seconds: int | None, now_ms: int) -> PolicyPreview:
-    """Count the trash that is older than a new `keep`. Rows whose content is in a present file, as after a move, lose nothing."""
+    """Count the trash that a shorter `keep` would expire. Leave out rows whose content is also in a live file, as after
+    a move, since nothing is lost with them.
+    """
     policies, path = Policies(txn.table), _settings_path(txn, path)
     if keep_seconds is None:
         keep_seconds = policies.at(split(path)[0]).keep_seconds

@@ -1,7 +1,8 @@
-"""`ReplacementGuard`: keeps content that cannot be read from taking the place of a file.
+"""Keeps unreadable content from replacing a file.
 
-Copying, moving and restoring only write names, so they would succeed with a damaged source. Where such a change replaces
-other content, the guard reads the source first. Reading verifies every block, and also finds damage that nobody knew of.
+Copying, moving and restoring write only rows, so they would succeed even with a damaged source. Before such a change
+replaces other content, the tree has `ReplacementGuard` read the source. Reading verifies every block, so it also finds
+damage that was not known before.
 """
 
 from __future__ import annotations
@@ -27,11 +28,11 @@ _RESTORE_READ_BYTES_MAX: Final = GIB
 """A larger restore reads only the versions that `_doubtful` returns, since its command would otherwise wait for hours."""
 
 Sources: TypeAlias = Callable[[ReadTransaction], Iterable[tuple[str, Row]]]
-"""Lists the paths that a change would write, each with the row whose content it would get."""
+"""A function that lists the paths that a change would write, each with the row whose content it would get."""
 
 
 class ReplacementGuard:
-    """Each method is called before the change that it is named for. None of them changes anything."""
+    """Checks the sources of a copy, move or restore before the change is made. It changes nothing itself."""
 
     def __init__(self, names: NamespaceDb, reader: Reader, copies: ReplicaCounter) -> None:
         self._names = names
@@ -57,7 +58,9 @@ class ReplacementGuard:
         return await self._unreadable(suspects)
 
     async def _doubtful(self, contents: Mapping[str, Content]) -> dict[str, Content]:
-        """Return the contents that seem to lack blocks, and those that replace a file which is then kept for less than a day."""
+        """Return the contents that seem to lack blocks, and those that would replace a file whose old version is kept
+        for less than a day.
+        """
 
         def find_unkept(names: ReadTransaction) -> set[str]:
             policies = Policies(names.table)
@@ -91,7 +94,9 @@ class ReplacementGuard:
 
 
 def relocated(names: ReadTransaction, old: str, new: str) -> Iterable[tuple[str, Row]]:
-    """List the rows at and below `old` under the paths that they would have at `new`; none if nothing is there yet."""
+    """List the rows at and below `old`, with the paths that they would have at `new`. The list is empty if nothing
+    exists at `new`, since nothing would be replaced.
+    """
     return [(new + path[len(old) :], row) for path, row in names.below(old)] if names.table.exists(new) else []
 
 

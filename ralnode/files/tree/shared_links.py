@@ -1,6 +1,7 @@
-"""`SharedLinks`: makes, lists, revokes and opens links to one file or folder.
+"""Creates, lists, revokes and opens shared links, which let a visitor read one file or folder without an account.
 
-What a visitor sends is never resolved as a reference: no time, CID or other spelling is read into it.
+A link is a hidden row that holds a digest of the link's secret. The path that a visitor sends is taken literally, never
+as a time, a CID or another spelling, so that it cannot lead out of the shared folder.
 """
 
 from __future__ import annotations
@@ -27,12 +28,14 @@ from ralnode.namespace.service.database import NamespaceDb
 LINK_SECONDS_MAX: Final = 3650 * 86_400
 _SECRET_BYTES: Final = 20
 _SECRET: Final = re.compile(r"[a-z2-7]{32}")
-"""Only letters and digits, which no chat program cuts off a URL."""
+"""The form of a secret. It has only letters and digits, which no chat program cuts off the end of a URL."""
 _NOTHING: Final = "this link opens nothing"
 
 
 class SharedLinks:
-    """Secrets are hashed with the pool's secret, so `ralnode rotate` ends all links."""
+    """The pool's shared links. Their secrets are hashed with the cluster's secret, so `ralnode rotate` ends all
+    links.
+    """
 
     def __init__(
         self, identity: Identity, namespace_db: NamespaceDb, namespace: NamespaceAccess, now: Callable[[], Instant]
@@ -43,7 +46,11 @@ class SharedLinks:
         self._now = now
 
     async def add(self, path: str, seconds: float) -> tuple[SharedLink, str]:
-        """Return a new link and its secret, which is not kept. Raises UsageError, NotFoundError, RefusedError."""
+        """Create a link that lasts for `seconds`, and return it with its secret, which is not stored.
+
+        Raise UsageError for an invalid duration or path, NotFoundError if the path does not exist, and RefusedError if
+        the link cannot be written.
+        """
         if not 1 <= seconds <= LINK_SECONDS_MAX:
             raise UsageError("a link lasts from a second to ten years. Nothing was changed")
         path = await self._namespace.reader.resolve(path.strip("/"))
@@ -69,7 +76,9 @@ class SharedLinks:
         return await self._namespace.read(question)
 
     async def remove(self, word: str) -> SharedLink:
-        """Revoke a link by its id or URL. Raises NotFoundError, RefusedError."""
+        """Revoke a link by its id or URL. Raise NotFoundError if there is no such link, and RefusedError if this node
+        may not change the namespace now.
+        """
         secret = _SECRET.search(word.partition("/s/")[2] or word)
         link_id = self._digest(secret[0])[:ID_CHARS] if secret else word
         if not re.fullmatch(f"[0-9a-f]{{{ID_CHARS}}}", link_id):
@@ -77,7 +86,9 @@ class SharedLinks:
         return await self._namespace.remove(partial(rows.remove_link, link_id=link_id))
 
     async def open(self, secret: str, rest: str) -> Reading:
-        """See `NodeApi.open_link`."""
+        """Open the path `rest` below the link with this secret. Raise the same NotFoundError for a wrong secret, an
+        expired link and a missing file.
+        """
         self._namespace.check_clock()  # a wrong clock cannot tell what has expired
         if not _SECRET.fullmatch(secret) or (rest and not _is_path(rest)):
             raise NotFoundError(_NOTHING)
@@ -111,7 +122,7 @@ class SharedLinks:
 
 
 class _SharedRows(CurrentTree):
-    """The tree as it is now, without what a link does not open."""
+    """The current tree, without the entries that a link does not share."""
 
     def __init__(self, namespace_db: NamespaceDb, link: SharedLink) -> None:
         super().__init__(namespace_db)
@@ -128,7 +139,9 @@ class _SharedRows(CurrentTree):
 
 
 class _SharedFolder:
-    """`Reading` of a folder. Where it came by its CID, this leaves out symbolic links and names that are paths."""
+    """The `Reading` of a folder behind a link. In a folder that was added by its CID, it hides symbolic links and names
+    that are not a single valid path component.
+    """
 
     def __init__(self, folder: Reading) -> None:
         self.name, self.cid, self.kind, self.target = folder.name, folder.cid, folder.kind, folder.target

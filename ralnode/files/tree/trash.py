@@ -1,4 +1,8 @@
-"""`Trash`: applies the rules of namespace/model/retention.py as time passes, copies are confirmed, and room runs out."""
+"""Maintains the trash: expires old versions, releases holds, and evicts trash early when the pool runs out of space.
+
+The rules are in namespace/model/retention.py. `Trash` applies them from a periodic task, and whenever admission needs
+space for a write. The user's own operations on the trash are in history.py.
+"""
 
 from __future__ import annotations
 
@@ -22,15 +26,17 @@ from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.batch import WriteBatch
 
 _LOOK_SECONDS: Final = 15.0
+"""The interval of the periodic task."""
 _RELEASE_SECONDS: Final = 10.0
 _ADVISED_MAX: Final = 2000
-"""A refusal looks for shared blocks in so many of the largest files in the trash."""
+"""The number of the largest files in the trash that `advice` checks for blocks shared with other files."""
 
 
 class Trash:
-    """`run` is an essential service. `confirm` returns those contents that have the given numbers of copies.
+    """The trash of one node, which must keep `run` running. Nothing is deleted while this machine's clock may be wrong.
 
-    Sizes are those of all copies together. Nothing goes while this machine's clock may be wrong.
+    `confirm` returns the contents that have the given numbers of replicas. Sizes include all replicas, except the size
+    for quotas.
     """
 
     def __init__(
@@ -52,19 +58,21 @@ class Trash:
         """The total that `make_room` has freed."""
         self._lacked_room = False
         self._unfreed_bytes = 0
-        """The part of the trash's size that takes no room of its own, as of `_advised_turn` of the engine's files."""
+        """The part of the trash's size that emptying it would not free. It was computed when the engine's files had the
+        turn `_advised_turn`.
+        """
         self._advised_turn = -1
 
     async def run(self) -> None:
-        """Tend the trash until cancelled."""
+        """Expire trash, and evict it for replicas that lack space, until cancelled."""
         while True:
             await asyncio.sleep(_LOOK_SECONDS)
-            with suppress(RalnodeError):  # the disk, or a peer: it is tried again
+            with suppress(RalnodeError):  # the disk or a peer has failed; the next round tries again
                 await self.expire()
                 await self._make_room_for_repair()
 
     async def expire(self) -> None:
-        """Release holds, and let go of what is kept no longer."""
+        """Delete the versions whose time is up, and release the holds that are no longer needed."""
         async with self._keeping_up:
             now = self._clock()
             if (dates := self._engine.clocks.trusted_dates(now)) is None:
@@ -77,7 +85,9 @@ class Trash:
             await self._namespace_db.remove(lambda batch: batch.evict(retention.overdue(batch.table, now.unix_ms)))
 
     async def wait_for_release(self, path: str) -> None:
-        """Look, and go on for some seconds while a version of this file is held and peers may be copying the next."""
+        """Call `expire`, and repeat it for some seconds while a version of this file is held and peers may be
+        replicating its successor.
+        """
         deadline = self._clock().seconds + _RELEASE_SECONDS
         await self.expire()
         while len(self._engine.live()) > 1 and self._clock().seconds < deadline:
@@ -87,7 +97,9 @@ class Trash:
             await self.expire()
 
     async def release_holds(self) -> None:
-        """Release the versions whose successors have as many copies as the members, online or not, allow."""
+        """Release the held versions whose successors have all their replicas, or as many as the pool has hosts, online
+        or not.
+        """
         holds = await self._namespace_db.read(lambda txn: retention.holds(txn.table))
         if not holds:
             return
@@ -109,7 +121,9 @@ class Trash:
         return int(self._freed_by(await self._victims(path)).sum())
 
     async def make_room(self, size_bytes: int, path: str = "") -> bool:
-        """Let the oldest trash go that frees this much for a write to `path`. False, with nothing gone, if none would."""
+        """Evict the oldest trash, enough to free `size_bytes` for a write to `path`. Return False, and evict nothing,
+        if the trash cannot free that much.
+        """
         freed_before = self._freed_bytes
         async with self._lock:
             if meanwhile := self._freed_bytes - freed_before:  # callers that wait here have measured the same shortage
@@ -126,7 +140,7 @@ class Trash:
 
             def evict(batch: WriteBatch) -> bool:
                 still = [each for each in retention.victims(batch.table, now_ms, path) if each.root in chosen]
-                if len(still) == len(chosen):  # else one was brought back, or given a `keep`, meanwhile
+                if len(still) == len(chosen):  # otherwise one was restored or given a `keep` meanwhile
                     batch.evict([row for victim in still for row in victim.rows], room_for=path or "copies of files")
                 return len(still) == len(chosen)
 
@@ -135,7 +149,9 @@ class Trash:
             return is_evicted
 
     async def check_quotas(self, path: str, size_bytes: int) -> None:
-        """Raise QuotaError if new content of this size could not be named `path`. Nothing goes before it is named."""
+        """Raise QuotaError if new content of this size at `path` would exceed a quota. No trash is evicted until the
+        content is committed.
+        """
         content = Content(Kind.FILE, size_bytes=size_bytes)
         await self._namespace_db.change(
             lambda batch: retention.room_in_quotas(batch.table, batch.policies, path, content, batch.clock)
@@ -169,11 +185,13 @@ class Trash:
         )
 
     async def _make_room_for_repair(self) -> None:
-        """Free the room that copies have lacked for two looks. Nodes that do so at once choose the same rows."""
+        """Evict trash if replicas have lacked space for two rounds in a row. Nodes that do this at the same time choose
+        the same rows.
+        """
         engine = self._engine
         made, copies = engine.made, engine.copies()
         lacks_room = bool(copies.unplaced_bytes) and not copies.disagreeing and engine.table.is_planned
-        # What is lacking because of the planner, or of a disk that may be back in a minute, is not worth the trash.
+        # Do not evict trash for a shortage that the planner causes, or a disk that may be back in a minute.
         lacks_room &= not copies.is_crowded and not any(
             map(has_disk_problem, filter(None, map(engine.node, engine.live())))
         )

@@ -1,4 +1,8 @@
-"""`FileVersions`: history as gateways show it. It only ever adds to history."""
+"""Presents the history of a file as gateways need it, for example for S3's object versions and delete markers.
+
+`NodeTree` delegates the methods of `ralnode.api.VersionedTree` to `FileVersions`. A gateway can never destroy history:
+deleting a version only hides it from gateways with a hide marker.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +28,7 @@ class FileVersions:
         self._contents = contents
 
     async def with_deleted(self, present: Sequence[Item], folder: str, start: str, limit: int) -> Sequence[Item]:
-        """Add what is only kept to a page of `Tree.list`."""
+        """Merge the names that exist only in the trash into a page of `Tree.list`."""
         found = {item.name + "/" * item.is_folder: item for item in present}
         for name in await self._namespace.read(lambda names: kept_names(names.table, folder, start, limit)):
             if name not in found or found[name].is_vacant:
@@ -63,7 +67,7 @@ class FileVersions:
             found, root, has_sync = await self._namespace.remove(work)
         if root:
             await self._namespace.copies.confirm([root])
-        if has_sync:  # a mark alone touches no row of this path
+        if has_sync:  # a hide marker alone touches no row of this path, so `remove` has not waited
             await self._namespace.wait_for_peers(path)
         return found
 
