@@ -29,14 +29,18 @@ _INSTRUCTIONS: Final = 2_000_000
 
 
 def mark_clean_shutdown(store_dir: StoreDir) -> None:
-    """Note how the closed index looks. Blocking. A seal that is lost only costs a longer start."""
+    """Write the mark for the closed index. This blocks. Errors are ignored, since a missing mark only slows the next
+    start.
+    """
     with suppress(OSError):
         if store_dir.index.stat().st_size >= SEALED_BYTES_MIN:
             store_dir.seal.write_text(_looks(store_dir))
 
 
 def take_shutdown_mark(store_dir: StoreDir) -> bool:
-    """Remove the seal, and tell whether the index is as it was closed. Blocking; before SQLite opens it."""
+    """Remove the mark, and tell whether the index is as it was closed. This blocks, and must run before SQLite opens
+    the index.
+    """
     try:
         noted = store_dir.seal.read_text(errors="replace")
         store_dir.seal.unlink()

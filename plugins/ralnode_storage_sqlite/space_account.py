@@ -113,32 +113,32 @@ def _backing(size_bytes: int) -> int:
 
 @dataclass(slots=True)
 class SpaceAccount:
-    """One per open store; only the event loop touches it."""
+    """The sizes and counts of one open store. Only the event loop changes them."""
 
     capacity_bytes: int
     disk_floor_bytes: int
     segment_length_bytes: int
-    """At which segments are closed."""
+    """The length at which segments are closed."""
     cache: Cache = field(default_factory=Cache)
     holes_free_space: bool = True
-    """If not, deleted blocks count as used until their segment is rewritten."""
+    """False if punching holes frees nothing. Deleted blocks then count as used until their segment is rewritten."""
     segment_bytes: int = 0
-    """Taken by all segments."""
+    """The disk space of all segments."""
     index_bytes: int = 0
     beside_bytes: int = 0
-    """Of what is not the store's and lies in the data folder."""
+    """The disk space of the files in the data folder that are not the store's."""
     wal_bytes: int = 0
-    """Taken by the WAL file or set aside for it."""
+    """The size of the WAL file, or the space set aside for it if that is more."""
     wal_filled_bytes: int = 0
-    """At most so much of it is in use since the last full checkpoint."""
+    """An upper bound on the part of the WAL used since the last complete checkpoint."""
     disk_free_bytes: int = 0
     disk_total_bytes: int = 0
     reserved_bytes: int = 0
     in_flight_bytes: int = 0
-    """Admitted, not yet committed."""
+    """The cost of changes that are admitted but not yet committed."""
     block_count: int = 0
     live_bytes: int = 0
-    """Of the records of these blocks."""
+    """The size of the records of all blocks in segments, including their framing."""
     linked_count: int = 0
     linked_bytes: int = 0
     faults: DiskHealth = field(default_factory=DiskHealth)
@@ -164,8 +164,11 @@ class SpaceAccount:
         )
 
     def _content_room_bytes(self) -> int:
-        """See `Usage.room_bytes`: what is here, and as many more blocks of that size as fit. A few small files say little about those to come:
-        they count together with some blocks of full size."""
+        """Estimate `Usage.room_bytes`: the content stored now, plus as many more blocks of the average size as fit.
+
+        A few small files say little about those to come, so `_EXPECTED_BLOCKS` blocks of full size are added to the
+        average.
+        """
         content_bytes = max(0, self.live_bytes - _RECORD_EXTRA_BYTES * self.block_count)
         size_bytes = (content_bytes + _EXPECTED_BLOCKS * _BLOCK_BYTES) // (self.block_count + _EXPECTED_BLOCKS)
         record_bytes = size_bytes + _RECORD_EXTRA_BYTES
@@ -177,14 +180,15 @@ class SpaceAccount:
         return max(0, content_bytes + int(left_bytes // cost_bytes) * size_bytes)
 
     def wal_growth(self, row_count: int) -> int:
-        """At most what a transaction of so many rows appends to the WAL: a leaf and its split for every row, never more
-        than every page there is, and a few pages of the small tables."""
+        """Return an upper bound on what a transaction of `row_count` rows appends to the WAL. It counts a leaf page and
+        its split for each row, capped by the size of the index, and a few pages of the small tables.
+        """
         pages = self.index_bytes // PAGE_BYTES
         touched = min(2 * row_count, pages + row_count * BLOCK_ROW_BYTES // PAGE_BYTES) + row_count // 32 + 12
         return touched * FRAME_BYTES
 
     def needed_bytes(self, cost: Cost) -> int:
-        """At most what carrying out `cost` adds to `used_bytes`."""
+        """Return an upper bound on what a change of this cost adds to `used_bytes`."""
         pages = self.index_bytes // PAGE_BYTES
         index = (min(cost.row_count, pages) + 4) * PAGE_BYTES + cost.row_count * (BLOCK_ROW_BYTES + CACHE_ROW_BYTES)
         wal = self.wal_growth(cost.row_count) - self.wal_bytes
@@ -192,51 +196,53 @@ class SpaceAccount:
         return cost.record_bytes + segments + index + max(0, wal)
 
     def wal_is_full(self, row_count: int) -> bool:
-        """Whether a transaction of so many rows may make the WAL longer than what is set aside, unless it is
-        checkpointed first."""
+        """Tell whether a transaction of `row_count` rows could outgrow the WAL's space unless a checkpoint comes
+        first.
+        """
         return self.wal_filled_bytes > 0 and self.wal_filled_bytes + self.wal_growth(row_count) > self.wal_bytes
 
     @property
     def rows_at_once(self) -> int:
-        """As many as a transaction may touch within the WAL that is set aside, a few hundred at least."""
+        """Return how many rows a transaction may touch within the WAL's space, but at least `_ROWS_AT_ONCE_MIN`."""
         count = _ROWS_AT_ONCE_MAX
         while count > _ROWS_AT_ONCE_MIN and self.wal_growth(count) > self.wal_bytes:
             count //= 2
         return count
 
     def state_bytes(self, row_count: int) -> int:
-        """What saving documents needs beside what is kept for them."""
+        """Return the room that saving documents needs beyond what is withheld for them. It may be negative."""
         return self.needed_bytes(Cost(0, row_count)) - _STATE_ROOM_BYTES
 
     @property
     def move_room_bytes(self) -> int:
-        """Kept for the live part of a segment that is rewritten: at most half of it where holes free space."""
+        """Return the room withheld for rewriting a segment: half a segment where holes free space, else a whole one."""
         return self.segment_length_bytes // (2 if self.holes_free_space else 1) + _MOVE_EXTRA_BYTES
 
     def room_bytes(self) -> int:
-        """What puts and reservations may still take under the capacity."""
+        """Return how much puts and reservations may still take under the capacity."""
         kept = _STATE_ROOM_BYTES + self.move_room_bytes + CACHE_ROW_BYTES * self.block_count
         return self.capacity_bytes - self.used_bytes - kept - self.reserved_bytes - self.in_flight_bytes
 
     def admit(self, cost: Cost, disk_free_bytes: int, own_bytes: int = 0) -> int:
-        """Counts the cost as in flight and returns its bytes. `own_bytes` of what is kept or reserved are for this change.
-        Raises StorageFullError, nothing changed."""
+        """Count a cost as in flight and return its bytes, or raise `LackingError` and change nothing. `own_bytes` is
+        the reserved space that this change may use.
+        """
         needed = self.needed_bytes(cost)
         self._check(needed, own_bytes, disk_free_bytes)
         self.in_flight_bytes += needed
         return needed
 
     def admit_move(self, cost: Cost) -> int:
-        """Count copies made to rewrite a segment as in flight, and return their bytes.
+        """Count the copies made to rewrite a segment as in flight, and return their bytes.
 
-        Room is kept for them; and above the capacity or below the disk floor, rewriting is the way back.
+        They are never refused: room is withheld for them, and rewriting is how an overfull store recovers.
         """
         needed = self.needed_bytes(cost)
         self.in_flight_bytes += needed
         return needed
 
     def reserve(self, size_bytes: int, disk_free_bytes: int) -> Reservation:
-        """Raises StorageFullError, nothing changed."""
+        """Reserve space for `size_bytes` of blocks, or raise `LackingError` and change nothing."""
         self._check(_backing(size_bytes), 0, disk_free_bytes)
         self.reserved_bytes += _backing(size_bytes)
         return Reservation(self, size_bytes)

@@ -30,7 +30,7 @@ _MARKER_TEXT: Final = re.compile(r"this is a ralnode store of node \w+\n")
 
 
 class StoreDir:
-    """Paths never change; `lock` and `unlock` bracket every use."""
+    """The paths and small files of one store. Hold the `lock` while using them."""
 
     def __init__(self, data_dir: Path, node: NodeId, disk: Disk) -> None:
         self.data_dir = data_dir
@@ -38,11 +38,12 @@ class StoreDir:
         self.index = data_dir / "index.db"
         self.wal = data_dir / "index.db-wal"
         self.seal = data_dir / "index.db-seal"
+        """The clean-shutdown mark (clean_shutdown.py)."""
         self.old_index = data_dir / "index.old"
-        """There while a rebuilt index takes its place, and after a crash in that moment."""
+        """The previous index. It exists only while a rebuilt index takes its place, or after a crash at that moment."""
         self.marker = self.segments / MARKER
         self.probe = self.segments / "PROBE"
-        """Written and removed at once, to find out whether writes work again."""
+        """A file that is written and removed at once, to find out whether writes work again."""
         self.owner = cid.peer_id(node)
         self._text = f"this is a ralnode store of node {self.owner}\n"
         self._generation = self.segments / "GENERATION"
@@ -55,7 +56,9 @@ class StoreDir:
     # --- lock
 
     def lock(self) -> None:
-        """Makes the folders. Raises StorageError if another process has the store open."""
+        """Create the folders and take the lock. Raise StorageError if another process has the store open, or the folder
+        is not writable.
+        """
         try:
             self.segments.mkdir(parents=True, exist_ok=True)
             self._lock = os.open(self._lock_path, os.O_RDWR | os.O_CREAT, 0o600)
@@ -81,7 +84,7 @@ class StoreDir:
     # --- marker
 
     def check_owner(self) -> None:
-        """Raises StorageError if the folder belongs to another node."""
+        """Raise StorageError if the marker names another node."""
         found = self._read(self.marker)
         if found != self._text and _MARKER_TEXT.fullmatch(found):
             raise StorageError(
@@ -91,7 +94,9 @@ class StoreDir:
             )
 
     def check_disk_is_there(self, block_count: int) -> None:
-        """For a folder without segments. Raises StorageError if the index knows blocks and the marker is missing too."""
+        """Raise StorageError if the index has blocks but the marker is missing. Call this when no segments were
+        found.
+        """
         if block_count and not self.marker.exists():
             raise StorageError(
                 f"cannot open storage {self.data_dir}: its index says that there are {block_count} blocks, but "
@@ -100,20 +105,21 @@ class StoreDir:
             )
 
     def mark(self) -> None:
-        """Says durably whose store this is."""
+        """Write the marker with this node's id durably, unless it is there already."""
         if self._read(self.marker) != self._text:
             self._write(self.marker, self._text)
 
     # --- generation
 
     def generation(self) -> Generation | None:
-        """What was noted last; None when that cannot be read."""
+        """Return the generation that was last noted, or None if its file is missing or malformed."""
         lineage, _, removals = self._read(self._generation).strip().partition(" ")
         return Generation(lineage, int(removals)) if removals.strip().isdecimal() else None
 
     def note(self, generation: Generation) -> None:
-        """Before bytes of a segment are let go: from then on an index that is older than this is known to be so. Durable on
-        return. The length never changes, so it needs room only on a copy-on-write file system."""
+        """Write the index's generation durably; call this before freeing bytes of a segment. The file's length never
+        changes, so it needs free space only on a copy-on-write file system.
+        """
         if generation != self._noted:
             self._write(self._generation, f"{generation.lineage} {generation.removals:20}\n")
             self._noted = generation
@@ -154,11 +160,11 @@ class StoreDir:
             return _WAL_HEADER_BYTES + FRAME_BYTES * bisect_left(range(count), True, key=is_stale)
 
     def free_bytes(self) -> tuple[int, int]:
-        """(free, total) of the disk with the segments."""
+        """Return the free and the total bytes of the disk that holds the segments."""
         return self._disk.free_bytes(self.segments)
 
     def beside_bytes(self) -> int:
-        """What else lies in the data folder: the table of names above all."""
+        """Return the disk space of the other files in the data folder, chiefly the namespace database."""
         own = (self.index.name, self.old_index.name, self._lock_path.name)
         with os.scandir(self.data_dir) as found:
             return sum(
@@ -168,7 +174,7 @@ class StoreDir:
             )
 
     def measure(self) -> tuple[int, int, int, int]:
-        """(size of the WAL, how much of it is in use, free, total)."""
+        """Return the WAL's size, the part of it in use, and the disk's free and total bytes."""
         return (self.wal_bytes(), self.wal_filled_bytes(), *self.free_bytes())
 
 
