@@ -1,4 +1,6 @@
-"""Finds peers on the same LAN by multicast DNS, with nothing to configure. A finding is only a hint: the transport dials and checks."""
+"""The discovery plugin `mdns`, which finds peers on the same LAN by multicast DNS and needs no configuration. An
+address that it finds is only a hint: the transport dials it and checks who answers. This module registers the provider.
+"""
 
 from ralnode.api import Discovery, Provider, hookimpl
 from ralnode_discovery_mdns.discovery import MdnsDiscovery

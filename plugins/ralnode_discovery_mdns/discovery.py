@@ -1,6 +1,8 @@
-"""The `Discovery` role over python-zeroconf: opens sockets, announces every few seconds, reports what it hears.
+"""`MdnsDiscovery` implements the discovery role with python-zeroconf. It announces this node every few seconds, and
+reports the addresses that other nodes of the cluster announce. service.py defines the announcements.
 
-It says when a peer appears, never that one is gone: a killed node stays in mDNS caches for 75 minutes.
+It reports only that a peer has appeared, never that one is gone, because a killed node stays in mDNS caches for 75
+minutes.
 """
 
 from __future__ import annotations
@@ -20,7 +22,9 @@ from ralnode_discovery_mdns.service import LOOKUPS_MAX, SERVICES_MAX, MdnsOption
 
 
 class MdnsDiscovery:
-    """Without multicast `start` or `wait` raises LocalError with the reason; both may be called again after `stop`."""
+    """Announces this node and browses for peers. Without multicast, `start` or `wait` raises LocalError; both may be
+    called again after `stop`.
+    """
 
     def __init__(self, context: Context, options: MdnsOptions) -> None:
         self._identity = context.identity
@@ -58,7 +62,7 @@ class MdnsDiscovery:
                 self._tell(hints)
 
     async def stop(self) -> None:
-        """Says good-bye on the network and closes everything; at most about two seconds."""
+        """Withdraw the announcement and close everything, which takes at most about two seconds."""
         browser, self._browser = self._browser, None
         zeroconf, self._zeroconf = self._zeroconf, None
         lookups = list(self._lookups.values())
@@ -72,7 +76,7 @@ class MdnsDiscovery:
             await zeroconf.async_close()
         self._known.clear()
 
-    # --- speaking
+    # --- announcing
 
     async def _open(self, port: int) -> None:
         self._interfaces = usable(self._listen_host)
@@ -85,7 +89,7 @@ class MdnsDiscovery:
         await (await self._zeroconf.async_register_service(self._mine, allow_name_change=True))
 
     async def _announce_again(self) -> None:
-        """Also notices new addresses: a cable plugged in late, a new lease."""
+        """Repeat the announcement, with new addresses if a cable was plugged in or a lease has changed."""
         if self._zeroconf is None:
             raise ZeroconfError("not started")
         interfaces = usable(self._listen_host)
@@ -106,7 +110,9 @@ class MdnsDiscovery:
     # --- listening
 
     def _service_changed(self, *, name: str, state_change: ServiceStateChange, **_: Any) -> None:
-        """Called by zeroconf on the event loop, for our own announcement too."""
+        """Handle a new, changed or removed service. zeroconf calls this on the event loop, also for this node's own
+        announcement.
+        """
         if self._zeroconf is None or name == self._mine.name:
             return
         if state_change is ServiceStateChange.Removed:
@@ -119,7 +125,7 @@ class MdnsDiscovery:
             self._lookups[name] = asyncio.create_task(self._look_up(info), name=f"mdns look-up {name}")
 
     async def _look_up(self, info: AsyncServiceInfo) -> None:
-        """Asks for the records that an announcement lacked."""
+        """Ask for the records that an announcement lacked."""
         try:
             if self._zeroconf is not None and await info.async_request(
                 self._zeroconf.zeroconf, self._options.lookup_seconds * 1000

@@ -1,7 +1,8 @@
-"""`[discovery.mdns]`, what is announced, and what is read from others' announcements. Pure.
+"""The content of mDNS announcements, which `MdnsDiscovery` sends and reads, and the settings of `[discovery.mdns]`.
 
-Announced: a group tag (an HMAC, so only members recognise it), the transport's port, and an instance name that tells outsiders
-nothing. No node name, no node id, no cluster name.
+An announcement holds the node's addresses, the transport's port, an opaque instance name, and a group tag. The tag is
+derived from the cluster's secret, so only members recognise it. Node names, node ids and the cluster's name are not
+revealed.
 """
 
 from __future__ import annotations
@@ -16,13 +17,13 @@ from zeroconf.asyncio import AsyncServiceInfo
 from ralnode.api import Address, ConfigError, Hint, Identity
 
 SERVICES_MAX: Final = 1000
-"""Services of our group that are remembered; the oldest goes first."""
+"""The most announcements of this cluster that are remembered. The oldest is dropped first."""
 
 LOOKUPS_MAX: Final = 16
-"""Look-ups of incomplete announcements at once; further ones wait for the next announcement."""
+"""The most incomplete announcements that are looked up at once. Further ones wait until they are repeated."""
 
 ADDRESSES_MAX: Final = 8
-"""Hints from one announcement."""
+"""The most addresses taken from one announcement."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,12 +45,14 @@ _TAG_BYTES: Final = 8
 
 
 def group_tag(identity: Identity) -> bytes:
-    """Equal for all nodes of a cluster; others cannot tell which cluster it is."""
+    """Return the tag that all nodes of this cluster share. Outsiders cannot tell from it which cluster that is."""
     return identity.derive("mdns-v1", length=_TAG_BYTES).hex().encode()
 
 
 def describe(identity: Identity, port: int, addresses: Sequence[str]) -> AsyncServiceInfo:
-    """This node's announcement. The instance name is the same after a restart, so that no stale twin stays in caches."""
+    """Build this node's announcement. Its instance name survives a restart, so that no stale duplicate stays in
+    caches.
+    """
     instance = identity.derive("mdns-v1", identity.id, _TAG_BYTES).hex()
     return AsyncServiceInfo(
         SERVICE_TYPE,
@@ -62,7 +65,7 @@ def describe(identity: Identity, port: int, addresses: Sequence[str]) -> AsyncSe
 
 
 def hints_of(info: ServiceInfo, tag: bytes) -> list[Hint]:
-    """Where the announcer may listen; none for another group or an announcement that makes no sense."""
+    """Return the addresses in an announcement, or none if it belongs to another cluster or has no port."""
     if info.properties.get(_TAG_KEY) != tag or not info.port:
         return []
     hosts = info.parsed_scoped_addresses()[:ADDRESSES_MAX]

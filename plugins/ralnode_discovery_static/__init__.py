@@ -1,6 +1,8 @@
-"""Peers that the owner has named: `[node] known_peers` and `[discovery.static] peers`. Needs no multicast.
+"""The discovery plugin `static`, which reports the peers named in `[node] known_peers` and `[discovery.static] peers`.
+It needs no multicast.
 
-Reports them again and again: a peer that was off may be on by now. Names are not resolved here: the transport does that when it dials.
+The list is reported at intervals, since a peer that was off may have come on. Host names are resolved by the transport
+when it dials.
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ ORIGIN: Final = "static"
 
 
 class StaticDiscovery:
-    """The `Discovery` role. With no peers configured it idles."""
+    """Implements the discovery role for a fixed list of addresses, which may be empty."""
 
     def __init__(self, context: Context, options: StaticOptions) -> None:
         self._options = options

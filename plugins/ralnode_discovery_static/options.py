@@ -1,4 +1,6 @@
-"""The settings under `[discovery.static]`."""
+"""`StaticOptions` holds and validates the settings of the configuration's `[discovery.static]` section, for
+`StaticDiscovery`.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +25,7 @@ class StaticOptions:
         self.addresses()
 
     def addresses(self) -> tuple[Address, ...]:
-        """Parse `peers`. Raises ConfigError naming the entry that is no address."""
+        """Parse `peers`, or raise a ConfigError that names the entry that is not an address."""
         return tuple(_parse(each) for text in self.peers for each in split_peers(text))
 
 

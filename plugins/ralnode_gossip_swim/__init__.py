@@ -1,4 +1,7 @@
-"""Membership by SWIM with suspicion and Lifeguard, over encrypted datagrams. See ralnode/docs/format.md."""
+"""The default gossip plugin, which tracks membership with the SWIM protocol and its Lifeguard extensions, over
+encrypted datagrams. This module registers the provider; `Swim` in machine.py is the place to start reading.
+ralnode/docs/format.md describes the packets.
+"""
 
 from ralnode.api import Gossip, Provider, hookimpl
 from ralnode_gossip_swim.machine import Swim

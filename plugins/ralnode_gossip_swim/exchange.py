@@ -1,7 +1,9 @@
-"""The membership table as bytes, for push/pull over the transport: version, fingerprint, then each row behind its length. The first
-row is the sender's own. Rows are read one by one, so that a hostile table costs no more than its first bad row.
+"""The encoding of the membership table for SWIM's push/pull exchange, which goes over the transport. `Swim` writes and
+reads tables here, and merging.py merges them.
 
-Row, in CBOR: [alive record, signature, host hint, state, age in seconds, left record, signature].
+A table is a version, a fingerprint, and length-prefixed rows, of which the first is the sender's own. A row is the CBOR
+array [alive record, signature, host hint, state, age in seconds, left record, signature]. Rows are decoded one by one,
+so that a hostile table is dropped at its first bad row.
 """
 
 from __future__ import annotations
@@ -29,19 +31,21 @@ _VERSION: Final = 2
 _HEAD: Final = struct.Struct(">BQ")
 _LENGTH: Final = struct.Struct(">H")
 _FIELDS_MAX: Final = 16
-"""Of a row; the rest is room for later versions."""
+"""The most fields in a row. Those beyond the first seven are reserved for later versions."""
 _STATES: Final = (Liveness.ALIVE, Liveness.SUSPECT, Liveness.DEAD, Liveness.LEFT)
 _CODES: Final = {state: code for code, state in enumerate(_STATES)}
 _AGE_SECONDS_MAX: Final = 2**40
 
 
 class Row(NamedTuple):
+    """One node in a peer's table. `claim` and `leaving` are the decoded forms of the records `signed` and `left`."""
+
     signed: Signed
     claim: Alive
     host: str
     state: Liveness
     age_seconds: float
-    """Since it was found dead or left."""
+    """The time since the node was found dead or left."""
     left: Signed | None
     leaving: Left | None
 
@@ -49,11 +53,11 @@ class Row(NamedTuple):
 class Table(NamedTuple):
     rows: list[Row]
     fingerprint: int
-    """Of the sender's living nodes."""
+    """The sender's hash of the live nodes and their stamps."""
 
 
 def write(mine: Signed, left: Signed | None, entries: Iterable[Entry], fingerprint: int, now: float) -> bytes:
-    """At most EXCHANGE_BYTES_MAX: rows that do not fit are left out, the living come first."""
+    """Encode this node's table, live nodes first. Rows that would exceed `EXCHANGE_BYTES_MAX` are left out."""
     own = Liveness.ALIVE if left is None else Liveness.LEFT
     rows = [cbor2.dumps(_fields(mine, "", own, 0, left))]
     size = _HEAD.size + _LENGTH.size + len(rows[0])
@@ -67,12 +71,14 @@ def write(mine: Signed, left: Signed | None, entries: Iterable[Entry], fingerpri
 
 
 def join(rows: Iterable[bytes], fingerprint: int) -> bytes:
-    """The table of these rows."""
+    """Build a table from encoded rows."""
     return _HEAD.pack(_VERSION, fingerprint) + b"".join(_LENGTH.pack(len(row)) + row for row in rows)
 
 
 def split(data: bytes) -> tuple[list[bytes], int]:
-    """Inverse of `join`. Raises ValueError."""
+    """Return a table's encoded rows and its fingerprint. Raise ValueError if the framing is wrong or exceeds a
+    limit.
+    """
     if not _HEAD.size < len(data) <= EXCHANGE_BYTES_MAX or data[0] != _VERSION:
         raise ValueError("not a membership table of this version")
     rows: list[bytes] = []
@@ -87,7 +93,7 @@ def split(data: bytes) -> tuple[list[bytes], int]:
 
 
 def read(data: bytes) -> Table:
-    """Raises ValueError when anything in it is malformed."""
+    """Decode a table. Raise ValueError if anything in it is malformed."""
     rows, fingerprint = split(data)
     return Table([_read_row(decode(row, EXCHANGE_DEPTH_MAX)) for row in rows], fingerprint)
 

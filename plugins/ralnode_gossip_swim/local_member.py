@@ -1,4 +1,7 @@
-"""What this node says about itself: its signed record, refutations and departure, and whether another machine uses its key."""
+"""`LocalMember` holds what this node says about itself in gossip: its signed record, its refutations and its departure.
+It also recognises records made by a clone with the same key. `LocalHealth` estimates whether this node itself is slow.
+`Membership` owns both.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,9 @@ from ralnode_gossip_swim.roster import mark_of
 
 
 class LocalHealth:
-    """0 is healthy. Missed nacks, refuted suspicions and late ticks raise it, answered probes lower it."""
+    """Lifeguard's local health score, where 0 is healthy. Failed probes without nacks, refuted suspicions and late
+    ticks raise it; answered probes lower it.
+    """
 
     __slots__ = ("_max", "score")
 
@@ -26,12 +31,14 @@ class LocalHealth:
 
     @property
     def factor(self) -> int:
-        """Stretches the probe interval and timeout."""
+        """Return the factor by which the probe interval and timeout are stretched."""
         return self.score + 1
 
 
 class LocalMember:
-    """Every change makes a later stamp and is queued as a rumour."""
+    """This node's own record. Each change is signed with a later stamp (boot number, incarnation), and queued as a
+    rumour.
+    """
 
     def __init__(
         self, node: NodeId, notary: RecordSigner, rumours: RumourQueue, health: LocalHealth, counters: Counter[str]
@@ -41,7 +48,7 @@ class LocalMember:
         self.stamp: Stamp = (0, 0)
         self.signed = Signed(b"", b"")
         self.left: Signed | None = None
-        """Set once this node has left for good."""
+        """The signed record of departure, once this node has left for good."""
         self._notary = notary
         self._rumours = rumours
         self._health = health
@@ -52,27 +59,29 @@ class LocalMember:
         self._announce((boot, 0))
 
     def change(self, me: Member) -> None:
-        """A new name or address."""
+        """Announce a new name or address."""
         self._me = me
         self._announce((self.stamp[0], self.stamp[1] + 1))
 
     def begin_again(self, boot: int) -> None:
-        """A higher boot number for the running process."""
+        """Announce a higher boot number, without a restart."""
         self._announce((boot, 0))
 
     def leave(self) -> bytes:
-        """From now on accusations are not refuted. Returns the farewell, which is also queued."""
+        """Queue and return the rumour of this node's departure. Accusations are no longer refuted afterwards."""
         self.left = self._notary.left(self.id, (self.stamp[0], self.stamp[1] + 1))
         farewell = packets.left_rumour(self.left)
         self._rumours.put(self.id, farewell)
         return farewell
 
     def introduction(self) -> bytes:
-        """This node's record as a rumour."""
+        """Return this node's record as a rumour."""
         return packets.alive_rumour(self.signed, "")
 
     def refute(self, stamp: Stamp) -> bytes | None:
-        """Another node suspects this node's incarnation `stamp`. Returns the correction to send if that is out of date."""
+        """Answer an accusation against `stamp`. Refute a current one by announcing a new incarnation. For an outdated
+        one, return this node's record to send back.
+        """
         if self.left is not None:
             return None
         if stamp < self.stamp:
@@ -86,7 +95,9 @@ class LocalMember:
         return None
 
     def is_clone(self, stamp: Stamp, signed: Signed) -> bool:
-        """Whether this record in our name was made by another machine that has our key."""
+        """Tell whether a record in this node's name was signed by another machine with the same key, and count it if
+        so.
+        """
         if stamp < self.stamp or signed in (self.signed, self.left) or not self._notary.is_true(self.id, signed):
             return False
         self._counters["cloned_key"] += 1
@@ -94,7 +105,7 @@ class LocalMember:
 
     @property
     def mark(self) -> int:
-        """This node's part of the fingerprint of the living."""
+        """Return this node's contribution to the fingerprint of the live nodes."""
         return mark_of(self.id, self.stamp) if self.left is None else 0
 
     def _announce(self, stamp: Stamp) -> None:

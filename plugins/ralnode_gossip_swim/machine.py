@@ -1,6 +1,9 @@
-"""`Swim`: the `Gossip` role as a pure state machine. It only routes: packets, timers and tables to the parts that know the rules.
+"""`Swim` implements the gossip role as a state machine without IO. Each call takes the time as an argument and returns
+the datagrams to send and the changes of membership. Randomness comes only from `Context.random`.
 
-Every call returns what to send and what has changed. No IO, no clock, no random numbers but from `Context.random`.
+It routes packets, timers and exchanged tables to the parts that hold the rules: `Membership` (who is alive), `Prober`
+(failure detection), `Merger` (tables) and `VersionBook` (version hints). `PacketBuilder` and `Sealer` assemble and
+encrypt the packets.
 """
 
 from __future__ import annotations
@@ -44,10 +47,10 @@ from ralnode_gossip_swim.timers import Key, Timer, Timers
 from ralnode_gossip_swim.versions import VersionBook
 
 _LEAVE_DIRECT_MAX: Final = 64
-"""Nodes told of a departure at once; they tell the rest."""
+"""The most nodes that are told directly of this node's departure. They tell the rest."""
 
 _REPLIES_MAX: Final = 4
-"""Corrections in answer to one packet: each is a record of up to 250 bytes."""
+"""The most corrections sent in reply to one packet. Each is a record of up to 250 bytes."""
 
 _GOSSIP_TIMER: Final[Key] = (Timer.GOSSIP, 0)
 _PROBE_TIMER: Final[Key] = (Timer.PROBE, 0)
@@ -84,7 +87,9 @@ COUNTERS: Final = (
 
 
 class Swim:
-    """One node's membership. `make_cipher` is for simulations; packets are AES-256-GCM unless it says otherwise."""
+    """One node's SWIM protocol. Packets are encrypted with AES-256-GCM, unless a simulation passes another
+    `make_cipher`.
+    """
 
     def __init__(self, context: Context, options: SwimOptions, make_cipher: CipherMaker = AesGcm) -> None:
         self._id = context.identity.id
@@ -109,7 +114,9 @@ class Swim:
         self._renewed_at = -inf
         self._started = False
         self._differs = True
-        """The last peer that we exchanged with holds others for living than we do: whole tables until one agrees."""
+        """True if the last exchange showed a different fingerprint. Whole tables are sent until a peer's fingerprint
+        agrees.
+        """
 
     # --- the role
 
@@ -118,7 +125,7 @@ class Swim:
         return self._timers.next_at
 
     def start(self, me: Member, now: Instant) -> list[GossipOutput]:
-        """May be called again when this node's name or address has changed."""
+        """Announce this node. Call it again when the node's name or address has changed."""
         if me.id != self._id:
             raise ConfigError("gossip was started for another node id than its identity's; nothing was sent")
         if self._started:
@@ -197,7 +204,7 @@ class Swim:
         return [entry.member for entry in self._roster.entries() if entry.member is not None]
 
     def counters(self) -> Mapping[str, int]:
-        """Counts since the start, and the gauges, which tests and simulations want beside them."""
+        """Return the counts since the start, together with the gauges for tests and simulations."""
         return {**self._counters, **self.gauges()}
 
     def gauges(self) -> Mapping[str, int]:
@@ -209,13 +216,13 @@ class Swim:
     # --- packets
 
     def _tell_if_disputed(self, node: NodeId) -> None:
-        """A node that we have just met must refute what others say of it; this does not wait for its turn to be probed."""
+        """Tell a node just met that others hold it dead, so that it can refute without waiting for a probe."""
         entry = self._roster.get(node)
         if entry is not None and entry.disputed:
             self._post.send(entry.id, entry.address, packets.gossip(), self._membership.claims_against(entry))
 
     def _hear(self, rumour: Rumour, sender: NodeId, source: Address, now: float) -> bytes | None:
-        """A rumour that the sender should hear in return, if any."""
+        """Apply one rumour, and return a rumour to send back, if any."""
         try:
             match rumour:
                 case VersionRumour():
@@ -247,7 +254,7 @@ class Swim:
             self._post.send(opened.sender, source, packets.gossip(), replies)
 
     def _first_words(self, opened: Opened) -> list[bytes]:
-        """What the sender should hear before all else: that we do not know it, or what is said against it."""
+        """Return the rumours that must lead an ack: that the sender is unknown here, or the accusations against it."""
         entry = self._roster.get(opened.sender)
         if entry is None or entry.claim.stamp[0] < opened.boot:
             self._counters["strangers"] += 1
@@ -257,6 +264,7 @@ class Swim:
     # --- time
 
     def _ring(self, key: Key, now: float) -> None:
+        """Handle a timer that is due."""
         alarm, subject = key
         match alarm:
             case Timer.PROBE:
@@ -275,7 +283,9 @@ class Swim:
                 self._forget(subject)
 
     def _gossip_or_wait(self, now: float) -> None:
-        """News goes out at once when nothing went out just before: on a slow machine a timer would double the delay."""
+        """Send waiting rumours at once, unless gossip was sent within the last interval. On a slow machine, a timer
+        would double the delay.
+        """
         next_at = self._gossiped_at + self._options.gossip_interval_seconds
         if now >= next_at:
             self._gossip(now)
@@ -295,21 +305,25 @@ class Swim:
         self._versions.forget(node)
 
     def _excuse(self, late: float) -> None:
-        """This machine slept or was busy: what seemed to time out may have been answered."""
+        """Extend the deadlines after a late tick. This machine slept or was busy, so what seems to have timed out may
+        have been answered.
+        """
         self._counters["ticks_late"] += 1
         self._membership.health.change(+1)
         self._membership.postpone(late)
         self._timers.postpone(late, lambda key: key[0] not in (Timer.GOSSIP, Timer.FORGET))
 
     def _renew_boot(self, boot: int) -> None:
-        """Above a boot number that somebody else uses with our key (a restored backup, a cloned disk), or a worn key."""
+        """Switch to a boot number above `boot`, and so to a new packet key. This is needed when a clone or restored
+        backup uses this node's key, or the packet counter runs out.
+        """
         self._counters["boots_renewed"] += 1
         boot = max(boot, self._myself.stamp[0]) + 1 + self._rng.randrange(1000)
         self._sealer.begin(boot, self._rng.randbytes(4))
         self._myself.begin_again(boot)
 
     def _drain(self, now: float) -> list[GossipOutput]:
-        """Arms the timers that the present state needs and hands the outputs over."""
+        """Arm the timers that the present state needs, and return the collected outputs."""
         self._now = now
         if self._roster.live_count:
             if _PROBE_TIMER not in self._timers and self._myself.left is None:

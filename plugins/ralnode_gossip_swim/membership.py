@@ -1,7 +1,9 @@
-"""Who is believed to live: the rules by which claims override each other, suspicion, refutation, and direct contact.
+"""`Membership` applies SWIM's rules for which nodes are alive, suspect, dead or gone. `Swim`, `Prober` and `Merger`
+tell it what they hear and observe.
 
-A later stamp wins; at one stamp dead beats suspect beats alive; only the subject can make a later stamp, so only it
-can refute. Sends nothing: changes go to `out`, what is to be spread to the rumour queue.
+A claim with a later stamp (boot number, incarnation) wins. At equal stamps, dead beats suspect, and suspect beats
+alive. Only a node itself can sign a later stamp, so only it can refute an accusation. This class sends nothing: it
+appends changes to `out`, and queues rumours to be spread.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ from ralnode_gossip_swim.timers import Timer, Timers
 
 
 class Membership:
-    """What this node believes of the others. What it says of itself is in `myself`."""
+    """This node's view of the other nodes. Its statements about itself are in `myself`."""
 
     def __init__(
         self,
@@ -46,13 +48,13 @@ class Membership:
 
     @property
     def fingerprint(self) -> int:
-        """Equal on nodes that hold the same nodes, this one included, in the same incarnations for living."""
+        """Return a hash of the live nodes and their stamps, including this node. It is equal on nodes that agree."""
         return self.roster.fingerprint ^ self.myself.mark
 
     # --- what is heard
 
     def hear_alive(self, signed: Signed, hint: str, sender: NodeId, source_host: str, now: float) -> Entry | None:
-        """The entry that changed, if any. Raises ValueError on a malformed record."""
+        """Apply an `alive` record, and return the entry if it changed. Raise ValueError if the record is malformed."""
         known = self.roster.by_record(signed.record)
         if known is not None or signed.record == self.myself.signed.record:
             self._note_echo(known)
@@ -75,9 +77,10 @@ class Membership:
         return entry
 
     def hear_accusation(self, said: Accusation, now: float) -> bytes | None:
-        """Returns the rumour that the teller should hear in return, when what he says is out of date.
+        """Apply a claim that a node is suspect or dead. If the claim is outdated, return the newer record to send back.
 
-        Who was heard here a moment ago is not dead whatever others say, but suspect: slow, or cut off from them.
+        A node that was heard from here a moment ago becomes only suspect, not dead: it may be slow, or cut off from its
+        accusers.
         """
         if said.subject == self.myself.prefix:
             return self.myself.refute(said.stamp)
@@ -95,7 +98,7 @@ class Membership:
         return None
 
     def hear_left(self, signed: Signed, now: float) -> None:
-        """Raises ValueError on a malformed record."""
+        """Apply a `left` record. Raise ValueError if the record is malformed."""
         claim = read_left(signed.record)
         if claim.id == self.myself.id:
             self.myself.is_clone(claim.stamp, signed)
@@ -109,7 +112,9 @@ class Membership:
         self.rumours.put(entry.id, packets.left_rumour(signed))
 
     def learn_dead(self, signed: Signed, claim: Alive, host: str, since: float) -> None:
-        """A node unknown or dead here that a peer's table lists as dead since then: to be remembered, not to be spread."""
+        """Remember, without spreading it, that a peer's table lists a node as dead since `since`. The node must be
+        unknown or not live here.
+        """
         if not host or not self._is_true(claim.id, signed):
             return
         entry = self.roster.get(claim.id)
@@ -120,7 +125,7 @@ class Membership:
     # --- what is found out
 
     def suspect(self, entry: Entry, accuser: bytes, now: float) -> None:
-        """`accuser` could not reach it. Another accuser of a suspect confirms."""
+        """Start suspecting a node that `accuser` could not reach, or count a new accuser as a confirmation."""
         if entry.suspicion is None:
             count = self.roster.live_count + 1
             entry.suspicion = begin(self._options, count, accuser[:PREFIX_BYTES], now)
@@ -132,7 +137,9 @@ class Membership:
         self.rumours.put(entry.id, packets.accusation(False, entry.id, entry.stamp, accuser))
 
     def on_suspicion_timeout(self, node: NodeId, now: float) -> Entry | None:
-        """Time to warn the suspect: then it is returned. Or time to declare it dead, since it has not refuted."""
+        """Handle a suspicion's timer. The first time, return the suspect so that the caller warns it. Later, declare it
+        dead once its deadline has passed.
+        """
         entry = self.roster.get(node)
         if entry is None or entry.suspicion is None:
             return None
@@ -148,7 +155,9 @@ class Membership:
         return None
 
     def met(self, entry: Entry, host: str, now: float) -> None:
-        """We have just talked to it over the transport, so it lives; it must still refute what others say."""
+        """Mark a node as alive after contact over the transport. If it was suspect or dead, it stays `disputed` until
+        it refutes that.
+        """
         if entry.liveness is Liveness.LEFT:
             return
         if entry.liveness is not Liveness.ALIVE:
@@ -159,13 +168,17 @@ class Membership:
         self._set(entry, Liveness.ALIVE, now)
 
     def heard_from(self, entry: Entry, host: str, now: float) -> None:
-        """A packet of its came from there. The address is believed only when the one that we have does not work."""
+        """Note a packet from a node. Its source address is adopted only if the node is suspect or dead at the known
+        one.
+        """
         entry.heard_at = now
         if entry.liveness is not Liveness.ALIVE and entry.liveness is not Liveness.LEFT:
             self._move(entry, host)
 
     def claims_against(self, entry: Entry) -> list[bytes]:
-        """What it should hear first, so that it can refute (Lifeguard's buddy system)."""
+        """Return the accusations to put first in a packet to this node, so that it can refute them (Lifeguard's buddy
+        system).
+        """
         if entry.liveness is Liveness.SUSPECT:
             return [packets.accusation(False, entry.id, entry.stamp, self.myself.prefix)]
         if entry.liveness is Liveness.DEAD or entry.disputed:
@@ -179,7 +192,7 @@ class Membership:
             self.rumours.drop(node)
 
     def postpone(self, seconds: float) -> None:
-        """This machine was away for so long: no suspect may be condemned for it."""
+        """Extend all suspicions by the time for which this machine was not running."""
         for entry in self.roster.entries():
             if entry.suspicion is not None:
                 entry.suspicion.since += seconds
@@ -217,7 +230,9 @@ class Membership:
             self._publish(entry)
 
     def _note_echo(self, entry: Entry | None) -> None:
-        """Old news. In a large cluster it counts as spread once more by us: that spares half of a mass join's traffic."""
+        """In a large cluster, count hearing a known record as one of this node's own transmissions of it. That saves
+        half of the traffic of a mass join.
+        """
         scale = self.roster.retransmit_scale
         if entry is not None and scale > 2 and entry.liveness is Liveness.ALIVE and len(self.rumours):
             self.rumours.echoed(entry.id, self._options.retransmit_multiplier * scale)
@@ -239,7 +254,7 @@ class Membership:
         self._publish(entry)
 
     def _publish(self, entry: Entry) -> None:
-        """Tells the engine, unless only the incarnation is new."""
+        """Update the fingerprint, and emit `MemberChanged` unless only the stamp has changed."""
         self.roster.update_fingerprint(entry)
         old = entry.member
         boot, incarnation = entry.stamp
@@ -262,18 +277,20 @@ class Membership:
         return False
 
     def _notice_equivocation(self, entry: Entry, claim: Alive, signed: Signed) -> None:
-        """Two records of one stamp: two nodes run with one key."""
+        """Count a second signed record with the same stamp, which shows that two machines run with one key."""
         if claim.stamp == entry.claim.stamp and self._is_true(claim.id, signed):
             self.counters["cloned_key"] += 1
 
 
 def is_specified(host: str) -> bool:
-    """Whether a node has announced where it is, rather than "wherever you see me"."""
+    """Tell whether `host` is a real address, rather than a wildcard that means "wherever you see me"."""
     return host not in ("", "0.0.0.0", "::")
 
 
 def _host(claim: Alive, hint: str, sender: NodeId, source_host: str) -> str:
-    """Where to reach the subject of a record; empty when it is unknown. A stranger's loopback is not ours."""
+    """Return the host at which to reach a record's subject, or "". A loopback hint is accepted only from a sender on
+    loopback.
+    """
     if is_specified(claim.host):
         return claim.host
     if sender == claim.id:

@@ -1,4 +1,7 @@
-"""Merges a peer's table. What it says of third parties is hearsay: its dead are only suspects here, for they may refute."""
+"""`Merger` merges the membership table that a peer sent in a push/pull exchange (exchange.py) into `Membership`. What
+the table says of third nodes is hearsay: a node that is live here and dead there becomes only suspect, so that it can
+refute.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,9 @@ from ralnode_gossip_swim.packets import PREFIX_BYTES, Accusation
 
 
 class Merger:
-    """Signatures are checked for news only, and for a bounded number of rows per table."""
+    """Merges tables. It checks signatures only for new records, and at most `VERIFIES_PER_EXCHANGE_MAX` for each
+    table.
+    """
 
     def __init__(self, options: SwimOptions, membership: Membership) -> None:
         self._options = options
@@ -20,7 +25,9 @@ class Merger:
         self._verifies_left = 0
 
     def merge(self, rows: Sequence[Row], sender: NodeId, host: str, now: float) -> int | None:
-        """`host`: where the sender was reached. Returns the boot number of another machine that uses this node's key, if any."""
+        """Merge the rows of `sender`, which was reached at `host`. Return the boot number of another machine that uses
+        this node's key, if the table shows one.
+        """
         self._verifies_left = VERIFIES_PER_EXCHANGE_MAX
         rival_boot = None
         for row in rows:
@@ -33,7 +40,7 @@ class Merger:
         return rival_boot
 
     def _merge_mine(self, row: Row) -> int | None:
-        """What the peer believes of this node."""
+        """Handle the peer's row about this node: refute an accusation, or return the boot number of a clone."""
         mine = self._membership.myself
         if row.left is not None and row.leaving is not None and mine.is_clone(row.leaving.stamp, row.left):
             return row.leaving.stamp[0]
@@ -66,7 +73,9 @@ class Merger:
             self._membership.hear_accusation(Accusation(False, subject, row.claim.stamp, accuser), now)
 
     def _merge_lost(self, row: Row, now: float) -> None:
-        """Keeps the age; otherwise two nodes would remind each other of dead nodes for ever."""
+        """Remember a dead or departed node with its age. Without the age, two nodes would remind each other of it for
+        ever.
+        """
         if row.age_seconds < self._options.dead_kept_seconds:
             host = row.claim.host if is_specified(row.claim.host) else row.host
             self._membership.learn_dead(row.signed, row.claim, host, now - row.age_seconds)

@@ -1,7 +1,8 @@
-"""What can be set (`[gossip.swim]`), and the bounds that cannot.
+"""`SwimOptions` holds the settings of the configuration's `[gossip.swim]` section. The plugin's fixed limits are here
+too.
 
-The defaults are the LAN profile of hashicorp/memberlist (config.go) and Lifeguard (arXiv 1707.00788). Tests and the demo
-shorten the times; all nodes of a pool should use the same ones.
+The defaults follow the LAN profile of hashicorp/memberlist (config.go) and Lifeguard (arXiv 1707.00788). Tests and the
+demo shorten the times. All nodes of a pool should use the same values.
 """
 
 from __future__ import annotations
@@ -13,40 +14,47 @@ from ralnode.api import ConfigError
 from ralnode.api.limits import AUTHORS_MAX, MIB, SYNC_BYTES_MAX
 
 MEMBERS_MAX: Final = AUTHORS_MAX
-"""Nodes in the table, dead ones included. A hostile member could invent more."""
+"""The most nodes in the table, including dead ones. Without a limit, a hostile member could invent any number."""
 
 NAME_BYTES_MAX: Final = 64
-"""Of a node's name in its signed record: eight records must fit into one packet."""
+"""The longest node name in a signed record. Eight records must fit into one packet."""
 
 HOST_BYTES_MAX: Final = 64
-"""An IPv6 literal with scope is 46 at most."""
+"""The longest host. An IPv6 literal with its scope takes at most 46 bytes."""
 
 RECORD_BYTES_MAX: Final = 512
-"""Of an `alive` record: 230 with the longest name and host. The rest is room for a later version."""
+"""The largest signed record. An `alive` record takes 230 bytes with the longest name and host; the rest is for later
+versions.
+"""
 
 ROW_BYTES_MAX: Final = 2 * RECORD_BYTES_MAX + 512
-"""Of a row in an exchanged table: two records with their signatures, and a host."""
+"""The largest row of an exchanged table: two records with their signatures, and a host."""
 
 RUMOURS_PER_PACKET_MAX: Final = 64
-"""The smallest rumour is 13 bytes, so a full packet could hold 87; a flood of them must not cost a receiver more."""
+"""The most rumours in a packet, which bounds a receiver's work. A full packet could hold 87 of the smallest (13
+bytes).
+"""
 
 EXCHANGE_BYTES_MAX: Final = SYNC_BYTES_MAX // 4
 EXCHANGE_DEPTH_MAX: Final = 6
 WHOLE_TABLE_MEMBERS: Final = 32
-"""Up to here every exchange carries the whole table (8 kB). Above, a table goes to peers whose fingerprint differs only:
-at 1,000 nodes it has 0.2 MB."""
+"""The most nodes for which every exchange carries the whole table (8 kB). A larger table, 0.2 MB at 1,000 nodes, is
+sent only after fingerprints have differed.
+"""
 
 VERIFIES_PER_EXCHANGE_MAX: Final = 256
-"""An Ed25519 check is 0.12 ms: at most 32 ms of the event loop per exchange. The rest comes with the next one."""
+"""The most signature checks in one exchange. At 0.12 ms each, they hold the event loop for 32 ms. The remaining rows
+wait for the next exchange.
+"""
 
 RELAYS_MAX: Final = 256
-"""Indirect probes that this node carries for others at once."""
+"""The most indirect probes that this node runs for others at once."""
 
 SESSIONS_MAX: Final = 2 * AUTHORS_MAX
-"""Keys and replay windows, one per sender. Only members of the pool can make one."""
+"""The most senders whose keys and replay windows are kept. Only members of the pool can create such a session."""
 
 COUNT_PER_SESSION_MAX: Final = 2**32 - 1
-"""Packets under one key; then the boot number is raised (49 days at 1,000 packets a second)."""
+"""The most packets under one key (49 days at 1,000 a second). The boot number is raised before that."""
 
 assert EXCHANGE_BYTES_MAX >= 4 * MIB, "10,000 members of 300 B must fit"
 

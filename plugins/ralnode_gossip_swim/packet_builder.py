@@ -1,4 +1,7 @@
-"""Puts packets together: the message, claims that its receiver must hear first, then as many rumours as fit; and seals them."""
+"""`PacketBuilder` assembles each outgoing packet from a message, the claims that its receiver must hear first, and as
+many waiting rumours as fit. It has `Sealer` encrypt the result. `RumourQueue` holds each rumour until it has been sent
+often enough.
+"""
 
 from __future__ import annotations
 
@@ -14,11 +17,11 @@ from ralnode_gossip_swim.roster import Roster
 from ralnode_gossip_swim.sealing import BODY_BYTES_MAX, Sealer
 
 _MISFITS_MAX: Final = 4
-"""Rumours too long for the room left that are passed over before the packet is called full."""
+"""The number of rumours that may be skipped as too long before a packet counts as full."""
 
 
 class RumourQueue:
-    """Buckets by how often a rumour has been sent; a bucket keeps the order of arrival."""
+    """Encoded rumours, at most one for each subject. The least often sent come first, and among those the oldest."""
 
     __slots__ = ("_buckets", "_sent")
 
@@ -40,7 +43,9 @@ class RumourQueue:
         return len(self._sent)
 
     def take(self, room_bytes: int, limit: int, count_max: int = RUMOURS_PER_PACKET_MAX) -> list[bytes]:
-        """Rumours that fit, counted as sent once more; those sent `limit` times are done with."""
+        """Return rumours that fit `room_bytes`, and count them as sent. A rumour is dropped once it has been sent
+        `limit` times.
+        """
         if not self._sent:
             return []
         chosen: list[tuple[int, Hashable, bytes]] = []
@@ -59,7 +64,7 @@ class RumourQueue:
         return [data for _, _, data in chosen]
 
     def echoed(self, subject: Hashable, limit: int) -> None:
-        """Another node sent us a rumour that we are spreading: that counts as sent once."""
+        """Count a rumour as sent once more, because another node has just sent it here."""
         sent = self._sent.get(subject)
         if sent is not None:
             self._advance(sent, subject, self._buckets[sent][subject], limit)
@@ -76,7 +81,8 @@ class RumourQueue:
 
 
 class PacketBuilder:
-    """Two queues share a packet: membership has the first call, but leaves a third to versions when both wait.
+    """Fills packets from two queues. Membership rumours come first, but leave a third of the room to version rumours
+    when both are waiting.
 
     Otherwise a mass join would keep versions from spreading for minutes (memberlist issue 299).
     """
@@ -99,19 +105,23 @@ class PacketBuilder:
         self._out = out
 
     def send(self, node: NodeId, address: Address, head: bytes, first: Sequence[bytes] = ()) -> None:
-        """Only `node` can open it. `head` is begun by one of the functions of packets.py."""
+        """Emit a packet that only `node` can open. `head` comes from a function of packets.py, and the rumours in
+        `first` precede the queued ones.
+        """
         room = BODY_BYTES_MAX - len(head) - RUMOURS_HEAD_BYTES - sum(map(len, first))
         body = packets.with_rumours(head, [*first, *self._pick(room, RUMOURS_PER_PACKET_MAX - len(first))])
         self._counters["packets_sent"] += 1
         self._out.append(SendDatagram(address, self._sealer.seal(body, node)))
 
     def spread_version(self, author: NodeId, version: int) -> None:
-        """Newest wins: an older rumour about this author is gone."""
+        """Queue a version rumour, which replaces any earlier one about this author."""
         known = self._roster.get(author) is not None
         self.versions.put(author, packets.version_rumour(author[:PREFIX_BYTES] if known else author, version))
 
     def version_echoed(self, author: NodeId) -> None:
-        """A peer told us what we are telling. In a large cluster that spares half of the traffic."""
+        """In a large cluster, count hearing a version that this node is spreading as one transmission. That saves half
+        of the traffic.
+        """
         if self._roster.retransmit_scale > 2:
             self.versions.echoed(author, self._limit)
 

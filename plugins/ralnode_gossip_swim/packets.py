@@ -1,6 +1,8 @@
-"""The plain text of a packet: a CBOR array `[version, kind, fields…, rumours]`, made by joining encoded parts.
+"""The encoding of a gossip packet's plain text, which is the CBOR array `[version, kind, fields…, rumours]`. A *rumour*
+is a small piece of news that rides on any packet. sealing.py encrypts the result.
 
-Reading is strict and complete before anything is believed; unknown kinds, rumours and trailing elements are skipped.
+Packets are written by joining parts that are already encoded. A packet is validated completely before any of it is
+used. A packet of unknown kind is rejected, while unknown rumours and trailing elements are skipped.
 """
 
 from __future__ import annotations
@@ -18,11 +20,11 @@ from ralnode_gossip_swim.strict import decode
 
 VERSION: Final = 1
 PREFIX_BYTES: Final = 8
-"""Of a node id where both ends know the node: a collision is a 2⁻⁶⁴ accident."""
+"""The bytes of a node id that are sent where both ends know the node. Two ids collide with a chance of 2⁻⁶⁴."""
 
 RUMOURS_HEAD_BYTES: Final = 2
 _NUMBER_MAX: Final = 2**53
-"""Highest version number believed; beyond it somebody is broken."""
+"""The highest version number that is accepted. A higher one can only come from a faulty node."""
 
 
 class Kind(IntEnum):
@@ -63,13 +65,15 @@ class LeftRumour(NamedTuple):
 
 
 class VersionRumour(NamedTuple):
+    """A hint that an author has reached a version, which prompts the engine to sync."""
+
     author: bytes
-    """Id, or its prefix."""
+    """The author's node id, or its prefix."""
     version: int
 
 
 class StrangerRumour(NamedTuple):
-    """I do not know you, or only before your restart: introduce yourself."""
+    """A request for the receiver's record, because the sender does not know the receiver or its present boot."""
 
 
 Rumour: TypeAlias = AliveRumour | Accusation | LeftRumour | VersionRumour | StrangerRumour
@@ -78,11 +82,11 @@ Rumour: TypeAlias = AliveRumour | Accusation | LeftRumour | VersionRumour | Stra
 class Packet(NamedTuple):
     kind: Kind
     number: int
-    """What an ack answers; 0 for gossip."""
+    """The sequence number that matches an ack or nack to its probe. It is 0 in a gossip packet."""
     target: bytes
-    """Of a ping: prefix of the id that should answer. Of a ping request: the whole id."""
+    """In a ping, the prefix of the id that should answer. In a ping request, the whole id of the node to probe."""
     address: Address
-    """Of a ping request: where the target listens."""
+    """In a ping request, the address of the node to probe."""
     rumours: list[Rumour]
 
 
@@ -110,7 +114,7 @@ def gossip() -> bytes:
 
 
 def with_rumours(head: bytes, rumours: Sequence[bytes]) -> bytes:
-    """Completes what one of the functions above began. At most 255 rumours."""
+    """Complete a head from one of the functions above with at most 255 encoded rumours."""
     count = len(rumours)
     return head + (bytes((0x80 | count,)) if count < 24 else bytes((0x98, count))) + b"".join(rumours)
 
@@ -143,7 +147,7 @@ def _parts(*values: object) -> bytes:
 
 
 def read_packet(body: bytes) -> Packet:
-    """Raises ValueError on anything that is not a packet that this version understands."""
+    """Decode a packet, or raise ValueError if it is malformed or of an unknown version or kind."""
     items = decode(body, 6)
     if type(items) is not list or len(items) < 3 or items[0] != VERSION:
         raise ValueError("not a packet of this version")
@@ -164,7 +168,7 @@ def read_packet(body: bytes) -> Packet:
 
 
 def read_rumour(item: Any) -> Rumour | None:
-    """None for a kind of rumour that this version does not know. Raises ValueError on a malformed one."""
+    """Decode a rumour, or return None for an unknown kind. Raise ValueError if it is malformed."""
     if type(item) is not list or not item:
         raise ValueError("not a rumour")
     match item[0]:

@@ -1,7 +1,8 @@
-"""Failure detection: one probe per interval, through others when there is no answer, and helping others with theirs.
+"""`Prober` is SWIM's failure detector. It pings one node in each interval, asks helpers to ping that node if no ack
+comes, and acts as such a helper for others. `Swim` calls it for packets and timers.
 
-Lifeguard: a helper that gets no answer says so (nack); missing nacks mean that this node itself is not well heard, and then it
-waits longer before it accuses anybody.
+As in Lifeguard, a helper that gets no answer sends a nack. Missing nacks suggest that this node's own connection is
+bad, so it then waits longer before it accuses anybody.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from ralnode_gossip_swim.timers import Timer, Timers
 
 @dataclass(slots=True)
 class _Probe:
-    """The one under way."""
+    """This node's probe in progress."""
 
     number: int
     entry: Entry
@@ -35,19 +36,19 @@ class _Probe:
 
 @dataclass(slots=True)
 class _Relay:
-    """A probe that is carried for somebody."""
+    """An indirect probe that this node runs for another node, the `asker`."""
 
     target: NodeId
     number: int
-    """His."""
+    """The sequence number of the asker's probe."""
     asker: NodeId
     address: Address
-    """The asker's."""
+    """The asker's address."""
     is_late: bool = False
 
 
 class Prober:
-    """Answers and asks; verdicts go to `Membership.suspect`."""
+    """Sends and answers probes, and reports failed ones to `Membership.suspect`."""
 
     def __init__(
         self,
@@ -73,7 +74,7 @@ class Prober:
     # --- my probes
 
     def next_interval(self, now: float) -> None:
-        """Judges the last probe and begins the next; stops when only this node is alive."""
+        """Judge the last probe and begin the next. Probing stops while no other node is live."""
         self._judge(now)
         entry = self._roster.next_to_probe()
         if entry is None:
@@ -86,7 +87,7 @@ class Prober:
         self._ping(self._probe.number, entry)
 
     def ask_helpers(self) -> None:
-        """The direct ping has had no answer."""
+        """Ask other nodes to ping the target, because the direct ping got no answer."""
         probe = self._probe
         if probe is None:
             return
@@ -97,7 +98,9 @@ class Prober:
             self._post.send(helper.id, helper.address, head, self._membership.claims_against(helper))
 
     def warn(self, suspect: Entry) -> None:
-        """Tells it what is said of it. Any answer counts as a sign of life, and a refutation ends the suspicion."""
+        """Ping a suspect with the accusation against it. Any answer is a sign of life, and a refutation ends the
+        suspicion.
+        """
         self._ping(self._next_number(), suspect)
 
     def _judge(self, now: float) -> None:
@@ -112,7 +115,7 @@ class Prober:
     # --- packets
 
     def pinged(self, packet: Packet, sender: NodeId, source: Address, first: list[bytes]) -> None:
-        """`first`: what the sender should hear before all else."""
+        """Acknowledge a ping that is meant for this node. The rumours in `first` lead the ack."""
         if packet.target != self._me[: packets.PREFIX_BYTES]:
             self._counters["pings_misdirected"] += 1
             return
@@ -154,7 +157,9 @@ class Prober:
         self._post.send(packet.target, address, packets.ping(number, packet.target), first)
 
     def relay_waited(self, number: int, now: float) -> None:
-        """First time: say that there is no answer yet. Second time: give up; a late answer is still passed on between."""
+        """Handle a relay's timer: send a nack the first time, and give up the second time. An ack in between is still
+        forwarded.
+        """
         relay = self._relays.get(number)
         if relay is None:
             return

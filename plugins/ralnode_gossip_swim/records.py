@@ -1,6 +1,8 @@
-"""What a node says of itself, signed with its key: "I am alive, here" and "I leave". No other node can say it.
+"""The two signed records by which a node speaks for itself in gossip: `alive`, with its name and address, and `left`.
+`RecordSigner` signs and verifies them, so no other node can forge them.
 
-Signed bytes are kept and passed on as received, never encoded again. A later (boot, incarnation) is the truth.
+The signed bytes are kept and passed on as received, never encoded again. Of two records, the one with the later stamp
+wins.
 """
 
 from __future__ import annotations
@@ -19,18 +21,18 @@ _LEFT: Final = 2
 _INCARNATION_MAX: Final = 2**32 - 1
 
 Stamp: TypeAlias = tuple[int, int]
-"""(boot, incarnation): ordered; it grows with every start and every refutation."""
+"""A boot number and an incarnation, compared in that order. The stamp grows with every start and every refutation."""
 
 
 class Signed(NamedTuple):
-    """The bytes as the subject made them."""
+    """A record's bytes, exactly as its subject encoded them, and their signature."""
 
     record: bytes
     signature: bytes
 
 
 class Alive(NamedTuple):
-    """The fields of an `alive` record. `host` may be 0.0.0.0: "where you see me"."""
+    """The fields of an `alive` record. A `host` of 0.0.0.0 means the address from which the node is seen."""
 
     id: NodeId
     stamp: Stamp
@@ -48,7 +50,7 @@ class Left(NamedTuple):
 
 
 class RecordSigner:
-    """Signs this node's records and checks others'. Signatures hold in one cluster only."""
+    """Signs this node's records and verifies those of others. A signature is valid in one cluster only."""
 
     __slots__ = ("_identity", "_prefix")
 
@@ -65,7 +67,7 @@ class RecordSigner:
         return self._sign([_VERSION, _LEFT, me, *stamp])
 
     def is_true(self, author: NodeId, signed: Signed) -> bool:
-        """Whether the author signed it. 0.12 ms with Ed25519: ask last."""
+        """Tell whether `author` signed the record. This takes 0.12 ms, so make cheaper checks first."""
         return self._identity.verify(author, signed.signature, self._prefix + signed.record)
 
     def _sign(self, fields: list[Any]) -> Signed:
@@ -74,7 +76,7 @@ class RecordSigner:
 
 
 def read_alive(record: bytes) -> Alive:
-    """Raises ValueError on anything else; unknown trailing fields are ignored."""
+    """Decode an `alive` record, ignoring unknown trailing fields. Raise ValueError if it is malformed."""
     fields = _read(record, _ALIVE, 9)
     name, host, port, transport_port = fields[5:9]
     if type(name) is not str or len(name.encode()) > NAME_BYTES_MAX:
@@ -88,13 +90,13 @@ def read_alive(record: bytes) -> Alive:
 
 
 def read_left(record: bytes) -> Left:
-    """As `read_alive`."""
+    """Decode a `left` record, ignoring unknown trailing fields. Raise ValueError if it is malformed."""
     fields = _read(record, _LEFT, 5)
     return Left(fields[2], (fields[3], fields[4]))
 
 
 def is_stamp(boot: object, incarnation: object) -> bool:
-    """Whether a peer's two numbers are in range."""
+    """Tell whether two values from a peer are a valid boot number and incarnation."""
     return type(boot) is int and type(incarnation) is int and 0 <= boot < 2**64 and 0 <= incarnation <= _INCARNATION_MAX
 
 

@@ -1,4 +1,6 @@
-"""The table of nodes: look-ups, the list of the living for random picks, and the order of probing. It knows no protocol rule."""
+"""`Roster` is the table of the other nodes that gossip knows. It provides lookups, random samples of the live nodes,
+and the order of probing. The rules by which entries change are in membership.py.
+"""
 
 from __future__ import annotations
 
@@ -16,29 +18,31 @@ from ralnode_gossip_swim.suspicion import Suspicion
 
 @dataclass(slots=True)
 class Entry:
-    """One other node. Changed by membership.py only."""
+    """The state of one other node. Only `Membership` and the roster change it."""
 
     signed: Signed
     claim: Alive
     stamp: Stamp
-    """Of the claim, or of the later record by which it left."""
+    """The stamp of `claim`, or of the later record by which the node left."""
     host: str
-    """Where to reach it: as announced, or as seen when it announced none."""
+    """The host at which to reach the node: as it announced, or as observed if it announced none."""
     liveness: Liveness
     since: float
-    """Monotonic seconds of the last change of `liveness`."""
+    """The monotonic time of the last change of `liveness`."""
     heard_at: float = -inf
-    """When the last packet of its own came, or table."""
+    """The monotonic time at which the node's last packet or table arrived."""
     left: Signed | None = None
     suspicion: Suspicion | None = None
     disputed: bool = False
-    """Others hold it for dead in this incarnation although we have met it."""
+    """True if this node has met the node although it was suspect or dead in this incarnation, and it has not refuted
+    that yet.
+    """
     member: Member | None = None
-    """As last published."""
+    """The member as last published to the engine."""
     live_at: int = -1
-    """Place in the list of the living."""
+    """The entry's position in the list of live nodes, or -1."""
     mark: int = 0
-    """Its part of the fingerprint."""
+    """The entry's contribution to the fingerprint."""
 
     @property
     def id(self) -> NodeId:
@@ -54,11 +58,13 @@ class Entry:
 
 
 class Roster:
-    """Everything here costs the same for ten nodes and for ten thousand."""
+    """The entries with their indexes. Lookups and updates take amortised constant time, whatever the number of
+    nodes.
+    """
 
     def __init__(self, rng: Random) -> None:
         self.fingerprint = 0
-        """Equal for equal sets of (id, stamp) of the living, in whatever order they became known."""
+        """A hash of the ids and stamps of the live nodes, independent of their order."""
         self._rng = rng
         self._entries: dict[NodeId, Entry] = {}
         self._by_prefix: dict[bytes, Entry] = {}
@@ -71,7 +77,7 @@ class Roster:
         return len(self._entries)
 
     def entries(self) -> Collection[Entry]:
-        """In the order in which they became known."""
+        """Return all entries in the order in which they became known."""
         return self._entries.values()
 
     def get(self, node: NodeId) -> Entry | None:
@@ -81,7 +87,9 @@ class Roster:
         return self._by_prefix.get(prefix)
 
     def by_record(self, record: bytes) -> Entry | None:
-        """Whose present `alive` record these very bytes are: most rumours are old news, and this is the quick way to tell."""
+        """Return the entry whose present `alive` record has exactly these bytes. That recognises most repeated rumours
+        without decoding them.
+        """
         return self._by_record.get(record)
 
     def add(self, entry: Entry) -> None:
@@ -95,13 +103,13 @@ class Roster:
         self._by_record[signed.record] = entry
 
     def update_fingerprint(self, entry: Entry) -> None:
-        """To be called after a change of its stamp or liveness."""
+        """Update the fingerprint after a change of the entry's stamp or liveness."""
         self.fingerprint ^= entry.mark
         entry.mark = mark_of(entry.id, entry.stamp) if entry.is_live else 0
         self.fingerprint ^= entry.mark
 
     def remove(self, entry: Entry) -> None:
-        """Only of one that is not live."""
+        """Remove an entry, which must not be live."""
         self._by_record.pop(entry.signed.record, None)
         self._by_prefix.pop(entry.id[:PREFIX_BYTES], None)
         self._entries.pop(entry.id, None)
@@ -114,7 +122,7 @@ class Roster:
 
     @property
     def retransmit_scale(self) -> int:
-        """ceil(log10(N + 1)), N with this node."""
+        """Return ceil(log10(N + 1)), where N counts the live nodes including this one."""
         return ceil(log10(len(self._live) + 2))
 
     def set_live(self, entry: Entry, *, live: bool) -> None:
@@ -132,18 +140,18 @@ class Roster:
             entry.live_at = -1
 
     def sample(self, count: int) -> list[Entry]:
-        """Different living nodes by chance."""
+        """Return up to `count` distinct live nodes at random."""
         return self._rng.sample(self._live, min(count, len(self._live)))
 
     def helpers(self, count: int, besides: Entry) -> list[Entry]:
-        """Nodes that are alive and not even suspect, by chance."""
+        """Return up to `count` random nodes, other than `besides`, that are alive and not suspect."""
         picked = self.sample(3 * count + 1)
         return [entry for entry in picked if entry is not besides and entry.liveness is Liveness.ALIVE][:count]
 
     # --- the order of probing: every living node once per cycle, each cycle in a new order
 
     def next_to_probe(self) -> Entry | None:
-        """Within 2 N - 1 calls every living node comes up at least once."""
+        """Return the next node to probe, or None if none is live. Each of N live nodes comes up within 2N - 1 calls."""
         while self._next < len(self._order):
             entry = self._order[self._next]
             self._next += 1
@@ -156,7 +164,9 @@ class Roster:
         return self._order[0]
 
     def _insert_in_order(self, entry: Entry) -> None:
-        """At a random place among those still to come in this cycle. Flapping nodes must not make the list grow."""
+        """Insert a node at a random place in the rest of this cycle. Compact the list first if flapping nodes have made
+        it long.
+        """
         if len(self._order) > 2 * len(self._live) + 16:
             self._order = [left for left in self._order[self._next :] if left.live_at >= 0 and left is not entry]
             self._next = 0
@@ -166,6 +176,6 @@ class Roster:
 
 
 def mark_of(node: NodeId, stamp: Stamp) -> int:
-    """64 bits. A collision only delays an exchange of tables."""
+    """Hash a node's id and stamp to 64 bits. A collision only delays an exchange of tables."""
     said = node + stamp[0].to_bytes(8, "big") + stamp[1].to_bytes(4, "big")
     return int.from_bytes(blake2b(said, digest_size=8).digest(), "big")

@@ -1,8 +1,10 @@
-"""Encrypts packets and opens them: AES-256-GCM with a key per sender and boot, a counter as nonce, a replay window.
+"""`Sealer` encrypts outgoing gossip packets and opens incoming ones. It uses AES-256-GCM with a key for each sender and
+boot, a counter as nonce, and a replay window.
 
-Header (53 bytes, authenticated): version 1, cluster tag 4, sender id 32, boot number 8, counter 8 = salt 4 ‖ count 4. The id of the receiver is
-authenticated too but not sent, so that a recorded packet is of no use with another node. The salt is random per
-start: should two nodes run with one key and one boot number (a cloned disk), their nonces still differ, and receivers see it.
+The header is authenticated and has 53 bytes: version (1), cluster tag (4), sender id (32), boot number (8), salt (4)
+and count (4). The receiver's id is authenticated too but not sent, so a recorded packet cannot be replayed to another
+node. The salt is random for each start. If a cloned disk makes two nodes run with one key and boot number, their nonces
+still differ, and receivers notice the clone.
 """
 
 from __future__ import annotations
@@ -30,21 +32,21 @@ BODY_BYTES_MAX: Final = DATAGRAM_BYTES_MAX - _HEADER.size - _TAG_BYTES
 
 
 class Cipher(Protocol):
-    """One sender's packets of one boot. `nonce` is 12 bytes; `bound` is authenticated with the body, not part of the result."""
+    """An AEAD cipher for one sender's packets of one boot. `nonce` has 12 bytes, and `bound` is the associated data."""
 
     def seal(self, nonce: bytes, body: bytes, bound: bytes) -> bytes: ...
 
     def open(self, nonce: bytes, sealed: bytes, bound: bytes) -> bytes | None:
-        """None when it was not sealed like this."""
+        """Return the plain text, or None if authentication fails."""
         ...
 
 
 CipherMaker: TypeAlias = Callable[[Identity, NodeId, int], Cipher]
-"""(identity, sender, boot) -> cipher."""
+"""A function that makes the cipher for an identity, a sender and a boot number."""
 
 
 class AesGcm:
-    """The real one. Key = HKDF(cluster secret, "gossip-v1", sender ‖ boot)."""
+    """The production cipher. Its key is HKDF(cluster secret, "gossip-v1", sender ‖ boot)."""
 
     __slots__ = ("_aead",)
 
@@ -62,7 +64,9 @@ class AesGcm:
 
 
 class NullCipher:
-    """For simulations of a thousand nodes: same sizes, no secrecy. Never the default."""
+    """A stand-in for simulations of a thousand nodes. It keeps the packet sizes, but neither encrypts nor
+    authenticates.
+    """
 
     __slots__ = ()
 
@@ -83,7 +87,9 @@ class Opened(NamedTuple):
 
 @dataclass(slots=True)
 class _Session:
-    """What has come from one sender in its present boot. Bit i of `seen`: the packet `top - i` has come."""
+    """The cipher and replay window for one sender's present boot. Bit i of `seen` is set if packet `top - i` has
+    arrived.
+    """
 
     boot: int
     salt: bytes
@@ -104,7 +110,7 @@ class _Session:
 
 
 class Sealer:
-    """`open` returns None for whatever is not a fresh packet of a member of this cluster, and counts why."""
+    """Seals this node's packets, and keeps a session for each sender."""
 
     def __init__(
         self, identity: Identity, options: SwimOptions, make_cipher: CipherMaker, counters: Counter[str]
@@ -121,13 +127,15 @@ class Sealer:
         self._count = 0
 
     def begin(self, boot: int, salt: bytes) -> None:
-        """Seals with a new key from now on. A pair (boot, salt) must never come twice for one node key."""
+        """Seal with the key of this boot number from now on. A node must never use the same boot number and salt
+        twice.
+        """
         self._boot, self._salt, self._count = boot, salt, 0
         self._cipher = self._make_cipher(self._identity, self._identity.id, boot)
 
     @property
     def needs_rekey(self) -> bool:
-        """Whether the key has sealed nearly as much as it may: `begin` again."""
+        """Tell whether the packet counter is nearly exhausted, so that `begin` must be called again."""
         return self._count > COUNT_PER_SESSION_MAX - 1_000_000
 
     def seal(self, body: bytes, receiver: NodeId) -> bytes:
@@ -136,7 +144,9 @@ class Sealer:
         return header + self._cipher.seal(_nonce(header), body, header + receiver)
 
     def open(self, data: bytes, host: str, now_seconds: float) -> Opened | None:
-        """Cheap refusals first; nothing is remembered of a packet that is refused but a number in the counters."""
+        """Decrypt a packet. Return None, and count the reason, unless it is a fresh packet from a member of this
+        cluster. A refused packet creates no session.
+        """
         session = self._screen(data, host, now_seconds)
         if not isinstance(session, _Session):
             self._counters[session] += 1
@@ -156,7 +166,9 @@ class Sealer:
         self._sessions.pop(sender, None)
 
     def _screen(self, data: bytes, host: str, now_seconds: float) -> _Session | str:
-        """The session to try it with, or why it is refused before any deciphering."""
+        """Make the cheap checks that precede decryption. Return the session to try, or the name of the counter for the
+        refusal.
+        """
         if not _HEADER.size + _TAG_BYTES <= len(data) <= DATAGRAM_BYTES_MAX:
             return "dropped_wrong_size"
         version, tag, sender, boot, salt, count = _HEADER.unpack_from(data)
@@ -174,7 +186,9 @@ class Sealer:
         return _Session(boot, salt, self._make_cipher(self._identity, sender, boot))
 
     def _doubt(self, session: _Session, sender: NodeId, salt: bytes) -> str:
-        """Why an authentic packet is not accepted all the same; empty when it is."""
+        """Return the name of the counter for an authentic packet that is this node's own or a clone's, or "" to accept
+        it.
+        """
         if sender == self._identity.id:
             is_echo = session.boot == self._boot and salt == self._salt
             return "dropped_own_echo" if is_echo else "cloned_key"
@@ -189,5 +203,5 @@ class Sealer:
 
 
 def _nonce(header: bytes) -> bytes:
-    """Twelve bytes: four zeros and the counter."""
+    """Return the 12-byte nonce: four zeros, then the header's salt and count."""
     return b"\0\0\0\0" + header[-8:]

@@ -1,5 +1,8 @@
-"""CBOR of others: no tags, which would become dates, regular expressions (3 s for 360 kB) and shared references, no open
-lengths, and no keys that are made to collide. For small pieces: what bounds them are their bytes."""
+"""`decode` parses untrusted CBOR for the packets, records and table rows of gossip.
+
+It refuses indefinite lengths, map keys that could be made to collide, and all tags. Tags would become dates, shared
+references or regular expressions (3 s of work for 360 kB). Callers must bound the size of the input.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,9 @@ import cbor2
 
 
 def decode(data: bytes, depth_max: int) -> Any:
-    """Raises ValueError."""
+    """Decode one CBOR value nested at most `depth_max` deep. Raise ValueError if it is malformed or uses a refused
+    feature.
+    """
     try:
         return cbor2.loads(
             data,

@@ -1,4 +1,6 @@
-"""How long a suspect has to refute: long at first, shorter with every independent confirmation (Lifeguard, section IV-B)."""
+"""`Suspicion` computes how long a suspect node has to refute before `Membership` declares it dead. The time is long at
+first, and shrinks with each independent confirmation (Lifeguard, section IV-B).
+"""
 
 from __future__ import annotations
 
@@ -9,25 +11,25 @@ from typing import Final
 from ralnode_gossip_swim.options import SwimOptions
 
 _WARNING_SHARE: Final = 0.75
-"""Of the minimum, before the end: time for a slow suspect to hear of it from us directly and to answer."""
+"""The share of the minimum time by which the warning precedes the deadline, so that a slow suspect can still answer."""
 
 
 @dataclass(slots=True)
 class Suspicion:
-    """One suspect. Times in monotonic seconds."""
+    """The state of one suspicion. `since` is a monotonic time; `minimum` and `maximum` are durations in seconds."""
 
     since: float
     minimum: float
     maximum: float
     needed: int
-    """Confirmations beside the first accuser that bring the wait down to the minimum."""
+    """The number of confirmations, beyond the first accuser, that reduce the wait to the minimum."""
     accusers: list[bytes] = field(default_factory=list)
-    """Prefixes of the node ids; the first is the one who began it."""
+    """The id prefixes of the accusers, beginning with the node that started the suspicion."""
     is_warned: bool = False
-    """Whether we have told the suspect ourselves. Gossip of its refutation may have missed us."""
+    """True once this node has told the suspect directly. Gossip of an earlier refutation may have missed this node."""
 
     def confirm(self, accuser: bytes) -> bool:
-        """True when this is a new accuser and still counts: then it is worth passing on."""
+        """Add an accuser. Return True if it is new and still shortens the wait, and is therefore worth spreading."""
         if accuser in self.accusers or len(self.accusers) > self.needed:
             return False
         self.accusers.append(accuser)
@@ -35,15 +37,19 @@ class Suspicion:
 
     @property
     def until(self) -> float:
-        """memberlist's formula: from maximum down to minimum with the logarithm of the confirmations."""
+        """Return the end of the wait by memberlist's formula, which falls from maximum to minimum with the logarithm of
+        the confirmations.
+        """
         if not self.needed:
             return self.since + self.minimum
         share = log(len(self.accusers)) / log(self.needed + 1)
         return self.since + max(self.minimum, self.maximum - share * (self.maximum - self.minimum))
 
     def deadline(self, heard_at: float) -> float:
-        """When to warn it, and then when to condemn it. A suspect whose packets still come, only too late, has the
-        minimum from each of them, up to the maximum.
+        """Return the time to warn the suspect or, once it is warned, the time to declare it dead.
+
+        A suspect that was last heard at `heard_at` gets the minimum wait from then on, but no more than the maximum in
+        all.
         """
         if not self.is_warned:
             return self.until - _WARNING_SHARE * self.minimum
@@ -51,12 +57,12 @@ class Suspicion:
 
 
 def minimum_seconds(options: SwimOptions, count: int) -> float:
-    """The shortest time to refute in a cluster of `count` nodes, this one and the suspect among them."""
+    """Return the shortest time to refute in a cluster of `count` nodes, including this node and the suspect."""
     return options.suspicion_multiplier * max(1.0, log10(max(1, count))) * options.probe_interval_seconds
 
 
 def begin(options: SwimOptions, count: int, accuser: bytes, now_seconds: float) -> Suspicion:
-    """As `minimum_seconds`; the first accuser is known."""
+    """Start a suspicion with its first accuser, in a cluster of `count` nodes including this node and the suspect."""
     minimum = minimum_seconds(options, count)
     needed = max(0, options.suspicion_multiplier - 2)
     if count - 2 < needed:

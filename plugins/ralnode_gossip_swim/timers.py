@@ -1,4 +1,6 @@
-"""Deadlines by key, in one heap. Arming a key again moves it; the clock is the caller's."""
+"""`Timers` keeps all deadlines of the gossip state machine in one heap, each under a key. It has no clock: `Swim`
+reports `next_at` to its caller, and pops the due timers on each tick.
+"""
 
 from __future__ import annotations
 
@@ -10,26 +12,28 @@ from typing import TypeAlias
 
 
 class Timer(IntEnum):
-    """What a timer is for."""
+    """The purpose of a timer."""
 
     PROBE = 0
-    """The probe interval ends, the next begins."""
+    """The end of a probe interval, at which the next begins."""
     DIRECT = 1
-    """The ping has had no answer: ask others."""
+    """The timeout of a direct ping, at which helpers are asked."""
     GOSSIP = 2
     RELAY = 3
-    """Of one indirect probe carried for somebody, by its number."""
+    """The timeout of an indirect probe run for another node, keyed by its sequence number."""
     SUSPICION = 4
-    """Of one suspect, by its id."""
+    """The next deadline of a suspect, keyed by its id."""
     FORGET = 5
-    """Of one dead node, by its id."""
+    """The time to forget a dead or departed node, keyed by its id."""
 
 
 Key: TypeAlias = tuple[Timer, int | bytes]
 
 
 class Timers:
-    """Stale heap entries are skipped when they surface and swept when they are most of the heap."""
+    """Deadlines by key; arming a key again moves its deadline. Stale heap entries are skipped when they surface, and
+    swept when they are most of the heap.
+    """
 
     __slots__ = ("_count", "_due", "_heap")
 
@@ -53,7 +57,7 @@ class Timers:
 
     @property
     def next_at(self) -> float:
-        """When the first is due; inf when none is armed."""
+        """Return the earliest deadline, or infinity if no timer is armed."""
         heap, due = self._heap, self._due
         while heap:
             at, number, key = heap[0]
@@ -63,7 +67,7 @@ class Timers:
         return inf
 
     def pop(self, now_seconds: float) -> Key | None:
-        """The first one that is due, disarmed; None when none is."""
+        """Disarm and return the earliest timer that is due, or None."""
         if self.next_at > now_seconds:
             return None
         key = heappop(self._heap)[2]
@@ -71,7 +75,7 @@ class Timers:
         return key
 
     def postpone(self, seconds: float, concerns: Callable[[Key], bool]) -> None:
-        """Moves those timers on by so much; their order stays."""
+        """Delay by `seconds` every timer whose key `concerns` selects."""
         self._due = {k: (at + seconds if concerns(k) else at, number) for k, (at, number) in self._due.items()}
         self._sweep()
 

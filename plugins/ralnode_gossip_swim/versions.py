@@ -1,4 +1,7 @@
-"""Up to which number each author has made records: the newest heard. Spreads what is news."""
+"""`VersionBook` spreads version hints by gossip. A hint says up to which number an author (a node) has made records.
+The book keeps the highest number heard for each author, passes a higher one on, and tells the engine with
+`VersionHeard`, so that it can sync.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,9 @@ from ralnode_gossip_swim.roster import Roster
 
 
 class VersionBook:
-    """Any member can claim any number for any author: these are only hints for the engine's sync, which checks signatures."""
+    """The newest version of each author. Any member can claim any number, so these are only hints; the engine's sync
+    checks signatures.
+    """
 
     def __init__(
         self, me: NodeId, roster: Roster, post: PacketBuilder, counters: Counter[str], out: list[GossipOutput]
@@ -37,7 +42,7 @@ class VersionBook:
             self._post.version_echoed(author)
 
     def learn(self, author: NodeId, version: int) -> bool:
-        """Whether that was news; then it is spread."""
+        """Record and spread a version if it is newer than the known one, and tell whether it was."""
         known = self._newest.get(author)
         if known is None and len(self._newest) >= AUTHORS_MAX:
             self._counters["versions_refused"] += 1

@@ -1,7 +1,7 @@
-"""Planner `random`, the proof of concept's made honest, and the plugin to start from when you write your own.
+"""The planner plugin `random`, a baseline for comparisons and a small example from which to write your own planner.
 
-Every node takes blocks in an order of its own until it is full. Nodes do not coordinate, so of a pool with room for one and
-a half copies about one block in seven gets none: use it to compare with, not for data you love.
+Each node takes blocks in its own pseudo-random order until it is full. Nodes do not coordinate, so in a pool with room
+for one and a half copies, about one block in seven gets no replica. Do not use it for real data.
 """
 
 from ralnode.api import Context, NoOptions, Planner, Provider, hookimpl

@@ -1,4 +1,6 @@
-"""`RandomPlanner`. The dice are the node's id: the same view gives the same plan, and another node another one."""
+"""`RandomPlanner` fills each node with blocks in a pseudo-random order. The node's id is the seed, so a view always
+gives the same plan, and each node gets a different order.
+"""
 
 from __future__ import annotations
 
@@ -15,8 +17,9 @@ NAME: Final = "random"
 
 
 class RandomPlanner:
-    """Takes the blocks whose draw with this node's id is lowest until the room is full, those of higher priority first. Asks
-    neither who else has a block nor how many copies are wanted."""
+    """Takes blocks by priority and then by lowest draw, until this node is full. It ignores the other nodes and the
+    number of copies wanted.
+    """
 
     name = NAME
     version = 2

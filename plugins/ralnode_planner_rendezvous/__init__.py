@@ -1,13 +1,15 @@
-"""Planner `rendezvous`, the default: weighted rendezvous hashing made exact by deferred acceptance.
+"""The default planner plugin, `rendezvous`: weighted rendezvous hashing, with deferred acceptance to respect each
+node's room.
 
-Every node computes the same plan from the same view without asking anybody. With room to spare a change of the cluster
-moves no more than it must; when space is short, nothing gets a second copy before everything has one.
+Every node computes the same plan from the same view without asking anybody. With room to spare, a change of the cluster
+moves no more blocks than it must. When space is short, no block gets a second replica before all have one.
 
-    planner.py    view in, plan out             solving.py   deferred acceptance with byte quotas
-    scheme.py     a view, worked out            choosing.py  the rule by which a block finds its nodes
-    phases.py     the order of copies           points.py    all blocks, or a sample of them
-    nodes.py      nodes as arrays               lookup.py, sieve.py  from the terms to one node's blocks
-    explaining.py why a block is where it is    rule.py      terms for a large pool, from its demand
+- planner.py implements the role, and scheme.py works out a view for all nodes.
+- nodes.py, phases.py and points.py prepare the nodes, the order of replicas, and the blocks or a sample of them.
+- choosing.py picks a block's nodes, solving.py finds the terms on which nodes accept blocks, and exchanging.py places
+  the leftovers.
+- lookup.py and sieve.py apply those terms to all blocks, and rule.py derives terms for a large pool from its demand.
+- explaining.py says why a block is where it is.
 """
 
 from ralnode.api import Context, NoOptions, Planner, Provider, hookimpl

@@ -1,7 +1,8 @@
-"""The one rule by which a block finds its nodes: copy after copy it goes to the nearest node whose machine has none of its earlier
-copies, is in none of their zones (when the phase spreads), and takes blocks from that distance.
+"""The rule by which a block finds its nodes. A *distance* is a weighted hash of a block and a node.
 
-Used by the solver, which works out up to which distance each node takes blocks, and by the lookup.
+Each replica in turn goes to the nearest node that accepts blocks from that distance, and whose machine has no earlier
+replica. In a phase that spreads, the node must also be in a new zone. solving.py uses the rule to find each node's
+limit of distance, and lookup.py to apply those limits to all blocks.
 """
 
 from __future__ import annotations
@@ -18,24 +19,25 @@ from ralnode_planner_rendezvous.nodes import Nodes
 from ralnode_planner_rendezvous.phases import Phase
 
 Owners: TypeAlias = npt.NDArray[np.int16]
-"""Per block, or per copy and block, the position of a node in the view, or NOBODY."""
+"""The position in the view of a node, or `NOBODY`, for each block or for each replica (row) and block (column)."""
 
 NOBODY: Final = -1
 
 PAIRS_AT_ONCE: Final = 1 << 16
-"""Distances (node, block) worked on at once: three arrays of 0.5 MiB stay in the cache."""
+"""The number of node-to-block distances computed at once. Three arrays of 0.5 MiB stay in the processor's cache."""
 
 
 class Terms(NamedTuple):
-    """On which terms the nodes take blocks in one phase, an element per node: distances are multiplied by `bias` (1:
-    as they are) and must then be below `limits` (inf: takes all, 0: none)."""
+    """The terms on which each node accepts blocks in one phase. A distance is multiplied by the node's `bias`, and must
+    then be below its limit. An infinite limit accepts all blocks, and 0 none.
+    """
 
     limits: Distances
     bias: Distances
 
     @classmethod
     def open(cls, nodes: Nodes) -> Terms:
-        """Whoever has room takes all."""
+        """Return the terms on which every node with room accepts all blocks."""
         return cls(np.where(nodes.rooms > 0, np.inf, 0.0), np.ones(len(nodes)))
 
 
@@ -47,16 +49,16 @@ class Step(NamedTuple):
 
 
 _FEW_NODES: Final = 16
-"""Up to here comparing row by row is faster than argmin."""
+"""The most nodes for which comparing row by row is faster than argmin."""
 
 
 def rows_at_once(nodes: Nodes) -> int:
-    """How many blocks to handle at once with all nodes."""
+    """Return how many blocks to handle at once against all nodes."""
     return max(64, PAIRS_AT_ONCE // len(nodes) & ~7)
 
 
 def exclude(nodes: Nodes, found: Distances, owners: Owners) -> None:
-    """Puts the machine that each block already is on out of its reach."""
+    """Set each block's distances in `found` to infinity for all nodes on the machine of its owner."""
     if nodes.has_shared_hosts:
         found[nodes.hosts[:, np.newaxis] == np.append(nodes.hosts, NOBODY)[owners]] = np.inf
         return
@@ -65,7 +67,9 @@ def exclude(nodes: Nodes, found: Distances, owners: Owners) -> None:
 
 
 def owners_of(nodes: Nodes, keys: Keys, copies: int, steps: Sequence[Step]) -> npt.NDArray[np.int16]:
-    """Row c: who gets copy c of each block, by the steps of its group in order."""
+    """Place blocks of one kind by these steps, in order. Row c of the result names the owner of each block's
+    replica c.
+    """
     found = nodes.distances(keys)
     owners = np.full((copies, len(keys)), NOBODY, dtype=np.int16)
     for phase, terms in steps:
@@ -80,9 +84,10 @@ def owners_of(nodes: Nodes, keys: Keys, copies: int, steps: Sequence[Step]) -> n
 
 
 def choose(nodes: Nodes, found: Distances, terms: Terms, avoided: Iterable[Owners]) -> tuple[Owners, Distances]:
-    """For each block (column of `found`) the nearest node within its limit, and its distance (inf: nobody).
+    """Return the nearest accepting node for each block (a column of `found`), and its distance, which is infinite if
+    there is none.
 
-    Nodes in the zones of the `avoided` owners are passed over. `found` is left as it is.
+    Nodes in the zones of the `avoided` owners are skipped. `found` is not modified.
     """
     if (terms.bias != 1.0).any():
         found = found * terms.bias[:, np.newaxis]
@@ -98,7 +103,9 @@ def choose(nodes: Nodes, found: Distances, terms: Terms, avoided: Iterable[Owner
 
 
 def _first_equal(found: Distances, distance: Distances) -> Owners:
-    """Per column the first row that equals its minimum: argmin, which NumPy does at half the speed for a few rows."""
+    """Return for each column the first row that equals its minimum. NumPy's argmin does that at half the speed for a
+    few rows.
+    """
     if len(found) > _FEW_NODES:
         return np.asarray(found.argmin(axis=0), dtype=np.int16)
     first = np.zeros(len(distance), dtype=np.int16)

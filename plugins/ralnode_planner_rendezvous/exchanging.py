@@ -1,7 +1,7 @@
-"""The last per mille of a nearly full cluster: a block that found no node, although some node has room, gets one by moving
-others along a chain (the block takes the place of a second one, that of a third, and so on to the node with room).
+"""`Exchange` places the last blocks of a nearly full cluster, which found no node although some node has room. It
+searches for an augmenting path: the block displaces a second block, that one a third, and so on up to a node with room.
 
-Only for exact solutions. With room to spare nothing is ever left over, so nothing is exchanged.
+solving.py calls it only for exact solutions. With room to spare no block is left over, so nothing is exchanged.
 """
 
 from __future__ import annotations
@@ -16,14 +16,20 @@ from ralnode_planner_rendezvous.choosing import NOBODY
 from ralnode_planner_rendezvous.nodes import Nodes
 
 WORK_MAX: Final = 1 << 26
-"""Looks at a block on its way from one node to another that a plan may spend here: a few tenths of a second."""
+"""The work that one plan may spend here, counted in blocks examined for a move. It amounts to a few tenths of a
+second.
+"""
 
 _FAILURES_MAX: Final = 16
-"""Blocks without any chain, after which only those of half the weight are tried: for heavier ones the pool is full."""
+"""The number of blocks without a chain after which only blocks of half the weight are tried. For heavier ones the pool
+is full.
+"""
 
 
 class Move(NamedTuple):
-    """Take `block` from node `source` to node `target`; NOBODY as source: it is the block that was left over."""
+    """A move of `block` from node `source` to node `target`. The source is `NOBODY` for the block that was left
+    over.
+    """
 
     block: int
     source: int
@@ -31,25 +37,28 @@ class Move(NamedTuple):
 
 
 class Exchange:
-    """Who has what, while blocks are moved about. Changes `owners` and `rooms` in place."""
+    """The assignment of blocks while they are moved about. It changes `owners` and `rooms` in place."""
 
     def __init__(
         self, nodes: Nodes, weights: npt.NDArray[np.int64], owners: npt.NDArray[np.int16], rooms: npt.NDArray[np.int64]
     ) -> None:
-        """The rows of `owners` are the copies, its columns and `weights` the blocks; `rooms` is what each node has left."""
+        """Take `owners` with a row for each replica and a column for each block, the blocks' `weights`, and each node's
+        remaining room.
+        """
         self._zones, self._hosts, self._has_shared_hosts = nodes.zones, nodes.hosts, nodes.has_shared_hosts
         self._weights, self._owners, self._rooms = weights, owners, rooms
         self._has = np.stack([(owners == node).any(axis=0) for node in range(len(nodes))])
         zone_count = int(nodes.zones.max()) + 1
         self._in_zone = np.zeros((zone_count if zone_count < len(nodes) else 0, len(weights)), dtype=np.int16)
-        """How many nodes of each zone have each block; nothing when every node is a zone of its own."""
+        """The number of replicas of each block in each zone. It is empty when every node is a zone of its own."""
         for node, zone in enumerate(nodes.zones if len(self._in_zone) else ()):
             self._in_zone[zone] += self._has[node]
         self.work_left = 0
 
     def place(self, left_over: npt.NDArray[np.int64], copy: int, work: int) -> int:
-        """Finds a node for the given copy of as many of these blocks as it can, the heaviest first, so that lighter ones fill
-        the holes. Returns what is left of `work`."""
+        """Find a node for replica `copy` of as many `left_over` blocks as possible, and return the unused `work`. The
+        heaviest go first, so that lighter ones fill the gaps.
+        """
         failures, self.work_left = 0, work
         weights = self._weights[left_over]
         order = np.argsort(-weights, kind="stable")
@@ -69,7 +78,9 @@ class Exchange:
         return self.work_left
 
     def _chain(self, block: int) -> list[Move]:
-        """The shortest sequence of moves that ends on a node with room; empty if there is none. Breadth first."""
+        """Search breadth first for the shortest chain of moves that ends on a node with room. Return an empty list if
+        none is found.
+        """
         open_nodes = [int(node) for node in np.flatnonzero(~np.isin(self._hosts, self._hosts[self._has[:, block]]))]
         reached = {node: [Move(block, NOBODY, node)] for node in open_nodes}
         waiting = list(open_nodes)
@@ -89,7 +100,9 @@ class Exchange:
         return []
 
     def _ways_out(self, node: int, lacking: int) -> Iterator[tuple[int, int]]:
-        """For each other node the lightest block that could go there from `node` and frees what is lacking."""
+        """Yield each other node with the lightest block that could move there from `node` and would free `lacking`
+        bytes.
+        """
         heavy = self._has[node] & (self._weights >= lacking)
         for onward in range(len(self._has)):
             self.work_left -= len(heavy)
@@ -98,14 +111,16 @@ class Exchange:
                 yield onward, int(movable[self._weights[movable].argmin()])
 
     def _is_taken(self, node: int, onward: int) -> npt.NDArray[np.bool_]:
-        """Blocks that `onward`, or its machine, has beside the copy on `node`."""
+        """Flag the blocks that cannot move from `node` to `onward`, because that node or its machine has another
+        replica.
+        """
         taken: npt.NDArray[np.bool_] = self._has[onward]
         if self._has_shared_hosts and self._hosts[node] != self._hosts[onward]:
             taken = np.logical_or.reduce(self._has[self._hosts == self._hosts[onward]])
         return taken
 
     def _crowds(self, node: int, onward: int) -> npt.NDArray[np.bool_] | np.bool_:
-        """Blocks that would be in fewer zones if they went from `node` to `onward`."""
+        """Flag the blocks that would be in fewer zones after a move from `node` to `onward`."""
         left, entered = self._zones[node], self._zones[onward]
         if left == entered or not len(self._in_zone):
             return np.False_
@@ -121,7 +136,7 @@ class Exchange:
             self._shift(block, source, -1)
 
     def _shift(self, block: int, node: int, by: int) -> None:
-        """The node gets (1) or loses (-1) the block."""
+        """Add a block to a node (`by` is 1) or take it away (-1)."""
         self._has[node, block] = by > 0
         self._rooms[node] -= by * self._weights[block]
         if len(self._in_zone):

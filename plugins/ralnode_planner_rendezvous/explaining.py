@@ -1,4 +1,6 @@
-"""Why a block is where it is, in lines for people (`ralnode plan --why`). Nodes appear as their peer ids."""
+"""`explanation` tells users why the rendezvous planner put a block where it is (`ralnode plan --why`). It retraces the
+choices of a `Scheme`, and names nodes by their peer ids.
+"""
 
 from __future__ import annotations
 
@@ -14,18 +16,20 @@ from ralnode_planner_rendezvous.choosing import NOBODY, Step
 from ralnode_planner_rendezvous.scheme import Scheme
 
 _LISTED_MAX: Final = 12
-"""Nodes listed in one line; of a large cluster the nearest ones suffice."""
+"""The most nodes listed in one line. In a large cluster the nearest ones suffice."""
 
 
 def explanation(scheme: Scheme, view: View, block: int) -> list[str]:
-    """Ranking, who takes which copy, who was passed over and why, and last what follows for `view.me`."""
+    """Return lines that rank the nodes, name each replica's owner and the nodes passed over, and end with the result
+    for `view.me`.
+    """
     if not 0 <= block < len(view.blocks):
         return [f"The plan has no block {block}: it has {len(view.blocks):,}."]
     return _Why(scheme, view, block).lines()
 
 
 class _Why:
-    """One block under the lens."""
+    """Builds the explanation for one block."""
 
     def __init__(self, scheme: Scheme, view: View, block: int) -> None:
         self._scheme, self._view, self._block = scheme, view, block
@@ -82,7 +86,9 @@ class _Why:
         return f"This node does not keep it: {why}."
 
     def _passed_over(self, copy: int) -> dict[int, str]:
-        """Nodes that come before the owner of that copy, nearest first, each with the reason why it did not get it."""
+        """Return the nodes that are nearer than a replica's owner, nearest first, each with the reason why it was
+        passed over.
+        """
         owner, step = self._owners[copy], self._step(copy)
         zones, earlier = self._scheme.nodes.zones, self._owners[:copy]
         avoided = {zones[at]: at for at in earlier if at != NOBODY} if step.phase.spread else {}
@@ -103,7 +109,7 @@ class _Why:
         return passed
 
     def _step(self, copy: int) -> Step:
-        """The phase in which that copy was placed; the last one for it when it was not."""
+        """Return the step that placed a replica, or its last step if it was not placed."""
         steps = [step for step in self._steps if step.phase.copy == copy]
         zones, owner = self._scheme.nodes.zones, self._owners[copy]
         used = {zones[at] for at in self._owners[:copy] if at != NOBODY}

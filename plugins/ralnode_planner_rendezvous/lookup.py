@@ -1,4 +1,6 @@
-"""From the terms on which nodes take blocks to who has which: a walk over all blocks, in batches."""
+"""Applies solved terms to all blocks, in batches, for `Scheme` and `Rule`. Given the steps (each a phase with the terms
+on which nodes accept blocks), a block's key and kind alone decide its owners.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,7 @@ from ralnode_planner_rendezvous.sieve import Sieve
 
 
 def owners_everywhere(nodes: Nodes, blocks: Blocks, kinds: Kinds, steps: Sequence[Step]) -> Owners:
-    """Row c: who gets copy c of each block."""
+    """Return the owners of all blocks. Row c names the node that gets each block's replica c."""
     owners = np.full((1 + max((step.phase.copy for step in steps), default=-1), len(blocks)), NOBODY, dtype=np.int16)
     for rows, copies, own_steps in _alike(kinds, steps):
         size = rows_at_once(nodes)
@@ -27,8 +29,9 @@ def owners_everywhere(nodes: Nodes, blocks: Blocks, kinds: Kinds, steps: Sequenc
 
 
 def ranks_of(nodes: Nodes, me: int, blocks: Blocks, kinds: Kinds, steps: Sequence[Step]) -> npt.NDArray[np.uint8]:
-    """1 where node `me` gets the first copy, 2 for the second, …; 0 where it gets none. For many nodes: looks closely only at
-    blocks that may fall to it."""
+    """Return for each block which replica node `me` gets (1 for the first), or 0. A `Sieve` first discards the blocks
+    that cannot fall to it, which pays with many nodes.
+    """
     ranks = np.zeros(len(blocks), dtype=np.uint8)
     for rows, copies, own_steps in _alike(kinds, steps):
         near = rows[Sieve.of(nodes, me, own_steps).within_reach(blocks.keys[rows])]
@@ -40,7 +43,7 @@ def ranks_of(nodes: Nodes, me: int, blocks: Blocks, kinds: Kinds, steps: Sequenc
 
 
 def ranks_in(owners: Owners, me: int) -> npt.NDArray[np.uint8]:
-    """Likewise, of blocks whose owners are known."""
+    """Return for each block which replica node `me` gets (1 for the first), or 0, from known owners."""
     ranks = np.zeros(owners.shape[1], dtype=np.uint8)
     for copy, row in enumerate(owners, 1):
         ranks += (row == me) * np.uint8(copy)
@@ -48,7 +51,9 @@ def ranks_in(owners: Owners, me: int) -> npt.NDArray[np.uint8]:
 
 
 def _alike(kinds: Kinds, steps: Sequence[Step]) -> Iterator[tuple[npt.NDArray[np.int64], int, Sequence[Step]]]:
-    """Positions of blocks that are planned alike, a batch at a time, with their number of copies and the steps for them."""
+    """Yield the positions of blocks of one kind, a batch at a time, with their number of replicas and the steps that
+    place them.
+    """
     for start in range(0, len(kinds), BATCH_BLOCKS):
         batch = kinds[start : start + BATCH_BLOCKS]
         for kind in np.flatnonzero(np.bincount(batch)).tolist():

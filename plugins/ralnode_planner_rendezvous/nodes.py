@@ -1,6 +1,7 @@
-"""The nodes of a view as arrays: how many bytes each can take, from which zone, and how far each block is.
+"""`Nodes` holds the nodes of a view as arrays for the rendezvous planner: their room, zone and machine, and the inputs
+of the weighted hash that gives their distance to a block.
 
-Element n of every array belongs to node n of the view. Nodes without room are in it, and get nothing.
+Element n of every array belongs to node n of the view. Nodes without room are included, and get no blocks.
 """
 
 from __future__ import annotations
@@ -16,20 +17,20 @@ from ralnode.api.measures import host_numbers
 from ralnode.api.mixing import Distances, distances, node_salt, scales
 
 _ROOM_MAX: Final = 1 << 60
-"""More room counts as this, so that sums fit 64 bits."""
+"""The most room that is counted for a node, so that sums fit 64 bits."""
 
 
 @dataclass(frozen=True, slots=True)
 class Nodes:
-    """Weights are the rooms themselves, so a small change of a node's room changes few distances."""
+    """The nodes as arrays. A node's weight is its room, so a small change of room moves few blocks."""
 
     rooms: npt.NDArray[np.int64]
     zones: npt.NDArray[np.int64]
-    """A number per zone; a machine without a label is a zone of its own."""
+    """The number of each node's zone. A machine without a zone label is a zone of its own."""
     salts: Keys
     scales: Distances
     hosts: npt.NDArray[np.int64]
-    """A number per machine."""
+    """The number of each node's machine."""
     has_shared_hosts: bool
 
     @classmethod
@@ -49,7 +50,9 @@ class Nodes:
         )
 
     def distances(self, keys: Keys, among: npt.NDArray[np.int64] | slice = slice(None)) -> Distances:
-        """How far each block (column) is from each node (row), or from those at the positions `among`."""
+        """Return the distance of each block (column) from each node (row), or only from the nodes at the positions
+        `among`.
+        """
         return distances(keys, self.salts[among], self.scales[among])
 
     def __len__(self) -> int:
@@ -57,10 +60,10 @@ class Nodes:
 
     @property
     def usable_count(self) -> int:
-        """Of the machines with room: no block gets more copies."""
+        """Count the machines with room. No block gets more replicas than that."""
         return len(np.unique(self.hosts[self.rooms > 0]))
 
     @property
     def zone_count(self) -> int:
-        """Of those with room."""
+        """Count the zones with room."""
         return len(np.unique(self.zones[self.rooms > 0]))

@@ -1,7 +1,9 @@
-"""In which order copies are placed. This order is what "what is kept when space is short" means.
+"""The order in which the rendezvous planner places replicas, which decides what is kept when space is short. A *tier*
+is a rank of priority, and a *phase* places one replica of the blocks of one tier.
 
-First copies of everything, the higher priority first; then the further copies of the highest priority, of the next, and
-so on. So nothing gets a second copy before everything has one, and extra copies go to what matters most.
+The first replicas of all tiers come first, highest tier first. Then come all further replicas of the highest tier, then
+those of the next, and so on. So no block gets a second replica before all have one, and extra replicas go to what
+matters most.
 """
 
 from __future__ import annotations
@@ -17,30 +19,35 @@ from ralnode.api.planning import BATCH_BLOCKS
 from ralnode_planner_rendezvous.nodes import Nodes
 
 COPIES_MAX: Final = 16
-"""Copies planned of one block. Each costs a pass over all nodes; more than 16 is a mirror, not redundancy."""
+"""The most replicas planned for one block. Each costs a pass over all nodes."""
 
 TIERS_MAX: Final = 16
-"""Priorities told apart; all lower ones share the last tier."""
+"""The most priorities that are told apart. All lower ones share the last tier."""
 
 Kinds: TypeAlias = npt.NDArray[np.uint16]
-"""Per block 256 × its tier (0 is the highest priority) + how many copies are planned. Blocks of a kind are planned alike."""
+"""Each block's kind: 256 × its tier (0 for the highest priority) + its number of replicas. Blocks of one kind are
+planned alike.
+"""
 
 
 class Phase(NamedTuple):
-    """One round of placing: the `copy`-th copies (from 0) of one tier. `spread`: only into zones that the block is not
-    in yet; a phase without it follows and takes up the blocks for which there was no such zone."""
+    """One round that places replica `copy` (from 0) of one tier. With `spread`, only zones that lack the block are
+    used; a phase without it follows for the blocks that found no such zone.
+    """
 
     tier: int
     copy: int
     spread: bool
 
     def concerns(self, kinds: Kinds) -> npt.NDArray[np.bool_]:
-        """Which of these blocks it places."""
+        """Flag the blocks that this phase places."""
         return (kinds > self.tier * 256 + self.copy) & (kinds < (self.tier + 1) * 256)
 
 
 def kinds_of(blocks: Blocks, nodes: Nodes, priorities: Sequence[int] = ()) -> Kinds:
-    """`priorities`: all that the pool has, the highest first; by default those of these blocks."""
+    """Return each block's kind. `priorities` lists all priorities in the pool, highest first, and defaults to those of
+    these blocks.
+    """
     tiers = np.zeros(256, dtype=np.uint16)
     for tier, priority in enumerate(priorities or np.unique(blocks.priority)[::-1].tolist()):
         tiers[priority] = min(tier, TIERS_MAX - 1) << 8  # a negative priority counts from the end
@@ -51,7 +58,7 @@ def kinds_of(blocks: Blocks, nodes: Nodes, priorities: Sequence[int] = ()) -> Ki
 
 
 def phases_of(kinds: Kinds, nodes: Nodes) -> tuple[Phase, ...]:
-    """All phases in order."""
+    """Return the phases that these kinds of blocks need, in order."""
     most: dict[int, int] = {}
     for kind in np.unique(kinds).tolist():
         most[kind >> 8] = kind & 255

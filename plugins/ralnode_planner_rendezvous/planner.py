@@ -1,4 +1,7 @@
-"""`RendezvousPlanner`: view in, this node's plan out. The work is done in scheme.py and the files below it."""
+"""`RendezvousPlanner` implements the planner role: it turns a view of the nodes and blocks into this node's plan. It
+delegates to `Scheme` for a whole plan, to `Rule` for incremental plans of a large pool, and to explaining.py for
+explanations.
+"""
 
 from __future__ import annotations
 
@@ -12,15 +15,17 @@ from ralnode_planner_rendezvous.scheme import MANY_NODES, Scheme
 
 NAME: Final = "rendezvous"
 VERSION: Final = 2
-"""Raise it with every change that gives another plan for some view: nodes of different versions then say so."""
+"""The planner's version. Raise it with every change that gives a different plan for some view, so that nodes notice the
+mismatch.
+"""
 
 
 class RendezvousPlanner:
-    """Every block to its nearest nodes by weighted hash, within every node's room, on distinct machines, and in distinct
-    zones where possible.
+    """Gives each block to its nearest nodes by weighted hash, within each node's room, on distinct machines, and in
+    distinct zones where possible.
 
-    With room to spare, and up to about a million blocks (fewer with more than eight nodes), the plan is exact to the byte.
-    Beyond that it is solved on a sample and mended.
+    The plan is exact to the byte if there is room to spare, or if there are at most about a million blocks (fewer with
+    more than eight nodes). Otherwise it is solved on a sample and then corrected.
     """
 
     name = NAME
@@ -31,7 +36,9 @@ class RendezvousPlanner:
         return Scheme.of(view).plan_for(view)
 
     def rule_for(self, nodes: tuple[PlanNode, ...], demand: Demand) -> Rule | None:
-        """See `ScalingPlanner`. A subclass that plans otherwise has none, nor has a pool whose nodes look up their own blocks."""
+        """Return a rule for this demand (`ScalingPlanner`). Return None for a subclass that overrides `plan`, and for a
+        pool of `MANY_NODES` or more.
+        """
         if type(self).plan is not RendezvousPlanner.plan or len(nodes) >= MANY_NODES:
             return None
         return Rule.of(self.name, self.version, nodes, demand)

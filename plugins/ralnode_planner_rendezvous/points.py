@@ -1,5 +1,8 @@
-"""What a plan is solved on: all blocks, as long as they are few enough (then the result is exact to the byte), else a sample of
-them that weighs as much, so that solving costs the same for any number of blocks."""
+"""`Points` are the weighted items on which solving.py works out a plan.
+
+Few blocks are used as they are, and the result is exact to the byte. For many blocks the points are a sample, or
+invented blocks, of the same total weight, so that solving costs the same for any size of pool.
+"""
 
 from __future__ import annotations
 
@@ -19,18 +22,20 @@ from ralnode_planner_rendezvous.phases import Kinds
 _POINTS_MAX: Final = 1 << 20
 _POINTS_MIN: Final = 1 << 16
 _PAIRS: Final = 1 << 23
-"""Points times nodes: what a core works through in about 0.1 s per copy."""
+"""The budget of points times nodes. One core handles that many in about 0.1 s for each replica."""
 
 _SYNTHETIC_POINTS: Final = 1 << 18
-"""Solving on so many takes 20 MB, and a node with a quarter of the pool holds back 0.8 % of its room."""
+"""The most invented points. Solving on that many takes 20 MB, and a node with a quarter of the pool holds back 0.8 % of
+its room.
+"""
 _CLASS_POINTS_MIN: Final = 256
 
 _RESERVE_PARTS: Final = 32
-"""At most one part in 32 of a node's room is held back because a sample errs."""
+"""The divisor of a node's room that caps what is held back for sampling error."""
 
 
 class Points(NamedTuple):
-    """An element per block, but for `rooms`, which has the bytes that each node can take."""
+    """The key, weight in bytes and kind of each point, and the bytes that each node can take (`rooms`)."""
 
     keys: Keys
     weights: npt.NDArray[np.int64]
@@ -40,18 +45,21 @@ class Points(NamedTuple):
 
 
 def points_max(node_count: int) -> int:
-    """2^20 up to 8 nodes, halved with each doubling of their number, 2^16 from 65 nodes on."""
+    """Return the most points to solve on: 2^20 for up to 8 nodes, halved with each doubling of the nodes, and 2^16 from
+    65 nodes on.
+    """
     return max(_POINTS_MIN, min(_POINTS_MAX, _PAIRS >> max(0, node_count - 1).bit_length()))
 
 
 def chosen(blocks: Blocks, kinds: Kinds, rows: npt.NDArray[np.int64] | slice, rooms: npt.NDArray[np.int64]) -> Points:
-    """The blocks at these positions, each for itself."""
+    """Return the blocks at these positions as exact points."""
     return Points(blocks.keys[rows], blocks.sizes[rows].astype(np.int64), kinds[rows], rooms, is_exact=True)
 
 
 def sample(blocks: Blocks, kinds: Kinds, nodes: Nodes) -> Points:
-    """Drawn by the blocks' keys alone, so that one block more or less changes hardly anything for the others. Every node keeps
-    back three standard deviations of what it would get too much, since the sample is not the whole."""
+    """Return a sample of the blocks. It is drawn by their keys alone, so that adding or removing a block hardly affects
+    the others.
+    """
     shift = (len(blocks) // points_max(len(nodes))).bit_length()
     rows = [
         start + np.flatnonzero(mixed(blocks.keys[start : start + BATCH_BLOCKS]) >> np.uint64(64 - shift) == 0)
@@ -62,7 +70,9 @@ def sample(blocks: Blocks, kinds: Kinds, nodes: Nodes) -> Points:
 
 
 def synthetic(classes: Blocks, sizes: Sequence[int], kinds: Kinds, nodes: Nodes) -> Points:
-    """Invent blocks that weigh as much as a pool's: `sizes` bytes that are like each of `classes`, whose keys are seeds."""
+    """Invent points that weigh as much as a pool. Each block of `classes` stands for a class whose total is in `sizes`,
+    and its key seeds that class's keys.
+    """
     count, total_bytes = min(_SYNTHETIC_POINTS, points_max(len(nodes))), sum(sizes)
     counts = [max(_CLASS_POINTS_MIN, count * size_bytes // total_bytes) for size_bytes in sizes]
     keys = [seed + np.arange(each, dtype=np.uint64) for seed, each in zip(classes.keys, counts, strict=True)]
@@ -71,6 +81,9 @@ def synthetic(classes: Blocks, sizes: Sequence[int], kinds: Kinds, nodes: Nodes)
 
 
 def _standing_for_more(keys: Keys, weights: npt.NDArray[np.int64], kinds: Kinds, nodes: Nodes) -> Points:
+    """Build inexact points. Each node holds back three standard deviations of its load, since the real blocks will fall
+    differently.
+    """
     mean_weight = int(weights.sum()) // max(1, len(weights)) + 1
     reserves = [
         min(room // _RESERVE_PARTS, 3 * math.isqrt(room // mean_weight) * mean_weight) for room in nodes.rooms.tolist()

@@ -1,4 +1,7 @@
-"""`Rule`: the terms on which nodes take blocks, worked out from a pool's demand alone. With them a block's key decides."""
+"""`Rule` is a planner that places each block by its key alone, so that the engine need plan only for new blocks.
+`RendezvousPlanner.rule_for` makes it. The terms on which nodes accept blocks are worked out from the pool's demand (its
+bytes for each number of copies and priority), not from its actual blocks.
+"""
 
 from __future__ import annotations
 
@@ -23,19 +26,23 @@ _SEED_SHIFT: Final = 32
 
 @dataclass(slots=True)
 class Rule:
-    """With room to spare all terms are open, and it places every block as `Scheme.of` does."""
+    """Fixed steps for fixed nodes. With room to spare every node accepts all blocks, and the rule places them as
+    `Scheme.of` does.
+    """
 
     name: str
     version: int
     priorities: tuple[int, ...]
     fingerprint: tuple[object, ...]
-    """The steps as plain values, for `==`."""
+    """The steps as plain values, so that rules can be compared."""
     nodes: Nodes = field(compare=False)
     steps: tuple[Step, ...] = field(compare=False)
 
     @classmethod
     def of(cls, name: str, version: int, plan_nodes: tuple[PlanNode, ...], demand: Demand) -> Rule:
-        """Where an exact plan is affordable the terms are open: if they do not fit, that plan fills the nodes better."""
+        """Make the rule for these nodes and this demand. A pool small enough for an exact plan gets open terms: if they
+        overfill a node, the engine falls back on that plan, which fills the nodes better.
+        """
         classes = _one_block_of_each(sorted(demand.size_bytes))
         nodes, priorities = Nodes.of(View(b"", plan_nodes, classes)), tuple(np.unique(classes.priority)[::-1].tolist())
         kinds = kinds_of(classes, nodes)

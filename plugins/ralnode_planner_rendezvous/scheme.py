@@ -1,4 +1,10 @@
-"""`Scheme`: a view worked out for all nodes at once. It is the same on every node, whoever "me" is."""
+"""`Scheme` is the rendezvous planner's solution of a view for all nodes at once. It is the same on every node, and
+`plan_for` extracts one node's plan.
+
+Few blocks are placed by plain rendezvous hashing, and solved exactly (solving.py) only if that overfills a node. For
+many blocks, the terms are solved on a sample and applied to all blocks (lookup.py), and the errors of the sample are
+then corrected.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +26,9 @@ from ralnode_planner_rendezvous.points import chosen, points_max, sample
 from ralnode_planner_rendezvous.solving import solve
 
 MANY_NODES: Final = 24
-"""From here on each node looks up its own blocks only, if there are too many for an exact solution."""
+"""The number of nodes from which each looks up only its own blocks, if there are too many blocks for an exact
+solution.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +38,9 @@ class Scheme:
     kinds: Kinds
     steps: tuple[Step, ...]
     owners: Owners | None
-    """Row c: who keeps copy c of each block. None when there are many nodes and many blocks."""
+    """The owners, where row c names the node that keeps each block's replica c. None when there are many nodes and many
+    blocks.
+    """
 
     @classmethod
     def of(cls, view: View) -> Scheme:
@@ -52,12 +62,12 @@ class Scheme:
         return made
 
     def plan_for(self, view: View) -> Plan:
-        """Return the answer for `view.me`."""
+        """Return the plan of the node `view.me`."""
         me = next((at for at, node in enumerate(view.nodes) if node.id == view.me), None)
         return Plan(np.zeros(len(self.blocks), dtype=np.uint8) if me is None else self.ranks(me), self.owners)
 
     def ranks(self, me: int) -> npt.NDArray[np.uint8]:
-        """`Plan.mine` of that node."""
+        """Return `Plan.mine` for the node at position `me`: which replica of each block it keeps, or 0."""
         if self.owners is not None:
             return ranks_in(self.owners, me)
         ranks = ranks_of(self.nodes, me, self.blocks, self.kinds, self.steps)
@@ -65,7 +75,7 @@ class Scheme:
         return ranks
 
     def owners_of_block(self, block: int) -> list[int]:
-        """Who gets each copy of one block (NOBODY: nobody). Empty when none is planned."""
+        """Return the owner, or `NOBODY`, of each planned replica of one block."""
         copies = int(self.kinds[block]) & 255
         if self.owners is not None:
             return [int(owner) for owner in self.owners[:copies, block]]
@@ -73,12 +83,13 @@ class Scheme:
         return [int(owner) for owner in owners_of(self.nodes, key, copies, self.steps_of(block))[:, 0]]
 
     def steps_of(self, block: int) -> list[Step]:
-        """Those that place copies of this block."""
+        """Return the steps that place replicas of this block."""
         return [step for step in self.steps if step.phase.concerns(self.kinds[block : block + 1])[0]]
 
     def _mend(self, phases: Sequence[Phase]) -> None:
-        """Changes `owners` where the sample was not like the whole: takes from nodes what they have no room for, and finds
-        places for what has none, as far as there is room."""
+        """Correct `owners` where the sample was unlike the whole: take blocks from overfull nodes, and place missing
+        replicas where there is room.
+        """
         owners = self.owners
         assert owners is not None
         for node in np.flatnonzero(self._rooms_left() < 0).tolist():
@@ -93,7 +104,9 @@ class Scheme:
         owners[:, lacking] = solve(self.nodes, phases, points, owners[:, lacking]).owners
 
     def _too_many(self, ranks: npt.NDArray[np.uint8], node: int) -> npt.NDArray[np.int64]:
-        """Positions of the blocks for which the node lacks the room: those that were placed last, and of them the farthest."""
+        """Return the positions of the blocks that do not fit on a node. Later phases give way first, and within a phase
+        the farthest blocks.
+        """
         left_bytes, refused = int(self.nodes.rooms[node]), []
         for tier, copy in dict.fromkeys((step.phase.tier, step.phase.copy) for step in self.steps):
             rows = np.flatnonzero((ranks == copy + 1) & Phase(tier, copy, spread=False).concerns(self.kinds))
@@ -106,7 +119,7 @@ class Scheme:
         return np.concatenate([np.empty(0, dtype=np.int64), *refused])
 
     def _rooms_left(self) -> npt.NDArray[np.int64]:
-        """Bytes that each node has beside what falls to it; negative where that is too much."""
+        """Return each node's room less its share. It is negative for an overfull node."""
         assert self.owners is not None
         loads = np.zeros(len(self.nodes) + 1)  # whole numbers below 2^53: exact
         for start in range(0, len(self.blocks), BATCH_BLOCKS):
@@ -117,7 +130,7 @@ class Scheme:
 
 
 def _lacking(owners: Owners, kinds: Kinds, phases: Sequence[Phase], count_max: int) -> npt.NDArray[np.int64]:
-    """Positions of blocks without some copy, those of the earliest phases if there are too many."""
+    """Return the positions of up to `count_max` blocks that lack a replica, preferring those of the earliest phases."""
     found = np.empty(0, dtype=np.int64)
     for phase in phases:
         if len(found) < count_max and not phase.spread:

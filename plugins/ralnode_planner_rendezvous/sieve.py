@@ -1,8 +1,10 @@
-"""Finds out cheaply which blocks a node has no chance of: with a thousand nodes that is nearly all of them.
+"""`Sieve` cheaply discards the blocks that cannot fall to one node, so that lookup.py need place only the rest. With a
+thousand nodes it discards nearly all.
 
-A block is out of reach for its copy c (from 0) when c + 1 nodes are nearer to it than this one and would take it: the c
-earlier copies occupy at most c of them. In a phase that spreads, the c + 1 nodes must be in as many zones, else on as many
-machines. The heaviest nodes are looked at first, since they are the likeliest to be nearer; each stage looks only at what is left.
+A node cannot get replica c (from 0) of a block if c + 1 nearer nodes would accept the block, since the earlier replicas
+occupy at most c of them. Those nodes must be on distinct machines or, in a phase that spreads, in distinct zones. The
+other nodes are examined in stages, heaviest first because they are the likeliest to be nearer. Each stage sees only the
+blocks that remain.
 """
 
 from __future__ import annotations
@@ -21,14 +23,16 @@ from ralnode_planner_rendezvous.nodes import Nodes
 
 _FIRST_STAGE_NODES: Final = 8
 _ZONE_BITS: Final = 16
-"""Zones share 16 bits. Two zones on one bit count as one, which errs on the safe side; no block has more copies."""
+"""The width of the bit set of zones or machines. Two that share a bit count as one, which only keeps more blocks. No
+block has more replicas than this.
+"""
 
 _BIT_COUNTS: Final = np.array([value.bit_count() for value in range(1 << _ZONE_BITS)], dtype=np.uint8)
 _BIT_COUNTS.flags.writeable = False
 
 
 class Hurdle(NamedTuple):
-    """A phase as the sieve sees it; of phases on equal terms only the last copy matters."""
+    """A phase as the sieve tests it. Of several phases with equal terms, only the last replica matters."""
 
     terms: Terms
     spread: bool
@@ -51,7 +55,7 @@ class Sieve:
         return cls(nodes, me, tuple(last.values()), _stages(nodes, me))
 
     def within_reach(self, keys: Keys) -> npt.NDArray[np.int64]:
-        """Positions of the blocks that may fall to me; of the others it is certain that none does."""
+        """Return the positions of the blocks that may fall to node `me`. The other blocks certainly do not."""
         rows = np.arange(len(keys))
         mine = self.nodes.distances(keys, np.array([self.me]))[0]
         nearer = np.zeros((len(self.hurdles), len(keys)), dtype=np.int32)
@@ -74,8 +78,9 @@ class Sieve:
         mine: Distances,
         nearer: npt.NDArray[np.int32],
     ) -> None:
-        """Notes in `nearer` which nodes of the stage would take each block before me: their number, or the bits of their
-        zones or machines."""
+        """Add to `nearer` the stage's nodes that would take each block before node `me`, as a count or as bits of their
+        zones or machines.
+        """
         limits, bias = hurdle.terms
         ours = (mine * bias[self.me])[np.newaxis, :]
         before = found * bias[stage, np.newaxis] < np.minimum(ours, limits[stage, np.newaxis])
@@ -98,7 +103,9 @@ class Sieve:
 
 
 def _stages(nodes: Nodes, me: int) -> tuple[npt.NDArray[np.int64], ...]:
-    """All nodes but me: first the heaviest of every zone, then their second heaviest, …; each stage twice the last."""
+    """Split the other nodes into stages, each twice as large as the last. The heaviest node of every zone comes first,
+    then the second heaviest, and so on.
+    """
     heaviest_first = sorted((at for at in range(len(nodes)) if at != me), key=lambda at: nodes.scales[at])
     seen: dict[int, int] = {}
     ranks = {}

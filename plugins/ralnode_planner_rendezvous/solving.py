@@ -1,9 +1,10 @@
-"""Deferred acceptance (Gale and Shapley 1962) with byte quotas, phase by phase.
+"""`solve` assigns blocks to nodes by deferred acceptance (Gale and Shapley 1962) with byte quotas, one phase after
+another. `Scheme` and `Rule` call it.
 
-In a phase every block asks its nearest node; a node that is asked for more than it has room for keeps the nearest blocks
-and refuses the rest, which ask their next nearest. What a node keeps in the end does not depend on the order of asking,
-so every machine that solves the same view gets the same result, and a node that never ran full refuses nobody: with room
-to spare this *is* weighted rendezvous hashing, which moves the least when a node comes or goes.
+In a phase, every block asks its nearest node. A node that is asked for more than it has room for keeps the nearest
+blocks and refuses the rest, which ask their next nearest. The result does not depend on the order of asking, so every
+machine gets the same one. With room to spare no node refuses, and this is plain weighted rendezvous hashing, which
+moves the fewest blocks when a node comes or goes.
 """
 
 from __future__ import annotations
@@ -21,27 +22,34 @@ from ralnode_planner_rendezvous.phases import Phase
 from ralnode_planner_rendezvous.points import Points
 
 ROUNDS_MAX: Final = 1000
-"""Rounds of asking in one phase. About 40 are usual; blocks still refused after that many stay without this copy."""
+"""The most rounds of asking in one phase; about 40 are usual. Blocks that are still refused then go without this
+replica.
+"""
 
 _PULLS: Final = 64
-"""Steps of pulling; the last makes a node count as 5,000 times nearer."""
+"""The number of strengths with which nodes that have room can *pull* blocks. The strongest makes a node count as 5,000
+times nearer.
+"""
 
 _PROBE_POINTS: Final = 1 << 16
-"""On how many blocks a pull is tried out."""
+"""The most points on which a pull is tried out."""
 
 Positions: TypeAlias = npt.NDArray[np.int64]
 
 
 class Solution(NamedTuple):
-    """`steps`: on which terms each node takes blocks in each phase. `owners[c]`: who got copy c of each point; this is the
-    answer itself when the points are the actual blocks."""
+    """The terms of each phase, and the owner of each replica (row) of each point (column). If the points are the actual
+    blocks, `owners` is the plan itself.
+    """
 
     steps: tuple[Step, ...]
     owners: Owners
 
 
 def solve(nodes: Nodes, phases: Sequence[Phase], points: Points, owners: Owners | None = None) -> Solution:
-    """`owners`: copies that have their places already, outside of `points.rooms`; they stay there."""
+    """Place the points phase by phase. Replicas that are already placed in `owners` stay, and must already be deducted
+    from `points.rooms`.
+    """
     if owners is None:
         owners = np.full((1 + max((phase.copy for phase in phases), default=-1), len(points.keys)), NOBODY, np.int16)
     rooms, steps, work = points.rooms, [], WORK_MAX
@@ -59,7 +67,7 @@ def solve(nodes: Nodes, phases: Sequence[Phase], points: Points, owners: Owners 
 
 
 class Problem(NamedTuple):
-    """What one phase starts from: who has the other copies, and what is left on each node."""
+    """The input of one phase, including the owners of the other replicas and each node's remaining room."""
 
     nodes: Nodes
     points: Points
@@ -69,8 +77,11 @@ class Problem(NamedTuple):
 
 
 def _settled(problem: Problem, asking: Positions) -> Assignment:
-    """Asks on open terms. Where that ends with blocks that found no node although some node has room (the large one,
-    which has their first copy), the nodes with room pull harder, so that others leave the full ones."""
+    """Solve one phase, on open terms first.
+
+    Blocks may be left over although a node has room, typically a large node that holds their first replica. The nodes
+    with room then pull harder, so that other blocks leave the full nodes.
+    """
     assignment = Assignment(problem, Terms.open(problem.nodes))
     assignment.place(asking)
     if not problem.phase.copy or not assignment.short(asking):
@@ -86,7 +97,9 @@ def _settled(problem: Problem, asking: Positions) -> Assignment:
 
 
 def pulling(problem: Problem, roomy: npt.NDArray[np.bool_], asking: Positions) -> Terms:
-    """The weakest of _PULLS steps that leaves as few blocks without a node as the strongest; tried out on every n-th."""
+    """Return the terms of the weakest pull that leaves no more blocks unplaced than the strongest. The pulls are tried
+    on a subset of the points.
+    """
     stride = 1 + len(asking) // _PROBE_POINTS
     thinned = problem.points._replace(weights=problem.points.weights * stride)
     problem, asking = problem._replace(points=thinned), asking[::stride]
@@ -105,7 +118,7 @@ def pulling(problem: Problem, roomy: npt.NDArray[np.bool_], asking: Positions) -
 
 
 def _pulled(nodes: Nodes, roomy: npt.NDArray[np.bool_], step: int) -> Terms:
-    """Each step brings them nearer by an eighth."""
+    """Return open terms in which the distances of the `roomy` nodes shrink by an eighth for each step."""
     terms = Terms.open(nodes)
     factor = 1.0
     for _ in range(step):
@@ -115,7 +128,9 @@ def _pulled(nodes: Nodes, roomy: npt.NDArray[np.bool_], step: int) -> Terms:
 
 
 class Assignment:
-    """One phase: which node has which blocks, how full it is, and up to which distance it still takes more."""
+    """The state of one phase: each point's node, each node's load, and the distance up to which each node still accepts
+    points.
+    """
 
     def __init__(self, problem: Problem, terms: Terms) -> None:
         self._problem = problem
@@ -127,18 +142,19 @@ class Assignment:
         self.terms = terms
 
     def short(self, asking: Positions) -> int:
-        """How many of them have no node."""
+        """Count the points in `asking` that have no node."""
         return int((self.owner_of[asking] == NOBODY).sum())
 
     def has_room(self, asking: Positions) -> npt.NDArray[np.bool_]:
-        """Which nodes could take one more of the lightest. With nobody asking, those with any room: on a sample a phase
-        that no point needs may still be needed by a few of the actual blocks."""
+        """Flag the nodes that could take the lightest asking point. If no point asks, flag those with any room, since
+        actual blocks may need a phase that a sample does not.
+        """
         lightest = self._points.weights[asking].min() if asking.size else 1
         has_room: npt.NDArray[np.bool_] = self._problem.rooms - self.loads >= lightest
         return has_room
 
     def place(self, asking: Positions) -> None:
-        """`asking` find their nodes, or none."""
+        """Run rounds of asking and refusing until each point in `asking` has a node or has run out of nodes."""
         self.terms.limits[~self.has_room(asking)] = 0.0
         for _ in range(ROUNDS_MAX):
             if not asking.size:
@@ -147,7 +163,7 @@ class Assignment:
             asking = self._refuse(asking)
 
     def _ask(self, asking: Positions) -> None:
-        """Each goes to the nearest node that has not refused somebody as near."""
+        """Send each point to the nearest node that has not refused a point at that distance or less."""
         nodes, _, phase, taken, _ = self._problem
         step = rows_at_once(nodes)
         for start in range(0, len(asking), step):
@@ -159,7 +175,7 @@ class Assignment:
             self.owner_of[rows], self._distances[rows] = choose(nodes, found, self.terms, avoided)
 
     def _refuse(self, asking: Positions) -> Positions:
-        """Adds the newcomers to their nodes; returns, in no matter which order, whom the overfull ones send away."""
+        """Add the asking points to their nodes, and return the points that overfull nodes then refuse."""
         placed = asking[self.owner_of[asking] != NOBODY]
         order = placed[np.argsort(self.owner_of[placed], kind="stable")]
         ends = np.cumsum(np.bincount(self.owner_of[placed], minlength=len(self.loads)))
@@ -173,7 +189,9 @@ class Assignment:
         return np.concatenate(refused)
 
     def _cut(self, node: int) -> Positions:
-        """Keeps the nearest accepted up to the first that does not fit; from there on the node takes nobody."""
+        """Keep a node's nearest points as far as they fit, and return the rest. Lower its limit to the distance of the
+        first refused point.
+        """
         accepted = self._accepted[node]
         accepted = accepted[np.argsort(self._distances[accepted], kind="stable")]
         filled = np.cumsum(self._points.weights[accepted])

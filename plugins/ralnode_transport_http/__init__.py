@@ -1,6 +1,8 @@
-"""Peers speak HTTP/1.1 over TLS 1.3 with certificates on both sides; blocks are served as an IPFS Trustless Gateway.
+"""The default transport plugin. Peers speak HTTP/1.1 over mutual TLS 1.3, and blocks are also served as an IPFS
+Trustless Gateway.
 
-The requests and the reasons for the design are in ralnode/docs/format.md.
+This module registers the provider; `HttpTransport` in transport.py is the place to start reading.
+ralnode/docs/format.md describes the requests and the reasons for the design.
 """
 
 from ralnode.api import Provider, Transport, hookimpl

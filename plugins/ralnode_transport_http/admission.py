@@ -1,4 +1,6 @@
-"""Who may take how much of this node at once, and has taken since the start: counters. No IO."""
+"""The transport's counters. `Gate` and `Admission` limit how many handshakes and requests the server handles at once,
+in total and for each peer. `Traffic` counts the bytes exchanged with each peer, for the status.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +16,9 @@ from ralnode_transport_http import bounds
 
 @dataclass(slots=True)
 class Gate:
-    """At most `total_max` of something at once, and `each_max` of one kind. Every `enter` that is let in must `leave`."""
+    """A limit of `total_max` concurrent entries, and `each_max` of one kind (a peer or an address). Each successful
+    `enter` needs a `leave`.
+    """
 
     total_max: int
     each_max: int
@@ -32,19 +36,19 @@ class Gate:
             del self._inside[kind]
 
     def is_full_for(self, kind: object) -> bool:
-        """Whether `kind` alone is at its bound (else it is the sum that is)."""
+        """Tell whether `kind` has reached its own limit, as opposed to the total limit."""
         return self._inside[kind] >= self.each_max
 
 
 @dataclass(slots=True)
 class Admission:
-    """Requests being received or answered, and the bytes of their bodies."""
+    """Limits the requests being received or answered, and the total size of their bodies."""
 
     gate: Gate
     _body_bytes: int = 0
 
     def enter(self, peer: NodeId, body_bytes: int) -> tuple[HTTPStatus, str] | None:
-        """None: let in. Otherwise the status and reason to refuse with."""
+        """Admit a request and return None, or return the status and reason with which to refuse it."""
         if self._body_bytes + body_bytes > bounds.BODIES_BYTES_MAX:
             return HTTPStatus.SERVICE_UNAVAILABLE, "too many request bodies at once on this node"
         if not self.gate.enter(peer):
@@ -60,6 +64,8 @@ class Admission:
 
 
 class Traffic:
+    """Thread-safe byte counts for each peer, for at most `AUTHORS_MAX` peers."""
+
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._counts: dict[NodeId, tuple[int, int]] = {}
@@ -71,6 +77,6 @@ class Traffic:
                 self._counts[peer] = (received + received_bytes, sent + sent_bytes)
 
     def counts(self) -> Mapping[NodeId, tuple[int, int]]:
-        """(received from, sent to) since the start."""
+        """Return the bytes received from and sent to each peer since the start."""
         with self._lock:
             return dict(self._counts)

@@ -1,4 +1,6 @@
-"""A peer's CAR stream -> verified blocks in batches, in the worker thread that reads it: hashing releases the interpreter."""
+"""Turns a peer's CAR response into batches of verified blocks. `HttpTransport` runs these functions in the worker
+thread that reads the response, where hashing releases the GIL, and receives the batches through a `Handover`.
+"""
 
 from __future__ import annotations
 
@@ -16,13 +18,15 @@ from ralnode_transport_http.handover import Handover
 from ralnode_transport_http.sections import Sections
 
 _BATCH_BYTES: Final = limits.PUT_BATCH_BYTES // 2
-"""Given on at a time; one is being used while the next is read."""
+"""The size of a batch. It is half a put, because one batch is consumed while the next is read."""
 _HURRY_SECONDS: Final = 0.5
-"""A consumer that waits gets what there is after this time, so that a slow link does not look like a dead one."""
+"""The time after which a waiting consumer gets an incomplete batch, so that a slow link does not look dead."""
 
 
 def check_blocks(keys: Keys) -> Callable[[Block], None]:
-    """A check that lets the blocks with these short keys through, each once."""
+    """Return a check that raises BadBlockError unless a block has one of these short keys, matches its hash, and comes
+    only once.
+    """
     allowed = dict.fromkeys(keys.tolist(), bounds.ALIKE_BLOCKS_MAX)
     seen: set[BlockKey] = set()
 
@@ -39,7 +43,7 @@ def check_blocks(keys: Keys) -> Callable[[Block], None]:
 
 
 def check_interior(root: Root) -> Callable[[Block], None]:
-    """A check that lets the interior nodes of `root` through in their order."""
+    """Return a check that raises BadBlockError unless the blocks are the interior nodes of `root`, in their order."""
     verifier = InteriorVerifier(root, limits.LEAVES_PER_SOURCE_MAX)
 
     def check(block: Block) -> None:
@@ -52,7 +56,7 @@ def check_interior(root: Root) -> Callable[[Block], None]:
 
 
 def read_blocks(response: HTTPResponse, count_received: Callable[[int], None]) -> Iterator[Block]:
-    """The blocks of a CAR body, not yet verified. Raises PeerError when it is malformed or ends early."""
+    """Yield the unverified blocks of a CAR body. Raise PeerError if the CAR is malformed or ends within a section."""
 
     def read_into(buffer: memoryview) -> int:
         size_bytes = response.readinto(buffer)
@@ -69,8 +73,9 @@ def read_blocks(response: HTTPResponse, count_received: Callable[[int], None]) -
 
 
 def hand_over(blocks: Iterator[Block], check: Callable[[Block], None], to: Handover[list[Block]]) -> None:
-    """Verifies every block and gives them on in batches. When a block is bad or the stream breaks off, the good ones
-    before it are given first."""
+    """Check each block, and pass the blocks on in batches. If a block is bad or the stream breaks off, pass on the
+    earlier blocks before raising.
+    """
     batch: list[Block] = []
     size_bytes, since = 0, time.monotonic()
     try:

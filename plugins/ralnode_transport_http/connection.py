@@ -1,7 +1,8 @@
-"""One authenticated connection of a peer: receives a request, has it answered, sends the answer, waits for the next.
+"""`Connection` is the server's side of one authenticated connection, which `Listener` has accepted. It parses a
+request, has `Routes` answer it, sends the response, and waits for the next request.
 
-Every phase has a deadline. While a request is being answered nothing more is accepted, so a peer that goes away or sends
-too early ends the work for it at once.
+Receiving and sending have deadlines. Only one request is handled at a time. If the peer disconnects, or sends too much
+of its next request early, the work for it is cancelled at once.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from ralnode_transport_http.sender import Sender
 
 @dataclass(slots=True)
 class ServerState:
-    """What all connections of a node share."""
+    """The state that all of a node's server connections share."""
 
     identity: Identity
     answer: Callable[[Request], Awaitable[Answer]]
@@ -36,10 +37,12 @@ class ServerState:
     stall_seconds: float
     connections: set[Connection] = field(default_factory=set)
     is_closing: bool = False
-    """No new requests: the node stops."""
+    """True once the node is stopping. Connections then close after their present response."""
 
 
 class Connection(asyncio.Protocol):
+    """The asyncio protocol for one connection from a peer."""
+
     def __init__(self, house: ServerState) -> None:
         self._house = house
         self._parser = RequestParser(house.body_bytes_max)
@@ -48,7 +51,9 @@ class Connection(asyncio.Protocol):
         self._admitted_bytes: int | None = None
         self._is_refused = False
         self._ahead = bytearray()
-        """Of the next request: the peer has the whole answer a moment before this side has finished with it."""
+        """The early bytes of the next request. The peer has the whole response a moment before this side has finished
+        with it.
+        """
         self._transport: asyncio.Transport
         self._sender: Sender
         self._peer: NodeId
@@ -57,7 +62,7 @@ class Connection(asyncio.Protocol):
     # --- what asyncio calls -----------------------------------------------------------------------------------------
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast(asyncio.Transport, transport)  # uvloop's is none by inheritance
+        self._transport = cast(asyncio.Transport, transport)  # uvloop's transport does not inherit from it
         self._sender = Sender(self._transport, self._house.stall_seconds)
         self._seen_at = _address_of(transport)
         try:
@@ -136,7 +141,9 @@ class Connection(asyncio.Protocol):
             self._admitted_bytes = None
 
     def _refuse(self, refused: BadRequestError) -> None:
-        """Says why, then closes. In the middle of an answer there is nothing to say it in."""
+        """Send the reason for a refusal, and close after `LINGER_SECONDS`. In the middle of a response, abort
+        instead.
+        """
         self._is_refused = True
         self._house.log.info("refused a request from %s: %s", self._seen_at, refused.reason)
         if self._task is not None:
@@ -165,7 +172,7 @@ class Connection(asyncio.Protocol):
                 await self._send(answer, is_head=request.method == "HEAD")
             finally:
                 self._sender.flush()
-        except RalnodeError as error:  # of the stream: what was sent is good, the missing end tells that it is not all
+        except RalnodeError as error:  # a stream failed; its missing last chunk tells the peer so
             self._house.log.info("ended the answer to %s early: %s", self._seen_at, error)
             self._transport.close()
             self._expect_within(self._house.stall_seconds)
@@ -228,17 +235,18 @@ class Connection(asyncio.Protocol):
 
     @property
     def task(self) -> asyncio.Task[None] | None:
-        """The answering that goes on; None between requests."""
+        """Return the task that answers the present request, or None between requests."""
         return self._task
 
     def close(self) -> None:
-        """Between requests only."""
+        """Close the connection cleanly. Call this only between requests."""
         self._transport.close()
 
     def abort(self) -> None:
         self._transport.abort()
 
     def _expect_within(self, seconds: float) -> None:
+        """Abort the connection after `seconds`, unless another deadline replaces this one."""
         self._disarm()
         self._timer = asyncio.get_running_loop().call_later(seconds, self._transport.abort)
 

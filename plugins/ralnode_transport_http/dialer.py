@@ -1,7 +1,8 @@
-"""Blocking connections to peers, for worker threads: dialled, checked to be the node that was meant, and kept for reuse.
+"""The client's connections to peers. `Dialer` connects, checks that the intended node answers, and pools idle
+connections (`Link`). `Exchanger` (exchange.py) sends requests over them.
 
-A thread with a blocking socket is faster than the event loop here: decryption, hashing and copying release
-the interpreter, and the loop stays free for gossip.
+The sockets block and are used in worker threads. That is faster than the event loop, because decryption, hashing and
+copying release the GIL, and it leaves the loop free for gossip.
 """
 
 from __future__ import annotations
@@ -22,7 +23,9 @@ from ralnode_transport_http import bounds
 
 
 class Cancel:
-    """Ends the work of a thread from outside: shuts its socket down, whatever it waits for."""
+    """A token that cancels a worker thread's request from outside, by shutting down the socket on which the thread
+    waits.
+    """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -31,17 +34,17 @@ class Cancel:
         self.is_set = False
 
     def when_set(self, wake: Callable[[], object]) -> None:
-        """`wake` is called by `set`, for a thread that waits for something else than the peer."""
+        """Have `set` also call `wake`, for a thread that waits for something other than its socket."""
         self._wake = wake
 
     def watch(self, connected: socket.socket) -> None:
-        """From now on `set` shuts this socket down. Raises UnavailableError when it was called already."""
+        """Have `set` shut down this socket. Raise UnavailableError if the request is already cancelled."""
         with self._lock:
             self._socket = connected
             self.check()
 
     def check(self) -> None:
-        """Raises UnavailableError when `set` was called."""
+        """Raise UnavailableError if the request is cancelled."""
         if self.is_set:
             raise UnavailableError("the request was cancelled")
 
@@ -59,14 +62,18 @@ class Cancel:
 
 
 class _Response(http.client.HTTPResponse):
-    """http.client takes "-1" for a chunk's size, and then reads as long as the peer sends."""
+    """A response that reads faster, and rejects negative chunk sizes. http.client would accept "-1", and read for as
+    long as the peer sends.
+    """
 
     def __init__(self, tls: ssl.SSLSocket, method: str) -> None:
         super().__init__(tls, method=method)
         self._tls = tls
 
     def _safe_readinto(self, buffer: memoryview) -> int:
-        """Fill the buffer from the socket itself: TLS gives 16 KiB a call, and the file adds two calls to each."""
+        """Fill the buffer directly from the socket. TLS returns 16 KiB per call, and the file object would add two
+        calls to each.
+        """
         size_bytes = len(buffer)
         filled = self.fp.readinto1(buffer) if size_bytes else 0  # if this is not all, the file holds nothing more
         while filled < size_bytes:
@@ -84,7 +91,7 @@ class _Response(http.client.HTTPResponse):
 
 
 class Link:
-    """One connection to one node; used by one thread at a time."""
+    """One TLS connection to one node, used by one thread at a time."""
 
     def __init__(self, node: NodeId, address: Address, tls: ssl.SSLSocket) -> None:
         self.node = node
@@ -95,7 +102,9 @@ class Link:
 
     @property
     def is_alive(self) -> bool:
-        """Between requests a peer sends nothing: readable means closed."""
+        """Tell whether an idle connection is still open. A peer sends nothing between requests, so a readable socket
+        has been closed.
+        """
         poll = select.poll()
         poll.register(self.socket, select.POLLIN)
         return not poll.poll(0)
@@ -117,14 +126,15 @@ class Link:
         self.socket.close()
 
     def abort(self) -> None:
-        """In the middle of an answer: resets the connection, so that the peer stops sending at once. A plain close would
-        leave it waiting for room in our window, until its system's probe gets no answer."""
+        """Reset the connection in the middle of a response, so that the peer stops sending at once. After a plain close
+        it would wait for the TCP window until its probes failed.
+        """
         _reset_on_close(self.socket)
         self.close()
 
 
 class Dialer:
-    """Thread safe. `take` gives a link, idle or new; give it back with `put` or close it."""
+    """A thread-safe pool of connections. Return a link from `take` with `put`, or close it."""
 
     def __init__(self, identity: Identity, connect_seconds: float, stall_seconds: float) -> None:
         self._identity = identity
@@ -133,11 +143,14 @@ class Dialer:
         self._stall_seconds = stall_seconds
         self._lock = threading.Lock()
         self._idle: list[Link] = []
-        """Longest idle first."""
+        """The idle links, the longest idle first."""
 
     def take(self, peer: Peer, cancel: Cancel, *, fresh: bool = False) -> Link:
-        """`fresh`: never an idle connection, which may turn out to be dead only when the request has been sent.
-        Raises UnavailableError when the node is at none of its addresses."""
+        """Return an idle link to the peer, or dial a new one. Raise UnavailableError if the node answers at none of its
+        addresses.
+
+        With `fresh`, always dial: an idle link may prove dead only after the request has been sent.
+        """
         while not fresh and peer.id is not None and (link := self._take_idle(peer.id)) is not None:
             if link.is_alive:
                 try:
@@ -165,7 +178,7 @@ class Dialer:
             link.close()
 
     def _take_idle(self, node: NodeId) -> Link | None:
-        """The one used last: it is the likeliest to live."""
+        """Take the node's most recently used link, which is the likeliest to be alive."""
         with self._lock:
             for position in range(len(self._idle) - 1, -1, -1):
                 if self._idle[position].node == node:
@@ -173,7 +186,7 @@ class Dialer:
         return None
 
     def _surplus(self, node: NodeId) -> list[Link]:
-        """Takes out what is too old or too much."""
+        """Remove and return the idle links that are too old or too many. The caller holds the lock."""
         oldest = time.monotonic() - bounds.CLIENT_IDLE_SECONDS
         same = [link for link in self._idle if link.node == node]
         out = {id(link) for link in self._idle if link.idle_since < oldest}
@@ -213,7 +226,7 @@ class Dialer:
 
 
 def explain(error: Exception) -> str:
-    """A failure of a connection in a few words."""
+    """Describe a connection failure in a few words."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return "what answers is not of this pool"
     if isinstance(error, TimeoutError):
@@ -224,7 +237,9 @@ def explain(error: Exception) -> str:
 
 
 def _shut_down(connected: socket.socket) -> None:
-    """The system call alone: SSLSocket.shutdown would take the TLS object away from the thread that reads from it."""
+    """Shut a socket down with the bare system call. `SSLSocket.shutdown` would take the TLS object away from the
+    reading thread.
+    """
     with suppress(OSError):  # it was closed already
         _reset_on_close(connected)
         socket.socket.shutdown(connected, socket.SHUT_RDWR)

@@ -1,4 +1,7 @@
-"""One request and its answer over a link, blocking: statuses and failures become the errors of the transport role."""
+"""`Exchanger` performs one blocking HTTP request to a peer, in a worker thread of `HttpTransport`. It takes a
+connection from the `Dialer`, retries once if an idle connection was dead, and turns statuses and failures into the
+errors of the transport role.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,9 @@ from ralnode_transport_http.admission import Traffic
 from ralnode_transport_http.dialer import Cancel, Dialer, Link, explain
 
 _BROKEN: Final = (OSError, http.client.HTTPException, ValueError)
-"""What a connection that fails raises, or an answer that is no HTTP. http.client lets some ValueErrors through."""
+"""The exceptions that mean a failed connection or a response that is not HTTP. http.client lets some ValueErrors
+through.
+"""
 
 
 class NotHeldError(UnavailableError):
@@ -25,22 +30,26 @@ class NotHeldError(UnavailableError):
 
 @dataclass(frozen=True, slots=True)
 class Ask:
+    """An HTTP request to send."""
+
     method: str
     target: str
     body: bytes = b""
     is_repeatable: bool = True
-    """May be sent again when an idle connection turns out to be dead."""
+    """True if the request may be sent twice. Otherwise it always gets a fresh connection."""
 
 
 class Exchanger:
-    """What every request of the client needs. Thread safe."""
+    """Sends requests and counts their traffic. It is thread-safe."""
 
     def __init__(self, dialer: Dialer, traffic: Traffic) -> None:
         self._dialer = dialer
         self._traffic = traffic
 
     def whole(self, peer: Peer, ask: Ask, answer_bytes_max: int, cancel: Cancel) -> tuple[Link, bytes]:
-        """(who answered, the answer). Raises NotHeldError, PeerError, UnavailableError."""
+        """Send a request, and return the link that answered and the whole body. Raise NotHeldError, PeerError or
+        UnavailableError on failure.
+        """
         with self.opened(peer, ask, cancel) as (link, response):
             data = _read_all(link, response, answer_bytes_max)
             self._traffic.add(link.node, received_bytes=len(data))
@@ -48,8 +57,9 @@ class Exchanger:
 
     @contextmanager
     def opened(self, peer: Peer, ask: Ask, cancel: Cancel) -> Iterator[tuple[Link, http.client.HTTPResponse]]:
-        """An answer with status 200, whose body is to be read inside the block. Raises as `whole` does. The connection is
-        kept if the body was read to its end."""
+        """Send a request, and yield the link and a response with status 200, whose body the caller reads. Raise the
+        same errors as `whole`. The connection is reused if the body was read to its end.
+        """
         link, response = self._begin(peer, ask, cancel)
         is_broken = False
         try:
@@ -88,7 +98,7 @@ class Exchanger:
 
 
 def _read_all(link: Link, response: http.client.HTTPResponse, bytes_max: int) -> bytes:
-    """Raises PeerError as soon as it is clear that there is more than `bytes_max`."""
+    """Read the whole body. Raise PeerError if it is cut short, or as soon as it is known to exceed `bytes_max`."""
     if (response.length or 0) > bytes_max:
         raise PeerError(f"{name_of(link)} announces {response.length} bytes where {bytes_max} are allowed")
     data = response.read(bytes_max + 1)
@@ -120,10 +130,10 @@ def _failure(link: Link, error: Exception) -> RalnodeError:
 
 
 def name_of(link: Link) -> str:
-    """For messages: where, and the end of the peer id, by which people tell nodes apart."""
+    """Name a peer for messages, by its address and the end of its peer id."""
     return f"peer {link.address} (…{cids.peer_id(link.node)[-6:]})"
 
 
 def _printable(text: str) -> str:
-    """A stranger's words for a terminal: one line, no control characters, not long."""
+    """Make a peer's text safe for a terminal: one short line without control characters."""
     return "".join(char if char.isprintable() else " " for char in text[: bounds.ERROR_BODY_BYTES_MAX])

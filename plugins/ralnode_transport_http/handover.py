@@ -1,5 +1,7 @@
-"""Brings batches from a worker thread to an async generator, one at a time: the thread fills the next batch while the
-consumer works on the one before, and waits with it until that is asked for. So two batches exist at most."""
+"""`Handover` passes batches of blocks from the worker thread that reads a stream to an async generator on the event
+loop. The thread fills the next batch while the consumer works on the previous one, and then waits until it is asked for
+it. So at most two batches exist at a time.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,7 @@ T = TypeVar("T")
 
 
 class Handover(Generic[T]):
-    """`give` is for the thread, `batches` for the event loop."""
+    """A channel with back-pressure. The thread calls `give`, and the event loop iterates over `batches`."""
 
     def __init__(self, cancel: Cancel) -> None:
         self._cancel = cancel
@@ -27,14 +29,14 @@ class Handover(Generic[T]):
 
     @property
     def is_awaited(self) -> bool:
-        """Whether `give` would not wait. For the thread: a consumer in a hurry gets a smaller batch."""
+        """Tell whether the consumer is waiting, so that `give` would not block."""
         taken = self._wanted.acquire(blocking=False)
         if taken:
             self._wanted.release()
         return taken
 
     def give(self, batch: T) -> None:
-        """Waits until the consumer wants it. Raises UnavailableError when the consumer has gone."""
+        """Wait until the consumer wants a batch, and pass it on. Raise UnavailableError if the consumer has gone."""
         if not self._cancel.is_set:
             self._wanted.acquire()
         if self._cancel.is_set:
@@ -44,8 +46,9 @@ class Handover(Generic[T]):
     async def batches(
         self, executor: Executor, work: Callable[[Handover[T]], None], stall_seconds: float
     ) -> AsyncGenerator[T, None]:
-        """Runs `work(self)` in a thread and yields what it gives. What `work` raises comes out after the last batch.
-        Raises UnavailableError when nothing has come for `stall_seconds`."""
+        """Run `work(self)` in a thread, and yield the batches that it gives. An exception from `work` is raised after
+        the last batch. Raise UnavailableError if no batch comes for `stall_seconds`.
+        """
         future = self._loop.run_in_executor(executor, work, self)
         future.add_done_callback(lambda _: self._arrived.put_nowait(None))
         try:
@@ -68,6 +71,6 @@ class Handover(Generic[T]):
 
 
 def _ignore(future: asyncio.Future[None]) -> None:
-    """The thread ends with an error because its request was cancelled: the error is ignored."""
+    """Retrieve the error of a cancelled request's thread, so that asyncio does not log it."""
     if not future.cancelled():
         future.exception()

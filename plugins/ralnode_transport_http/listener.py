@@ -1,4 +1,6 @@
-"""Accepts connections: counted, rate limited and shaken hands with before anything of HTTP is looked at."""
+"""`Listener` owns the server socket of `HttpTransport`. It limits the number and rate of incoming connections, performs
+their TLS handshakes, and then hands each to a `Connection`.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +36,7 @@ class Listener:
         self.port = 0
 
     def bind(self, host: str, port: int) -> None:
-        """Raises LocalError when the address is not ours or is taken."""
+        """Open the listening socket. Raise LocalError if the address is taken or does not belong to this machine."""
         try:
             self._socket = socket.create_server(
                 (host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET, backlog=128
@@ -48,7 +50,7 @@ class Listener:
         self.port = self._socket.getsockname()[1]
 
     async def accept_all(self) -> None:
-        """Never returns. Raises LocalError when the socket fails."""
+        """Accept connections until cancelled. Raise LocalError if the socket fails."""
         assert self._socket is not None
         loop = asyncio.get_running_loop()
         while True:
@@ -68,7 +70,9 @@ class Listener:
                 accepted.close()
 
     def _let_in(self, host: str) -> bool:
-        """Before any cryptography."""
+        """Tell whether a new connection is within the limits, before any cryptography is spent on it. If so, count its
+        handshake.
+        """
         return (
             len(self._house.connections) < self._connections_max
             and self._buckets.take(host, asyncio.get_running_loop().time())
@@ -90,7 +94,9 @@ class Listener:
             self._handshakes.leave(host)
 
     async def close(self) -> None:
-        """Idle connections end now, busy ones after their answer or after bounds.STOP_SECONDS."""
+        """Stop listening. Close idle connections now, and busy ones after their response or after
+        `bounds.STOP_SECONDS`.
+        """
         self._house.is_closing = True
         if self._socket is not None:
             self._socket.close()

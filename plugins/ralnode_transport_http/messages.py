@@ -1,4 +1,6 @@
-"""What the server's halves hand each other: a request that is whole, an answer that says everything. No IO."""
+"""The request and response types that pass between the server's connections (connection.py) and its routes (routes.py),
+with helpers that build refusals and encode response heads.
+"""
 
 from __future__ import annotations
 
@@ -11,26 +13,28 @@ from ralnode.api import Address, NodeId
 
 Headers: TypeAlias = Mapping[str, str]
 Pieces: TypeAlias = Sequence[bytes]
-"""Bytes that are sent one after the other, without being copied together first."""
+"""Byte strings that are sent one after another, without being joined first."""
 
 _TEXT: Final = "text/plain; charset=utf-8"
 
 
 @dataclass(frozen=True, slots=True)
 class Request:
+    """A complete request from an authenticated peer, whose connection comes from `seen_at`."""
+
     peer: NodeId
     seen_at: Address
     method: str
     target: str
-    """As sent: path and query."""
+    """The path and query, as sent."""
     headers: Headers
-    """Lower-case names; of a repeated header the last."""
+    """The headers by lower-case name. Of a repeated header, the last value is kept."""
     body: bytes = b""
 
 
 @dataclass(frozen=True, slots=True)
 class Response:
-    """Sent at once, with its length."""
+    """A response whose whole body is known, and is sent with a content length."""
 
     status: int
     headers: Headers = field(default_factory=dict)
@@ -39,11 +43,13 @@ class Response:
 
 @dataclass(frozen=True, slots=True)
 class Stream:
-    """Sent in chunks as they come; cut off without its end when `pieces` raises, so the reader notices."""
+    """A response that is sent in chunks. If `pieces` raises, the last chunk is omitted, so that the reader notices."""
 
     headers: Headers
     first: Pieces
-    """Already taken from `pieces`, so that what fails at the start is answered with a status."""
+    """The first item of `pieces`, taken in advance so that an early failure can still be answered with an error
+    status.
+    """
     pieces: AsyncGenerator[Pieces, None]
 
 
@@ -51,7 +57,7 @@ Answer: TypeAlias = Response | Stream
 
 
 def refusal(status: int, reason: str) -> Response:
-    """An answer that says in one line why not; 429 and 503 say when to try again."""
+    """Build an error response with a one-line reason. Statuses 429 and 503 also say when to retry."""
     headers = {"content-type": _TEXT}
     if status in {HTTPStatus.TOO_MANY_REQUESTS, HTTPStatus.SERVICE_UNAVAILABLE}:
         headers["retry-after"] = "1"
@@ -59,7 +65,7 @@ def refusal(status: int, reason: str) -> Response:
 
 
 def encode_head(status: int, headers: Headers, *, keep_alive: bool) -> bytes:
-    """Status line and headers of an answer. Values are ours, so they hold no line breaks."""
+    """Encode a response's status line and headers. The values come from this node, and must not contain line breaks."""
     lines = [f"HTTP/1.1 {status} {HTTPStatus(status).phrase}"]
     lines += [f"{name}: {value}" for name, value in headers.items()]
     if not keep_alive:

@@ -1,4 +1,6 @@
-"""What an owner may set under `[transport.http]`."""
+"""`HttpOptions` holds the settings of the configuration's `[transport.http]` section. The limits that cannot be set are
+in bounds.py.
+"""
 
 from __future__ import annotations
 

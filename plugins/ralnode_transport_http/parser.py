@@ -1,4 +1,6 @@
-"""HTTP/1.1 requests from bytes, every length bounded before anything is kept. No IO: bytes in, one request at a time out."""
+"""`RequestParser` turns the bytes that a `Connection` receives into one HTTP/1.1 request at a time. It wraps httptools,
+does no IO, and checks every length against a limit before it keeps the data.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +15,7 @@ from ralnode_transport_http import bounds
 
 
 class BadRequestError(Exception):
-    """To be answered with `status` and `reason`; the connection ends."""
+    """A request that is refused with `status` and `reason`, after which the connection is closed."""
 
     def __init__(self, status: HTTPStatus, reason: str) -> None:
         super().__init__(reason)
@@ -22,11 +24,13 @@ class BadRequestError(Exception):
 
 
 class Stage(Enum):
+    """The progress of parsing one request."""
+
     EMPTY = auto()
-    """Nothing of a request has come."""
+    """No byte of a request has arrived."""
     HEAD = auto()
     BODY = auto()
-    """The headers are whole and allowed; the body is not whole."""
+    """The headers are complete and accepted, but the body is not complete."""
     WHOLE = auto()
 
 
@@ -37,8 +41,11 @@ _TOO_LONG: Final = BadRequestError(
 
 
 class RequestParser:
-    """Feed it until `stage` is WHOLE, take the request, `reset`. `body_bytes_max(method, target)` is asked as soon as the
-    headers are there; it may raise BadRequestError."""
+    """An incremental parser. Call `feed` until `stage` is WHOLE, read the request from the attributes, and call
+    `reset`.
+
+    `body_bytes_max(method, target)` is called as soon as the headers are complete. It may raise BadRequestError.
+    """
 
     def __init__(self, body_bytes_max: Callable[[str, str], int]) -> None:
         self._ask_body_bytes_max = body_bytes_max
@@ -53,7 +60,7 @@ class RequestParser:
         self.headers: dict[str, str] = {}
         self.body = bytearray()
         self.body_bytes_max = 0
-        """How large this request's body may become: its declared length, else the bound of its endpoint."""
+        """The limit of this request's body: its declared length, or the endpoint's limit if it is chunked."""
         self.keep_alive = True
         self._fed_bytes = 0
         self._head_bytes = 0
@@ -64,7 +71,7 @@ class RequestParser:
         return self.headers.get("expect", "").lower() == "100-continue"
 
     def feed(self, data: bytes) -> None:
-        """Raises BadRequestError; the parser is of no use afterwards."""
+        """Parse more bytes. After a BadRequestError the parser cannot be used again."""
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserUpgrade:
@@ -120,7 +127,9 @@ class RequestParser:
         return declared
 
     def _check_overhead(self) -> None:
-        """Bounds what is neither body nor a finished header: half a header, chunk framing, trailers."""
+        """Limit the bytes that are not body, which the callbacks may never see: an unfinished header, chunk framing and
+        trailers.
+        """
         allowed = bounds.HEAD_BYTES_MAX
         if self.stage is not Stage.HEAD:
             allowed += self.body_bytes_max // 2 + bounds.FRAMING_BYTES_MAX

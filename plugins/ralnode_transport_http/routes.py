@@ -1,4 +1,9 @@
-"""Requests of peers -> answers of the node: which endpoint, which bound, which status. Opens no connection."""
+"""`Routes` maps a peer's parsed request to a call of the node's `PeerService`, and the result or error to an HTTP
+response. `Connection` does the sending.
+
+It serves the endpoints of wire.py (blocks, interior nodes, sync and commands), and an IPFS Trustless Gateway under
+`/ipfs/` for the blocks that this node holds.
+"""
 
 from __future__ import annotations
 
@@ -51,11 +56,15 @@ _IS_COPY: Final = {wire.COPY_TARGET: True, wire.READ_TARGET: False}
 _CBOR: Final = {"content-type": "application/vnd.ipld.dag-cbor"}
 _CAR: Final = {"content-type": "application/vnd.ipld.car; version=1"}
 _CAR_HEAD: Final = car.encode_header([bytes.fromhex("01550000")])
-"""A CAR must have a root. Here it is the empty identity CID: the blocks belong to no single DAG."""
+"""The header of a stream of blocks. A CAR must have a root, but these blocks belong to no single DAG, so it names the
+empty identity CID.
+"""
 
 
 def body_bytes_max(method: str, target: str) -> int:
-    """How large a body the endpoint takes. Raises BadRequestError when there is no such endpoint."""
+    """Return the largest body that an endpoint accepts. Raise BadRequestError for an unknown endpoint or a wrong
+    method.
+    """
     path = target.partition("?")[0]
     if path.startswith(wire.GATEWAY_PATH):
         if method in {"GET", "HEAD"}:
@@ -75,7 +84,9 @@ class Routes:
         self._streams = asyncio.Semaphore(bounds.STREAMS_MAX)
 
     async def answer(self, request: Request) -> Answer:
-        """Every error that is meant for the peer becomes a status; others are bugs and are raised."""
+        """Answer a request. A RalnodeError or GatewayError becomes an error status; any other exception is a bug, and
+        is raised.
+        """
         try:
             return await self._route(request)
         except GatewayError as error:
@@ -104,8 +115,11 @@ class Routes:
     async def _car_pieces(
         self, source: AsyncIterator[Sequence[Block]], *, is_limited: bool = False
     ) -> AsyncGenerator[Pieces, None]:
-        """The header comes with the first batch: what fails until then can still be answered with a status. A limited stream
-        holds little, and must not take a reader's place."""
+        """Encode batches of blocks as a CAR. The header is sent with the first batch, so that a failure until then can
+        still get an error status.
+
+        A rate-limited stream holds little memory, and does not take one of the `STREAMS_MAX` slots from readers.
+        """
         head = _CAR_HEAD
         async with nullcontext() if is_limited else self._streams, _closing(source) as batches:
             async for batch in batches:
@@ -133,7 +147,7 @@ class Routes:
         return _missing(request.headers) if block is None else Response(200, asked.headers(), block)
 
     async def _head(self, asked: GatewayRequest, headers: Mapping[str, str]) -> Response:
-        """An index look-up, nothing more: clients ask for much that we do not have."""
+        """Answer a HEAD request from the index alone, since clients ask for many blocks that are not here."""
         inline = cids.identity_data(asked.key)
         if inline is None and not await self._service.has_block(asked.key):
             return _missing(headers)
@@ -147,7 +161,7 @@ class Routes:
         return await _begin(asked.headers(), self._walk(asked))
 
     async def _walk(self, asked: GatewayRequest) -> AsyncGenerator[Pieces, None]:
-        """Ends with an error, and so the stream without its end, at a block that is not here."""
+        """Stream the CAR of a DAG. At a block that is not here, raise, which cuts the stream off."""
         yield [car.encode_header([asked.cid])]
         walk = plan_car(asked)
         answer: list[bytes | None] = []
@@ -168,20 +182,22 @@ class Routes:
 
 
 def _missing(headers: Mapping[str, str]) -> Response:
-    """A peer never fetches for others, so every request is "only if cached"."""
+    """Refuse a request for a block that is not here. A node never fetches for a peer, so "only-if-cached" changes only
+    the status.
+    """
     if "only-if-cached" in headers.get("cache-control", ""):
         return refusal(HTTPStatus.PRECONDITION_FAILED, "this node does not hold the block")
     return refusal(HTTPStatus.NOT_FOUND, "this node does not hold the block")
 
 
 async def _begin(headers: Mapping[str, str], pieces: AsyncGenerator[Pieces, None]) -> Stream:
-    """Raises what the first step of `pieces` raises."""
+    """Start a stream by taking its first item, so that an early error is raised here."""
     return Stream(headers, await anext(pieces), pieces)
 
 
 @asynccontextmanager
 async def _closing(source: AsyncIterator[T]) -> AsyncIterator[AsyncIterator[T]]:
-    """Ends the reading when the sending ends. (The role promises an iterator; generators can be closed.)"""
+    """Close `source` on exit if it is a generator. The role promises only an iterator."""
     try:
         yield source
     finally:
@@ -191,7 +207,9 @@ async def _closing(source: AsyncIterator[T]) -> AsyncIterator[AsyncIterator[T]]:
 
 
 def _writes(batch: Sequence[Block]) -> list[Pieces]:
-    """The batch cut into writes that hold the event loop for a millisecond at most."""
+    """Split a batch into writes of about `WRITE_BYTES`, each of which occupies the event loop for at most a
+    millisecond.
+    """
     writes: list[Pieces] = []
     start = size_bytes = 0
     for position, block in enumerate(batch):

@@ -1,5 +1,6 @@
-"""The sections of a CARv1 from a body whose bytes are asked for one after the other: each is read to the byte into one
-buffer that is used again and again, so that nothing is copied together, cut and moved on the way."""
+"""`Sections` parses a CARv1 stream into blocks, for carstream.py. It reads exactly one section at a time into a reused
+buffer, so that the data is not joined, cut or moved on the way.
+"""
 
 from __future__ import annotations
 
@@ -14,30 +15,36 @@ from ralnode.dag.errors import DagError
 from ralnode_transport_http.bounds import CAR_HEADER_BYTES_MAX
 
 _SECTION_BYTES_MIN: Final = 4
-"""The shortest CID (raw, identity, nothing in it)."""
+"""The size of the shortest section, which holds only an empty identity CID."""
 _PREFIX_BYTES: Final = 1 + _SECTION_BYTES_MIN
-"""Can be asked for before the length is known: every section has at least so many bytes, its length included."""
+"""The bytes that can be read before a section's length is known. Every section, with its length prefix, has at least
+this many.
+"""
 
 ReadInto = Callable[[memoryview], int]
-"""Fills the buffer; less only at the end of the body."""
+"""A function that fills a buffer and returns the count, which is smaller only at the end of the body."""
 
 
 class Sections:
-    """First `read_header`, then `next_block` until it returns None. Both raise DagError, and what `read_into` raises."""
+    """A CAR reader. Call `read_header`, then `next_block` until it returns None. Both raise DagError for malformed
+    data, and pass on the errors of `read_into`.
+    """
 
     def __init__(self, read_into: ReadInto) -> None:
         self._read_into = read_into
         self._view = memoryview(bytearray(_PREFIX_BYTES))
 
     def read_header(self) -> tuple[bytes, ...]:
-        """The roots."""
+        """Read the header, and return its roots."""
         body = self._next(CAR_HEADER_BYTES_MAX)
         if body is None:
             raise DagError("there is nothing")
         return car.decode_header(bytes(body))
 
     def next_block(self) -> Block | None:
-        """Not verified. Identity blocks are left out: they are inside their CIDs."""
+        """Return the next block, unverified, or None at the end. Identity blocks are skipped, since their data is
+        inside their CIDs.
+        """
         while (body := self._next(car.SECTION_BYTES_MAX)) is not None:
             cid, data_at = cids.read(body, 0)
             if len(body) - data_at > BLOCK_BYTES_MAX:
@@ -48,7 +55,9 @@ class Sections:
         return None
 
     def _next(self, bytes_max: int) -> memoryview | None:
-        """The next section without its length; good until this is called again."""
+        """Return the next section without its length prefix, or None at the end. The view is valid until the
+        next call.
+        """
         got_bytes = self._read_into(self._view[:_PREFIX_BYTES])
         if not got_bytes:
             return None

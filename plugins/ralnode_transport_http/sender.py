@@ -1,4 +1,6 @@
-"""Writes to one connection at the pace of its reader: bounded buffers, and an end to waiting."""
+"""`Sender` writes the responses of one server `Connection` with back-pressure. It buffers a bounded amount, and gives
+up on a peer that reads nothing for too long.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +16,9 @@ _HUNG_UP: Final[int] = getattr(select, "POLLRDHUP", 0)
 
 
 class Sender:
-    """Told by the protocol when the transport's buffer is full (`pause`), has room (`resume`) or is gone (`lose`)."""
+    """The writing half of a connection. The protocol calls `pause` when the transport's buffer is full, `resume` when
+    it has room, and `lose` when the connection is gone.
+    """
 
     def __init__(self, transport: asyncio.Transport, stall_seconds: float) -> None:
         transport.set_write_buffer_limits(high=bounds.WRITE_BUFFER_BYTES)
@@ -24,7 +28,8 @@ class Sender:
         self._has_room.set()
         self._is_lost = False
         self._held = bytearray()
-        # After a peer's FIN, TLS drops every write without a pause or a word until its own buffer is sent. That may be never.
+        # After a peer's FIN, the TLS layer silently drops writes until its own buffer is sent, which may be never. So
+        # poll for the hang-up.
         self._hang_up = select.poll()
         if _HUNG_UP and (connected := transport.get_extra_info("socket")) is not None and connected.fileno() >= 0:
             self._hang_up.register(connected.fileno(), _HUNG_UP)
@@ -40,9 +45,10 @@ class Sender:
         self._has_room.set()
 
     async def send(self, pieces: Pieces) -> None:
-        """Raises ConnectionError when the peer is gone, TimeoutError when it has read nothing for too long.
+        """Send bytes. Raise ConnectionError if the peer is gone, and TimeoutError if it has read nothing for too long.
 
-        Small pieces are held until the caller waits for something, or calls `flush`: so a short answer is one packet.
+        Small pieces are held until the caller yields to the event loop or calls `flush`, so that a short response is
+        one packet.
         """
         if self._is_lost or self._transport.is_closing():
             raise ConnectionAbortedError("the peer is gone")
@@ -69,7 +75,7 @@ class Sender:
             self._transport.write(held)
 
     async def send_chunk(self, pieces: Pieces) -> None:
-        """One chunk of a body whose length is not known (RFC 9112 section 7.1)."""
+        """Send one chunk of a chunked body (RFC 9112 section 7.1)."""
         size_bytes = sum(map(len, pieces))
         if size_bytes:  # an empty chunk would end the body
             await self.send([b"%x\r\n" % size_bytes, *pieces, b"\r\n"])

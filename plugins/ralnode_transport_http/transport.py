@@ -1,5 +1,9 @@
-"""`HttpTransport`: the transport role. It listens (listener.py), and asks: async on the outside, blocking connections in threads
-inside."""
+"""`HttpTransport` implements the transport role, both as server and as client.
+
+The server runs on the event loop: listener.py accepts connections, and routes.py answers their requests. The client's
+methods are async, but each runs a blocking request (exchange.py) in a worker thread, which also verifies the blocks
+that it receives.
+"""
 
 from __future__ import annotations
 
@@ -40,12 +44,15 @@ from ralnode_transport_http.routes import Routes, body_bytes_max
 
 T = TypeVar("T")
 BeginCheck = Callable[[], Callable[[Block], None]]
-"""Called in the worker thread: for many keys it takes 20 ms."""
+"""A function that builds the check for a stream's blocks. It is called in the worker thread, since it takes 20 ms for
+many keys.
+"""
 
 
 class HttpTransport:
-    """Implements `ralnode.api.Transport`. TLS contexts and threads are made in `start`: building does no IO. All methods belong
-    to one event loop."""
+    """The default `ralnode.api.Transport`. The constructor does no IO; `start` creates the TLS contexts and threads.
+    All methods must be called on one event loop.
+    """
 
     def __init__(self, context: Context, options: HttpOptions) -> None:
         self._context = context
@@ -58,7 +65,7 @@ class HttpTransport:
         self._dialer: Dialer | None = None
 
     async def start(self, service: PeerService) -> None:
-        """Raises LocalError when the port is taken."""
+        """Listen for peers and start the client's threads. Raise LocalError if the port is taken."""
         context, options = self._context, self._options
         state = ServerState(
             identity=context.identity,
@@ -82,7 +89,7 @@ class HttpTransport:
         await asyncio.shield(self._accepting)
 
     async def stop(self) -> None:
-        """Ends every request of ours; its caller gets an UnavailableError or PeerError."""
+        """Stop listening, and end all outgoing requests. Their callers get UnavailableError or PeerError."""
         dialer, self._dialer = self._dialer, None
         if dialer is not None:
             for cancel in list(self._running):
@@ -105,7 +112,7 @@ class HttpTransport:
 
     @property
     def _asking(self) -> Exchanger:
-        """Raises UnavailableError while there are no threads to ask in."""
+        """Return an `Exchanger`, or raise UnavailableError if the transport is not running."""
         if self._dialer is None:
             raise UnavailableError("the transport is not running")
         return Exchanger(self._dialer, self._traffic)
@@ -178,7 +185,7 @@ class HttpTransport:
             await batches.aclose()
 
     async def _in_thread(self, work: Callable[[Cancel], T]) -> T:
-        """Runs it in a thread that is told when this task is cancelled."""
+        """Run a request in a worker thread, and cancel it if this task is cancelled or times out."""
         cancel = self._begin()
         future = asyncio.get_running_loop().run_in_executor(self._control, work, cancel)
         answer = asyncio.shield(future)

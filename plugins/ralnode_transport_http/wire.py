@@ -1,4 +1,6 @@
-"""What peers ask of each other below `/ral/v1/`: blocks by their short keys, interior nodes by the root that they belong to."""
+"""The paths of the peer protocol, and the encoding of its two binary request bodies: a list of short keys to ask for
+blocks, and a root CID to ask for interior nodes. The client (transport.py) and the server (routes.py) share them.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +14,9 @@ from ralnode.dag import cid as cids
 BLOCKS_PATH: Final = "/ral/v1/blocks"
 COPY_TARGET: Final = f"{BLOCKS_PATH}?for=copy"
 READ_TARGET: Final = f"{BLOCKS_PATH}?for=read"
-"""Release 636bb0d sends no query, and ignores it."""
+"""The target for blocks that a reader is waiting for; `COPY_TARGET` is for replication. Release 636bb0d sends no query,
+and ignores it.
+"""
 INTERIOR_PATH: Final = "/ral/v1/interior"
 SYNC_PATH: Final = "/ral/v1/sync"
 COMMAND_PATH: Final = "/ral/v1/command"
@@ -20,7 +24,7 @@ GATEWAY_PATH: Final = "/ipfs/"
 
 KEY_BYTES: Final = 8
 _KEYS: Final = np.dtype(">u8")
-"""Big-endian: the beginning of each digest as it is."""
+"""The format of a short key. It is big-endian, so the bytes are the start of the digest."""
 
 
 def encode_keys(keys: Keys) -> bytes:
@@ -28,7 +32,7 @@ def encode_keys(keys: Keys) -> bytes:
 
 
 def decode_keys(body: bytes) -> Keys:
-    """In the order of the request. Raises PeerError."""
+    """Return the requested keys in their order. Raise PeerError if the body is malformed or repeats a key."""
     if len(body) % KEY_BYTES:
         raise PeerError(f"the request for blocks has {len(body)} bytes, which are no keys of {KEY_BYTES} bytes")
     keys = np.frombuffer(body, _KEYS).astype(np.uint64)
@@ -39,7 +43,7 @@ def decode_keys(body: bytes) -> Keys:
 
 
 def decode_root(body: bytes) -> Root:
-    """Raises PeerError."""
+    """Return the body as a root, or raise PeerError unless it is exactly one CID."""
     try:
         if cids.read(body)[1] == len(body):
             return body
