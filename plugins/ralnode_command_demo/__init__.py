@@ -1,4 +1,7 @@
-"""`ralnode demo`: a pool of real nodes in a temporary folder."""
+"""A plugin with the command `ralnode demo`, which runs a pool of real nodes in a temporary folder.
+
+`COMMAND` declares it without importing its code, which is in command.py.
+"""
 
 from ralnode.cliapi import NODE, CommandPlugin
 

@@ -1,4 +1,7 @@
-"""`ralnode demo`."""
+"""The command `ralnode demo`, which shows on real local nodes that a pool survives the loss of one.
+
+It parses the options, runs the steps of story.py on a `DemoCluster` from processes.py, and prints the result.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,7 @@ from ralnode_command_demo.processes import DemoCluster
 from ralnode_command_demo.story import Outcome, Story
 
 NODES_MIN, NODES_MAX = 3, 20
-"""Two nodes must be left for two copies; twenty processes are as many as a small machine bears."""
+"""The range of `--nodes`. Two nodes must remain for two copies, and a small machine bears twenty processes."""
 
 _ENDING: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
@@ -74,7 +77,7 @@ def command(
 
 
 def verdict(outcome: Outcome) -> str:
-    """The one line that says it."""
+    """Return the demo's closing summary."""
     return (
         f"Nothing was lost: {count(outcome.files, 'file')} ({format_size(outcome.size_bytes)}) came back identical to the last byte "
         f"each time, while {outcome.killed} was killed, {outcome.joined} joined and {outcome.drained} was drained; the copies that "
@@ -83,7 +86,9 @@ def verdict(outcome: Outcome) -> str:
 
 
 def _interrupt(_number: int, _frame: FrameType | None) -> None:
-    """Once: a second one in the middle of the first one's cleaning up would leave processes behind."""
+    """Raise KeyboardInterrupt for the first signal only. A second would break the cleanup and leave processes
+    behind.
+    """
     for each in _ENDING:
         signal.signal(each, signal.SIG_IGN)
     raise KeyboardInterrupt

@@ -1,4 +1,7 @@
-"""The nodes of the demo as processes: configuration, start, kill, and an end in every case."""
+"""Runs the nodes of `ralnode demo` as child processes on loopback.
+
+It writes their configurations, starts and kills them, and makes sure that none outlives the demo.
+"""
 
 from __future__ import annotations
 
@@ -26,10 +29,10 @@ from ralnode.cliapi.process import new_join_code, program
 NAMES: Final = ("attic", "cellar", "closet", "desk", "garage", "shed", "studio")
 COPIES: Final = 2
 SPARE: Final = 1.15
-"""Room that stays free when a node is lost, so that the demo shows repair and not scarcity."""
+"""The factor of spare space after a node is lost, so that the demo shows repair and not scarcity."""
 
 OWN_BYTES: Final = 24 << 20
-"""What a store needs for itself (index and its log) before there is any block."""
+"""The space that an empty store needs for its index and log."""
 
 STOP_SECONDS_MAX: Final = 10.0
 _PORTS: Final = range(20_000, 32_000)
@@ -65,7 +68,7 @@ class Ports:
 
 
 class DemoNode:
-    """One process. Its log and data lie in `folder`."""
+    """One node's process. Its configuration, log and data are in `folder`."""
 
     def __init__(self, name: str, folder: Path, capacity_bytes: int, ports: Ports) -> None:
         self.name = name
@@ -97,14 +100,14 @@ class DemoNode:
             )  # fmt: skip
 
     def kill(self) -> None:
-        """As a power cut would: no goodbye."""
+        """Kill the node without warning, as a power cut would."""
         assert self._process is not None
         self.is_gone = True
         self._process.kill()
         self._process.wait()
 
     def retire(self) -> None:
-        """It is switched off for good."""
+        """Stop the node cleanly and for good."""
         self.is_gone = True
         self.ask_to_stop()
         self.await_stop()
@@ -123,7 +126,7 @@ class DemoNode:
             self._process.wait()
 
     def last_words(self, lines: int = 8) -> str:
-        """The end of its log, for when something went wrong."""
+        """Return the last lines of the node's log, for an error message."""
         with contextlib.suppress(OSError):
             text = (self.folder / "log").read_text(encoding="utf-8", errors="replace")
             return "\n".join(f"  {self.name}: {line}" for line in text.splitlines()[-lines:])
@@ -131,7 +134,7 @@ class DemoNode:
 
 
 class DemoCluster:
-    """A context manager: whatever happens, no process and no file is left behind."""
+    """The demo's nodes and temporary folder. As a context manager it leaves no process and no file behind."""
 
     def __init__(self, parent: Path | None) -> None:
         self.folder = Path(tempfile.mkdtemp(prefix="ralnode-demo-", dir=parent))
@@ -141,12 +144,12 @@ class DemoCluster:
 
     @property
     def files(self) -> Path:
-        """Where the files are made."""
+        """The folder in which the sample files are generated."""
         return self.folder / "made"
 
     @property
     def seeded(self) -> Path:
-        """What the seeder watches; empty until `seed`."""
+        """The folder that the first node watches. It is empty until `seed` is called."""
         return self.folder / "files"
 
     @property
@@ -172,12 +175,12 @@ class DemoCluster:
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def start(self, capacities: Sequence[int]) -> None:
-        """The first node watches `seeded`; every node is told where the first one listens, and mDNS may find more."""
+        """Start the first nodes. The very first, the seeder, watches `seeded`, and the others are given its address."""
         self.seeded.mkdir()
         self.join(capacities)
 
     def join(self, capacities: Sequence[int]) -> Sequence[DemoNode]:
-        """More nodes; returns them."""
+        """Start one more node for each capacity, and return the new nodes."""
         new = []
         for capacity, ports in zip(capacities, free_ports(len(capacities)), strict=True):
             place = len(self.nodes)
@@ -197,12 +200,12 @@ class DemoCluster:
         return new
 
     def seed(self) -> None:
-        """Hands the files to the node that watches for them."""
+        """Move the sample files into the seeder's watched folder."""
         for path in self.files.iterdir():
             path.rename(self.seeded / path.name)
 
     def check_room(self, size_bytes: int) -> None:
-        """Raises LocalError when the disk of the demo's folder is too small, before anything is written."""
+        """Raise LocalError if the disk has too little free space for a demo with this much data."""
         needed = size_bytes * (2 + COPIES) * 11 // 10 + 6 * OWN_BYTES + (256 << 20)
         free = shutil.disk_usage(self.folder).free
         if free < needed:
@@ -213,13 +216,13 @@ class DemoCluster:
 
 
 def capacities(node_count: int, data_bytes: int) -> list[int]:
-    """All different, the first the smallest, and enough for COPIES of everything whichever one node is lost."""
+    """Return ascending node capacities that hold COPIES of all data even after any one node is lost."""
     least = OWN_BYTES + int(data_bytes * SPARE * COPIES / (node_count - 1))
     return [least * (20 + place) // 20 for place in range(node_count)]
 
 
 def free_ports(count: int) -> list[Ports]:
-    """Free ports; held all at once, so that they differ."""
+    """Find free ports for `count` nodes. All are held at once, so that they differ."""
     with contextlib.ExitStack() as stack:
 
         def free(kind: int) -> int:
@@ -231,7 +234,7 @@ def free_ports(count: int) -> list[Ports]:
 
 
 def bind_somewhere(to_bind: socket.socket) -> int:
-    """Below the ports that systems give to outgoing connections, so that none takes it before its node has it."""
+    """Bind a socket and return its port. Ports below the ephemeral range are preferred, as no client will take them."""
     for port in random.sample(_PORTS, 50):
         with contextlib.suppress(OSError):
             to_bind.bind(("127.0.0.1", port))
@@ -241,13 +244,14 @@ def bind_somewhere(to_bind: socket.socket) -> int:
 
 
 def _environment(folder: Path) -> dict[str, str]:
-    """The user's own configuration must not reach the demo's nodes; plugins may, they are worth showing. Nothing is noted
-    outside of the folder."""
+    """Return a node's environment: without the user's ralnode settings except for plugins, and with state in
+    `folder`.
+    """
     ours = {key for key in os.environ if key.startswith(("RALNODE_", "XNODE_"))} - _KEPT_VARIABLES
     ours.add("STATE_DIRECTORY")
     return {**{key: value for key, value in os.environ.items() if key not in ours}, "XDG_STATE_HOME": str(folder)}
 
 
 def _die_with_parent() -> None:
-    """Runs in the child: even when the demo is killed without a chance to clean up, its nodes end (prctl(2))."""
+    """Make the child process end when the demo does, even if that is killed before it can clean up (prctl(2))."""
     ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGTERM)

@@ -1,4 +1,8 @@
-"""The course of the demo, and the proof: every step ends by what was really seen on all nodes, or the demo fails."""
+"""The steps of `ralnode demo`: store files, delete and restore one, kill a node, add a node, and drain a node.
+
+Each step waits until the statuses of all nodes show its result, or the demo fails. Between steps the files are read
+back and compared byte for byte.
+"""
 
 from __future__ import annotations
 
@@ -21,19 +25,19 @@ from ralnode_command_demo.processes import COPIES, DemoCluster, DemoNode, capaci
 
 LOOK_SECONDS: Final = 0.4
 LINE_SECONDS: Final = 2.0
-"""Between two lines of progress where there is no terminal."""
+"""The least interval between lines of progress when the output is no terminal."""
 
 NOTICE_SECONDS_MAX: Final = 60.0
-"""To start, and to notice a death: 6 s with 6 nodes; a slow machine gets more."""
+"""The time limit for starting, and for noticing a change. A death takes 6 s with 6 nodes, more on a slow machine."""
 
 SPREAD_SECONDS_MAX: Final = 120.0
 SPREAD_BYTES_PER_SECOND_MIN: Final = 2_000_000
-"""Besides: a Raspberry Pi hashing, encrypting and syncing for six nodes at once."""
+"""The copying rate that extends SPREAD_SECONDS_MAX: that of a Raspberry Pi that works for six nodes at once."""
 
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What was proved. The demo returns one only if all of it was seen."""
+    """The results of a demo in which every step succeeded."""
 
     nodes: int
     files: int
@@ -43,18 +47,18 @@ class Outcome:
     repaired_bytes: int
     compared_bytes: int
     deleted: str
-    """Deleted on one node, and brought back on another."""
+    """The file that was deleted on one node and restored on another."""
     joined: str
     joined_bytes: int
-    """What it has taken over from the others."""
+    """The bytes that the new node took over from the others."""
     drained: str
     drained_bytes: int
-    """What the others have taken over from it."""
+    """The bytes that the others took over from the drained node."""
     page: str
 
 
 class Story:
-    """Shown live on a terminal, as lines elsewhere."""
+    """The runner of the steps. It shows a live status on a terminal, and plain lines elsewhere."""
 
     def __init__(self, cluster: DemoCluster, live: Live) -> None:
         self._cluster = cluster
@@ -62,7 +66,7 @@ class Story:
         self._line, self._line_at = "", 0.0
 
     def tell(self, node_count: int, size_bytes: int) -> Outcome:
-        """Raises RalnodeError when something was not seen in its time, DifferenceError when bytes differ."""
+        """Run all steps. Raises RalnodeError if one times out, and DifferenceError if a file comes back changed."""
         cluster = self._cluster
         cluster.check_room(size_bytes)
         data_bytes = make_files(cluster.files, size_bytes)
@@ -76,7 +80,7 @@ class Story:
         self._say(f"▸ {node_count} nodes found each other after {seconds:.1f} s. Status page: {page}", "bold")
 
         def is_whole(seen: Sequence[ClusterStatus]) -> bool:
-            """All know all files, have the same plan, and see all blocks with their copies."""
+            """Tell whether all nodes know all files, have the same plan, and see every block with its copies."""
             return len({status.plan_digest for status in seen}) == 1 and all(
                 status.plan_digest
                 and len(status.entries) == len(entries)
@@ -140,7 +144,7 @@ class Story:
         )  # fmt: skip
 
     def _delete_and_bring_back(self, name: str) -> str:
-        """Each on another node, and neither is the one with the original."""
+        """Delete a file on one node and restore it on another. Neither of them is the seeder."""
         deleter, rescuer = self._cluster.running[1:3]
         deleter.client.command("rm", {"path": name})
         self._until(
@@ -158,7 +162,7 @@ class Story:
         return name
 
     def _compare(self, entries: Sequence[str]) -> int:
-        """Every file and folder through a node that did not seed it, each of those in turn."""
+        """Read the entries back, in turn through the nodes other than the seeder, and return the bytes compared."""
         readers = self._cluster.running[1:]
         compared = 0
         for place, name in enumerate(entries):
@@ -172,8 +176,10 @@ class Story:
     def _until(
         self, reached: Callable[[Sequence[ClusterStatus]], bool], seconds_max: float, what: str
     ) -> tuple[float, Sequence[ClusterStatus]]:
-        """(seconds it took, what the nodes said then): all answer, know who lives, and `reached` is true. Raises when a node
-        ends by itself, or time is up."""
+        """Poll until all nodes answer, agree on who is alive, and `reached` holds. Return the seconds and the statuses.
+
+        Raises RalnodeError if a node stops by itself or the time is up.
+        """
         began, running = time.monotonic(), self._cluster.running
         names = {node.name for node in running}
         while True:
@@ -193,7 +199,7 @@ class Story:
             time.sleep(LOOK_SECONDS)
 
     def _say(self, text: str, style: str = "") -> None:
-        """A line that stays."""
+        """Print a permanent line above the live status."""
         self._live.console.print(Text(text, style=style))
 
     def _show(self, seen: Sequence[ClusterStatus]) -> None:
@@ -223,10 +229,10 @@ def _copy_bytes(seen: Sequence[ClusterStatus], of: DemoNode) -> int:
 
 
 def _moves(seen: Sequence[ClusterStatus]) -> bool:
-    """Whether copies are on their way."""
+    """Tell whether any node still lacks blocks of its share."""
     return any(node.missing_bytes for status in seen for node in status.nodes if node.is_me)
 
 
 def _live(status: ClusterStatus) -> set[str]:
-    """Whom it believes alive, itself among them."""
+    """Return the names of the nodes that a status shows as alive or suspect, including its own node."""
     return {node.name for node in status.nodes if node.liveness in (Liveness.ALIVE, Liveness.SUSPECT)}

@@ -1,4 +1,7 @@
-"""`ralnode import --from-kubo`: lists what a Kubo has, and lets the node pull it."""
+"""A plugin that adds the option `--from-kubo` to `ralnode import`, to take over the content of a Kubo (IPFS) node.
+
+`COMMAND` declares it without importing its code, which is in command.py.
+"""
 
 from ralnode.cli.command_table import OptionPlugin
 

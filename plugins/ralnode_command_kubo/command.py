@@ -1,4 +1,7 @@
-"""`ralnode import --from-kubo`: everything that a Kubo has, file by file, and what could not be taken."""
+"""Implements `ralnode import --from-kubo`, which copies all files and pins of a Kubo (IPFS) node into the pool.
+
+rpc.py lists the items, and the ralnode node pulls each of them from Kubo. The report names the items that failed.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ from ralnode_command_kubo.rpc import Item, Kubo
 FOLDER: Final = "from-kubo"
 _SHOWN_MAX: Final = 50
 _TEXT_MAX: Final = 400
-"""Of a name or reason: a Kubo may have names of any length."""
+"""The longest name or reason in the report. Names in Kubo may have any length."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +61,10 @@ def import_from_kubo(
 
 
 def take_over(ctx: typer.Context, client: NodeClient, kubo: Kubo, params: Mapping[str, Any]) -> KuboReport:
-    """Folders of which Kubo lacks blocks are taken in parts. Raises RalnodeError when nothing could be listed."""
+    """Pull every item of a Kubo, and return the report. Raises RalnodeError if Kubo cannot be listed.
+
+    A folder of which Kubo lacks blocks is pulled entry by entry, to save as much as possible.
+    """
     folder, taken = str(params.get("to") or FOLDER), list[Imported]()
     with Meter(ctx, f"looking at {kubo.url}", None) as meter:
         pulls = Pulls(client, [kubo.place], meter, "from Kubo")
@@ -97,7 +103,7 @@ def _short(text: str) -> str:
 
 
 def _parts(kubo: Kubo, item: Item) -> list[Item]:
-    """None of a file, or if Kubo cannot list the folder either."""
+    """Return a folder's entries with their paths. A file, a direct pin and a folder that cannot be listed have none."""
     try:
         return [] if item.is_direct else [replace(e, name=f"{item.name}/{e.name}") for e in kubo.entries(item.cid)]
     except (RefusedError, UnavailableError):

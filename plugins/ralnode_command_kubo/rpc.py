@@ -1,4 +1,7 @@
-"""What a running Kubo (`ipfs`) has: its files (MFS) and pins, as its RPC lists them. Blocks are fetched by the node, not here."""
+"""A client for the RPC interface of a running Kubo (`ipfs`), which lists its files (MFS), pins and IPNS keys.
+
+command.py uses it to decide what to import. The ralnode node fetches the blocks, not this module.
+"""
 
 from __future__ import annotations
 
@@ -28,45 +31,45 @@ from ralnode.api.paths import check_path
 from ralnode.dag import cid as cids
 
 ANSWER_SECONDS: Final = 60.0
-"""Without a word. Kubo reads its whole list of pins before the first one with a name."""
+"""The time for which Kubo may stay silent. It reads its whole list of pins before it sends the first named one."""
 ANSWER_BYTES_MAX: Final = 64 << 20
-"""400,000 pins, or files of one folder."""
+"""The largest answer, which has room for 400,000 pins or entries of one folder."""
 _LOCAL: Final = re.compile(r"https?://(localhost|127\.[0-9.]+|\[::1\])(:|/|$)")
 EMPTY_FOLDER: Final = "QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn"
-"""`ipfs init` pins it."""
+"""The CID of the empty folder, which `ipfs init` pins."""
 FOLDER_TYPE: Final = 1
 FOLDERS_MAX: Final = 20_000
-"""Looked through for what is pinned, too: ten seconds."""
+"""The most MFS folders to search for content that is also pinned. That takes about ten seconds."""
 
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """A file or folder that may be taken over."""
+    """A file or folder in Kubo that may be imported."""
 
     name: str
-    """Its path where it goes to."""
+    """The item's path below the destination folder."""
     cid: str
     size_bytes: int = 0
-    """With all that is below it; 0 if Kubo does not say."""
+    """The size of its whole DAG; 0 if Kubo does not report it."""
     is_folder: bool = False
-    """False also where Kubo did not look."""
+    """Whether it is known to be a folder. This is also False if Kubo did not read its block."""
     is_direct: bool = False
-    """Only its first block is pinned."""
+    """Whether it is a direct pin, which covers only its root block."""
     problem: str = ""
-    """Why it cannot be taken."""
+    """The reason why it cannot be imported, or empty."""
 
 
 class OddAnswerError(RefusedError):
-    """It is not what the RPC of a Kubo answers."""
+    """An answer does not have the structure that Kubo's RPC gives it."""
 
 
 class Kubo:
-    """`url`: of the RPC, with credentials if that needs them."""
+    """A connection to the RPC interface at `url`, which includes credentials if Kubo needs them."""
 
     def __init__(self, url: str) -> None:
         self.url = without_credentials(url)
         self.place = f"kubo+{url}"
-        """For the node's pulls. It has the credentials: never show it."""
+        """The source to give to the node's pulls. It holds the credentials, so never show it."""
         self._headers = {"User-Agent": "ralnode", **authorization_headers(url)}
         self._address = address = GatewayAddress.parse(self.url)
         kind = http.client.HTTPSConnection if address.scheme == "https" else http.client.HTTPConnection
@@ -74,7 +77,10 @@ class Kubo:
 
     @classmethod
     def at(cls, where: str) -> Kubo:
-        """By its URL, or by the folder of its repository, where a running Kubo notes its address. Raises UsageError, UnavailableError."""
+        """Return a client for a URL, or for a repository folder, in which a running Kubo records its address.
+
+        Raises UsageError or UnavailableError.
+        """
         if where.startswith(("http://", "https://")):
             return cls(where.rstrip("/"))
         repository = Path(where).expanduser()
@@ -94,7 +100,9 @@ class Kubo:
         return cls(f"http://{host}:{parts[4]}")
 
     def items(self) -> list[Item]:
-        """All that is in its MFS, and what is pinned beside that. Raises RalnodeError."""
+        """Return the top-level entries of the MFS and the pins, except unnamed pins inside the MFS. Raises
+        RalnodeError.
+        """
         files = [self._measured(item) for item in _listed("files", self._files)]
         pins = [pin for kind in ("recursive", "direct") for pin in _listed(f"{kind} pins", partial(self._pins, kind))]
         known = self._keys_in(files) if pins else set()
@@ -107,7 +115,10 @@ class Kubo:
         return self.entries(str(self._ask("files/stat", arg="/").get("Hash")))
 
     def entries(self, cid: str, *, looks: bool = False) -> list[Item]:
-        """Of a folder, none of a file. `looks`: at their blocks, to tell folders; then all of these must be there. Raises RalnodeError."""
+        """Return a folder's entries, or none for a file. Raises RalnodeError.
+
+        With `looks`, Kubo reads each entry's root block to find the folders, and so must have all those blocks.
+        """
         how = {} if looks else {"resolve-type": "false"}
         match self._ask("ls", arg=f"/ipfs/{cid}", size="false", offline="true", **how):
             case {"Objects": [{"Links": list() | None as links}]}:
@@ -115,7 +126,7 @@ class Kubo:
         raise OddAnswerError(f"Kubo does not say what is in {cid[:100]}")
 
     def _keys_in(self, files: Sequence[Item]) -> set[bytes]:
-        """Of files and folders at any depth: what is pinned without a name needs none of its own then."""
+        """Return the root keys of these items and of those below them, so that unnamed pins of them can be skipped."""
         found, waiting, left = set[bytes](), [replace(item, is_folder=True) for item in files], FOLDERS_MAX
         while waiting:
             item = waiting.pop()
@@ -128,7 +139,7 @@ class Kubo:
         return found
 
     def key_names(self) -> list[str]:
-        """Of its IPNS keys, but for its own."""
+        """Return the names of Kubo's IPNS keys, except its own key `self`."""
         keys = self._ask("key/list").get("Keys")
         names = [str(key.get("Name")) for key in keys if isinstance(key, dict)] if isinstance(keys, list) else []
         return [name for name in names if name != "self"]
@@ -151,12 +162,12 @@ class Kubo:
         return max(0, size_bytes) if isinstance(size_bytes, int) else 0
 
     def _ask(self, command: str, **params: str) -> dict[str, Any]:
-        """The JSON of its answer. Raises UnavailableError; RefusedError with what Kubo says."""
+        """Run an RPC command and return its JSON. Raises UnavailableError, or RefusedError with Kubo's message."""
         target = f"{self._address.path}/api/v0/{command}?{urlencode(params)}"
         try:
             try:
                 status, data = self._post(target)
-            except (ConnectionError, ssl.SSLEOFError, http.client.IncompleteRead):  # no question changes anything
+            except (ConnectionError, ssl.SSLEOFError, http.client.IncompleteRead):  # all commands only read
                 status, data = self._post(target)
         except TimeoutError:
             raise UnavailableError(
@@ -182,7 +193,7 @@ class Kubo:
         return found
 
     def _post(self, target: str) -> tuple[int, bytes]:
-        """(status, body). After a failure the next call makes a new connection."""
+        """Send a request, and return the status and body. After a failure the next call makes a new connection."""
         try:
             self._connection.request("POST", target, headers=self._headers)
             answer = self._connection.getresponse()
@@ -196,7 +207,7 @@ class Kubo:
 
 
 def _listed(what: str, look: Callable[[], Iterable[Item]]) -> list[Item]:
-    """An answer that makes no sense costs what it is about, not the rest."""
+    """Return the items of one listing, or a single failed item if its answer is malformed, so that the others go on."""
     try:
         return list(look())
     except OddAnswerError as error:
@@ -211,7 +222,7 @@ def _entry(link: object) -> Item:
 
 
 def _key_of(item: Item) -> bytes:
-    """Empty for what is no CID: the pull will say it."""
+    """Return the key of an item's root, or empty bytes if its CID is invalid. The pull reports that later."""
     try:
         return cids.to_key(cids.parse(item.cid))
     except ValueError:
@@ -219,7 +230,7 @@ def _key_of(item: Item) -> bytes:
 
 
 def _named(pin: Item, *, is_unique: bool) -> Item:
-    """With a name that can be."""
+    """Give a pin a valid file name: its own, with its CID appended if that is not unique, or else only its CID."""
     name = pin.name if is_unique else f"{pin.name} {pin.cid}".strip()
     try:
         return replace(pin, name=pin.cid if "/" in name else check_path(name))

@@ -1,4 +1,7 @@
-"""`ralnode mount`: the WebDAV gateway as a local folder, through rclone."""
+"""A plugin with the command `ralnode mount`, which shows the pool as a local folder through rclone and WebDAV.
+
+`COMMAND` declares it without importing its code, which is in command.py.
+"""
 
 from ralnode.cliapi import FILES, CommandPlugin
 

@@ -1,4 +1,7 @@
-"""rclone's cache of one mount: the files that were written, each with a note in JSON."""
+"""Inspects the write cache that rclone keeps for one mount, to find changes that have not reached the pool.
+
+rclone stores each written file below `vfs/`, and a JSON note with its state below `vfsMeta/`.
+"""
 
 from __future__ import annotations
 
@@ -17,13 +20,15 @@ class Cache:
         self._notes = folder / "vfsMeta" / "ralnode"
 
     def unsaved(self) -> list[str]:
-        """Files whose last changes the pool does not have yet."""
+        """Return the names of the files whose last changes the pool does not have yet."""
         return sorted(name for name, _ in self._unsaved_notes())
 
     def set_aside_unfinished(self) -> Iterator[tuple[str, Path]]:
-        """Move out each change to a file of the pool that was not closed in order; yield its name and place. Raises OSError.
+        """Move out each edit of a pool file that was not closed properly, and yield its name and new path. Raises
+        OSError.
 
-        Its note has only the first write. rclone would fill all the rest from whichever version the pool has now.
+        The note of such a file records only the first write, so rclone would fill the rest from the pool's current
+        version.
         """
         for name, note in list(self._unsaved_notes()):
             file, noted_bytes = self.files / name, sum(part["Size"] for part in note.get("Rs") or ())

@@ -1,4 +1,8 @@
-"""`ralnode mount`."""
+"""The command `ralnode mount`, which runs in the foreground for as long as the pool is mounted.
+
+It creates an access key for the WebDAV gateway, starts rclone (rclone.py), and reports files that cannot be stored. At
+the end it waits for pending uploads, unmounts and removes the key. `--unit` prints a systemd unit instead.
+"""
 
 from __future__ import annotations
 
@@ -128,7 +132,7 @@ def command(
 
 
 def _run(mount: PoolMount) -> None:
-    """Until somebody ends it; then until the pool has all files that it takes, or somebody ends that, too."""
+    """Report failed uploads until an interrupt. Then wait for the other pending uploads, or for a second interrupt."""
     failed: set[str] = set()
 
     def look() -> None:
@@ -156,14 +160,16 @@ def _run(mount: PoolMount) -> None:
 
 
 def _end_with_input() -> None:
-    """End the mount when the program that holds its input has ended, however that came."""
+    """End the mount when the pipe on standard input closes, so that it cannot outlive the backup that started it."""
     if stat.S_ISFIFO(os.fstat(0).st_mode):
         os.read(0, 1)
         os.kill(os.getpid(), signal.SIGTERM)
 
 
 def _new_key(client: NodeClient, name: str, folder: str, scope: str) -> dict[str, str]:
-    """What signs in to the drive; the key that was left when the last mount was killed is replaced. Raises RalnodeError."""
+    """Create an access key, replacing one that a killed mount left, and return its WebDAV sign-in. Raises
+    RalnodeError.
+    """
     if any(token["name"] == name for token in client.command("token")["tokens"]):
         client.command("token", {"action": "remove", "name": name})
     params = {"action": "add", "name": name, "scopes": [scope], "folder": folder}
@@ -181,13 +187,13 @@ def _remove_key(client: NodeClient, name: str) -> None:
 
 
 def _key_name(target: Path) -> str:
-    """For `ralnode key list`: which machine, which folder. The hash tells `/mnt/a-b` from `/mnt/a/b`."""
+    """Return a key name that shows the machine and the folder. A hash distinguishes `/mnt/a-b` from `/mnt/a/b`."""
     name = f"mount-{socket.gethostname()}{target}"
     return f"{re.sub(r'[^A-Za-z0-9.]+', '-', name)[:55]}-{hashlib.sha256(os.fsencode(name)).hexdigest()[:8]}"
 
 
 def _quoted(word: str) -> str:
-    """For ExecStart."""
+    """Quote a word for a systemd unit's ExecStart."""
     for each in ("\\", '"', "%", "$"):
         word = word.replace(each, ("\\" if each in '"\\' else each) + each)
     return f'"{word}"' if re.search(r"[\s'\"\\;]", word) else word

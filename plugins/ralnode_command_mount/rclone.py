@@ -1,6 +1,7 @@
-"""A folder of this machine that shows the pool: `rclone mount` over WebDAV. We have no file system of our own.
+"""`PoolMount` runs `rclone mount` against the node's WebDAV gateway, for `ralnode mount`. ralnode has no FUSE code of
+its own.
 
-What programs write into it lies in rclone's cache until the pool has it, a second after the file is closed.
+A file that a program writes stays in rclone's cache (cache.py), and is uploaded a second after it is closed.
 """
 
 from __future__ import annotations
@@ -29,19 +30,21 @@ T = TypeVar("T")
 START_SECONDS_MAX: Final = 30.0
 STOP_SECONDS_MAX: Final = 10.0
 _RELOAD_SECONDS: Final = 1.0
-"""More time to start for each unsaved file: rclone asks the pool about all of them before it mounts."""
+"""The extra start time for each unsaved file. rclone asks the pool about all of them before it mounts."""
 _LOOK_SECONDS: Final = 0.1
 _LOG_BYTES: Final = 2000
 _FAILURE: Final = re.compile(r"ERROR : (.+?): Failed to copy: (.*)")
 _UNREAD: Final = re.compile(r"ERROR : (.+)\(0x[0-9a-f]+\): .*failed to download missing parts")
-"""The rest of a file that was changed in part could not be fetched. rclone gives up, and drops the change when the file is next opened."""
+"""The log line for a partly changed file whose other parts could not be fetched. rclone drops the change when the file
+is next opened.
+"""
 _FLAGS: Final = (
     "--vfs-write-back=1s",
     "--no-unicode-normalization",  # else newer versions write both spellings of a name into one file
     "--attr-timeout=1ms",  # a name that the kernel remembers from before its folder was renamed reads as EIO
     "--vfs-cache-max-size=1G",  # rclone never evicts what is open, or not in the pool yet
     "--vfs-cache-poll-interval=10s",
-    "--dir-cache-time=10s",  # so late does it show what other machines have changed
+    "--dir-cache-time=10s",  # changes from other machines appear with this delay
     # rclone reads up to the size that it has listed. With these, a file that was replaced since comes as it was, not cut.
     "--vfs-read-chunk-size=1P",
     "--header=X-Ralnode-To-End: 1",
@@ -62,12 +65,16 @@ pacer_min_sleep = 1ms
 
 
 class PoolMount:
-    """At `folder`, from `start` to `stop`. Its cache has the same place each time, so that what was not stored is stored next time."""
+    """One rclone mount at `folder`. Its cache has a fixed place, so the next mount uploads what this one could not."""
 
     def __init__(
         self, folder: Path, environ: Mapping[str, str], shown: str = "", *, is_read_only: bool, is_for_all: bool = False
     ) -> None:
-        """`shown`: the folder of the pool; what was written for one must never go to another. Raises UnavailableError when a program is missing."""
+        """Find rclone and fusermount, or raise UnavailableError.
+
+        `shown` is the mounted folder of the pool. It is part of the cache's name, so that files never go to another
+        folder.
+        """
         self._rclone, self._unmount = _programs()
         self._folder = folder
         self._is_read_only = is_read_only
@@ -76,13 +83,15 @@ class PoolMount:
         both = hashlib.sha256(os.fsencode(f"{folder}\0{shown.strip('/')}")).hexdigest()[:16]
         self._cache = Cache(caches / "ralnode" / f"mount-{both}")
         self.files = self._cache.files
-        """Where those lie that are `unsaved`."""
+        """The folder that holds the `unsaved` files."""
         self._log = self._cache.folder / "rclone.log"
         self._log_read_bytes = 0
         self._process: subprocess.Popen[bytes] | None = None
 
     def prepare(self) -> None:
-        """Makes the folder if there is none. Raises RefusedError, LocalError."""
+        """Create the mount point if needed, clear a dead mount, and check that it is empty. Raises RefusedError,
+        LocalError.
+        """
         try:
             with suppress(FileExistsError):  # since Python 3.14, exist_ok hides the error of a dead mount
                 self._folder.mkdir(parents=True)
@@ -90,22 +99,25 @@ class PoolMount:
         except OSError as error:
             if error.errno != errno.ENOTCONN:
                 raise LocalError(f"cannot use {self._folder}: {error.strerror}. Nothing was changed") from None
-            self._detach()  # somebody killed the last one
+            self._detach()  # the previous mount was killed
             is_empty = True
         if os.path.ismount(self._folder) or not is_empty:
             raise RefusedError(f"{self._folder} is in use: choose an empty folder. Nothing was changed")
 
     def set_aside_unfinished(self) -> Iterator[tuple[str, Path]]:
-        """Before `start`: yield the name and new place of each change that the last mount left unfinished. Raises LocalError."""
+        """Yield the name and new path of each change that the last mount left unfinished. Call it before `start`.
+
+        Raises LocalError.
+        """
         try:
             yield from () if self._is_read_only else self._cache.set_aside_unfinished()
         except OSError as error:
             raise LocalError(f"cannot use {self._cache.folder}: {error.strerror}") from None
 
     def start(self, url: str, user: str, password: str, *, is_for_backup: bool = False) -> None:
-        """Returns when files can be used. Raises LocalError, UnavailableError.
+        """Start rclone, and return once the folder is mounted. Raises LocalError or UnavailableError.
 
-        `is_for_backup` takes rclone's other FUSE library. With the usual one, Debian's build answers a request for
+        `is_for_backup` selects rclone's other FUSE library. With the usual one, Debian's build answers a request for
         extended attributes with EIO, and restic then leaves every file out.
         """
         obscured = subprocess.run(
@@ -131,7 +143,7 @@ class PoolMount:
         if os.geteuid() == 0:
             environment.setdefault("RCLONE_UMASK", "022" if self._is_for_all else "077")
         seconds_max = START_SECONDS_MAX + _RELOAD_SECONDS * len(self.unsaved())
-        with self._log.open("wb") as output:  # in a session of its own: Ctrl-C is for us, who wait for its uploads
+        with self._log.open("wb") as output:  # its own session, so Ctrl-C cannot stop its uploads
             self._process = subprocess.Popen(
                 command, stdout=output, stderr=output, start_new_session=True, env=environment
             )
@@ -146,11 +158,13 @@ class PoolMount:
         return self._process is not None and self._process.poll() is None
 
     def unsaved(self) -> list[str]:
-        """Files whose last changes the pool does not have yet. A read-only mount leaves them to the next writable one."""
+        """Return the files whose changes the pool lacks. A read-only mount leaves them to the next writable one."""
         return [] if self._is_read_only else self._cache.unsaved()
 
     def new_failures(self) -> dict[str, str]:
-        """Files that could not be stored since it was asked last, and why. rclone does not tell the program that wrote."""
+        """Return the files that failed to upload since the last call, with reasons. rclone reports them only in its
+        log.
+        """
         try:
             with self._log.open("rb") as log:
                 log.seek(self._log_read_bytes)
@@ -165,7 +179,7 @@ class PoolMount:
         return unread | dict(_FAILURE.findall(lines))
 
     def stop(self) -> None:
-        """Without waiting for uploads."""
+        """Unmount and end rclone, without waiting for uploads."""
         self._detach()
         if self._process is not None:
             self._process.terminate()
@@ -176,12 +190,12 @@ class PoolMount:
                 self._process.wait()
 
     def _detach(self) -> None:
-        """Also while programs have files open there."""
+        """Unmount lazily, which works even while programs have files open there."""
         process.run([*self._unmount, self._folder])
 
 
 def _programs() -> tuple[str, list[str]]:
-    """rclone, and what unmounts."""
+    """Return the path of rclone and the command that unmounts. Raises UnavailableError if either is missing."""
     rclone, unmount = shutil.which("rclone"), shutil.which("fusermount3") or shutil.which("fusermount")
     if rclone and unmount:
         return rclone, [unmount, "-u", "-z"]
@@ -192,8 +206,10 @@ def _programs() -> tuple[str, list[str]]:
 
 
 def _reachable(url: str) -> str:
-    """By way of this machine itself if the drive listens there, so that it works without a network. It opens when the first key is
-    made, so it may take a moment. Raises UnavailableError."""
+    """Return the gateway's URL once it accepts connections, which may take a moment after the first key is made.
+
+    Loopback is preferred, so that the mount works without a network. Raises UnavailableError.
+    """
     parts = urlsplit(url)
     assert parts.hostname and parts.port
 

@@ -1,4 +1,7 @@
-"""`ralnode plan simulate`: compares planners on the present pool or on a described one."""
+"""A plugin with the command `ralnode plan simulate`, which compares planners on this pool or on a described one.
+
+`COMMAND` declares it without importing its code, which begins in command.py.
+"""
 
 from ralnode.cliapi import CommandPlugin
 

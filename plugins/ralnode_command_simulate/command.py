@@ -1,4 +1,4 @@
-"""The options of `ralnode plan simulate`."""
+"""Declares the options and help of `ralnode plan simulate`, and passes them to running.py, which does the work."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Compares planners: each plans for every scene, and what comes out is measured. The dataclasses are what `--json` prints."""
+"""Runs each planner on each scene (see scene.py), and measures its replicas, its data movement and its CPU time.
+
+The resulting `Comparison` is what `ralnode plan simulate` shows, and its fields are those of `--json`.
+"""
 
 from __future__ import annotations
 
@@ -15,49 +18,51 @@ from ralnode_command_simulate.scene import Machine, Scene
 
 @dataclass(frozen=True, slots=True)
 class Situation:
+    """A scene without its blocks, for the report."""
+
     title: str
     machines: tuple[Machine, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Figures:
-    """One planner in one situation."""
+    """The measurements of one planner in one situation."""
 
     planner: str
     situation: str
     histogram: tuple[int, ...]
-    """Element c: blocks that c nodes keep."""
+    """Element c is the number of blocks that have c replicas."""
     below_count: int
-    """Blocks with fewer copies than asked for."""
+    """The number of blocks with fewer replicas than they ask for."""
     kept_bytes: tuple[int, ...]
-    """Of each machine, in the order of the situation."""
+    """The size of each machine's share, in the order of the situation's machines."""
     moved_bytes: int
-    """That nodes newly keep because of the change; 0 in the situation as it is."""
+    """The bytes that nodes must fetch because of the change; 0 in the first situation."""
     bound_bytes: int
-    """No plan that fills the nodes like this one can move less."""
+    """The fewest bytes that any plan with shares of these sizes would move."""
     lost_count: int
-    """Blocks all copies of which were on the machines that are lost."""
+    """The number of blocks whose replicas were all on lost machines."""
     cpu_seconds: float
-    """Of the median plan."""
+    """The median CPU time of one plan."""
     cpu_seconds_max: float
     one_zone_count: int
-    """Blocks whose two or more copies all lie in one named zone."""
+    """The number of blocks with several replicas that are all in one named zone."""
 
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """`figures` planner by planner, each through all situations; a planner that failed has a reason instead."""
+    """All results. `figures` is ordered by planner and then by situation; a failed planner is in `failures` instead."""
 
     situations: tuple[Situation, ...]
     figures: tuple[Figures, ...]
     failures: Mapping[str, str]
     block_count: int
     data_bytes: int
-    """Each block counted once."""
+    """The total size of the blocks, without replicas."""
 
 
 def compare(planners: Mapping[str, Planner], scenes: Sequence[Scene], clock: Callable[[], float]) -> Comparison:
-    """`scenes`: first the pool as it is, then what it may become. `clock` gives seconds of processor time."""
+    """Measure all planners. `scenes` has the present pool first, then its changes. `clock` returns CPU seconds."""
     figures: list[Figures] = []
     failures = {}
     for name, planner in planners.items():
@@ -71,7 +76,7 @@ def compare(planners: Mapping[str, Planner], scenes: Sequence[Scene], clock: Cal
 
 
 def _of_planner(name: str, planner: Planner, scenes: Sequence[Scene], clock: Callable[[], float]) -> list[Figures]:
-    """Every change begins with the plan for the pool as it is."""
+    """Measure one planner in every scene. Movement and loss are relative to its plan for the first scene."""
     made: list[Figures] = []
     first: Shares = {}
     for scene in scenes:
@@ -99,7 +104,7 @@ def _of_planner(name: str, planner: Planner, scenes: Sequence[Scene], clock: Cal
 
 
 def _planned_everywhere(planner: Planner, scene: Scene, clock: Callable[[], float]) -> tuple[Shares, list[float]]:
-    """What each machine would keep, and the time of each plan."""
+    """Return each machine's share and the CPU times of the plans. Raises PluginError if a share exceeds its space."""
     view, shares, seconds = scene.view(), {}, []
     for node in view.nodes:
         began = clock()

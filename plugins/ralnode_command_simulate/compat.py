@@ -1,4 +1,4 @@
-"""`--out`, `--rounds` and the JSON keys that `ralnode plan simulate` had in 5bd0c8b."""
+"""Keeps `--out`, `--rounds` and the JSON keys of `ralnode plan simulate` working as they did in release 5bd0c8b."""
 
 from __future__ import annotations
 

@@ -1,5 +1,8 @@
-"""From what the user says about a pool to machines and files: `4TB,attic=2TB@cellar,500GB*3`. Every refusal names the part that was
-not understood."""
+"""Parses the values of `--nodes`, `--files` and `--grow` of `ralnode plan simulate` into machines and files.
+
+A value is a list such as `4TB,attic=2TB@cellar,500GB*3`, whose parts have the form
+`[NAME=]SIZE[*COUNT][@ZONE][:COPIES]`.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from ralnode.api.quantities import parse_size
 from ralnode_command_simulate.scene import File, Machine, free_name, invented_machine
 
 COUNT_MAX: Final = 1000
-"""Machines, or files, in one description."""
+"""The most machines or files in one description."""
 
 _SIZE_BYTES_MAX: Final = 1 << 60
 _PART: Final = re.compile(
@@ -21,7 +24,7 @@ _PART: Final = re.compile(
 
 
 class Part(NamedTuple):
-    """What stands between two commas, already multiplied by its count."""
+    """One machine or file of a description, after `*COUNT` has been expanded."""
 
     name: str
     size_bytes: int
@@ -30,7 +33,7 @@ class Part(NamedTuple):
 
 
 def machines(text: str, seed: int, taken: set[str], stem: str = "node") -> list[Machine]:
-    """From `--nodes`, with names that no other machine has; `taken` grows by them. Raises UsageError."""
+    """Parse a description of machines. Their names avoid `taken`, and are added to it. Raises UsageError."""
     return [
         invented_machine(seed, free_name(part.name, taken), part.size_bytes, part.zone)
         for part in _parts("--nodes", text, stem, without="copies")
@@ -38,11 +41,12 @@ def machines(text: str, seed: int, taken: set[str], stem: str = "node") -> list[
 
 
 def files(text: str) -> list[File]:
-    """From `--files`: `films=2TB:3,500GB*4`. Raises UsageError."""
+    """Parse a description of files, such as `films=2TB:3,500GB*4`. Raises UsageError."""
     return [File(part.name, part.size_bytes, part.copies) for part in _parts("--files", text, "file", without="zone")]
 
 
 def _parts(option: str, text: str, stem: str, without: str) -> list[Part]:
+    """Parse and expand a list. `stem` begins default names, and `without` is the field that is not allowed in it."""
     found: list[Part] = []
     for words in text.split(","):
         match = _PART.fullmatch(words.strip())

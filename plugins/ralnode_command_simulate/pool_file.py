@@ -1,4 +1,4 @@
-"""Read the TOML or JSON description of a pool that `ralnode plan simulate --nodes FILE` takes."""
+"""Reads the TOML or JSON file that describes a pool's nodes and content for `ralnode plan simulate --nodes FILE`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""A comparison of planners as tables for a terminal: one line per planner and situation, then how full each node gets."""
+"""Formats the `Comparison` of `ralnode plan simulate` for a terminal.
+
+Each situation gets two tables: the replicas and movement of each planner, and how full each node gets.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Carries out `ralnode plan simulate`: pool, planners, comparison."""
+"""Carries out `ralnode plan simulate` with the options from command.py.
+
+It loads the planners, builds a scene from the options or from the running pool, and derives the scenes for `--lose` and
+`--grow`. Then it compares the planners (comparing.py) and prints the result.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,7 @@ from ralnode_command_simulate.compat import check_options, with_old_keys, write_
 from ralnode_command_simulate.scene import File, Machine, Scene
 
 USUAL_FILLING: Final = 0.6
-"""Of the whole room: what is kept with two copies when nothing is said about files."""
+"""The fraction of all space that is filled, with two copies of everything, if there are no files to simulate."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +45,7 @@ class Asked:
 
 
 def run(ctx: typer.Context, asked: Asked) -> None:
-    """Raises RalnodeError. Nothing is written but `out`."""
+    """Run the simulation and print it. Only the file of `--out` is written. Raises RalnodeError."""
     planners = load_planners(ctx, tuple(dict.fromkeys(asked.planners)), asked.plugins_dirs, asked.seed)
     check_options(planners, asked.rounds, asked.out)
     scene, files = _scene(ctx, asked)
@@ -55,7 +59,7 @@ def run(ctx: typer.Context, asked: Asked) -> None:
 
 
 def _scene(ctx: typer.Context, asked: Asked) -> tuple[Scene, list[File]]:
-    """As described; the present pool for what is not described."""
+    """Return the first scene and its files, from the options, or from the running pool if `--nodes` is not given."""
     if not asked.nodes:
         machines, files = _present(ctx)
     elif asked.nodes.endswith(pool_file.SUFFIXES):

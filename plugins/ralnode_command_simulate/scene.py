@@ -1,5 +1,7 @@
-"""The pool that planners are tried on, and the pools it becomes when machines are lost or added. Pure: chance comes from a seed, so
-that the same description gives the same scene on every machine.
+"""Builds the scenes of `ralnode plan simulate`. A *scene* is a set of machines and blocks on which planners are tried.
+
+Further scenes result from losing or adding machines. All randomness comes from a seed, so a description gives the same
+scenes everywhere.
 """
 
 from __future__ import annotations
@@ -29,7 +31,7 @@ class Machine:
 
 @dataclass(frozen=True, slots=True)
 class File:
-    """What is kept, with how many copies."""
+    """A file to place, with its number of replicas."""
 
     name: str
     size_bytes: int
@@ -40,26 +42,28 @@ class File:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Scene:
-    """`title` says what has happened: as it is, without attic, with 2 more. `machines` are all there are."""
+    """A pool to plan for. `title` describes it, as in `as it is`, `without attic` or `with 40 nodes`."""
 
     title: str
     machines: tuple[Machine, ...]
     blocks: Blocks
 
     def view(self) -> View:
-        """As nobody in particular sees it."""
+        """Return the planners' view of the scene, with an empty `me`."""
         nodes = [PlanNode(each.id, each.room_bytes, each.zone, each.host) for each in self.machines]
         return View(b"", tuple(sorted(nodes, key=lambda node: node.id)), self.blocks)
 
 
 def invented_machine(seed: int, name: str, room_bytes: int, zone: str = "") -> Machine:
-    """With an id that depends on seed and name alone."""
+    """Return a machine whose id depends only on the seed and the name."""
     return Machine(hashlib.blake2b(f"{seed} {name}".encode(), digest_size=32).digest(), name, room_bytes, zone)
 
 
 def blocks_of(files: Sequence[File], count_max: int) -> Blocks:
-    """All files in blocks; where that would be more than about `count_max`, in fewer, larger ones. Raises ValueError when those
-    would be larger than planners can count."""
+    """Cut the files into blocks, making them larger if there would be more than about `count_max`.
+
+    Raises ValueError if a block's size would not fit into 32 bits.
+    """
     counts = [max(1, -(-file.size_bytes // file.block_bytes)) for file in files]
     counts = [max(1, count * count_max // max(count_max, sum(counts))) for count in counts]
     sizes = [max(1, file.size_bytes // count) for file, count in zip(files, counts, strict=True)]
@@ -80,24 +84,24 @@ def blocks_of(files: Sequence[File], count_max: int) -> Blocks:
 
 
 def chosen_to_lose(machines: Sequence[Machine], count: int, seed: int) -> list[str]:
-    """Names."""
+    """Return the names of `count` machines, chosen by the seed."""
     return Random(f"{seed} lose").sample([machine.name for machine in machines], count)
 
 
 def without(scene: Scene, names: Sequence[str]) -> Scene:
-    """The scene after these machines are gone."""
+    """Return the scene without the named machines."""
     left = tuple(machine for machine in scene.machines if machine.name not in names)
     return replace(scene, title=f"without {_listed(names)}", machines=left)
 
 
 def with_more(scene: Scene, added: Sequence[Machine]) -> Scene:
-    """The scene after these machines have come."""
+    """Return the scene with these machines added."""
     title = f"with {_listed([machine.name for machine in added])}"
     return replace(scene, title=title, machines=(*scene.machines, *added))
 
 
 def usual_machines(scene: Scene, count: int, seed: int) -> list[Machine]:
-    """New machines of the median room, without a zone."""
+    """Return `count` new machines with the scene's median space and no zone."""
     rooms = sorted(machine.room_bytes for machine in scene.machines)
     names = {machine.name for machine in scene.machines}
     return [
@@ -107,7 +111,7 @@ def usual_machines(scene: Scene, count: int, seed: int) -> list[Machine]:
 
 
 def free_name(wanted: str, taken: set[str]) -> str:
-    """`wanted`, or that with a sign behind it; taken from then on."""
+    """Return `wanted`, with apostrophes appended until it is not in `taken`, and add the result to `taken`."""
     while wanted in taken:
         wanted += "'"
     taken.add(wanted)
@@ -115,7 +119,7 @@ def free_name(wanted: str, taken: set[str]) -> str:
 
 
 def _listed(names: Sequence[str]) -> str:
-    """`attic and desk`, `40 nodes`."""
+    """Join up to three names, as in `attic and desk`, or count more of them, as in `40 nodes`."""
     if len(names) > 3:
         return f"{len(names)} nodes"
     return " and ".join(filter(None, [", ".join(names[:-1]), *names[-1:]]))

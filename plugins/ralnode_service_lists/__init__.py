@@ -1,4 +1,8 @@
-"""Lists of files (`sources.json`): the service that follows them (plugin.py), and `ralnode sources` (command.py)."""
+"""A plugin that follows lists of files (`sources.json`), and fetches the IPFS content that they name into the pool.
+
+plugin.py registers the service that runs in the node. `COMMAND` declares `ralnode sources`, whose code is in
+command.py.
+"""
 
 from ralnode.cliapi import FILES, CommandPlugin
 

@@ -1,4 +1,8 @@
-"""`ralnode sources`, and its commands `follow`, `unfollow`, `generate` and `import`."""
+"""The command `ralnode sources`, for lists of files (`sources.json`).
+
+`follow` and `unfollow` send control commands to the node's service (lists.py). `generate` hashes local files to write a
+list, and `import` adds the local files that a list names.
+"""
 
 from __future__ import annotations
 
@@ -99,7 +103,7 @@ def unfollow(
 
 
 def _place(ctx: typer.Context, where: str) -> str:
-    """A path on another machine is that machine's."""
+    """Make a local path absolute. A URL, or a path on the machine that `--node` names, stays as it is."""
     is_url = where.startswith(("http://", "https://"))
     return where if is_url or global_options(ctx).node else str(Path(where).absolute())
 
@@ -203,7 +207,7 @@ def _write(output: Path, text: str) -> None:
 def _import_one(
     ctx: typer.Context, listed: Listed, places: list[Path], known: set[tuple[str, str]], *, link: bool
 ) -> Imported:
-    """Never raises for one file: the others go on, and the report says what is wrong with this one."""
+    """Add one listed file and return the outcome. A RalnodeError becomes part of it, so the other files go on."""
     if any(name == listed.name and cid.parse(root) == cid.parse(listed.cid) for name, root in known):
         return Imported(listed.name, listed.cid, "already there")
     path = next((place / listed.name for place in places if (place / listed.name).exists()), None)

@@ -1,4 +1,8 @@
-"""`ralnode sources list` and `ralnode sources show` of release 5bd0c8b; hidden in the help."""
+"""The commands `ralnode sources list` and `ralnode sources show`, which release 5bd0c8b had.
+
+command.py registers them as hidden commands, so that old scripts keep working. `ralnode ls` and `ralnode show` replace
+them.
+"""
 
 from __future__ import annotations
 

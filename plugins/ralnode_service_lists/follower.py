@@ -1,4 +1,9 @@
-"""`Follower`: one list. Fetches what it names and is not in the pool; with `mirror`, what has left it goes to the trash."""
+"""`Follower` keeps one folder of the pool in step with one list of files. lists.py runs a follower for each list.
+
+It rereads the list when that changes, and fetches the files that are missing. It remembers which files it put there, so
+it never replaces a user's file and does not refetch a file that a user removed. With `mirror`, files that have left the
+list go to the trash.
+"""
 
 from __future__ import annotations
 
@@ -15,26 +20,26 @@ from ralnode_service_lists.model import RETRY_SECONDS, SERVICE, Followed, ListSt
 from ralnode_service_lists.reader import ListReader
 
 LOOK_SECONDS: Final = 300.0
-"""Between two looks at a URL."""
+"""The interval between reads of a list."""
 FILE_SECONDS: Final = 5.0
-"""Between two looks at the date of a file."""
+"""The interval between checks whether a local list file has changed."""
 AT_ONCE: Final = 3
-"""Files, each with several requests."""
+"""The number of files to fetch concurrently. Each makes several requests."""
 LOST_MAX: Final = 3
-"""So many files in a row that no IPFS node in reach had, each after half a minute: then the gateway is asked first."""
+"""The number of consecutive files not found on IPFS, at half a minute each, after which the gateway is asked first."""
 SHOWN_MAX: Final = 20
 ANYONE: Final = "ipfs"
-"""The place of `NodeApi.pull` that stands for whoever has the content."""
+"""The value for `places` in `NodeApi.pull` that means any IPFS node with the content."""
 
 
 class Follower:
-    """`run` never ends; `look` comes first, and tells whether the list can be read at all."""
+    """The follower of one list. Call `look` to check that the list is readable, and `run` to follow it."""
 
     def __init__(self, followed: Followed, node: NodeApi) -> None:
         self.followed = followed
         self.trouble = ""
         self.problems: dict[str, str] = {}
-        """Name -> why it could not be fetched."""
+        """The reason why each file could not be fetched, by name."""
         self._node = node
         self._reader = ListReader(followed.where, node)
         self._listed = FileList(())
@@ -42,16 +47,16 @@ class Follower:
         self._lost_count = 0
         self._prefix = followed.where.encode() + b"\0"
         self._ours: dict[str, bytes] | None = None
-        """Name -> key of the content that this list has put there."""
+        """The root key of each file that this list has put into the pool, by name; None until it is loaded."""
 
     async def run(self) -> None:
-        """Nothing that a list can say ends the node."""
+        """Follow the list until cancelled. Errors in a list become warnings, and never end the node."""
         fetching: asyncio.Task[None] | None = None
         try:
             while True:
                 has_changed = await self._look_again()
                 if fetching is not None and has_changed:
-                    fetching.cancel()  # what has come stays
+                    fetching.cancel()  # the blocks fetched so far stay
                     await asyncio.wait([fetching])
                 if fetching is None or fetching.done():
                     fetching = asyncio.create_task(self._keep_up(), name=f"list {self.followed.where}")
@@ -62,7 +67,7 @@ class Follower:
                 await asyncio.wait([fetching])
 
     async def look(self) -> bool:
-        """Reads the list, if it has changed. Raises RalnodeError; what was known of it stays."""
+        """Reread the list, and return whether it has changed. Raises RalnodeError, and then keeps the old list."""
         found = await self._reader.read()
         self._looked_ms, self.trouble = time.time_ns() // 1_000_000, ""
         if found is not None:
@@ -70,6 +75,7 @@ class Follower:
         return found is not None
 
     async def _look_again(self) -> bool:
+        """Call `look`, but turn an error into a warning that is logged once."""
         try:
             return await self.look()
         except RalnodeError as error:
@@ -82,7 +88,7 @@ class Follower:
         return False
 
     async def _wait(self) -> None:
-        """Until it is time for the next look, or the file has changed."""
+        """Wait for LOOK_SECONDS, or until a local list file changes."""
         for _ in range(int(LOOK_SECONDS / FILE_SECONDS)):
             await asyncio.sleep(FILE_SECONDS)
             if await self._reader.has_changed():
@@ -100,12 +106,12 @@ class Follower:
         )  # fmt: skip
 
     async def forget(self) -> None:
-        """What it has put into the pool stays there."""
+        """Delete the record of which files came from this list. The files stay in the pool."""
         await self._note(dict.fromkeys(await self._load()))
 
     @property
     def warning(self) -> str:
-        """For the status; empty while all is well."""
+        """A warning for the node's status; empty if all is well."""
         if self.trouble:
             return f"it cannot read the list {self.followed.where}: {self.trouble}"
         if self.problems:
@@ -128,6 +134,7 @@ class Follower:
         return self._ours
 
     async def _note(self, changes: Mapping[str, bytes | None]) -> None:
+        """Save changes to the record of which files came from this list. None removes a name."""
         ours = await self._load()
         for name, key in changes.items():
             if key is None:
@@ -152,11 +159,11 @@ class Follower:
             self.problems = {
                 each.name: self.problems[each.name] for each in found.missing if each.name in self.problems
             }
-            waiting = iter(sorted(found.missing, key=lambda each: each.name in self.problems))  # the hopeless ones last
+            waiting = iter(sorted(found.missing, key=lambda each: each.name in self.problems))  # earlier failures last
             async with asyncio.TaskGroup() as group:
                 for _ in range(AT_ONCE):
                     group.create_task(self._work(waiting, found.there))
-        except Exception as error:  # tried again at the next look
+        except Exception as error:  # retried after the next read of the list
             self._node.note("warning", f"the list {self.followed.where} cannot be followed now: {error!r}")
 
     async def _work(self, waiting: Iterator[Listed], there: Mapping[str, Root]) -> None:
@@ -171,7 +178,10 @@ class Follower:
                 self.problems[listed.name] = f"this is a bug in ralnode: {error!r}"
 
     async def _bring(self, listed: Listed, before: Root | None) -> None:
-        """From the pool, else from whoever has it, else from the gateway. Raises RalnodeError."""
+        """Put one listed file into the folder, replacing this list's earlier version `before`. Raises RalnodeError.
+
+        The content comes from the pool if it is there, or else from IPFS or the configured gateway.
+        """
         root, path, node = cids.parse(listed.cid), f"{self.followed.to}/{listed.name}", self._node
         if before is not None and _key_of(before) != (await self._load()).get(listed.name):
             raise RefusedError(f"{path} is there already, and did not come from this list. Move it away: ralnode mv")
@@ -203,7 +213,7 @@ class Follower:
         raise UnavailableError("; ".join(troubles))
 
     async def _drop_unlisted(self, there: Mapping[str, Root]) -> None:
-        """An empty list, or one with lines that cannot be read, removes nothing."""
+        """With `mirror`, trash this list's files that it no longer names. An empty or damaged list removes nothing."""
         if not self.followed.mirror or not self._listed.files or self._listed.problems:
             return
         listed, ours = {each.name for each in self._listed.files}, await self._load()
@@ -217,16 +227,18 @@ class Follower:
 
 
 class _Compared(NamedTuple):
-    """A list, and what is in its folder."""
+    """The result of comparing a list with its folder in the pool."""
 
     there: Mapping[str, Root]
-    """Name -> CID of a file, or of a folder that came by its CID."""
+    """The CID of each file in the folder, or of each folder that was added by its CID, by name."""
     here: Sequence[str]
-    """Names that are there as the list has them."""
+    """The names whose content matches the list."""
     missing: Sequence[Listed]
+    """The files to fetch."""
     removed_count: int
+    """The number of files that were fetched and then removed by a user."""
     news: Mapping[str, bytes]
-    """Names that are there as the list has them, and that it did not know as its own."""
+    """The root keys of matching files that are not yet recorded as coming from this list, by name."""
 
 
 def _compare(listed: FileList, folder: str, roots: Mapping[str, Root], ours: Mapping[str, bytes]) -> _Compared:

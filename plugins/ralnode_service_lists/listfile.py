@@ -1,5 +1,8 @@
-"""`sources.json` as the proof of concept wrote it: one JSON object a line, `{"Name", "Cid", "Size"}`. Pure; a line that is wrong does not
-spoil the others. An array and indented objects are read too; as in Go, the case of keys and further keys do not matter."""
+"""Parses and writes `sources.json`, a list with one JSON object `{"Name", "Cid", "Size"}` on each line.
+
+The format is that of ralnode's proof of concept. The parser also accepts an array and indented objects, and like Go it
+ignores the case of keys and unknown keys. A bad line is reported and does not spoil the others. There is no IO here.
+"""
 
 from __future__ import annotations
 
@@ -16,14 +19,14 @@ from ralnode.dag import cid
 
 LINES_MAX: Final = 100_000
 LIST_BYTES_MAX: Final = 32 << 20
-"""100,000 lines with long names."""
+"""The largest list, which has room for 100,000 lines with long names."""
 
 _GAP: Final = re.compile(r"[\s,\ufeff]*")
 
 
 @dataclass(frozen=True, slots=True)
 class Listed:
-    """A line. `name` is a plain file name."""
+    """One entry of a list. `name` is a plain file name."""
 
     name: str
     cid: str
@@ -32,22 +35,24 @@ class Listed:
 
 @dataclass(frozen=True, slots=True)
 class FileList:
+    """A parsed list."""
+
     files: tuple[Listed, ...]
-    """Each name once."""
+    """The valid entries, with each name once."""
     keys: Mapping[str, bytes] = field(default_factory=dict)
-    """Name -> key of its root block."""
+    """The key of each entry's root block, by name."""
     problems: tuple[str, ...] = ()
-    """`line 3: …`, for each line that could not be taken."""
+    """A message such as `line 3: …` for each invalid entry."""
 
 
 def encode(listed: Iterable[Listed]) -> str:
-    """Compact and without a newline at the end, as there."""
+    """Return the text of a list, compact and without a final newline, as the proof of concept wrote it."""
     tables = ({"Name": each.name, "Cid": each.cid, "Size": each.size_bytes} for each in listed)
     return "\n".join(json.dumps(table, ensure_ascii=False, separators=(",", ":")) for table in tables)
 
 
 def decode(data: bytes) -> FileList:
-    """Raises UsageError for one that is too long, and for what is no list at all."""
+    """Parse a list. Raises UsageError if it is too long, or has invalid entries and no valid one."""
     if len(data) > LIST_BYTES_MAX:
         raise UsageError(f"the list has more than {LIST_BYTES_MAX:,} bytes")
     text, syntax_error = decode_text(data), ""
@@ -121,7 +126,7 @@ def _field(table: Mapping[str, Any], key: str) -> Any:
 
 
 def _listed(table: Any) -> Listed:
-    """Raises ValueError."""
+    """Validate one JSON value as an entry. Raises ValueError."""
     if not isinstance(table, dict):
         raise ValueError("must be a whole JSON object, with straight quotes, no comment and no comma before }")
     name, text, size = (_field(table, key) for key in ("Name", "Cid", "Size"))

@@ -1,5 +1,8 @@
-"""`Lists`: those that this node follows. Each node has its own: a file lies on one machine, and one that fetches is enough, since what comes
-is in the pool for all."""
+"""The service `lists`, which saves the lists of files that this node follows and runs a `Follower` for each.
+
+Lists belong to a node, not to the pool. A list file is on one machine, and one fetching node is enough to bring the
+files to all.
+"""
 
 from __future__ import annotations
 
@@ -21,12 +24,12 @@ from ralnode_service_lists.model import Followed, ListStatus
 from ralnode_service_lists.reader import URLS
 
 FILE: Final = "lists.json"
-"""In the data folder, so that a backup has it."""
+"""The file that names the followed lists. It is in the data folder, so that a backup includes it."""
 LISTS_MAX: Final = 100
 
 
 class Lists:
-    """Implements `ralnode.api.Service`, with one task for each list."""
+    """An implementation of `ralnode.api.Service` with one task for each followed list."""
 
     def __init__(self, context: Context) -> None:
         self.node_name = context.settings.name
@@ -86,7 +89,7 @@ class Lists:
         return await follower.status()
 
     async def unfollow(self, where: str) -> ListStatus:
-        """What has come stays in the pool. Returns how it was before. Raises NotFoundError."""
+        """Stop following a list and return its last status. Its files stay in the pool. Raises NotFoundError."""
         async with self._changing:
             follower = self._followers.get(where)
             if follower is None:
@@ -142,7 +145,7 @@ class Lists:
 
 
 def _checked(followed: Followed) -> Followed:
-    """With a folder. Raises UsageError."""
+    """Validate a list's location and options, and fill in the default folder. Raises UsageError."""
     where = followed.where
     if not where.isprintable() or not (where.startswith(URLS) or Path(where).is_absolute()):
         raise UsageError(f"{where[:200]!r} is neither a URL nor an absolute path")

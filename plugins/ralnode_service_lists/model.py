@@ -1,4 +1,4 @@
-"""What is said of a followed list, to the node and by it."""
+"""The parameters and results of the control commands for followed lists, which the service and the command share."""
 
 from __future__ import annotations
 
@@ -8,47 +8,51 @@ from typing import Final
 SERVICE: Final = "lists"
 
 RETRY_SECONDS: Final = 60.0
-"""Until what could not be fetched is tried again."""
+"""The pause before files that could not be fetched are tried again."""
 
 
 @dataclass(frozen=True, slots=True)
 class Followed:
-    """What the user has said of a list."""
+    """A list to follow, with the user's options. With `mirror`, files that leave the list go to the trash."""
 
     where: str
     """An absolute path, or a URL."""
     to: str = ""
     """The folder that its files go into; empty: the list's name."""
     gateway: str = ""
-    """Asked last, over HTTP."""
+    """The URL of an IPFS gateway for the files that no IPFS node in reach has."""
     mirror: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class Missing:
+    """A file that could not be fetched, or with an empty name a line that could not be parsed."""
+
     name: str
     reason: str
 
 
 @dataclass(frozen=True, slots=True)
 class ListStatus:
+    """The progress of one followed list."""
+
     where: str
     to: str
     mirror: bool
     total_count: int
     here_count: int
-    """In the pool, as the list has them."""
+    """The number of files that are in the pool with the listed content."""
     removed_count: int
-    """Removed by a user: they are not fetched again until the list has another version of them."""
+    """The number of files that a user removed. They are not fetched again until the list has another version."""
     missing: tuple[Missing, ...]
-    """At most 20 of those that could not be fetched, and of lines that could not be read; these have no name."""
+    """At most 20 of the files that could not be fetched and the lines that could not be parsed."""
     missing_count: int
     unread_count: int
-    """Lines."""
+    """The number of lines that could not be parsed."""
     looked_unix_ms: int
-    """When the list was last read; 0 is never since the start."""
+    """The time when the list was last read; 0 if it has not been read since the node started."""
     trouble: str = ""
-    """Why it could not be read last."""
+    """The reason why the last read of the list failed, or empty."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,4 +66,4 @@ class ListsAnswer:
 @dataclass(frozen=True, slots=True)
 class UnfollowParams:
     where: str
-    """As it was followed."""
+    """The list's path or URL, exactly as it was followed."""

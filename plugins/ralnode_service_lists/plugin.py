@@ -1,4 +1,4 @@
-"""The hooks of the service `lists`, and the node commands behind `ralnode sources`."""
+"""Registers the service `lists` (lists.py) with the node, and the control commands that `ralnode sources` sends."""
 
 from __future__ import annotations
 

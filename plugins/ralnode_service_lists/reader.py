@@ -1,4 +1,7 @@
-"""`ListReader`: the file or URL of one list, read again only when it has changed."""
+"""`ListReader` reads a list of files from a local file or a URL, for a `Follower`.
+
+It parses the list only if that has changed, judging by the file's metadata, or by HTTP validators and a hash.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ URLS: Final = ("http://", "https://")
 
 
 class ListReader:
-    """`where`: an absolute path, or a URL."""
+    """The reader of the list at `where`, which is an absolute path or a URL."""
 
     def __init__(self, where: str, node: NodeApi) -> None:
         self._node = node
@@ -23,14 +26,16 @@ class ListReader:
         self._stamp: tuple[int, ...] = ()
         self._headers: dict[str, str] = {}
         self._digest = b""
-        """Of what came last: a server may tell neither ETag nor date."""
+        """The hash of the last download, since a server may send neither an ETag nor a date."""
 
     async def read(self) -> FileList | None:
-        """None if it has not changed. Raises UsageError for what is no list at all; RalnodeError when it cannot be read."""
+        """Return the list, or None if it is unchanged. Raises UsageError if it is no list, or another RalnodeError."""
         return await (self._fetch() if self.is_url else asyncio.to_thread(self._open))
 
     async def has_changed(self) -> bool:
-        """Of a file only, by its date: a URL would have to be asked."""
+        """Tell whether a local file has changed since it was read. A URL gives False, since asking would cost a
+        request.
+        """
         return not self.is_url and await asyncio.to_thread(self._look) != self._stamp
 
     def _look(self) -> tuple[int, ...]:

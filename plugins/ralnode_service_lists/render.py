@@ -1,4 +1,4 @@
-"""The lists of files that a node follows."""
+"""Formats the status of followed lists for the terminal, as `ralnode sources`, `follow` and `unfollow` print it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Adds what a `sources.json` lists, from files that lie here: finds out by which profile a file has the CID that it is said to have."""
+"""Helpers for `ralnode sources import`, which adds the local files that a `sources.json` names.
+
+They read the list strictly, find the chunking profile that gives a file its listed CID, and format the report.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,9 @@ GOOD: Final = frozenset({"added", "already there", "listed"})
 
 
 def read(path: Path) -> tuple[Listed, ...]:
-    """Raises NotFoundError, LocalError, or UsageError that names the line."""
+    """Read a list that must be valid throughout. Raises NotFoundError, LocalError, or UsageError that names the
+    line.
+    """
     try:
         with path.open("rb") as file:
             found = decode(file.read(LIST_BYTES_MAX + 1))
@@ -46,7 +51,7 @@ class ImportReport:
 
 
 def profile_of(path: Path, listed: Listed, meter: Meter) -> Profile:
-    """The profile under which the file has the CID of the list. Raises RefusedError when there is none."""
+    """Return the profile that gives a file its listed CID. Raises RefusedError if there is none."""
     wanted = cid.parse(listed.cid)
     is_v0 = listed.cid.startswith("Qm")
     fitting = [profile for profile in PROFILES.values() if (profile.cid_version == 0) is is_v0]

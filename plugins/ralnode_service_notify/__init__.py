@@ -1,4 +1,7 @@
-"""Notifications: the service that tells the owner of problems (plugin.py), and `ralnode notify` (command.py)."""
+"""A plugin that notifies the owner by ntfy, mail or webhook when the pool has a lasting problem, and when that ends.
+
+plugin.py registers the service that runs in the node. `COMMAND` declares `ralnode notify`, whose code is in command.py.
+"""
 
 from ralnode.cliapi import CLUSTER, CommandPlugin
 

@@ -1,4 +1,7 @@
-"""`ralnode notify`, and its commands `add`, `list`, `remove` and `test`."""
+"""The command `ralnode notify`, which adds, lists, removes and tests the targets of notifications.
+
+Each subcommand sends control commands to the node's service (service.py). The hidden `relay` runs relay.py for systemd.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ from ralnode_service_notify.model import Overview, TargetStatus, Trial
 from ralnode_service_notify.targets import URL_CHARS_MAX
 
 _SPREAD_SECONDS_MAX: Final = 10
-"""A target that was just added needs a moment to reach the other machines."""
+"""The time that a test waits for a new target to reach another machine."""
 _NONE_YET: Final = "Nobody is notified yet. See: ralnode notify add --help"
 
 app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
@@ -138,6 +141,8 @@ def test(
 
 
 def _try(client: NodeClient, node: NodeStatus, target: TargetStatus) -> Trial:
+    """Send a test message to one target from one node, once that node knows the target."""
+
     def trial(outcome: str, reason: object = "") -> Trial:
         return Trial(node.name, target.id, target.address, outcome, str(reason))
 

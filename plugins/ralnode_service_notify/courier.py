@@ -1,7 +1,8 @@
-"""`Courier`: delivers to one target what it is owed, so that of all machines only one does.
+"""`Courier` delivers the messages that are due to one target, and ensures that normally only one machine sends each.
 
-There is no fixed sender, since any machine may be dead, older or unable to reach the target. Each waits for its turn,
-writes a claim to the pool, and sends only if that claim still stands a moment later and the message is still due.
+There is no fixed sender, since any machine may be dead, older or unable to reach the target. Each machine waits for its
+turn, and writes a claim to the pool's settings (ledger.py). It sends only if that claim still stands a moment later and
+the message is still due.
 """
 
 from __future__ import annotations
@@ -22,14 +23,16 @@ from ralnode_service_notify.targets import Target
 
 _RETRY_SECONDS_MAX: Final = 900.0
 _CLAIM_SECONDS_MAX: Final = 50.0
-"""If a claim is not renewed for so long, its node has been restarted or cannot write. Machines of 0.2.0 assume the same."""
+"""The time after which an unrenewed claim lapses, since its node has restarted or cannot write. Release 0.2.0 assumes
+the same value.
+"""
 _TURNS_MAX: Final = 4
-"""Machines beyond so many share the last turn, and their claims decide."""
+"""The number of the last turn. All further machines share it, and their claims decide between them."""
 _ASK_SECONDS_MAX: Final = 10.0
 
 
 class Courier:
-    """`run` works until it is cancelled."""
+    """The delivery loop for one target on this machine. `run` works until it is cancelled."""
 
     def __init__(self, context: Context, options: NotifyOptions, ledger: Ledger, target_id: str) -> None:
         self._context = context
@@ -41,7 +44,7 @@ class Courier:
         self._undelivered: tuple[Mapping[str, str | None], str] | None = None
         """The changes that the last message reported, and its id. They are kept until it arrives, so a retry has the same id."""
         self.heartbeat_failure = ""
-        """Of this machine only: every machine calls a heartbeat URL by itself."""
+        """The reason why this machine's last heartbeat failed. Every machine calls a heartbeat URL by itself."""
 
     async def run(self, due: Callable[[], Due | None]) -> None:
         if self._target.kind == "heartbeat":
@@ -102,7 +105,7 @@ class Courier:
             await asyncio.sleep(self._options.step_seconds)
 
     async def _refresh(self) -> None:
-        with suppress(RalnodeError):  # the service's warning says so
+        with suppress(RalnodeError):  # the service's warning reports this
             await self._ledger.load()
 
     async def _can_another_record(self) -> bool:
@@ -117,6 +120,9 @@ class Courier:
         return False
 
     async def _deliver(self, due: Due | None) -> bool:
+        """Send a due message and record the outcome. Return whether it reached at least one recipient, or none
+        was due.
+        """
         if due is None:
             return True
         before = self._ledger.failure(self._id)
@@ -130,7 +136,7 @@ class Courier:
         return is_told
 
     async def _send(self, message: Message, failure_before: str) -> str | None:
-        """Return why it failed, or None."""
+        """Send a message and log the outcome. Return the reason for a failure, or None."""
         try:
             await deliver(self._target, message)
         except DeliveryError as error:

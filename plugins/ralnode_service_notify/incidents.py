@@ -1,7 +1,8 @@
-"""From a series of statuses to the messages that are due. Pure: time is an argument.
+"""Turns a series of pool statuses into the notifications that are due. It does no IO, and the time is an argument.
 
-A *cause* is one thing that is wrong, under a key that is the same on every machine. It is told once it has lasted, and
-again when it has been gone for a while. What a target has been told is an argument too, since the pool remembers it.
+A *cause* is one thing that is wrong, under a key that is the same on every machine. A target is notified once a cause
+has lasted for the configured delay, and again when it has been gone for a while. The causes that a target already knows
+are passed in as `told`, since the pool remembers them (ledger.py).
 """
 
 from __future__ import annotations
@@ -23,32 +24,34 @@ _OFFSITE: Final = "offsite"
 _OFFLINE: Final = "offline-"
 _UNDER_WAY: Final = (Health.UNCOPIED, Health.REPAIRING, Health.CHECKING)
 _STALL_FACTOR: Final = 6
-"""Copying and checking end by themselves. They are told after this many delays without any progress."""
+"""The number of delays without progress after which copying or checking is reported. Both normally end by
+themselves.
+"""
 _LINES_MAX: Final = 10
 _LINE_CHARS_MAX: Final = 200
-"""Both keep a message near the 4,096 bytes that ntfy shows."""
+"""The limits on lines and their length keep a message near the 4,096 bytes that ntfy shows."""
 _AS_CONSEQUENCE: Final = ""
-"""Recorded for missing copies that were told with an offline machine: their end alone is worth no message."""
+"""The text recorded for missing copies that were reported with an offline machine. Their end alone needs no message."""
 
 
 class Cause(NamedTuple):
     text: str
     is_expected: bool = False
-    """It needs nobody now: the absence was announced, or the work on it goes on. Its clock starts anew."""
+    """Whether it needs no attention now, because the absence was announced or work progresses. That resets its age."""
     factor: int = 1
-    """It is told after this many delays."""
+    """The number of delays after which it is reported."""
 
 
 @dataclass(frozen=True, slots=True)
 class Due:
-    """What a target is owed: a message, if any, and the changes to what it has been told once that has arrived."""
+    """The message that a target is owed, if any, and the changes to its known causes once that has arrived."""
 
     message: Message | None
     changes: Mapping[str, str | None]
 
 
 class Incidents:
-    """Call `observe` regularly, then `due` for each target."""
+    """A tracker of causes and their ages. Call `observe` regularly, and then `due` for each target."""
 
     def __init__(self, options: NotifyOptions, status: ClusterStatus, now: float) -> None:
         self._options = options
@@ -57,7 +60,7 @@ class Incidents:
         self._causes: dict[str, Cause] = {}
         self._since: dict[str, float] = {}
         self._seen_at: dict[str, float] = {}
-        """When each cause last needed somebody. Only for those that may not have settled yet."""
+        """The time when each cause last needed attention, for the causes that may not have settled yet."""
         self.observe(status, now)
 
     def observe(self, status: ClusterStatus, now: float) -> None:
@@ -73,6 +76,7 @@ class Incidents:
         return self._beginning(told) or self._ending(told)
 
     def _beginning(self, told: Mapping[str, str]) -> Due | None:
+        """Return the message about new causes, if at least one has lasted long enough."""
         ages = {key: self._age(key) for key in sorted(self._since) if key not in told}
         if max(ages.values(), default=0) < 1:
             return None
@@ -87,6 +91,7 @@ class Incidents:
         return (self._now - self._since[key]) / (self._options.delay_seconds * self._causes[key].factor)
 
     def _ending(self, told: Mapping[str, str]) -> Due | None:
+        """Return the message about reported causes that have ended, once they have settled."""
         gone = [key for key in told if not self._may_stand(key)]
         if self._now - self._began < self._options.settle_seconds or any(key in self._seen_at for key in gone):
             return None
@@ -124,6 +129,7 @@ class Incidents:
 
 
 def _causes(before: ClusterStatus, status: ClusterStatus) -> Iterator[tuple[str, Cause]]:
+    """Yield the causes in a status with their keys. `before` is the previous status, which shows progress."""
     offline = [node for node in status.nodes if _is_offline(node)]
     announced = [node for node in offline if node.away_until_ms > status.unix_ms]
     for node in offline:
@@ -151,13 +157,13 @@ def _causes(before: ClusterStatus, status: ClusterStatus) -> Iterator[tuple[str,
 
 
 def _has_progress(before: ClusterStatus, status: ClusterStatus) -> bool:
-    """Tell whether copying or checking got on. A deficit of 0 between new files is a pool that keeps up."""
+    """Tell whether copying or checking has advanced. New files without a deficit show a pool that keeps up."""
     keeps_up = not status.deficit_bytes and status.entries != before.entries
     return status.deficit_bytes < before.deficit_bytes or status.activities != before.activities or keeps_up
 
 
 def _is_behind(status: ClusterStatus) -> bool:
-    """Tell whether this machine cannot take in new files. It then sees them as uncopied for good, and the others know better."""
+    """Tell whether this machine cannot take in new files, so that it wrongly sees them as uncopied for good."""
     own = (problem.kind for node in status.nodes if node.is_me for problem in node.problems)
     return any(kind in (*DISK_KINDS, NAMES_STUCK) for kind in own)
 

@@ -1,11 +1,11 @@
-"""What the pool remembers of notifications, in its settings. Every machine reads and writes the same keys.
+"""Stores the targets of notifications and their delivery state in the pool's settings, which all machines share.
 
 | key | value |
 |---|---|
 | `target.ID`, `heartbeat.ID` | the URL |
-| `told.ID.CAUSE` | the text of a cause that this target has been told, and whose end it has not |
-| `claim.ID` | the node that is about to send to it, and a nonce |
-| `failure.ID` | why its last delivery failed |
+| `told.ID.CAUSE` | the text of a cause that was reported to this target, and whose end was not |
+| `claim.ID` | the node that is about to send to this target, and a nonce |
+| `failure.ID` | the reason why the last delivery failed |
 """
 
 from __future__ import annotations
@@ -19,17 +19,17 @@ from ralnode_service_notify.targets import Target, parse
 
 
 class Ledger:
-    """A view as of the last `load` or write."""
+    """A local copy of these settings, as of the last `load` or write."""
 
     def __init__(self, node: NodeApi) -> None:
         self._node = node
         self._values: Mapping[str, str] = {}
         self._unsaved: dict[str, str | None] = {}
-        """Changes that this node could not write. They hold here, so that a failing disk repeats no message."""
+        """The changes that this node could not write. They apply locally, so that a failing disk repeats no message."""
         self.can_record = True
         self.targets: dict[str, Target] = {}
         self.unreadable: dict[str, str] = {}
-        """The kinds of targets that a later release has added, by id."""
+        """The key prefix of each target whose URL only a later release can parse, by id."""
 
     async def load(self) -> None:
         """Read the pool's settings. Raises RalnodeError, and keeps the view."""
@@ -53,7 +53,7 @@ class Ledger:
         return self._values.get(f"failure.{target_id}", "")
 
     async def add(self, target_id: str, target: Target) -> None:
-        """Raises RalnodeError."""
+        """Save a new target. Raises RalnodeError."""
         await self._write({f"{'heartbeat' if target.kind == 'heartbeat' else 'target'}.{target_id}": target.url})
 
     async def remove(self, target_id: str) -> None:
@@ -61,7 +61,7 @@ class Ledger:
         await self._write(dict.fromkeys(key for key in self._values if key.split(".")[1:2] == [target_id]))
 
     async def set_claim(self, target_id: str, claim: str | None) -> bool:
-        """Return whether the claim could be written."""
+        """Write or with None remove a claim, and return whether that succeeded."""
         try:
             await self._write({f"claim.{target_id}": claim})
         except RalnodeError:
@@ -69,7 +69,7 @@ class Ledger:
         return True
 
     async def record(self, target_id: str, told: Mapping[str, str | None], failure: str | None) -> None:
-        """Note what came of a delivery: in the pool, or else in memory until `flush` succeeds."""
+        """Record the outcome of a delivery in the pool, or else in memory until `flush` succeeds."""
         changes = {f"told.{target_id}.{cause}": text for cause, text in told.items()}
         changes[f"failure.{target_id}"] = failure
         if target_id in self.targets:  # it may have been removed meanwhile

@@ -1,4 +1,7 @@
-"""Options, messages, and the parameters and answers of the node commands. No answer holds a whole URL."""
+"""The data types of the notify plugin: its options, its messages, and the parameters and results of its commands.
+
+No result holds a target's whole URL, because that is a secret.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,9 @@ class DeliveryError(UnavailableError):
 
 
 PARTLY_SENT: Final = "the server refused mail to"
-"""Begins the text of a DeliveryError when the other recipients have the message. Only text passes the relay."""
+"""The start of a DeliveryError's text if some recipients did get the mail. It is text because only text passes the
+relay.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,28 +38,30 @@ class NotifyOptions:
 
     @property
     def step_seconds(self) -> float:
-        """Between two looks at the status. It is also the time that a claim gets to reach the other machines."""
+        """The interval between checks of the status, and the time that a claim gets to reach the other machines."""
         return min(5.0, self.delay_seconds / 4)
 
     @property
     def settle_seconds(self) -> float:
-        """How long a problem must be gone to count as ended; and the first pause after a failed delivery."""
+        """The time for which a problem must be gone to count as ended, and the first pause after a failed delivery."""
         return min(60.0, self.delay_seconds / 2)
 
 
 @dataclass(frozen=True, slots=True)
 class Message:
+    """One notification, independent of how it is delivered."""
+
     event: str
-    """problem, resolved, test or heartbeat."""
+    """One of problem, resolved, test or heartbeat."""
     title: str = ""
     text: str = ""
     machine: str = ""
-    """The sender."""
+    """The name of the sending machine."""
     health: str = ""
     problems: tuple[str, ...] = ()
-    """All that are open."""
+    """The texts of the problems that are still open."""
     id: str = ""
-    """Stays the same when one machine tries again, so that a mail program can tell a duplicate."""
+    """An id that stays the same when one machine retries, so that a mail program can detect a duplicate."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,11 +84,11 @@ class TrialParams:
 class TargetStatus:
     id: str
     kind: str
-    """ntfy, mail, webhook or heartbeat."""
+    """One of ntfy, mail, webhook or heartbeat."""
     address: str
     """The URL without its secrets."""
     failure: str = ""
-    """Why the last delivery failed."""
+    """The reason why the last delivery failed, or empty."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,5 +108,5 @@ class Trial:
     id: str
     address: str
     outcome: str
-    """sent, failed, or skipped: that machine sends no notifications."""
+    """One of sent, failed or skipped. A machine is skipped if it is unreachable or has no notifications."""
     reason: str = ""

@@ -1,4 +1,4 @@
-"""The hooks of the service `notify`, and the node commands behind `ralnode notify`."""
+"""Registers the service `notify` (service.py) with the node, and the control commands that `ralnode notify` sends."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""The way of a message out of the node: directly, or through ralnode-notify.socket.
+"""Sends a notification from the node, either directly or through the relay behind ralnode-notify.socket.
 
-The systemd unit of the node drops all traffic with public addresses, in both directions. So it names a unix socket in
-RELAY_VARIABLE, behind which systemd starts `ralnode notify relay` for each message: a process that may reach the
-internet, but cannot listen or read the node's files. One line of JSON goes there, and one comes back.
+The node's systemd unit drops all traffic with public addresses. So it names a Unix socket in RELAY_VARIABLE, behind
+which systemd starts `ralnode notify relay` for each message. That process may reach the internet, but cannot listen or
+read the node's files. The request and the answer are one line of JSON each.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ from ralnode_service_notify.targets import Target, parse
 
 RELAY_VARIABLE: Final = "NOTIFY_RELAY"
 DELIVERY_SECONDS_MAX: Final = MAIL_ANSWER_SECONDS + 30
-"""Shorter than RuntimeMaxSec in ralnode-notify@.service."""
+"""The time limit for one delivery. It must be shorter than RuntimeMaxSec in ralnode-notify@.service."""
 BRIEF_SECONDS_MAX: Final = 25.0
-"""For tests and heartbeats. Shorter than a node waits for a peer's answer to `notify test`."""
+"""The time limit for tests and heartbeats. It is shorter than a node waits for a peer's answer to `notify test`."""
 _LINE_BYTES_MAX: Final = 256 * 1024
 _NO_RELAY: Final = "without ralnode-notify.socket the service reaches only private addresses"
 

@@ -1,7 +1,7 @@
-"""Delivers one message over HTTP or SMTP. Blocking.
+"""Delivers one notification over HTTP or SMTP. The calls block, so relay.py runs them in a thread or another process.
 
-Certificates are always verified and redirects never followed. Of a server's answer only its status code is passed on,
-since the rest may quote the URL.
+Certificates are always verified, and redirects are never followed. Errors give only a server's status code, since the
+rest of its answer may quote the secret URL.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from ralnode_service_notify.model import PARTLY_SENT, DeliveryError, Message
 from ralnode_service_notify.targets import Target
 
 SILENT_SECONDS: Final = 10.0
-"""For connecting, and for each answer before a message is handed over."""
+"""The timeout for connecting, and for each answer before the message is handed over."""
 MAIL_ANSWER_SECONDS: Final = 600.0
 """The wait for a mail to be confirmed (RFC 5321, 4.5.3.2.6). A slow server already has the mail, so a retry would duplicate it."""
 HTTP_ANSWER_SECONDS: Final = 120.0
@@ -35,11 +35,11 @@ _REFUSING_BODIES: Final = {
     b"OK (not found)": "the monitor does not know this URL",
     b"OK (rate limited)": "the monitor ignored the call, since it gets too many",
 }
-"""Healthchecks sends these with status 200."""
+"""The bodies with which Healthchecks refuses a call despite status 200, and their explanations."""
 _CHAT_UNITS_MAX: Final = 2000
-"""Discord refuses longer content. Counted in UTF-16."""
+"""The longest content that Discord accepts, in UTF-16 code units."""
 _NTFY_STYLES: Final = {"problem": (4, "warning"), "resolved": (3, "white_check_mark")}
-"""Priority (3 is the default) and tag, from docs.ntfy.sh/publish."""
+"""The priority (3 is the default) and tag of each event, as docs.ntfy.sh/publish defines them."""
 _HTTP_REASONS: Final = {
     **dict.fromkeys((301, 302, 303, 307, 308), "it redirects; add the URL that it leads to"),
     **dict.fromkeys((401, 403), "check the password or token"),

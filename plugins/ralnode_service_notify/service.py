@@ -1,4 +1,8 @@
-"""The service `notify`: watches the status while the pool has targets, and keeps a courier running for each."""
+"""The service `notify`, which runs in every node and also answers the control commands of `ralnode notify`.
+
+It reads the targets from the `Ledger`, passes the pool's status to `Incidents`, and keeps a `Courier` running for each
+target.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +33,7 @@ _UNREADABLE: Final = "this release cannot read its URL; upgrade ralnode"
 
 
 class Notifications:
-    """Implements `ralnode.api.Service`, and the node commands."""
+    """An implementation of `ralnode.api.Service`, with the handlers of the plugin's control commands."""
 
     def __init__(self, context: Context, options: NotifyOptions) -> None:
         self._context = context
@@ -60,7 +64,7 @@ class Notifications:
         return "; ".join(filter(None, [self._load_failure, *lines]))
 
     async def _load(self) -> None:
-        """Go on with the targets last read if the table of names fails: that is when a message is needed."""
+        """Reload the targets. If the namespace fails, keep the last ones, because that is when a message is needed."""
         await self._ledger.flush()
         try:
             await self._ledger.load()
@@ -79,7 +83,7 @@ class Notifications:
     async def _tend_couriers(self) -> None:
         for target_id, (_, task) in list(self._couriers.items()):
             if task.done():
-                task.result()  # a mistake of ours: the node shows it, and builds the service anew
+                task.result()  # a bug: the node reports it and rebuilds the service
             if target_id not in self._ledger.targets:
                 await self._dismiss(target_id)
         for target_id in self._ledger.targets.keys() - self._couriers.keys():

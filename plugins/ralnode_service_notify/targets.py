@@ -1,4 +1,7 @@
-"""Where messages go: a URL, checked and taken apart. Opens nothing, and no error quotes the URL, which is a secret."""
+"""Parses and validates the URL of a notification target: an ntfy topic, a mail server, a webhook or a heartbeat.
+
+It opens no connection. No error quotes the URL, because that is a secret.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,7 @@ from urllib.parse import SplitResult, parse_qsl, unquote, urlsplit
 from ralnode.api import UsageError
 
 URL_CHARS_MAX: Final = 1500
-"""It must fit one of the pool's settings."""
+"""The longest URL, which must fit into one of the pool's settings."""
 _SCHEMES: Final = {
     "ntfy": ("ntfy", "tls", 443),
     "ntfy+http": ("ntfy", "none", 80),
@@ -21,23 +24,25 @@ _SCHEMES: Final = {
     "smtps": ("mail", "tls", 465),
     "smtp+plain": ("mail", "none", 25),
 }
-"""Kind, encryption and default port."""
+"""The kind, encryption and default port of each URL scheme."""
 _NTFY_PATH: Final = re.compile(r"(/[\w.-]+)*/[\w-]{1,64}")
 _MAILBOX: Final = re.compile(r"[\w.+=-]+@[A-Za-z0-9.-]+", re.ASCII)
 
 
 @dataclass(frozen=True, slots=True)
 class Target:
+    """A parsed target. Its `repr` leaves out the secret parts."""
+
     url: str = field(repr=False)
     kind: str
-    """ntfy, mail, webhook or heartbeat."""
+    """One of ntfy, mail, webhook or heartbeat."""
     scheme: str
     encryption: str
-    """tls, starttls or none."""
+    """One of tls, starttls or none."""
     host: str
     port: int
     path: str = field(repr=False)
-    """With the query."""
+    """The path, including the query."""
     user: str = field(repr=False)
     password: str = field(repr=False)
     sender: str = ""

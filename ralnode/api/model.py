@@ -219,7 +219,7 @@ class NodeInfo:
     away_until_ms: int = 0
     """The wall-clock time until which an announced absence, such as a reboot, starts no repair."""
     room_bytes: int = 0
-    """Its space offer: the bytes that plans may assign to it."""
+    """The node's space offer: the bytes that plans may assign to it."""
     copy_bytes: int = 0
     cache_bytes: int = 0
     """The cached part of `used_bytes`. Besides this and `copy_bytes`, that holds the index and data that all nodes
