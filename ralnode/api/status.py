@@ -79,7 +79,7 @@ class NodeStatus:
     address: str
     page_url: str
     copy_bytes: int
-    """The size of the replicas that it keeps for the pool."""
+    """The size of the copies that it keeps for the pool."""
     cache_bytes: int
     """The size of its cache, which is evicted when space is needed."""
     planned_count: int
@@ -90,7 +90,7 @@ class NodeStatus:
     last_seen_seconds: float
     """The time since it was last heard of; 0 for this node."""
     repair_in_seconds: float | None
-    """The time until others start to replace a dead node's replicas; 0 once they have started. None if nothing can be,
+    """The time until others start to replace a dead node's copies; 0 once they have started. None if nothing can be,
     or need be, copied.
     """
     receive_bytes_per_second: float = 0.0
@@ -141,7 +141,7 @@ class EntryStatus:
     size_bytes: int
     file_count: int
     copies: int
-    """The wanted number of replicas."""
+    """The wanted number of copies."""
     health: Health
     """The health of the file in it that is worst off."""
     is_folder: bool
@@ -241,14 +241,14 @@ class ClusterStatus:
     gateways: tuple[GatewayStatus, ...] = ()
     """The gateways of this node."""
     default_copies: int = 2
-    """The number of replicas that new files get, and that `storable_bytes` assumes."""
+    """The number of copies that new files get, and that `storable_bytes` assumes."""
     plan_changes: tuple[PlanChange, ...] = ()
     """The recent changes of plan, the newest last."""
     activities: tuple[Activity, ...] = ()
     """The long-running tasks of this node."""
     check: CheckStatus = CheckStatus()
     trash_bytes: int = 0
-    """The size of the deleted files and old versions, without their replicas."""
+    """The size of the deleted files and old versions, without their copies."""
     awaited: tuple[str, ...] = ()
     """Names of the machines without whose answer it is not known how many copies there are."""
     readers: str = "members"

@@ -18,10 +18,10 @@ class QuotaUse:
     folder: str
     quota_bytes: int
     used_bytes: int
-    """The size of the files, trash and names together. Replicas and equal contents count once."""
+    """The size of the files, trash and names together. Copies and equal contents count once."""
     trash_bytes: int
     name_bytes: int = 0
-    """The space charged for the namespace's rows, including those of former names."""
+    """The space charged for the names themselves, including former names."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +84,7 @@ class HolderLine:
     node: str
     name: str
     copies: str
-    """One digit for each stretch of the file: the tenths of it that the node has as replicas, where 9 means all."""
+    """One digit for each stretch of the file: the tenths of it that the node has as copies, where 9 means all."""
     there: str
     """The same digits for all blocks that the node can send, including cached and linked ones."""
 
@@ -180,7 +180,7 @@ class VersionLine:
     other: str = ""
     """The path before or after a rename."""
     is_held: bool = False
-    """Whether it stays beyond its expiry until a later version has its replicas."""
+    """Whether it stays beyond its expiry until a later version has its copies."""
     is_mode_change: bool = False
     """Whether it differs from the previous version in its permissions and not in its content."""
 
@@ -215,6 +215,6 @@ class TrashAnswer:
     """The folder that was asked about; empty is the top."""
     deleted: tuple[DeletedLine, ...]
     size_bytes: int
-    """The size of the deleted files and old versions of the whole pool, without their replicas."""
+    """The size of the deleted files and old versions of the whole pool, without their copies."""
     folder_bytes: int | None = None
     """The same for this folder alone; None from a machine with an earlier release."""
