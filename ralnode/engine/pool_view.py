@@ -33,7 +33,7 @@ from ralnode.engine.placement.plan_scheduler import ActivePlan
 
 
 class PoolView(Protocol):
-    """What one node knows of the pool: its members, contents, plan and health."""
+    """A read-only view of one node's knowledge of the pool: its members, contents, plan and health."""
 
     @property
     def me(self) -> NodeInfo:
@@ -134,7 +134,7 @@ class PoolView(Protocol):
 
     @property
     def readers(self) -> Readers:
-        """Who may read the files, as a user last decided on any node."""
+        """Return who may read the files, as a user last decided on any node."""
 
     def unaware_of_sharing(self) -> list[NodeId]:
         """Return the nodes that are not known to have heard the latest choice of `readers`."""

@@ -20,7 +20,7 @@ ABSENT: Final = 0
 CACHED: Final = 1
 LINKED: Final = 2
 COPY: Final = 3
-"""How this node has a block; see `ralnode.api.Held`."""
+"""The code of a replica, and the highest of these codes for how this node holds a block (`ralnode.api.Held`)."""
 
 UNRANKED: Final = 255
 """The rank given by planners that do not tell first replicas from second ones."""
@@ -30,8 +30,8 @@ UNPLACED: Final = -2
 States: TypeAlias = npt.NDArray[np.uint8]
 Indexes: TypeAlias = npt.NDArray[np.int64]
 Owners: TypeAlias = tuple[npt.NDArray[Any], ...]
-"""For each rank, the position in the plan of the node that holds that replica; negative for no node. It is empty if the
-planner names no owners.
+"""One array for each rank, with the position in the plan of the node that holds that replica, or a negative number for
+no node. The tuple is empty if the planner names no owners.
 """
 Tally: TypeAlias = npt.NDArray[np.int64]
 """Sums over rows, indexed by [count or bytes, whether planned here, how the block is held]."""
@@ -106,8 +106,8 @@ class Rows:
 
     @property
     def rank(self) -> States:
-        """Which replica of each block (1 for the first) the plan gives this node; 0 if it gives none, or has not placed
-        the block yet.
+        """Return which replica of each block (1 for the first) the plan gives this node, or 0 if it gives none or has
+        not placed the block yet.
         """
         return plain(self.stored_rank)
 
@@ -134,7 +134,7 @@ class Rows:
 
     @property
     def are_missing(self) -> Flags:
-        """Which blocks are planned for this node, but are not replicas here yet."""
+        """Flag the blocks that are planned for this node, but are not replicas here yet."""
         return (self.rank > 0) & (self.held < COPY)
 
     def owner_table(self) -> npt.NDArray[np.int16]:

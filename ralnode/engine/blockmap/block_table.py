@@ -90,7 +90,7 @@ class BlockTable:
         self._unused = {False: deque[Keys](), True: deque[Keys]()}
         """Blocks of dropped files, by whether a user has erased them; others may have some of them."""
         self._counts, self._bytes = Counter[tuple[int, int]](), Counter[tuple[int, int]]()
-        """Of the rows, by copies and priority."""
+        """The number and the total size of the blocks, for each pair of copies and priority."""
         self._files_sum = 0
         self._planned_version = 0
 

@@ -65,11 +65,13 @@ class ContentSet:
         file.
         """
         self.is_all_lost = False
-        """See `NamesChanged.is_lost`."""
+        """True if the namespace was lost and has not come back from a peer (`NamesChanged.is_lost`)."""
         self.is_loading = False
         """Whether the contents are still arriving after a start."""
         self.differing_count = 0
-        """See `NamesChanged.differing_count`."""
+        """The number of files in which the namespace differed from a peer's without a change
+        (`NamesChanged.differing_count`).
+        """
         self.interior_bytes = 0
         self.trash_bytes = 0
         """The size of the contents that only deleted files and old versions use, each counted once."""
@@ -80,9 +82,7 @@ class ContentSet:
         self._unpacked: dict[Root, Source] = {}
         self._parts: dict[Root, Source] = {}
         self._changed_at: dict[str, int] = {}
-        """For each top-level name, the `turn` at which it last gained a content, or a content's replica count
-        changed.
-        """
+        """The `turn` at which each top-level name last gained a content, or a content's replica count changed."""
         self._numbers: dict[NodeId, int] = {}
 
     @property

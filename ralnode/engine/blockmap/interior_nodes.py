@@ -38,7 +38,7 @@ class _Wanted:
     author: NodeId
     is_small: bool
     rounds: int = 0
-    """How often all peers were asked in vain."""
+    """The number of times that all peers were asked in vain."""
     retry_at: float = 0.0
     holder: NodeId | None = None
     """The peer that was asked, while its answer is under way."""
@@ -137,7 +137,7 @@ class InteriorScheduler:
         under_way = len({wanted.request for wanted in self._groups.values() if wanted.holder is not None})
         requests: list[list[_Wanted]] = []
         together: dict[NodeId, tuple[list[_Wanted], int]] = {}
-        """By peer, its last request for small files, and how many that has."""
+        """Each peer's last request for small files, with the number of files in it."""
         for wanted in self._groups.values() if live else ():
             is_full = under_way + len(requests) >= _AT_ONCE
             if is_full and not together:

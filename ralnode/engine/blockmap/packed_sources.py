@@ -28,7 +28,7 @@ _SORTED_MAX: Final = 1024
 
 
 class Traits(NamedTuple):
-    """What the files of one folder mostly have in common. Equal ones are stored once."""
+    """The attributes that the files of one folder mostly share. Equal sets of attributes are stored once."""
 
     folder: str
     """The folder's path, with its final slash."""

@@ -29,7 +29,7 @@ _RECORDS_MAX: Final = _DELTA_BYTES // 150 + 1
 
 @dataclass(frozen=True, slots=True)
 class SyncResult:
-    """What one message from a peer brought."""
+    """The result of merging one message from a peer."""
 
     gossip: Sequence[GossipOutput]
     merged: MergeResult

@@ -54,7 +54,7 @@ class TrustedDates(NamedTuple):
     """An upper bound on the dates of the rows that other machines may have merged from this node."""
     own_nodes: frozenset[NodeId]
     misdated: Gap | None
-    """See `Ages.misdated`."""
+    """The period in which this node may have written with a clock that was behind (`Ages.misdated`)."""
 
 
 class ClockGuard:

@@ -12,11 +12,11 @@ from ralnode.api import NodeId
 from ralnode.api.limits import AUTHORS_MAX
 
 _LATE_SECONDS: Final = 60.0
-"""How long after a new run's first message a message of the previous run may still arrive: twice the limit of an
-exchange.
+"""The time after a new run's first message in which a message of the previous run may still arrive. It is twice the
+limit of an exchange.
 """
 _WARNING_SECONDS: Final = 600.0
-"""How long a node counts as cloned after its earlier run was last heard."""
+"""The time for which a node counts as cloned after its earlier run was last heard."""
 
 
 class _Runs(NamedTuple):

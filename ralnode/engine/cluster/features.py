@@ -19,7 +19,9 @@ SUPPORTED: Final = frozenset({PATH_POLICY, PLACING_RULES, CUT_OFF_NODES})
 """The features that this release supports. A name is never removed or given another meaning."""
 FEATURES_MAX: Final = 22
 FEATURE_BYTES_MAX: Final = 16
-"""Both lists stay below 1 KiB of a record's 4, and the version of the names exchange within one byte."""
+"""The longest name of a feature. With `FEATURES_MAX`, it keeps the lists of supported and active features below 1 KiB
+of a record's 4 KiB. The count also keeps the version of the namespace exchange within one byte.
+"""
 
 TURNED_AWAY: Final = (
     "this pool uses features of a newer ralnode. Upgrade ralnode on this machine: until then it counts for no copies, "

@@ -68,12 +68,12 @@ class NodeRecords:
 
     def __init__(self, me: NodeId, identity: Identity, supported: frozenset[str] = SUPPORTED) -> None:
         self.features = Features(supported)
-        """What this node supports, and which of that any record has called active."""
+        """The features that this node supports, and those of them that any record has declared active."""
         self._me = me
         self._identity = identity
         self._records: dict[NodeId, Signed] = {}
         self._forgotten: dict[NodeId, int] = {}
-        """For each node, the latest clock value at which a user forgot it."""
+        """The latest clock value at which a user forgot each node."""
         self._clock = HybridClock()
         self._digest: PackedDigest | None = None
 
@@ -282,7 +282,7 @@ class NodeRecords:
     # --- questions --------------------------------------------------------------------------------------------------
 
     def is_ahead(self, now: Instant) -> bool:
-        """Whether something here is dated so late that this machine's clock is, or was, wrong."""
+        """Tell whether the records' hybrid clock is so far ahead that this machine's clock is, or was, wrong."""
         return is_too_far_ahead(self._clock.last, now.unix_ms)
 
     def node_info(self, node: NodeId) -> NodeInfo | None:

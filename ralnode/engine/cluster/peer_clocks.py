@@ -30,7 +30,7 @@ _APART_SECONDS: Final = 2.0
 
 class _Seen(NamedTuple):
     ahead_ms: int
-    """How far the peer's clock was ahead of this node's."""
+    """The amount by which the peer's clock was ahead of this node's."""
     origin_ms: int
     """Our wall clock less our monotonic one at that time."""
     is_wrong: bool

@@ -19,7 +19,9 @@ _KIND_BYTES_MAX: Final = 32
 _TEXT_BYTES_MAX: Final = 300
 _UNKNOWN: Final = Problem("unknown", is_lower_bound=True)
 _SETTLING_SECONDS: Final = 4.0
-"""How long files must have been waiting before peers hear of it. Every newly saved file waits for two seconds."""
+"""The time for which files must have been waiting before peers are told. Every newly saved file waits for two
+seconds.
+"""
 _KINDS_SECONDS: Final = 1.0
 """The least time between two records when a problem begins or ends."""
 _DETAILS_SECONDS: Final = 10.0

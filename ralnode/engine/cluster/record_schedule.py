@@ -23,7 +23,7 @@ the time.
 _FREE_STEPS: Final = 8
 """On a fuller disk the step is this fraction of the free bytes, but at least `_USED_HYSTERESIS_BYTES`."""
 _PATIENT_FROM_NODES: Final = 50
-"""In a cluster with more nodes than this the intervals grow, since every node fetches every announced change."""
+"""The size of cluster above which the intervals grow, since every node fetches every announced change."""
 
 
 class RecordSchedule:

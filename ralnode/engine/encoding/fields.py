@@ -40,7 +40,9 @@ def text(value: Any, what: str, high: int) -> str:
 
 
 def check_characters(value: str, what: str) -> None:
-    """Raises ValueError on control characters, line separators, direction overrides and lone surrogates."""
+    """Raise ValueError if `value` contains a control character, line separator, direction override or lone
+    surrogate.
+    """
     if found := FORBIDDEN_IN_NAMES.search(value):
         raise ValueError(f"{what} has the character U+{ord(found[0]):04X}, which is not allowed")
 

@@ -39,7 +39,7 @@ from ralnode.engine.placement.plan_scheduler import PlanScheduler
 from ralnode.engine.replication.replicator import Replicator
 
 _CLONE_WARNING_MS: Final = 86_400_000
-"""How long the status of every node warns about a clone."""
+"""The time for which the status of every node warns about a clone."""
 _SAME_KERNEL: Final = "it shares a computer with another node, but counts as a machine of its own: set [node] host"
 _LOST: Final = "The list of files was lost on this machine. It comes back from any machine that knows it, or from a backup (`ralnode restore`)."
 

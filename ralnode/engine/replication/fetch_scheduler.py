@@ -28,7 +28,7 @@ WINDOW_KEYS: Final = 16_384
 """The most blocks in one window, which is 16 GiB of the usual blocks."""
 PEERS_ASKED_MAX: Final = 16
 _ANSWER_SECONDS: Final = 1.0
-"""How long to wait for all peers' responses, which show the rarest blocks. After that, the responses so far are
+"""The time to wait for all peers' responses, which show the rarest blocks. After that, the responses so far are
 used.
 """
 _FRESH_SECONDS: Final = 5.0
@@ -65,11 +65,11 @@ class _Window:
     question: HaveRequest
     sizes: npt.NDArray[np.uint32]
     open: Flags
-    """Which blocks are not yet part of a task."""
+    """A flag for each block that is not yet part of a task."""
     copies: npt.NDArray[np.int64]
     asked_at: float
     there: dict[NodeId, Flags] = field(default_factory=dict)
-    """For each peer, which blocks it can send."""
+    """The flags of the blocks that each peer can send."""
     waiting: set[NodeId] = field(default_factory=set)
 
     @property
@@ -88,7 +88,7 @@ class FetchScheduler:
 
     def __init__(self, table: BlockTable, rng: Random) -> None:
         self.full_reason = ""
-        """Why planned blocks cannot be fetched for lack of space, and what helps; otherwise empty."""
+        """The reason why planned blocks cannot be fetched for lack of space, with a remedy, or ""."""
         self.nowhere: Keys = np.empty(0, np.uint64)
         """The missing blocks that no reachable node has."""
         self._not_now: Keys = self.nowhere
@@ -113,7 +113,7 @@ class FetchScheduler:
         """The store's latest refusal for lack of space. The store counts more exactly than this class."""
         self._refused_until = 0.0
         self._shortage = ""
-        """Why no missing block fitted when they were looked at last."""
+        """The reason why no missing block fitted at the last attempt."""
         self._free_bytes_least = 0
         """The least that the disk had free since that refusal."""
 
@@ -243,7 +243,7 @@ class FetchScheduler:
         return usage.disk_total_bytes > 0 and usage.disk_free_bytes < usage.capacity_bytes - usage.used_bytes
 
     def _has_surplus(self) -> bool:
-        """Tell whether copies are here that the plan gives to others: room comes when they are let go of."""
+        """Tell whether this node has replicas that the plan gives to others. Releasing them will make room."""
         figures = self._table.figures()
         return figures.copy_bytes > figures.planned_bytes - figures.missing_bytes
 

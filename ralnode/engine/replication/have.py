@@ -42,9 +42,9 @@ class HaveResponse:
     """A peer's response, with one element for each key, in the order of the request."""
 
     copies: Flags
-    """Which blocks the peer keeps as replicas."""
+    """A flag for each block that the peer keeps as a replica."""
     there: Flags
-    """Which blocks the peer can send: replicas, cached blocks and linked blocks."""
+    """A flag for each block that the peer can send: replicas, cached blocks and linked blocks."""
     is_behind: bool = False
     """Whether the peer lacks changes that the asker has seen, and so confirms nothing. For a request without `seen`,
     the peer is still checking its store after a start.

@@ -49,7 +49,7 @@ class _Batch:
     needed: npt.NDArray[np.int64]
     """The number of hosts on which other nodes must hold each block."""
     marked: Flags
-    """Which blocks are still withdrawn."""
+    """A flag for each block that is still withdrawn."""
     machines: Machines
     asked_at: float
     vouched: dict[NodeId, Flags] = field(default_factory=dict)
