@@ -1,7 +1,11 @@
-"""Every hook there is. All but `provide_checks` are called once, at load; that of a role returns a `Provider`, or None (not on this platform).
+"""Declares every hook that a plugin can implement, and the types that the hooks return.
 
-None of them is `firstresult`: a file name must not decide. Implementations are called one by one, so a broken plugin
-is refused by name and the others live. docs/plugins.md has the author's guide; a test compares it with this file.
+core/plugins/host.py calls each hook once when it loads the plugin, except for `provide_checks` and `register_commands`,
+which the command line calls. A role's hook returns a `Provider`, or None if the plugin cannot fill the role on this
+platform. No hook is `firstresult`, because the order of file names must not choose a provider. Implementations are
+called one by one, so a broken plugin is refused by name and the others still load.
+
+docs/plugins.md is the guide for authors, and a test compares it with this file.
 """
 
 from __future__ import annotations
@@ -29,7 +33,7 @@ R = TypeVar("R", covariant=True)
 
 @dataclass(frozen=True, slots=True)
 class NoOptions:
-    """For a provider that has nothing to configure."""
+    """The options of a provider that has nothing to configure."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,54 +70,54 @@ class NodeCommand:
     params: type = NoOptions
     service: str = ""
     from_peer: bool = False
-    """Other nodes may send it (`--node NAME`)."""
+    """Whether other nodes may send the command (`--node NAME`)."""
     from_page: bool = False
-    """Pages and other plugins may send it (`NodeApi.command`)."""
+    """Whether pages and other plugins may send the command (`NodeApi.command`)."""
 
 
 @hookspec
 def provide_storage() -> Provider[Storage] | None:
-    """A block store. Exclusive: `[use] storage`."""
+    """Offer a block store. A node runs exactly one, chosen by `[use] storage`."""
 
 
 @hookspec
 def provide_transport() -> Provider[Transport] | None:
-    """A way to talk to peers. Exclusive: `[use] transport`."""
+    """Offer a way to talk to peers. A node runs exactly one, chosen by `[use] transport`."""
 
 
 @hookspec
 def provide_discovery() -> Provider[Discovery] | None:
-    """A way to find peers. Several run beside each other: `[use] discovery` is a list."""
+    """Offer a way to find peers. A node runs all that `[use] discovery` lists."""
 
 
 @hookspec
 def provide_gossip() -> Provider[Gossip] | None:
-    """Membership. Exclusive: `[use] gossip`."""
+    """Offer a membership protocol. A node runs exactly one, chosen by `[use] gossip`."""
 
 
 @hookspec
 def provide_planner() -> Provider[Planner] | None:
-    """Decides which blocks this node should own. Exclusive: `[use] planner`."""
+    """Offer a planner, which assigns blocks to nodes. A node runs exactly one, chosen by `[use] planner`."""
 
 
 @hookspec
 def provide_gateway() -> Provider[Gateway] | None:
-    """A listener for other tools. Several: `[use] gateway` is a list."""
+    """Offer a listener for other programs. A node runs all that `[use] gateway` lists."""
 
 
 @hookspec
 def provide_ui() -> Provider[Ui] | None:
-    """A status page. Several: `[use] ui` is a list."""
+    """Offer a status page. A node runs all that `[use] ui` lists."""
 
 
 @hookspec
 def provide_service() -> Provider[Service] | None:
-    """Supervised background work. Several: `[use] service` is a list."""
+    """Offer supervised background work. A node runs all services that `[use] service` lists."""
 
 
 @hookspec
 def provide_node_commands() -> Sequence[NodeCommand] | None:
-    """Control commands that run inside the node."""
+    """Return control commands that run inside the node."""
 
 
 @hookspec
@@ -126,4 +130,6 @@ def provide_checks() -> Sequence[Callable[[ClusterStatus | None], Iterable[Findi
 
 @hookspec
 def register_commands(app: Any) -> None:
-    """Adds `ralnode <word>`: `app` is the typer.Typer of the command line. Called before the line is parsed."""
+    """Add `ralnode <word>` commands to `app`, the command line's `typer.Typer`. This runs before the arguments are
+    parsed.
+    """

@@ -1,4 +1,9 @@
-"""Problems: what a node reports of itself that keeps the whole pool from being called healthy."""
+"""Defines problems: the typed faults that a node reports about itself, and that keep the pool from being called
+healthy.
+
+A node publishes its problems in its node record, so every machine can show them. This module lists the built-in kinds,
+with the words and the advice that the status prints for each. Plugins add their own kinds with `ProblemKind`.
+"""
 
 from __future__ import annotations
 
@@ -27,9 +32,9 @@ NAMES_DIFFERED: Final = "names differed"
 NAMES_TOO_LARGE: Final = "names too large"
 CLOCK_WRONG: Final = "clock wrong"
 OFFSITE_OVERDUE: Final = "off-site copy overdue"
-"""Of the whole pool: each node shows it as its own, and tells no other."""
+"""A problem of the whole pool. Each node works it out and shows it as its own, and does not publish it."""
 RUNNING_KINDS: Final = (*DISK_KINDS, UNREACHABLE, NAMES_STUCK, COPIES_LOST, NAMES_DAMAGED, NAMES_TOO_LARGE, CLOCK_WRONG)
-"""These matter only while their node is online: afterwards its copies are replaced like those of any other."""
+"""The kinds that matter only while their node is online. Once it is offline, its replicas are replaced anyway."""
 
 _ACCEPT: Final = "`ralnode verify --accept-loss` on that machine"
 _LIST: Final = "`ralnode watch left-out`"
@@ -55,7 +60,7 @@ _WORDS: Final = {
     CLOCK_WRONG: ("clock is wrong", "clocks are wrong", "set it right on that machine: timedatectl set-ntp true"),
     OFFSITE_OVERDUE: ("off-site copy is overdue", "off-site copies are overdue", "see `ralnode offsite`, and `journalctl -u ralnode-offsite` on the machine that makes it; `ralnode offsite off` ends this warning"),
 }  # fmt: skip
-"""For each kind: singular, plural and advice."""
+"""The singular wording, the plural wording and the advice for each built-in kind."""
 KINDS: Final = tuple(_WORDS)
 _PLUGIN_WORDS: Final[dict[str, tuple[str, str, str]]] = {}
 
@@ -76,16 +81,18 @@ class ProblemKind:
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """One kind of trouble on one node. Later releases add kinds, so `kind` may be any text."""
+    """One kind of problem on one node, with a count. Later releases and plugins add kinds, so `kind` may be any
+    text.
+    """
 
     kind: str
     count: int = 1
     text: str = ""
     """An example or the cause. It is cut short, or empty, when the node's record has no room."""
     is_lower_bound: bool = False
-    """There are at least `count`."""
+    """Whether the true number may be higher than `count`."""
     is_transient: bool = False
-    """It ends without anybody's help while the node runs."""
+    """Whether the problem ends without anybody's help while the node runs."""
 
     @property
     def summary(self) -> str:

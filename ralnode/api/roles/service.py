@@ -1,4 +1,8 @@
-"""The service role: background work that the node supervises and does not depend on."""
+"""Defines the role `service`: background work of a plugin, which the node supervises but does not depend on.
+
+A plugin offers a `Service` through the hook `provide_service`. The same object may also implement the optional
+protocols below.
+"""
 
 from __future__ import annotations
 
@@ -10,22 +14,26 @@ from ralnode.api.roles.surface import Metric
 
 
 class Service(Protocol):
-    """If building, `start` or `wait` fails, the status says so; the node calls `stop`, waits, and builds a new one."""
+    """A plugin's background work.
+
+    If building it, `start` or `wait` fails, the status reports the outage. The node then calls `stop`, waits, and
+    builds a new instance.
+    """
 
     async def start(self) -> None:
         """Begin the work. The node is open; the service's node commands are refused until this returns."""
         ...
 
     async def wait(self) -> None:
-        """Wait while the service works, and raise when it fails. Cancelled before `stop`."""
+        """Wait while the service works, and raise when it fails. The node cancels this call before it calls `stop`."""
         ...
 
     async def stop(self) -> None:
-        """End all tasks of the service. Also called after a `start` that failed."""
+        """End all tasks of the service. The node also calls this after a `start` that has failed."""
         ...
 
     def warning(self) -> str:
-        """Return a line for `ralnode status`, or "" while all is well. Called often; does no IO."""
+        """Return a line for `ralnode status`, or "" while all is well. The node asks often, so do no IO."""
         ...
 
 
