@@ -93,7 +93,7 @@ def find(where: Where) -> tuple[list[Candidate], list[Refused]]:
     safe, refused = _safe_directories(where)
     _append_to_path(safe)
     candidates = _from_entry_points(safe)
-    modules = {each.module.partition(".")[0] for each in candidates}
+    modules = {each.module.partition(".")[0] for each in candidates} - _BUNDLED_PACKAGES
     for directory in safe:
         candidates += _single_files(directory, modules, refused)
         refused += _stray_folders(directory, modules)
