@@ -42,6 +42,6 @@ def _hash(item: Item) -> Content:
     for start in range(0, size, JOB_BYTES):
         length = min(JOB_BYTES, size - start)
         output = assembly.take(hasher.run([Span(item, start, length, start + length == size)]))
-    (made,) = output.made
-    assert made.built is not None and made.dag is not None
-    return content_of(made.built, made.dag)
+    (ingested,) = output.ingested
+    assert ingested.built is not None and ingested.dag is not None
+    return content_of(ingested.built, ingested.dag)

@@ -53,12 +53,12 @@ class _Tree:
         self._builder = TreeBuilder(profile)
         self._file: Built | None = None
 
-    def take(self, made: IngestedFile) -> None:
-        item = made.item
+    def take(self, ingested: IngestedFile) -> None:
+        item = ingested.item
         if item.kind == DIRECTORY:
             self._builder.add_directory(item.path)
             return
-        built = made.built or make_symlink(self._profile, item.target)[0]
+        built = ingested.built or make_symlink(self._profile, item.target)[0]
         if item.path:
             self._builder.add(item.path, built)
         else:
@@ -69,8 +69,8 @@ class _Tree:
 
 
 def _take(assembly: DagAssembler, tree: _Tree, parts: Sequence[Part], advanced: Callable[[int], None]) -> None:
-    for made in assembly.take(parts).made:
-        tree.take(made)
+    for ingested in assembly.take(parts).ingested:
+        tree.take(ingested)
     advanced(sum(part.content_bytes for part in parts))
 
 

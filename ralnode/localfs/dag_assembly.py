@@ -50,13 +50,13 @@ class Checkpoint:
 @dataclass(slots=True)
 class AssemblerOutput:
     """The result of one call of the assembler. The caller first stores `blocks` and `runs`, and then saves checkpoints
-    for `checkpoints` and for the finished entries in `made`.
+    for `checkpoints` and for the finished entries in `ingested`.
     """
 
     blocks: list[Block] = field(default_factory=list)
     runs: list[LinkedRun] = field(default_factory=list)
     checkpoints: list[Checkpoint] = field(default_factory=list)
-    made: list[IngestedFile] = field(default_factory=list)
+    ingested: list[IngestedFile] = field(default_factory=list)
     file_count: int = 0
     content_bytes: int = 0
     reused_bytes: int = 0
@@ -64,7 +64,11 @@ class AssemblerOutput:
     @property
     def finished(self) -> list[tuple[Item, Built]]:
         """Return the files that were read to their end, each with its root."""
-        return [(made.item, made.built) for made in self.made if made.built is not None and made.dag is not None]
+        return [
+            (ingested.item, ingested.built)
+            for ingested in self.ingested
+            if ingested.built is not None and ingested.dag is not None
+        ]
 
 
 def leaves_per_checkpoint(profile: Profile) -> int:
@@ -124,15 +128,15 @@ class DagAssembler:
         if part.has_failed or item is self._failed:
             self._file, self._failed = None, item
         elif item.kind != FILE:
-            output.made.append(IngestedFile(item))
+            output.ingested.append(IngestedFile(item))
         elif part.same is not None:
             output.reused_bytes += part.content_bytes
             output.file_count += 1
-            output.made.append(IngestedFile(item, same=part.same))
+            output.ingested.append(IngestedFile(item, same=part.same))
         elif part.known is not None:
             output.reused_bytes += part.content_bytes
             output.file_count += 1
-            output.made.append(IngestedFile(item, part.known))
+            output.ingested.append(IngestedFile(item, part.known))
         elif part.is_last and len(part.leaves) == 1 and self._file is None and not part.is_resumed:
             self._single_leaf(part, output)
         else:
@@ -146,7 +150,7 @@ class DagAssembler:
         dag.leaves.append(cids.to_key(leaf.cid), leaf.stored_bytes)
         output.blocks += part.blocks
         output.runs += [LinkedRun(part.item, part.slices)] if part.slices else []
-        output.made.append(IngestedFile(part.item, Built(*leaf), dag))
+        output.ingested.append(IngestedFile(part.item, Built(*leaf), dag))
         output.file_count += 1
 
     def _add_leaves(self, part: Part, output: AssemblerOutput) -> None:
@@ -183,7 +187,7 @@ class DagAssembler:
         built, blocks = file.builder.finish()
         self._add_interior(file, blocks, output)
         file.dag.content_bytes = built.content_bytes
-        output.made.append(IngestedFile(file.item, built, file.dag))
+        output.ingested.append(IngestedFile(file.item, built, file.dag))
         output.file_count += 1
         self._file = None
 

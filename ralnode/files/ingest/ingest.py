@@ -85,7 +85,7 @@ class _AddState:
     """The outputs that are durable, and whose checkpoints are not saved yet."""
     runs: list[LinkedRun] = field(default_factory=list)
     """The leaves that are hashed, but not yet linked in the store."""
-    made: list[IngestedFile] | SpooledFiles = field(default_factory=list)
+    ingested: list[IngestedFile] | SpooledFiles = field(default_factory=list)
     failed: dict[Item, LocalError] = field(default_factory=dict)
     spool: Spool | None = None
     is_stale: bool = False
@@ -93,11 +93,15 @@ class _AddState:
 
     async def parts(self) -> AsyncIterator[list[IngestedFile]]:
         """Yield the entries that have not failed, as many at a time as fit in memory."""
-        if isinstance(self.made, SpooledFiles):
-            for page in self.made.pages:
-                yield await asyncio.to_thread(self.made.files_of, page)
+        if isinstance(self.ingested, SpooledFiles):
+            for page in self.ingested.pages:
+                yield await asyncio.to_thread(self.ingested.files_of, page)
         else:
-            yield [made for made in self.made if made.item not in self.failed] if self.failed else self.made
+            yield (
+                [ingested for ingested in self.ingested if ingested.item not in self.failed]
+                if self.failed
+                else self.ingested
+            )
 
     def count(self, output: AssemblerOutput, transaction: WriteTransaction) -> None:
         """Record output that has become durable, and report the progress. Blocks that may spill to peers get no
@@ -232,7 +236,7 @@ class Ingest:
         )
         add = _AddState(options, totals, checkpoints, report, Progress(), spool=spool)
         if spool is not None:
-            add.made = SpooledFiles(spool, add.failed)
+            add.ingested = SpooledFiles(spool, add.failed)
         return add
 
     def _cached_previous_adds(self, options: AddOptions) -> PreviousAdds | None:
@@ -303,22 +307,25 @@ class Ingest:
         """Append the finished entries of `output` to the add. Leave in `output` only those that still need a
         checkpoint.
         """
-        files = [made if made.built is None or made.dag else await self._with_dag(add, made) for made in output.made]
-        output.made = [made for made in output.made if add.checkpoints.is_noted(made.item)]
-        if isinstance(add.made, list):
-            add.made += files
+        files = [
+            ingested if ingested.built is None or ingested.dag else await self._with_dag(add, ingested)
+            for ingested in output.ingested
+        ]
+        output.ingested = [ingested for ingested in output.ingested if add.checkpoints.is_noted(ingested.item)]
+        if isinstance(add.ingested, list):
+            add.ingested += files
         elif files:
-            await self._in_thread(partial(add.made.extend, files))
+            await self._in_thread(partial(add.ingested.extend, files))
 
-    async def _with_dag(self, add: _AddState, made: IngestedFile) -> IngestedFile:
+    async def _with_dag(self, add: _AddState, ingested: IngestedFile) -> IngestedFile:
         """Add the block list to a file that an interrupted add has finished. Mark the add as stale if the list cannot
         be read or does not match.
         """
-        assert made.built is not None
+        assert ingested.built is not None
         with suppress(MissingBlockError):
-            made = replace(made, dag=await self._writes.index.walk(made.built.cid))
-        add.is_stale |= made.dag is None or made.dag.content_bytes != made.item.stamp.size_bytes
-        return made
+            ingested = replace(ingested, dag=await self._writes.index.walk(ingested.built.cid))
+        add.is_stale |= ingested.dag is None or ingested.dag.content_bytes != ingested.item.stamp.size_bytes
+        return ingested
 
     async def _link(self, add: _AddState) -> None:
         runs, add.runs = add.runs, []
@@ -328,15 +335,15 @@ class Ingest:
 
     async def _finish(self, add: _AddState, transaction: WriteTransaction) -> Added | None:
         """Return the result of a stored add, or None if a block from an interrupted add is gone."""
-        options, made = add.options, add.made
-        if isinstance(made, SpooledFiles):
-            await self._in_thread(partial(made.extend, [], is_last=True))
+        options, ingested = add.options, add.ingested
+        if isinstance(ingested, SpooledFiles):
+            await self._in_thread(partial(ingested.extend, [], is_last=True))
             if add.failed:
-                await self._in_thread(made.recount)
+                await self._in_thread(ingested.recount)
         if add.is_stale or not await self._is_held(add, transaction):
             return None
-        added = Added(made, options.place, add.reused_bytes, options.link, transaction, add.failed)
-        if isinstance(made, SpooledFiles):
+        added = Added(ingested, options.place, add.reused_bytes, options.link, transaction, add.failed)
+        if isinstance(ingested, SpooledFiles):
             return replace(added, forget_notes=add.checkpoints.published)
         (files,) = [each async for each in add.parts()]
         await add.checkpoints.published(files)
@@ -350,9 +357,9 @@ class Ingest:
         if add.spool is not None and not add.reused_bytes and not has_left:  # all was staged by this add
             return True
         async for files in add.parts():
-            dags = [made.dag for made in files if made.dag is not None]
+            dags = [ingested.dag for ingested in files if ingested.dag is not None]
             if has_left:
-                await add.checkpoints.forget([made.item for made in files if made.dag is not None])
+                await add.checkpoints.forget([ingested.item for ingested in files if ingested.dag is not None])
             elif not await all_held(self._storage, await asyncio.to_thread(all_keys, dags)):
                 return False
         return True

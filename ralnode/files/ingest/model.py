@@ -149,10 +149,13 @@ class EntryTotals(NamedTuple):
     leaf_count: int = 0
 
     def plus(self, files: Sequence[IngestedFile]) -> EntryTotals:
-        leaves = (made.same.leaf_count if made.same else len(made.dag.leaves) if made.dag else 0 for made in files)
+        leaves = (
+            ingested.same.leaf_count if ingested.same else len(ingested.dag.leaves) if ingested.dag else 0
+            for ingested in files
+        )
         return EntryTotals(
-            self.file_count + sum(made.item.kind != DIRECTORY for made in files),
-            self.size_bytes + sum(made.item.stamp.size_bytes for made in files),
+            self.file_count + sum(ingested.item.kind != DIRECTORY for ingested in files),
+            self.size_bytes + sum(ingested.item.stamp.size_bytes for ingested in files),
             self.leaf_count + sum(leaves),
         )
 

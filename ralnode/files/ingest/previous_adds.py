@@ -158,7 +158,7 @@ class PreviousAdds:
             is_indexed, lineages = False, {}
         return {
             item.pool_path: NEVER if is_indexed else item.since_ms or NEVER
-            for item in (made.item for made in files)
+            for item in (ingested.item for ingested in files)
             if item.lineage and lineages.get(b"/".join(item.path)) != item.lineage
         }
 
@@ -200,7 +200,7 @@ class PreviousAdds:
 
     def _indexed(self, files: Iterable[IngestedFile]) -> Iterator[tuple[Item, IndexEntry]]:
         """Yield the items that the index had before this add, each with its entry."""
-        items = (made.item for made in files)
+        items = (ingested.item for ingested in files)
         while self._state and (page := {b"/".join(item.path): item for item in islice(items, _ASKED_ENTRIES)}):
             yield from ((page[path], entry) for path, entry in self._index.with_paths(self._key, page).items())
 
@@ -244,13 +244,13 @@ def _entries_of(files: Sequence[IngestedFile], place: AddTarget, outcome: AddOut
     """Yield the index entries for the files of an add. A file that was stored under another name gets a negated
     lineage, so that it stays a newcomer.
     """
-    for made in files:
-        item = made.item
+    for ingested in files:
+        item = ingested.item
         if item.kind != DIRECTORY:
             is_renamed = outcome.path != place.path or (
                 outcome.stored_as and f"{outcome.path}/{item.pool_path}" in outcome.stored_as
             )
-            root = made.same.root if made.same else made.built.cid if made.built else b""
+            root = ingested.same.root if ingested.same else ingested.built.cid if ingested.built else b""
             yield IndexEntry(
                 b"/".join(item.path), item.kind, item.stamp, -item.lineage if is_renamed else item.lineage, root
             )

@@ -52,24 +52,24 @@ def new_files(files: Sequence[IngestedFile]) -> list[NewFile]:
     """Describe the rows for these entries. A directory gets a row only if it is empty, since the paths below it imply
     the others.
     """
-    filled = {made.item.path[:depth] for made in files for depth in range(len(made.item.path))}
+    filled = {ingested.item.path[:depth] for ingested in files for depth in range(len(ingested.item.path))}
     return [
-        new_file(made, made.item.pool_path)
-        for made in files
-        if made.built or made.same or made.item.kind != DIRECTORY or made.item.path not in filled
+        new_file(ingested, ingested.item.pool_path)
+        for ingested in files
+        if ingested.built or ingested.same or ingested.item.kind != DIRECTORY or ingested.item.path not in filled
     ]
 
 
-def new_file(made: IngestedFile, path: str) -> NewFile:
+def new_file(ingested: IngestedFile, path: str) -> NewFile:
     """Describe the row for a stored item. Raise RefusedError for content that is inlined in its CID."""
-    facts = encode_facts(made.item.facts)
-    if made.same is not None:
-        return NewFile(path, cast("Content", made.same), facts, is_known=True)
-    if made.built is None or made.dag is None:
-        if made.item.kind == SYMLINK:
+    facts = encode_facts(ingested.item.facts)
+    if ingested.same is not None:
+        return NewFile(path, cast("Content", ingested.same), facts, is_known=True)
+    if ingested.built is None or ingested.dag is None:
+        if ingested.item.kind == SYMLINK:
             return NewFile(path, Content(Kind.LINK), facts)
-        return NewFile(path, Content(Kind.FOLDER), with_folder_mode(b"", made.item.mode))
-    dag, built = made.dag, made.built
+        return NewFile(path, Content(Kind.FOLDER), with_folder_mode(b"", ingested.item.mode))
+    dag, built = ingested.dag, ingested.built
     if not cids.is_hash(built.cid):
         raise RefusedError(
             f"{path or 'this file'} has no block of its own: its bytes stand in its CID (`ipfs add --inline`). Nothing was changed. "
@@ -95,7 +95,12 @@ async def publish(
             large, named = None, [await asyncio.to_thread(_named, added) for added in adds]
     if large is not None:
         return [await large.publish()]
-    dags = [(made.built.cid, made.dag) for added in adds for made in added.files if made.built and made.dag]
+    dags = [
+        (ingested.built.cid, ingested.dag)
+        for added in adds
+        for ingested in added.files
+        if ingested.built and ingested.dag
+    ]
     contents = ((f"{place.path}/{file.path}".rstrip("/"), file.content) for files, place in named for file in files)
 
     def write(batch: WriteBatch) -> list[AddOutcome]:
@@ -175,10 +180,10 @@ class _SpooledPublisher:
     def _write_pages(self, part: SpooledPart, batch: WriteBatch) -> list[tuple[AddOutcome, int]]:
         """Write the rows of a part. Return the outcome and the number of files for each page."""
         earlier, written = self._added.earlier, []
-        for made in map(self._files.files_of, part.pages):
-            outcome = self._names.write(batch, new_files(made), earlier.newcomers(made) if earlier else {})
-            _set_folder_modes(batch, outcome.path, made)
-            written.append((outcome, sum(each.item.kind != DIRECTORY for each in made)))
+        for ingested in map(self._files.files_of, part.pages):
+            outcome = self._names.write(batch, new_files(ingested), earlier.newcomers(ingested) if earlier else {})
+            _set_folder_modes(batch, outcome.path, ingested)
+            written.append((outcome, sum(each.item.kind != DIRECTORY for each in ingested)))
         return written
 
     async def _record(self, part: SpooledPart, outcomes: Sequence[AddOutcome]) -> None:
@@ -210,6 +215,8 @@ def _inherit_mode(batch: WriteBatch, added: Added, files: list[NewFile]) -> list
 
 
 def _set_folder_modes(batch: WriteBatch, top: str, files: Sequence[IngestedFile]) -> None:
-    for item in (made.item for made in files if made.item.kind == DIRECTORY and made.item.mode is not None):
+    for item in (
+        ingested.item for ingested in files if ingested.item.kind == DIRECTORY and ingested.item.mode is not None
+    ):
         if batch.table.exists(path := f"{top}/{item.pool_path}".rstrip("/")):
             batch.set_folder_mode(path, item.mode)

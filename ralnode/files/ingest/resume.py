@@ -139,7 +139,7 @@ class Checkpoints:
         """
         if self._link:
             return
-        items = [made.item for made in files if made.built is not None and self.is_noted(made.item)]
+        items = [ingested.item for ingested in files if ingested.built is not None and self.is_noted(ingested.item)]
         while items or self._small:
             some, items = items[:_DOCUMENTS_MAX], items[_DOCUMENTS_MAX:]
             names, self._small = [*(self._file_name(item.origin) for item in some), *self._small], set()

@@ -104,7 +104,9 @@ class SpooledFiles(Sequence[IngestedFile]):
             part.pages.append(Page([], []))
             self._page_count = 0
         page = part.pages[-1]
-        page.rows.append(self._spool.append(zlib.compress(marshal.dumps([_row(made, keys) for made in files]), 1)))
+        page.rows.append(
+            self._spool.append(zlib.compress(marshal.dumps([_row(ingested, keys) for ingested in files]), 1))
+        )
         page.keys.append(self._spool.append(b"".join(keys)))
         part.block_count += page.keys[-1].length // KEY_BYTES
         part.entry_count += len(files)
@@ -123,11 +125,13 @@ class SpooledFiles(Sequence[IngestedFile]):
             self.sums, self._count = self.sums.plus(files), self._count + len(files)
 
     def files_of(self, page: Page) -> list[IngestedFile]:
-        files = [made for rows, keys in zip(*page, strict=True) for made in self._read(rows, keys)]
-        return [made for made in files if made.item not in self._failed] if self._failed else files
+        files = [ingested for rows, keys in zip(*page, strict=True) for ingested in self._read(rows, keys)]
+        return [ingested for ingested in files if ingested.item not in self._failed] if self._failed else files
 
     def dags_of(self, page: Page) -> list[tuple[Root, Dag]]:
-        return [(made.built.cid, made.dag) for made in self.files_of(page) if made.built and made.dag]
+        return [
+            (ingested.built.cid, ingested.dag) for ingested in self.files_of(page) if ingested.built and ingested.dag
+        ]
 
     def stretches(self) -> Iterator[list[SpooledPart]]:
         """Yield runs of parts whose keys fit in memory together."""
@@ -163,7 +167,7 @@ class SpooledFiles(Sequence[IngestedFile]):
         return self._count
 
     def __iter__(self) -> Iterator[IngestedFile]:
-        return (made for page in self.pages for made in self.files_of(page))
+        return (ingested for page in self.pages for ingested in self.files_of(page))
 
     @overload
     def __getitem__(self, index: int) -> IngestedFile: ...
@@ -184,9 +188,9 @@ def _is_open(files: Sequence[IngestedFile], index: int) -> bool:
     return item.kind == DIRECTORY and files[-1].item.path[: len(item.path)] == item.path
 
 
-def _row(made: IngestedFile, keys: list[bytes]) -> tuple[Any, ...]:
+def _row(ingested: IngestedFile, keys: list[bytes]) -> tuple[Any, ...]:
     """Return an entry as plain values for `marshal`, and append the keys of its blocks to `keys`."""
-    item, dag, same = made.item, made.dag, cast("Content | None", made.same)
+    item, dag, same = ingested.item, ingested.dag, cast("Content | None", ingested.same)
     fields = (
         item.origin, item.local_path, item.target, item.is_executable, item.mode, item.lineage, item.since_ms, item.birth_ns,
     )  # fmt: skip
@@ -196,7 +200,7 @@ def _row(made: IngestedFile, keys: list[bytes]) -> tuple[Any, ...]:
         sizes = dag.leaves.known_sizes()
         shape = sizes, len(dag.interior), dag.interior_bytes, dag.content_bytes
     content = same and (int(same.kind), *_content_fields(same))
-    return item.path, item.kind, tuple(item.stamp), fields, made.built and tuple(made.built), shape, content
+    return item.path, item.kind, tuple(item.stamp), fields, ingested.built and tuple(ingested.built), shape, content
 
 
 def _made(row: tuple[Any, ...], keys: BytesIO) -> IngestedFile:

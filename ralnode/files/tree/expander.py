@@ -57,7 +57,7 @@ class DagExpander:
             return False
         folder, root = found
         try:
-            files = new_files([made async for made in _entries(root, self._get)])
+            files = new_files([ingested async for ingested in _entries(root, self._get)])
         except DagError as error:
             raise RefusedError(f"nothing can be changed in {folder}: {error}. Nothing was changed") from error
         await self._namespace_db.change(partial(_open, folder=folder, root=root, files=files))
@@ -113,10 +113,10 @@ async def _entries(root: Root, get: Get) -> AsyncIterator[IngestedFile]:
             if count > ENTRIES_MAX:
                 raise DagError(f"it has more than {ENTRIES_MAX:,} files")
             for entry in batch.entries:
-                made = await _entry((*path, entry.name), entry.cid, entry.tsize, get)
-                if made.item.kind == DIRECTORY:
-                    waiting.append((made.item.path, entry.cid))
-                yield made
+                ingested = await _entry((*path, entry.name), entry.cid, entry.tsize, get)
+                if ingested.item.kind == DIRECTORY:
+                    waiting.append((ingested.item.path, entry.cid))
+                yield ingested
 
 
 async def _entry(path: tuple[bytes, ...], root: Root, tsize: int, get: Get) -> IngestedFile:
