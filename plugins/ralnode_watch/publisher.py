@@ -124,9 +124,9 @@ class Publisher:
         )
         options = AddOptions(path, link=not is_copied, skips_failed=True, notes_small_files=False)
         items = [each.item for each in group]
-        same = {} if is_small or self.files.can_link else await self._find_stored(items)
-        added = await self.node.ingest.add_items([item for item in items if item not in same], options)
-        stored = [*added.files, *(IngestedFile(item, same=content) for item, content in same.items())]
+        unchanged = {} if is_small or self.files.can_link else await self._find_stored(items)
+        added = await self.node.ingest.add_items([item for item in items if item not in unchanged], options)
+        stored = [*added.files, *(IngestedFile(item, unchanged=content) for item, content in unchanged.items())]
         failures = [_failure(item, error) for item, error in added.failed.items()]
         assert added.transaction is not None
         async with added.transaction as transaction:

@@ -129,10 +129,10 @@ class DagAssembler:
             self._file, self._failed = None, item
         elif item.kind != FILE:
             output.ingested.append(IngestedFile(item))
-        elif part.same is not None:
+        elif part.unchanged is not None:
             output.reused_bytes += part.content_bytes
             output.file_count += 1
-            output.ingested.append(IngestedFile(item, same=part.same))
+            output.ingested.append(IngestedFile(item, unchanged=part.unchanged))
         elif part.known is not None:
             output.reused_bytes += part.content_bytes
             output.file_count += 1

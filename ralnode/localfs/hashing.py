@@ -57,14 +57,14 @@ class Part:
     blocks: list[Block] = field(default_factory=list)
     slices: list[FileSlice] = field(default_factory=list)
     known: Built | None = None
-    same: PoolContent | None = None
+    unchanged: PoolContent | None = None
     """The content in the pool, if the file has not changed since it was last added."""
     is_resumed: bool = False
     has_failed: bool = False
 
     @property
     def content_bytes(self) -> int:
-        if self.known is not None or self.same is not None:
+        if self.known is not None or self.unchanged is not None:
             return self.item.stamp.size_bytes
         return sum(leaf.content_bytes for leaf in self.leaves)
 

@@ -147,5 +147,5 @@ class IngestedFile:
     item: Item
     built: Built | None = None
     dag: Dag | None = None
-    same: PoolContent | None = None
+    unchanged: PoolContent | None = None
     """The content in the pool, if the file has not changed since it was last added. It replaces `built` and `dag`."""

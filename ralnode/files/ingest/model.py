@@ -150,7 +150,7 @@ class EntryTotals(NamedTuple):
 
     def plus(self, files: Sequence[IngestedFile]) -> EntryTotals:
         leaves = (
-            ingested.same.leaf_count if ingested.same else len(ingested.dag.leaves) if ingested.dag else 0
+            ingested.unchanged.leaf_count if ingested.unchanged else len(ingested.dag.leaves) if ingested.dag else 0
             for ingested in files
         )
         return EntryTotals(

@@ -190,9 +190,9 @@ async def _known(item: Item, checkpoints: Checkpoints | None) -> list[Part]:
     """Return parts for the content of a file that need not be read: all of it, its beginning, or nothing."""
     if item.kind != FILE or checkpoints is None:
         return []
-    same = await checkpoints.previous_adds.content(item) if checkpoints.previous_adds is not None else None
-    if same is not None:
-        return [Part(item, same=same)]
+    unchanged = await checkpoints.previous_adds.content(item) if checkpoints.previous_adds is not None else None
+    if unchanged is not None:
+        return [Part(item, unchanged=unchanged)]
     built = await checkpoints.finished(item)
     if built is not None:
         return [Part(item, known=built)]
@@ -213,7 +213,7 @@ def _up_to(entry: UploadEntry, known: list[Part], profile: Profile) -> list[Part
     """Return the known parts that make up the content before `entry.offset`. Raise UsageError if that content is not
     stored.
     """
-    is_whole = bool(known) and (known[0].known is not None or known[0].same is not None)
+    is_whole = bool(known) and (known[0].known is not None or known[0].unchanged is not None)
     if is_whole and entry.offset == entry.size_bytes:
         return known
     leaves = [leaf for part in known for leaf in part.leaves]

@@ -250,7 +250,7 @@ def _entries_of(files: Sequence[IngestedFile], place: AddTarget, outcome: AddOut
             is_renamed = outcome.path != place.path or (
                 outcome.stored_as and f"{outcome.path}/{item.pool_path}" in outcome.stored_as
             )
-            root = ingested.same.root if ingested.same else ingested.built.cid if ingested.built else b""
+            root = ingested.unchanged.root if ingested.unchanged else ingested.built.cid if ingested.built else b""
             yield IndexEntry(
                 b"/".join(item.path), item.kind, item.stamp, -item.lineage if is_renamed else item.lineage, root
             )

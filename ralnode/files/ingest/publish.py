@@ -56,15 +56,15 @@ def new_files(files: Sequence[IngestedFile]) -> list[NewFile]:
     return [
         new_file(ingested, ingested.item.pool_path)
         for ingested in files
-        if ingested.built or ingested.same or ingested.item.kind != DIRECTORY or ingested.item.path not in filled
+        if ingested.built or ingested.unchanged or ingested.item.kind != DIRECTORY or ingested.item.path not in filled
     ]
 
 
 def new_file(ingested: IngestedFile, path: str) -> NewFile:
     """Describe the row for a stored item. Raise RefusedError for content that is inlined in its CID."""
     facts = encode_facts(ingested.item.facts)
-    if ingested.same is not None:
-        return NewFile(path, cast("Content", ingested.same), facts, is_known=True)
+    if ingested.unchanged is not None:
+        return NewFile(path, cast("Content", ingested.unchanged), facts, is_known=True)
     if ingested.built is None or ingested.dag is None:
         if ingested.item.kind == SYMLINK:
             return NewFile(path, Content(Kind.LINK), facts)

@@ -190,7 +190,7 @@ def _is_open(files: Sequence[IngestedFile], index: int) -> bool:
 
 def _row(ingested: IngestedFile, keys: list[bytes]) -> tuple[Any, ...]:
     """Return an entry as plain values for `marshal`, and append the keys of its blocks to `keys`."""
-    item, dag, same = ingested.item, ingested.dag, cast("Content | None", ingested.same)
+    item, dag, unchanged = ingested.item, ingested.dag, cast("Content | None", ingested.unchanged)
     fields = (
         item.origin, item.local_path, item.target, item.is_executable, item.mode, item.lineage, item.since_ms, item.birth_ns,
     )  # fmt: skip
@@ -199,7 +199,7 @@ def _row(ingested: IngestedFile, keys: list[bytes]) -> tuple[Any, ...]:
         keys += dag.leaves.keys.packed(), dag.interior.packed()
         sizes = dag.leaves.known_sizes()
         shape = sizes, len(dag.interior), dag.interior_bytes, dag.content_bytes
-    content = same and (int(same.kind), *_content_fields(same))
+    content = unchanged and (int(unchanged.kind), *_content_fields(unchanged))
     return item.path, item.kind, tuple(item.stamp), fields, ingested.built and tuple(ingested.built), shape, content
 
 
@@ -211,5 +211,5 @@ def _made(row: tuple[Any, ...], keys: BytesIO) -> IngestedFile:
         dag = Dag(interior_bytes=shape[2], content_bytes=shape[3])
         dag.leaves.extend_known(keys.read(len(shape[0]) * KEY_BYTES), shape[0])
         dag.interior.extend_packed(keys.read(shape[1] * KEY_BYTES))
-    same = content and Content(Kind(content[0]), *content[1:])
-    return IngestedFile(Item(path, kind, Stamp(*stamp), *fields), built and Built(*built), dag, same)
+    unchanged = content and Content(Kind(content[0]), *content[1:])
+    return IngestedFile(Item(path, kind, Stamp(*stamp), *fields), built and Built(*built), dag, unchanged)
