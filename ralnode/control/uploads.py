@@ -134,7 +134,7 @@ class Uploads:
 
         entries = self._not_ours(stream.entries()) if asked.link else stream.entries()
 
-        ingest, earlier = self._node.ingest, self._node.ingest.earlier(options)
+        ingest, previous_adds = self._node.ingest, self._node.ingest.previous_adds(options)
 
         async def work(report: Report) -> list[Added]:
             added = await ingest.add_tree(
@@ -151,7 +151,7 @@ class Uploads:
                 if added.failed and not (stream.accepts_partial and added.files):
                     raise next(iter(added.failed.values()))
                 left_out = frozenset(stream.left_out).union(item.pool_path for item in added.failed)
-                return [replace(added, place=replace(added.place, left_out=left_out), earlier=earlier)]
+                return [replace(added, place=replace(added.place, left_out=left_out), previous_adds=previous_adds)]
 
         await stream_add(self._node, answer, work)
 

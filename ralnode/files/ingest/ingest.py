@@ -208,10 +208,14 @@ class Ingest:
 
     async def release(self, files: Sequence[UploadFile], options: AddOptions) -> list[bool]:
         """Tell for each file whether its local original may be deleted. See `PreviousAdds.release`."""
-        earlier = self.earlier(options)
-        return [False] * len(files) if earlier is None else await earlier.release(list(map(_asked_item, files)))
+        previous_adds = self.previous_adds(options)
+        return (
+            [False] * len(files)
+            if previous_adds is None
+            else await previous_adds.release(list(map(_asked_item, files)))
+        )
 
-    def earlier(self, options: AddOptions) -> PreviousAdds | None:
+    def previous_adds(self, options: AddOptions) -> PreviousAdds | None:
         """Return the record of previous adds with the same origin and destination. Only an explicit add with an origin
         has one.
         """
@@ -240,7 +244,7 @@ class Ingest:
         return add
 
     def _cached_previous_adds(self, options: AddOptions) -> PreviousAdds | None:
-        """Return `earlier(options)` if unchanged files may be skipped. Cache it briefly, since a client asks about the
+        """Return `previous_adds(options)` if unchanged files may be skipped. Cache it briefly, since a client asks about the
         files of one folder in many requests of 256.
         """
         if (
@@ -249,7 +253,7 @@ class Ingest:
             return None
         last, now = self._last_previous_adds, time.monotonic()
         if last is None or last[0] != options or now > last[1] + _PREVIOUS_ADDS_SECONDS:
-            last = self._last_previous_adds = options, now, self.earlier(options)
+            last = self._last_previous_adds = options, now, self.previous_adds(options)
         return last[2]
 
     async def _run(self, add: _AddState, jobs: Jobs, measure_source: Measure | None) -> Added | None:

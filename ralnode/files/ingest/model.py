@@ -175,7 +175,7 @@ class Added:
     """The open transaction that holds the blocks until they are published."""
     failed: Mapping[Item, LocalError] = field(default_factory=dict)
     """The files that could not be read completely. They are not among `files`."""
-    earlier: PreviousAdds | None = None
+    previous_adds: PreviousAdds | None = None
     """The record of previous adds from the same source. Publishing uses it to tell new versions from unrelated files,
     and then updates it.
     """

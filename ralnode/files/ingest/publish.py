@@ -114,16 +114,16 @@ async def publish(
 
     outcomes = await transaction.commit(dags, contents, write)
     for added, outcome in zip(adds, outcomes, strict=True):
-        if added.earlier is not None:
-            await asyncio.to_thread(added.earlier.record, [(added.files, outcome)], added.place)
+        if added.previous_adds is not None:
+            await asyncio.to_thread(added.previous_adds.record, [(added.files, outcome)], added.place)
     return outcomes
 
 
 def _named(added: Added) -> tuple[list[NewFile], AddTarget]:
-    if added.earlier is None:
+    if added.previous_adds is None:
         return new_files(added.files), added.place
-    added.earlier.compare(added)
-    return new_files(added.files), replace(added.place, newcomers=added.earlier.newcomers(added.files))
+    added.previous_adds.compare(added)
+    return new_files(added.files), replace(added.place, newcomers=added.previous_adds.newcomers(added.files))
 
 
 class _SpooledPublisher:
@@ -163,9 +163,9 @@ class _SpooledPublisher:
                 files = await asyncio.to_thread(new_files, await asyncio.to_thread(self._files.files_of, page))
                 check = partial(self._names.check, files=files, is_last=page is pages[-1])
                 await self._writes.names.change(check)
-        if self._added.earlier is not None:
-            await asyncio.to_thread(self._added.earlier.compare, self._added)
-            await asyncio.to_thread(self._added.earlier.forget_refilled)
+        if self._added.previous_adds is not None:
+            await asyncio.to_thread(self._added.previous_adds.compare, self._added)
+            await asyncio.to_thread(self._added.previous_adds.forget_refilled)
 
     async def _write(self, part: SpooledPart, not_kept: Keys) -> None:
         """Publish a part in one change, with one of its pages in memory at a time."""
@@ -179,9 +179,11 @@ class _SpooledPublisher:
 
     def _write_pages(self, part: SpooledPart, batch: WriteBatch) -> list[tuple[AddOutcome, int]]:
         """Write the rows of a part. Return the outcome and the number of files for each page."""
-        earlier, written = self._added.earlier, []
+        previous_adds, written = self._added.previous_adds, []
         for ingested in map(self._files.files_of, part.pages):
-            outcome = self._names.write(batch, new_files(ingested), earlier.newcomers(ingested) if earlier else {})
+            outcome = self._names.write(
+                batch, new_files(ingested), previous_adds.newcomers(ingested) if previous_adds else {}
+            )
             _set_folder_modes(batch, outcome.path, ingested)
             written.append((outcome, sum(each.item.kind != DIRECTORY for each in ingested)))
         return written
@@ -189,12 +191,12 @@ class _SpooledPublisher:
     async def _record(self, part: SpooledPart, outcomes: Sequence[AddOutcome]) -> None:
         """Record the files of a published part in the file index, and drop their checkpoints."""
         added, files = self._added, self._files
-        if added.earlier is not None:
+        if added.previous_adds is not None:
             for start in range(0, len(part.pages), _RECORDED_PAGES):
                 some = slice(start, start + _RECORDED_PAGES)
                 pages = zip(map(files.files_of, part.pages[some]), outcomes[some], strict=True)
                 is_last = part is files.parts[-1] and some.stop >= len(part.pages)
-                await asyncio.to_thread(added.earlier.record, pages, added.place, is_last=is_last)
+                await asyncio.to_thread(added.previous_adds.record, pages, added.place, is_last=is_last)
         if added.forget_notes is not None:
             with suppress(StorageError):  # a leftover checkpoint is checked before it is used
                 for page in part.pages:
