@@ -44,7 +44,7 @@ async def make_way(namespace: NamespaceAccess, added: Added, log_event: Callable
     if is_known:
         with suppress(RefusedError, UnavailableError):  # it has names that no row can have, or cannot be listed now
             if not single:
-                await namespace.expander.above(f"{place.path}/")
+                await namespace.expander.expand_above(f"{place.path}/")
             await namespace.change(lambda batch: batch.set_origin(place.path, place.origin))
             return
     new = await namespace.change(partial(_rename, path=place.path))

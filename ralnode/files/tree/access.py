@@ -113,4 +113,4 @@ class NamespaceAccess:
         `WriteChecks.check`.
         """
         await self.check_write(path, adds_content=False)
-        await self.expander.above(path)
+        await self.expander.expand_above(path)

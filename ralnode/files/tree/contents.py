@@ -95,7 +95,7 @@ class ContentWriter:
         try:
             return await self._staging.put(path, parts, new.write)
         except OccupiedError:
-            if not await self._namespace.expander.above(
+            if not await self._namespace.expander.expand_above(
                 path
             ):  # a folder that was added by its CID must be expanded before it takes files
                 raise

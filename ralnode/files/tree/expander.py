@@ -45,7 +45,7 @@ class DagExpander:
         self._finder = finder
         self._namespace_db = namespace_db
 
-    async def above(self, path: str, *, must_exist: bool = False) -> bool:
+    async def expand_above(self, path: str, *, must_exist: bool = False) -> bool:
         """Expand the folder above this path that was added by its CID, and return whether there was one. With
         `must_exist`, expand it only if it contains the path.
 

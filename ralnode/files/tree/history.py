@@ -87,7 +87,7 @@ class History:
     async def remove(self, path: str, *, for_good: bool = False) -> RemovedAnswer:
         path = await self._namespace.reader.resolve(path, with_trash=for_good)
         _check_given(path)
-        await self._namespace.expander.above(path, must_exist=True)
+        await self._namespace.expander.expand_above(path, must_exist=True)
         kept: tuple[int, ...] = (0,)
         if for_good:
             found = await self._namespace.read(lambda names: totals.version_totals(names.table, path))

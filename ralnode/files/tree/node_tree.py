@@ -122,7 +122,7 @@ class NodeTree:
         else:
             found = await self._present(path)
             if found is None:  # it may be in a folder that came by its CID
-                await self._namespace.expander.above(path, must_exist=True)
+                await self._namespace.expander.expand_above(path, must_exist=True)
                 found = await self._present(path)
         if found is None:
             raise NotFoundError(f"there is no file or folder {path[:200]!r}")
@@ -155,7 +155,7 @@ class NodeTree:
     async def list(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[Item]:
         if not (await self.stat(folder)).is_folder:
             raise OccupiedError(f"{folder} is a file, no folder")
-        await self._namespace.expander.above(joined(folder, "-"))
+        await self._namespace.expander.expand_above(joined(folder, "-"))
         return await self._namespace.read(partial(list_items, folder=folder, start=start, limit=limit))
 
     async def list_kept(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[Item]:
@@ -329,7 +329,7 @@ class NodeTree:
         if not old:
             raise UsageError("the pool itself cannot be moved; say which file or folder. Nothing was changed")
         check_not_hidden(old)
-        await self._namespace.expander.above(old, must_exist=True)
+        await self._namespace.expander.expand_above(old, must_exist=True)
         wants_folder, new = new.endswith("/"), new.rstrip("/")
         if wants_folder and not await self.is_folder(old):  # a file must not take the name of a missing folder
             new, into_folder = joined(new, split(old)[1]), False
