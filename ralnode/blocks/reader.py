@@ -131,9 +131,9 @@ class Reader:
         """Open a path in the namespace, or inside a folder that was added by its CID. Return None if neither
         applies.
         """
-        seen = await self._namespace_db.read(lambda txn: txn.stat(path))
-        if seen is not None:
-            return await self.opened(CurrentTree(self._namespace_db), seen)
+        dir_entry = await self._namespace_db.read(lambda txn: txn.stat(path))
+        if dir_entry is not None:
+            return await self.opened(CurrentTree(self._namespace_db), dir_entry)
         for folder in reversed(folders_above(path)):
             above = await self._namespace_db.read(partial(ReadTransaction.stat, path=folder))
             if above is not None:
@@ -175,20 +175,20 @@ class Reader:
             if await self._namespace_db.read(partial(ReadTransaction.stat, path=missing)) is None:
                 break
         folder, name = split(missing)
-        seen = await self._namespace_db.read(partial(ReadTransaction.page, folder=folder))
-        near = suggest(name[:200], [each.name for each in seen]) if seen else ""
+        dir_entry = await self._namespace_db.read(partial(ReadTransaction.page, folder=folder))
+        near = suggest(name[:200], [each.name for each in dir_entry]) if dir_entry else ""
         return NotFoundError(f"no file or folder is called {reference[:200]!r}{near} (`ralnode ls` shows all)")
 
-    async def opened(self, tree: CurrentTree | PastTree, seen: DirEntry) -> Reading:
+    async def opened(self, tree: CurrentTree | PastTree, dir_entry: DirEntry) -> Reading:
         """Open an entry that was found in `tree`."""
-        row = seen.row
+        row = dir_entry.row
         if row is None or row.content.kind is Kind.FOLDER:
-            return FolderReading(self, tree, seen)
+            return FolderReading(self, tree, dir_entry)
         facts = decode_facts(row.facts)
         if row.content.kind is Kind.LINK:
-            return LinkReading(seen, facts)
-        found = await self.dag(row.content.root, "", seen.path, file=seen.path)
-        found.name, found.mode = seen.name, facts.mode
+            return LinkReading(dir_entry, facts)
+        found = await self.dag(row.content.root, "", dir_entry.path, file=dir_entry.path)
+        found.name, found.mode = dir_entry.name, facts.mode
         if row.facts:  # otherwise the DAG's own metadata applies
             found.mtime_ms, found.is_executable = facts.mtime_ms, facts.is_executable
         return found
@@ -244,8 +244,8 @@ class CurrentTree:
         start = ""
         while True:
             page = await self._namespace_db.read(partial(ReadTransaction.page, folder=folder, start=start, limit=_PAGE))
-            for seen in page:
-                yield seen
+            for dir_entry in page:
+                yield dir_entry
             if len(page) < _PAGE:
                 return
             start = page[-1].name + ("0" if page[-1].is_folder else "\x01")  # "0" comes after "/"
@@ -280,22 +280,24 @@ class FolderReading:
     mtime_ms = 0
     is_executable = False
 
-    def __init__(self, reader: Reader, tree: CurrentTree | PastTree, seen: DirEntry) -> None:
-        self.name = seen.name
-        self.mode = mode_of(seen.row)
+    def __init__(self, reader: Reader, tree: CurrentTree | PastTree, dir_entry: DirEntry) -> None:
+        self.name = dir_entry.name
+        self.mode = mode_of(dir_entry.row)
         self._reader = reader
         self._tree = tree
-        self._path = seen.path
+        self._path = dir_entry.path
 
     def read(self, offset: int = 0, length: int | None = None) -> AsyncIterator[bytes]:
         raise UsageError(f"{self._path!r} is a folder, it has no bytes to read")
 
     async def entries(self) -> AsyncIterator[Listed]:
-        async for seen in self._tree.list(self._path):
-            content = seen.row.content if seen.row is not None else None
-            mtime_ms = decode_facts(seen.row.facts).mtime_ms if seen.row is not None else 0
+        async for dir_entry in self._tree.list(self._path):
+            content = dir_entry.row.content if dir_entry.row is not None else None
+            mtime_ms = decode_facts(dir_entry.row.facts).mtime_ms if dir_entry.row is not None else 0
             size_bytes = content.size_bytes if content is not None else 0
-            yield Listed(seen.name, content.root if content else b"", size_bytes, seen.is_folder, mtime_ms, seen)
+            yield Listed(
+                dir_entry.name, content.root if content else b"", size_bytes, dir_entry.is_folder, mtime_ms, dir_entry
+            )
 
     async def child(self, listed: Listed) -> Reading:
         return await self._reader.opened(self._tree, listed.found)
@@ -309,8 +311,8 @@ class LinkReading:
     size_bytes = 0
     is_executable = False
 
-    def __init__(self, seen: DirEntry, facts: Facts) -> None:
-        self.name = seen.name
+    def __init__(self, dir_entry: DirEntry, facts: Facts) -> None:
+        self.name = dir_entry.name
         self.target = unescape_name(facts.target).decode("utf-8", "surrogateescape")
         self.mtime_ms = facts.mtime_ms
 

@@ -60,10 +60,10 @@ class Browser:
         return replace(folder, entries=entries, unreadable_count=count)
 
     async def _list(self, path: str, start: str, limit: int) -> FolderAnswer:
-        seen = await self._namespace.read(partial(ReadTransaction.stat, path=path))
-        if seen is None or (seen.row is not None and seen.row.content.kind is Kind.DAG):
-            return replace(await self._list_dag(path, start, limit), is_fixed=seen is None)
-        if not seen.is_folder:
+        dir_entry = await self._namespace.read(partial(ReadTransaction.stat, path=path))
+        if dir_entry is None or (dir_entry.row is not None and dir_entry.row.content.kind is Kind.DAG):
+            return replace(await self._list_dag(path, start, limit), is_fixed=dir_entry is None)
+        if not dir_entry.is_folder:
             return FolderAnswer(path, is_folder=False)
         return await self._namespace.read(partial(_folder, path=path, start=start, limit=limit))
 
@@ -97,30 +97,30 @@ class Browser:
             found += more
             if not place:
                 break
-        lines = (replace(line_of(seen), path=seen.path[len(folder) :].lstrip("/")) for seen in found)
+        lines = (replace(line_of(dir_entry), path=dir_entry.path[len(folder) :].lstrip("/")) for dir_entry in found)
         return await self._marked(
             FolderAnswer(folder, is_folder=True, entries=tuple(lines), next=make_cursor(None, place))
         )
 
     async def describe(self, path: str) -> FileAnswer:
-        seen = await self._namespace.stat(path)
-        rows = await self._namespace.below(seen.path)
+        dir_entry = await self._namespace.stat(path)
+        rows = await self._namespace.below(dir_entry.path)
         roots = [row.content.root for row in rows if row.content.root]
         info = {each.id: each for each in self._engine.nodes()}
         found = await sample_map(self._finder, self._engine, self._keys_of(roots)) if roots else {}
-        status = next((each for each in self._status().entries if each.name == seen.path.partition("/")[0]), None)
-        is_single = seen.row is not None and bool(seen.row.content.root)
-        settings = await self._policies.describe(seen.path)
+        status = next((each for each in self._status().entries if each.name == dir_entry.path.partition("/")[0]), None)
+        is_single = dir_entry.row is not None and bool(dir_entry.row.content.root)
+        settings = await self._policies.describe(dir_entry.path)
         return FileAnswer(
-            path=seen.path,
-            is_folder=seen.is_folder,
+            path=dir_entry.path,
+            is_folder=dir_entry.is_folder,
             size_bytes=sum(row.content.size_bytes for row in rows),
             file_count=sum(row.content.kind is not Kind.FOLDER for row in rows),
             leaf_count=sum(row.content.leaf_count for row in rows),
-            root=cid.to_text(seen.row.content.root) if is_single and seen.row else "",
+            root=cid.to_text(dir_entry.row.content.root) if is_single and dir_entry.row else "",
             copies=settings.policy.copies,
             settings=settings,
-            warning=await self._warning(seen.path, roots[0]) if is_single else "",
+            warning=await self._warning(dir_entry.path, roots[0]) if is_single else "",
             health=status.health.value if status else "",
             changed_unix_ms=max((row.born for row in rows), default=0),
             holders=tuple(

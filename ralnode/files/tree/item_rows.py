@@ -48,8 +48,8 @@ def check_condition(there: Item | None, path: str, only_if: Condition) -> None:
 
 
 def item_at(txn: ReadTransaction, path: str) -> Item | None:
-    seen = None if path.startswith(HIDDEN) else txn.stat(path)
-    return _shown(txn, seen) if seen is not None else None
+    dir_entry = None if path.startswith(HIDDEN) else txn.stat(path)
+    return _shown(txn, dir_entry) if dir_entry is not None else None
 
 
 def list_items(txn: ReadTransaction, folder: str, start: str, limit: int) -> Sequence[Item]:
@@ -57,20 +57,20 @@ def list_items(txn: ReadTransaction, folder: str, start: str, limit: int) -> Seq
     found: list[Item] = []
     while len(found) < limit:
         page = txn.page(folder, start, limit)
-        found += [item for seen in page if (item := _shown(txn, seen)) is not None]
+        found += [item for dir_entry in page if (item := _shown(txn, dir_entry)) is not None]
         if len(page) < limit:
             break
         start = page[-1].name + ("0" if page[-1].is_folder else "\x01")  # "0" comes after "/"
     return found[:limit]
 
 
-def _shown(txn: ReadTransaction, seen: DirEntry) -> Item | None:
+def _shown(txn: ReadTransaction, dir_entry: DirEntry) -> Item | None:
     """Convert an entry; return None for a symbolic link, which gateways do not show."""
-    if seen.row is not None and seen.row.content.kind is Kind.LINK:
+    if dir_entry.row is not None and dir_entry.row.content.kind is Kind.LINK:
         return None
-    if is_vacant(txn.table, seen.path, seen.row):
-        return Item(seen.path, is_folder=True, is_vacant=True)
-    return item_of(seen.path, seen.row)
+    if is_vacant(txn.table, dir_entry.path, dir_entry.row):
+        return Item(dir_entry.path, is_folder=True, is_vacant=True)
+    return item_of(dir_entry.path, dir_entry.row)
 
 
 def item_of(path: str, row: Row | None) -> Item:

@@ -86,22 +86,22 @@ class NameFinder:
         path = await reader.resolve(typed)
         if FORBIDDEN_IN_NAMES.search(path) or path.startswith(HIDDEN):
             raise NotFoundError(f"no file or folder is called {reference[:200]!r} (`ralnode ls` shows all)")
-        if seen := await self._namespace.read(partial(ReadTransaction.stat, path=path)):
-            return seen, None
+        if dir_entry := await self._namespace.read(partial(ReadTransaction.stat, path=path)):
+            return dir_entry, None
         if "@" not in typed:
             raise await self._missing(path)
         name, _, when = typed.rpartition("@")
         path, time_ms = await reader.resolve(name.rstrip("/"), with_trash=True), parse_time(when, self._now().unix_ms)
-        if seen := await self._namespace.read(lambda txn: view_of(txn, time_ms).stat(path)):
-            return seen, time_ms
+        if dir_entry := await self._namespace.read(lambda txn: view_of(txn, time_ms).stat(path)):
+            return dir_entry, time_ms
         raise NotFoundError(
             f"nothing is kept of {path!r} from that time. See its versions: ralnode log {path_argument(path)}"
         )
 
     async def _missing(self, path: str) -> NotFoundError | RefusedError:
         for folder in folders_above(path):
-            seen = await self._namespace.read(partial(ReadTransaction.stat, path=folder))
-            if seen is not None and seen.row is not None and seen.row.content.kind is Kind.DAG:
+            dir_entry = await self._namespace.read(partial(ReadTransaction.stat, path=folder))
+            if dir_entry is not None and dir_entry.row is not None and dir_entry.row.content.kind is Kind.DAG:
                 return RefusedError(
                     f"{folder!r} came by its CID, so the names in it cannot be searched or counted. "
                     f"List them with: ralnode ls {path_argument(path)}"
@@ -148,7 +148,7 @@ def _find(
     else:
         found, place = [top] if pattern.matches(top.name) else [], ""
         unopened += [top.path] if top.is_folder else []
-    lines = (replace(line_of(seen), path=seen.path) for seen in found)
+    lines = (replace(line_of(dir_entry), path=dir_entry.path) for dir_entry in found)
     entries = tuple(line for line in lines if _is_wanted(line, search))
     return FoundPage(top.path, time_ms, entries, tuple(unopened), make_cursor(time_ms, place))
 
@@ -164,11 +164,13 @@ def _is_wanted(line: ListingLine, search: Search) -> bool:
     )
 
 
-def line_of(seen: DirEntry) -> ListingLine:
+def line_of(dir_entry: DirEntry) -> ListingLine:
     """Convert an entry of the namespace into a line of a listing."""
-    if seen.row is None:
-        return ListingLine(seen.name, "", kind="directory")
-    content, facts = seen.row.content, decode_facts(seen.row.facts)
-    kind = "directory" if seen.is_folder else "symlink" if content.kind is Kind.LINK else "file"
+    if dir_entry.row is None:
+        return ListingLine(dir_entry.name, "", kind="directory")
+    content, facts = dir_entry.row.content, decode_facts(dir_entry.row.facts)
+    kind = "directory" if dir_entry.is_folder else "symlink" if content.kind is Kind.LINK else "file"
     root = cid.to_text(content.root) if content.root else ""
-    return ListingLine(seen.name, root, content.size_bytes, kind, facts.target, facts.mtime_ms or seen.row.born)
+    return ListingLine(
+        dir_entry.name, root, content.size_bytes, kind, facts.target, facts.mtime_ms or dir_entry.row.born
+    )
