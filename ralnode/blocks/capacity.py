@@ -18,7 +18,7 @@ def room_bytes(usage: Usage) -> int | None:
     return _taken(usage) + usage.disk_free_bytes if usage.disk_total_bytes else None
 
 
-def fitting(usage: Usage, wanted_bytes: int | None) -> int:
+def fitting_capacity(usage: Usage, wanted_bytes: int | None) -> int:
     """Return the capacity for the owner's wish, reduced to what the disk allows and at least CAPACITY_BYTES_MIN.
 
     None asks for half of the possible capacity, but no less than is in use. Zero asks for only the space in use.

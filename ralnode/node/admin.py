@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from ralnode.api import READERS_SENTENCES, Address, LocalError, NodeId, Readers, RefusedError
 from ralnode.api.quantities import format_size
-from ralnode.blocks.capacity import fitting
+from ralnode.blocks.capacity import fitting_capacity
 from ralnode.core import limits
 from ralnode.core.clock import clock
 from ralnode.core.config.addresses import reachable_port
@@ -55,7 +55,7 @@ class Admin:
         """
         async with self._data_folder_lock:  # `set_capacity` may be saving a new capacity
             usage, wanted_bytes = self._node.storage.usage(), self._node.data.wanted_capacity(None) or 0
-            capacity_bytes = fitting(usage, wanted_bytes)
+            capacity_bytes = fitting_capacity(usage, wanted_bytes)
             if usage.capacity_bytes < min(wanted_bytes, usage.capacity_bytes * 11 // 10) <= capacity_bytes:
                 await self._node.storage.set_capacity(capacity_bytes)
                 await self._node.inbox.put(NodeChanged(capacity_bytes=capacity_bytes))

@@ -35,7 +35,7 @@ from ralnode.api import (
 from ralnode.api.quantities import format_size
 from ralnode.api.roles.storage import RecoveringStorage
 from ralnode.api.roles.transport import CopyingTransport
-from ralnode.blocks.capacity import fitting, room_bytes
+from ralnode.blocks.capacity import fitting_capacity, room_bytes
 from ralnode.blocks.dag_index import DagIndex
 from ralnode.blocks.fetch import Fetches
 from ralnode.blocks.finder import BlockFinder
@@ -81,7 +81,7 @@ from ralnode.files.ingest.file_index import FileIndex
 from ralnode.files.ingest.ingest import Ingest
 from ralnode.files.ingest.model import Added
 from ralnode.files.ingest.previous_adds import PreviousAdds
-from ralnode.files.ingest.resume import forget_old
+from ralnode.files.ingest.resume import forget_stale_checkpoints
 from ralnode.files.ingest.staging import Staging
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.browser import Browser
@@ -279,7 +279,7 @@ async def _fit_capacity(node: Node) -> None:
     """Fit the capacity to the disk. Only the open store knows the free space, since it may be on a disk of its own."""
     usage, wanted_bytes = await node.storage.measure(), node.data.wanted_capacity(None)
     is_lost = wanted_bytes is None and not node.data.is_first_start
-    capacity_bytes = fitting(usage, 0 if is_lost else wanted_bytes)
+    capacity_bytes = fitting_capacity(usage, 0 if is_lost else wanted_bytes)
     if capacity_bytes != usage.capacity_bytes:
         await node.storage.set_capacity(capacity_bytes)
     node.settings = replace(node.settings, capacity_bytes=capacity_bytes)
@@ -503,7 +503,7 @@ def _start_tasks(node: Node, store: StoreParts, cluster: ClusterParts, files: Fi
         node.core_tasks.spawn(name, run_essential(name, work))
     probe = StoreProbe(node.storage)
     node.core_tasks.spawn("watchdog", node.lifecycle.notifier.watch(probe.reads, probe.writes))
-    node.core_tasks.spawn("notes of old adds", forget_old(node.storage))
+    node.core_tasks.spawn("notes of old adds", forget_stale_checkpoints(node.storage))
     node.core_tasks.spawn("status line", node.lifecycle.notifier.tell(lambda: node.status().sentence))
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from ralnode.api import Usage
 from ralnode.api.limits import CAPACITY_BYTES_MIN
-from ralnode.blocks.capacity import fitting, refusal, room_bytes
+from ralnode.blocks.capacity import fitting_capacity, refusal, room_bytes
 
 GB = 10**9
 DISK = Usage(
@@ -38,7 +38,7 @@ UNKNOWN = Usage(capacity_bytes=60 * GB, used_bytes=8 * GB)
 def test_a_node_gives_what_is_wanted_or_what_there_is_room_for(
     usage: Usage, wanted_bytes: int | None, given_bytes: int
 ) -> None:
-    assert fitting(usage, wanted_bytes) == given_bytes
+    assert fitting_capacity(usage, wanted_bytes) == given_bytes
 
 
 def test_what_is_refused_would_be_cut_and_nothing_else() -> None:

@@ -199,7 +199,7 @@ def encode_head(stamp: Stamp) -> bytes:
     return dagcbor.encode([_VERSION, *stamp])
 
 
-async def forget_old(storage: Storage) -> None:
+async def forget_stale_checkpoints(storage: Storage) -> None:
     """Drop the checkpoints of unfinished files whose blocks were evicted, because nobody resumed them for a day. Call
     this once after the node starts.
     """

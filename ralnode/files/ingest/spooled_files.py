@@ -161,7 +161,7 @@ class SpooledFiles(Sequence[IngestedFile]):
 
     def _read(self, rows: Record, keys: Record) -> Iterator[IngestedFile]:
         each = BytesIO(self._spool.read(keys))
-        return (_made(row, each) for row in marshal.loads(zlib.decompress(self._spool.read(rows))))  # noqa: S302 - written by this process
+        return (_from_row(row, each) for row in marshal.loads(zlib.decompress(self._spool.read(rows))))  # noqa: S302 - written by this process
 
     def __len__(self) -> int:
         return self._count
@@ -203,7 +203,7 @@ def _row(ingested: IngestedFile, keys: list[bytes]) -> tuple[Any, ...]:
     return item.path, item.kind, tuple(item.stamp), fields, ingested.built and tuple(ingested.built), shape, content
 
 
-def _made(row: tuple[Any, ...], keys: BytesIO) -> IngestedFile:
+def _from_row(row: tuple[Any, ...], keys: BytesIO) -> IngestedFile:
     """Rebuild an entry from the values of `_row`, reading the keys of its blocks from `keys`."""
     path, kind, stamp, fields, built, shape, content = row
     dag = None

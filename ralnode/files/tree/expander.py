@@ -113,13 +113,13 @@ async def _entries(root: Root, get: Get) -> AsyncIterator[IngestedFile]:
             if count > ENTRIES_MAX:
                 raise DagError(f"it has more than {ENTRIES_MAX:,} files")
             for entry in batch.entries:
-                ingested = await _entry((*path, entry.name), entry.cid, entry.tsize, get)
+                ingested = await _read_entry((*path, entry.name), entry.cid, entry.tsize, get)
                 if ingested.item.kind == DIRECTORY:
                     waiting.append((ingested.item.path, entry.cid))
                 yield ingested
 
 
-async def _entry(path: tuple[bytes, ...], root: Root, tsize: int, get: Get) -> IngestedFile:
+async def _read_entry(path: tuple[bytes, ...], root: Root, tsize: int, get: Get) -> IngestedFile:
     if (
         cids.codec_of(root) == cids.RAW and cids.identity_data(root) is None
     ):  # the link describes a raw leaf completely, so the block need not be read

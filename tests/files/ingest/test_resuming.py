@@ -16,7 +16,7 @@ from ralnode.dag import cid as cids
 from ralnode.dag.profile import V0_2015, V1_2025, Profile
 from ralnode.files.ingest import AddOptions, UploadEntry, UploadFile
 from ralnode.files.ingest.ingest import uploaded_totals
-from ralnode.files.ingest.resume import forget_old
+from ralnode.files.ingest.resume import forget_stale_checkpoints
 from ralnode.testing.content import build_file, build_tree, content, key_stream
 from ralnode.testing.memory_storage import MemoryStorage
 
@@ -295,13 +295,13 @@ async def test_upload_that_breaks_off_publishes_nothing(bench) -> None:
 
 async def test_what_is_gone_after_a_day_is_neither_promised_nor_remembered(breaking) -> None:
     await interrupted_upload(breaking)
-    await forget_old(breaking.storage)
+    await forget_stale_checkpoints(breaking.storage)
     assert len(await breaking.storage.load_state(b"ingest/")) == 2
     first = cids.make(cids.RAW, content("big", BIG)[:MIB])
     await breaking.storage.release([first])
     await breaking.storage.delete([first])
     assert await breaking.again().ingest.resume_offsets([UploadFile("host:/home/big", BIG, 5)]) == [0]
-    await forget_old(breaking.storage)
+    await forget_stale_checkpoints(breaking.storage)
     assert not await breaking.storage.load_state(b"ingest/")
 
 
