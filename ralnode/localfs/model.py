@@ -107,7 +107,7 @@ class PassedFile:
         with self._lock:
             return os.dup(self._descriptor)
 
-    def proves(self, found: os.stat_result) -> bool:
+    def proves_read_access(self, found: os.stat_result) -> bool:
         """Tell whether the descriptor proves that the client may read the file with this status.
 
         The empty read rules out a descriptor opened with O_PATH, which needs no read permission.

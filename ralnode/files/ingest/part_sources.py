@@ -123,7 +123,7 @@ def _verified_item(entry: UploadEntry) -> Item:
             f"cannot add {entry.origin} by reference: the node may not read it ({error.strerror}). Nothing was added. Leave "
             "--link out, or let the user that runs the node read it"
         ) from error
-    if entry.lent is None or not entry.lent.proves(found):
+    if entry.lent is None or not entry.lent.proves_read_access(found):
         raise UsageError(
             f"cannot add {entry.origin} by reference: the node did not receive the file. Nothing was added; try again"
         )
