@@ -37,9 +37,11 @@ class PeerCircuitBreaker:
         self._skipped_until: dict[NodeId | None, float] = {}
 
     def answered(self, peer: NodeId | None, request: Request) -> None:
+        """Record a successful request, which resets the peer's wasted time for that kind of request."""
         self._wasted_seconds.pop((peer, request), None)
 
     def failed(self, peer: NodeId | None, request: Request, silent_since: float, now: float) -> None:
+        """Record a failed request. Skip the peer from now on if its failures have wasted too much time."""
         wasted_seconds = self._wasted_seconds.get((peer, request), 0.0) + now - silent_since
         self._wasted_seconds[peer, request] = wasted_seconds
         if wasted_seconds >= WASTED_SECONDS_MAX:

@@ -40,6 +40,7 @@ class DerivedCache:
         self._saving = asyncio.Lock()
 
     async def load(self, name: bytes) -> bytes | None:
+        """Return the data that was saved under a name, or None if it is not cached."""
         bucket, tag = _place(name)
         with suppress(RalnodeError):
             for entry in await self._entries(bucket):
@@ -48,6 +49,7 @@ class DerivedCache:
         return None
 
     async def save(self, name: bytes, data: bytes) -> None:
+        """Cache data under a name. Raise UsageError if it is larger than DATA_BYTES_MAX."""
         if len(data) > DATA_BYTES_MAX:
             raise UsageError(f"{len(data):,} bytes cannot be cached; the limit is {DATA_BYTES_MAX:,}")
         bucket, tag = _place(name)

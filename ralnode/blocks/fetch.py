@@ -70,6 +70,7 @@ class Fetches:
         self._begin(effect.task, self._copy(effect))
 
     def cancel(self, task: int) -> None:
+        """Cancel the fetch with this number, if it is still running."""
         if task in self._running:
             self._running[task].cancel()
 

@@ -241,7 +241,7 @@ class BlockFinder:
         breaker.answered(peer.id, "have")
         return answer
 
-    # --- from others ------------------------------------------------------------------------------------------------
+    # --- fetching from peers ------------------------------------------------------------------------------------------
 
     def _author_of(self, source: Source | None) -> Peer | None:
         return self._engine.author_of(source.root) if source else None
@@ -350,7 +350,7 @@ class BlockFinder:
     def _is_avoided(self, peer: Peer) -> bool:
         return self._avoided.get(peer.id, 0.0) > _now()
 
-    # --- words ------------------------------------------------------------------------------------------------------
+    # --- error messages -----------------------------------------------------------------------------------------------
 
     def _unavailable_reason(self, wanted: WantedBlocks, missing: Sequence[BlockKey]) -> str:
         """Return the error message for blocks that could not be found, with the likeliest cause."""

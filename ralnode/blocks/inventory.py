@@ -187,7 +187,7 @@ class Inventory:
         finally:
             await asyncio.shield(reservation.release())
 
-    # --- what is here -----------------------------------------------------------------------------------------------
+    # --- listings and losses ------------------------------------------------------------------------------------------
 
     def begin_list(self, effect: ListBlocks) -> None:
         if task := self._tasks.spawn("list blocks", self._list(effect.sources)):
@@ -219,7 +219,7 @@ class Inventory:
             self._on_usage_changed()
             await self._inbox.put(BlocksGone(cid.short_keys(keys)))
 
-    # --- copies and cache -------------------------------------------------------------------------------------------
+    # --- replicas and cache -------------------------------------------------------------------------------------------
 
     def begin_keep(self, effect: KeepBlocks) -> None:
         self._tasks.spawn("keep blocks", self._keep(effect))
@@ -279,7 +279,7 @@ class Inventory:
             return _NONE
         return np.sort(cid.short_keys([key for key, each in zip(keys, held, strict=True) if each is Held.CACHED]))
 
-    # --- blocks of no file ------------------------------------------------------------------------------------------
+    # --- unreferenced blocks ------------------------------------------------------------------------------------------
 
     def begin_delete(self, effect: DeleteBlocks) -> None:
         self._tasks.spawn("delete blocks", self._delete(effect, self._guard.watch()))

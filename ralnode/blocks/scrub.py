@@ -87,7 +87,7 @@ class VerifyJob:
         self._is_scheduled = False
         self.state = VerifyState()
 
-    # --- by itself
+    # --- scheduled scrubs ---------------------------------------------------------------------------------------------
 
     async def run(self) -> None:
         """Load the saved state, and start each scrub when it is due. Run until cancelled."""
@@ -125,7 +125,7 @@ class VerifyJob:
     def _next_month(self) -> int:
         return self._unix_ms() + round(_INTERVAL_MS * self._rng.uniform(1 - _SPREAD, 1 + _SPREAD))
 
-    # --- by a person
+    # --- scrubs that a user controls ----------------------------------------------------------------------------------
 
     async def start(self, bytes_per_second: int | None = None) -> None:
         """Start a scrub from the first block at a user's request, replacing a scheduled one. Raise RefusedError if a
@@ -175,7 +175,7 @@ class VerifyJob:
             self.state = replace(self.state, state="stopped")
             await self._save()
 
-    # --- one check
+    # --- one scrub ----------------------------------------------------------------------------------------------------
 
     @property
     def _is_running(self) -> bool:

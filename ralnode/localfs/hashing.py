@@ -202,6 +202,7 @@ class FileChangedError(LocalError):
 
 
 def changed_error(item: Item) -> FileChangedError:
+    """Return the error for a file that has changed while it was read."""
     return FileChangedError(
         f"{item.display_name} changed while it was being read. Nothing was added. Try again when no program writes to it."
     )

@@ -1,4 +1,6 @@
-"""The limit for copying: by a virtual clock, and between real nodes by the bytes that it was asked to let through."""
+"""The bandwidth limit paces replication. It is tested with a virtual clock, and between real nodes by counting the
+bytes that it handles.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +22,7 @@ RATE = 500_000
 
 
 class Clock:
-    """Jumps to the next sleeper whenever all tasks wait."""
+    """A virtual clock that jumps to the next sleeper whenever all tasks wait."""
 
     def __init__(self):
         self.now, self._sleepers, self._order = 0.0, [], itertools.count()

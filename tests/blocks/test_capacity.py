@@ -1,4 +1,4 @@
-"""What a node gives, by what its owner wants and by the disk that its blocks are on."""
+"""A node's capacity follows from its owner's wish and from the disk that holds its blocks."""
 
 from __future__ import annotations
 

@@ -1,3 +1,5 @@
+"""`DagIndex` lists the blocks of the DAGs in a store, and caches a bounded number of them."""
+
 from __future__ import annotations
 
 import asyncio
@@ -46,7 +48,7 @@ async def put(storage: MemoryStorage, blocks: Blocks, keys: Sequence[bytes] | No
 
 
 async def described(root: bytes, blocks: Blocks, name: str = "s") -> Source:
-    """The record of a DAG, made where all its blocks are."""
+    """Return the `Source` of a DAG whose blocks are all available."""
     elsewhere = MemoryStorage(256 * MIB)
     await elsewhere.open(lambda keys: None)
     await put(elsewhere, blocks)

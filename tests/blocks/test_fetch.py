@@ -1,4 +1,4 @@
-"""Fetching and copying blocks into the store: exact reports, exactly one end, whatever happens."""
+"""Fetches and copies of linked blocks report exactly what they stored, and always end with exactly one event."""
 
 import asyncio
 from pathlib import Path
@@ -30,12 +30,12 @@ async def source(bench: Any) -> Source:
 
 
 async def effect(bench: Any, source: Source, count: int = 40, task: int = 7) -> FetchBlocks:
-    """For the first blocks of the file."""
+    """Return an effect that fetches the first blocks of the file."""
     return FetchBlocks(task, bench.peer, np.sort((await bench.keys(source))[:count]), count * 16 * 1024)
 
 
 async def fetch(bench: Any, source: Source, count: int = 40) -> tuple[int, FetchEnded]:
-    """(how many were stored, the end)."""
+    """Run a fetch, and return how many blocks were stored and the event that ended it."""
     wanted = await effect(bench, source, count)
     bench.fetches().begin_fetch(wanted)
     stored, ended = outcome(await bench.until(FetchEnded))
@@ -155,7 +155,7 @@ async def test_at_most_four_streams_run_at_once(bench: Any, source: Source) -> N
 
 @pytest.fixture
 async def linked(bench: Any, source: Source, tmp_path: Path) -> Path:
-    """The file in which all of its leaves lie."""
+    """Return the local file to which all leaves are linked."""
     path = tmp_path / "file"
     path.write_bytes(content("a", SIZE_BYTES))
     keys = (await bench.dag.leaf_keys(source)).keys
@@ -176,7 +176,7 @@ async def test_linked_blocks_become_own_copies(bench: Any, source: Source, linke
 
 
 async def test_a_changed_file_is_told_before_the_copy_ends(bench: Any, source: Source, linked: Path) -> None:
-    """Or the engine would ask for the same copy again and again."""
+    """Otherwise the engine would request the same copy again and again."""
     linked.write_bytes(b"something else")
     gone, ended = await copy(bench, source)
     assert isinstance(gone, BlocksGone) and len(gone.keys) == 40

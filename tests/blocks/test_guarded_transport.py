@@ -1,4 +1,6 @@
-"""Whatever a transport raises over a peer's answer, callers see errors that they know, and it is counted."""
+"""Any exception that a peer's response causes in a transport is counted, and reaches callers as an error that they
+expect.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,7 @@ BLOCK = Block(b"key", b"data")
 
 
 class Failing:
-    """A transport whose peer answers so that it stumbles."""
+    """A transport that raises on every response of its peer."""
 
     port = 7
 

@@ -1,4 +1,6 @@
-"""Interior nodes come whole or not at all; blocks are listed, kept, let go of and deleted, but never those that something relies on."""
+"""`Inventory` fetches interior nodes, and lists, keeps, releases and deletes blocks. It never removes a protected
+block.
+"""
 
 import asyncio
 from typing import Any
@@ -37,7 +39,7 @@ SIZE_BYTES = 40 * 16 * 1024
 
 
 async def stored(bench: Any, data: bytes) -> Source:
-    """A file whose blocks are all copies here."""
+    """Return a file whose blocks are all replicas in the store."""
     source: Source = await bench.source(data)
     bench.fetches().begin_fetch(FetchBlocks(1, bench.peer, np.unique(await bench.keys(source)), source.leaf_bytes))
     assert (await bench.until(FetchEnded))[-1] == FetchEnded(1)
@@ -49,7 +51,7 @@ async def stored(bench: Any, data: bytes) -> Source:
 
 @pytest.fixture
 async def bare(bench: Any) -> Source:
-    """A file of which nothing is here."""
+    """Return a file that has no block in the store."""
     return await bench.source(content("a", SIZE_BYTES), with_interior=False)  # type: ignore[no-any-return]
 
 
@@ -182,7 +184,7 @@ async def test_what_is_being_published_is_neither_let_go_of_nor_deleted(bench: A
 
 
 async def test_what_was_published_since_it_was_to_go_stays(bench: Any) -> None:
-    """Those who have vouched for it know nothing of the new file."""
+    """The peers that confirmed their replicas know nothing of the new file."""
     source, guard = await stored(bench, content("a", SIZE_BYTES)), GcGuard()
     keys, keeping = np.sort(await bench.keys(source)), bench.inventory(guard=guard)
     keeping.begin_let_go(ReleaseBlocks(1, keys))
@@ -219,7 +221,7 @@ async def test_what_is_being_published_is_not_deleted(bench: Any) -> None:
 
 
 async def test_what_was_added_while_blocks_go_is_not_deleted(bench: Any, monkeypatch: Any) -> None:
-    """It may be over before its portion comes."""
+    """The add may end before the deletion reaches its blocks."""
     monkeypatch.setattr(module, "DELETE_BLOCKS_MAX", 10)
     source, guard, delete = await stored(bench, content("a", SIZE_BYTES)), GcGuard(), bench.storage.delete
     keys = np.sort(await bench.keys(source))

@@ -61,7 +61,7 @@ class FakeTransport:
         self.question_count = 0
 
     async def sync(self, peer: Peer, body: bytes) -> tuple[NodeId, Address, bytes]:
-        """Only questions about blocks come this way here. As a real node, it tells only of leaves."""
+        """Answer a have request. Like a real node, report only leaves."""
         assert peer.id
         self.question_count += 1
         if peer.id in self.down:
@@ -95,12 +95,12 @@ class FakeTransport:
 
 @dataclass
 class FakeEngine:
-    """Whom the plan names for what."""
+    """An engine that only says which nodes the plan assigns each block to."""
 
     files: ContentSet
     transport: FakeTransport
     planned: dict[int, list[NodeId]]
-    """By short key."""
+    """The planned holders of each block, by short key."""
     author: NodeId | None = None
     dead: set[NodeId] = field(default_factory=set)
 
@@ -146,7 +146,9 @@ class Cluster:
 
 @pytest.fixture
 async def cluster(attic: Machine) -> Cluster:
-    """Interior nodes here; leaves alternate between ANN and BOB, as planned."""
+    """Return a cluster with the interior nodes stored locally, and the leaves alternating between ANN and BOB as
+    planned.
+    """
     blocks: dict[BlockKey, bytes] = {}
     root = build_tree(blocks, TREE, SMALL).cid
     scratch, storage = MemoryStorage(GIB), MemoryStorage(GIB)
@@ -231,7 +233,7 @@ async def test_what_is_read_from_others_is_not_kept(cluster: Cluster) -> None:
 
 
 def planned_for(cluster: Cluster, *nodes: NodeId) -> None:
-    """The plan names these for all blocks, in this order."""
+    """Make the plan assign all blocks to these nodes, in this order."""
     cluster.engine.planned = {key: list(nodes) for key in cluster.engine.planned}
 
 
@@ -256,7 +258,7 @@ async def test_another_holder_is_asked_beside_one_that_is_suspended(cluster: Clu
 
 
 async def test_a_silent_holder_is_waited_for_when_nobody_else_has_it(cluster: Cluster) -> None:
-    """It wakes up when others would have been asked long ago."""
+    """The holder answers long after other peers would have been asked."""
     cluster.transport.suspended[BOB] = asyncio.Event()
     reading = asyncio.create_task(cluster.read("stuff/film.bin"))
     await asyncio.sleep(0.1)
@@ -268,7 +270,7 @@ async def test_a_silent_holder_is_waited_for_when_nobody_else_has_it(cluster: Cl
 async def test_what_the_planned_owner_lacks_comes_from_the_next_one_then_the_author_then_anybody(
     cluster: Cluster,
 ) -> None:
-    """New blocks are with whoever added them, moved ones may be anywhere."""
+    """New blocks are on the node that added them, and moved blocks may be anywhere."""
     transport, everything = cluster.transport, dict(cluster.blocks)
     for planned, author, holder, has_to_ask in (
         ([BOB, ANN], None, ANN, False),
@@ -286,7 +288,7 @@ async def test_what_the_planned_owner_lacks_comes_from_the_next_one_then_the_aut
 
 @pytest.mark.parametrize("author", [None, BOB])
 async def test_an_interior_node_that_is_lost_here_comes_from_any_peer(cluster: Cluster, author: NodeId | None) -> None:
-    """The plan names nobody for it, and `have` does not tell of it."""
+    """The plan assigns interior nodes to no peer, and have requests do not cover them."""
     interior = {key: data for key, data in cluster.blocks.items() if await cluster.storage.get(key) is not None}
     await cluster.storage.delete(list(interior))
     cluster.transport.held[ANN] |= interior

@@ -1,3 +1,5 @@
+"""The reader's cache of small files is bounded, and evicts the least recently used file."""
+
 from ralnode.blocks.reader import RECENT_FILE_BYTES_MAX, RECENT_TOTAL_BYTES_MAX, RecentFiles
 
 

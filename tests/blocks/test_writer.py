@@ -1,4 +1,4 @@
-"""Handing blocks to the store: no waiting for the disk, bounded memory, and only what is durable is told."""
+"""`GroupWriter` does not wait for the disk, bounds its memory, and reports only blocks that are durable."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def blocks(count: int, first: int = 0) -> list[Block]:
 
 
 async def at_rest() -> None:
-    """Everything that can go on has done so."""
+    """Wait until every task that can make progress has done so."""
     for _ in range(20):
         await asyncio.sleep(0)
 
@@ -143,7 +143,9 @@ async def test_what_storing_raised_comes_out_and_nothing_is_told() -> None:
 
 
 class Noted(SlowStore):
-    """Each group becomes durable by itself, in any order. Remembers which documents it was given beside how many blocks."""
+    """A store whose groups become durable separately, in any order. It records the documents that it was given, and
+    with how many blocks.
+    """
 
     def __init__(self) -> None:
         super().__init__(syncs=True)
@@ -171,7 +173,7 @@ class Noted(SlowStore):
 
 
 class Work:
-    """Three groups, with a word after each when it is durable; the word is what is noted."""
+    """A write of three groups. Each adds a word to the notes once it is durable."""
 
     def __init__(self, store: Noted) -> None:
         self.words: list[bytes] = []

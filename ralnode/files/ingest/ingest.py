@@ -216,8 +216,8 @@ class Ingest:
         )
 
     def previous_adds(self, options: AddOptions) -> PreviousAdds | None:
-        """Return the record of previous adds with the same origin and destination. Only an explicit add with an origin
-        has one.
+        """Return the record of previous adds with the same origin and destination, or None. Only an explicit add with
+        an origin has one.
         """
         return (
             self._make_previous_adds(options)
@@ -244,8 +244,8 @@ class Ingest:
         return add
 
     def _cached_previous_adds(self, options: AddOptions) -> PreviousAdds | None:
-        """Return `previous_adds(options)` if unchanged files may be skipped. Cache it briefly, since a client asks about the
-        files of one folder in many requests of 256.
+        """Return the record of previous adds if unchanged files may be skipped. Cache it briefly, since a client asks
+        about the files of one folder in many requests of 256.
         """
         if (
             options.rereads or options.link or not options.is_explicit

@@ -48,7 +48,7 @@ class Page(NamedTuple):
 
     rows: list[Record]
     keys: list[Record]
-    """For each record in `rows`, the record with the packed keys of its blocks."""
+    """The records with the packed keys of the blocks, one for each record in `rows`."""
 
 
 @dataclass(slots=True)
@@ -125,6 +125,7 @@ class SpooledFiles(Sequence[IngestedFile]):
             self.sums, self._count = self.sums.plus(files), self._count + len(files)
 
     def files_of(self, page: Page) -> list[IngestedFile]:
+        """Read the entries of a page, without those that have failed."""
         files = [ingested for rows, keys in zip(*page, strict=True) for ingested in self._read(rows, keys)]
         return [ingested for ingested in files if ingested.item not in self._failed] if self._failed else files
 

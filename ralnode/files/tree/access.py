@@ -56,7 +56,7 @@ class NamespaceAccess:
         self.former_names = FormerNames(namespace_db, engine, finder)
         self.replacements = ReplacementGuard(namespace_db, self.reader, self.copies)
 
-    # --- questions --------------------------------------------------------------------------------------------------
+    # --- reads --------------------------------------------------------------------------------------------------------
 
     @property
     def change_count(self) -> int:

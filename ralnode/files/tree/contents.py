@@ -55,6 +55,7 @@ class ContentWriter:
         self._now = now
 
     async def room(self) -> Room:
+        """Return the size of the pool's files, and how much more content fits if old trash is evicted."""
         used_bytes = sum(entry.size_bytes for entry in self._engine.files.entries.values())
         status = self._engine.status(self._now())
         # a single node keeps only one replica

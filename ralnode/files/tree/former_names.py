@@ -1,8 +1,8 @@
 """Frees the space of former names after `rm --now` and `rm --trash`.
 
-A former name is what the namespace keeps of an erased file, so that a node that missed the removal can still merge
-correctly. Many of them can fill a quota or a small disk. `History` calls `FormerNames` to drop them early;
-namespace/write/former_names.py explains when that is safe.
+A former name is an ended row without content, from which a node that was offline learns that a file was erased. Many of
+them can fill a quota or a small disk. `History` calls `FormerNames` to drop them early; namespace/write/former_names.py
+explains the consequences.
 """
 
 from __future__ import annotations

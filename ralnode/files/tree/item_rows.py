@@ -48,6 +48,7 @@ def check_condition(there: Item | None, path: str, only_if: Condition) -> None:
 
 
 def item_at(txn: ReadTransaction, path: str) -> Item | None:
+    """Return the item at a path, or None if there is none that gateways may see."""
     dir_entry = None if path.startswith(HIDDEN) else txn.stat(path)
     return _shown(txn, dir_entry) if dir_entry is not None else None
 

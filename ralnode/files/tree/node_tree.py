@@ -114,7 +114,7 @@ class NodeTree:
         self.preview_policy = policies.preview
         self.set_policy = policies.set
 
-    # --- questions --------------------------------------------------------------------------------------------------
+    # --- reads --------------------------------------------------------------------------------------------------------
 
     async def stat(self, path: str, version: str = "") -> Item:
         if version:
@@ -181,7 +181,7 @@ class NodeTree:
         first = await anext(pieces, b"")  # so that an error is raised before the caller has begun its response
         return _prepend(first, pieces)
 
-    # --- content ----------------------------------------------------------------------------------------------------
+    # --- uploads ------------------------------------------------------------------------------------------------------
 
     async def room(self) -> Room:
         return await self._contents.room()
@@ -207,7 +207,7 @@ class NodeTree:
     async def put(self, path: str, parts: Sequence[Staged], facts: Facts = NO_FACTS, only_if: Condition = ANY) -> Item:
         return await self._contents.put(path, parts, facts, only_if)
 
-    # --- names alone ------------------------------------------------------------------------------------------------
+    # --- changes that write only rows ---------------------------------------------------------------------------------
 
     async def set_facts(self, path: str, facts: Facts) -> Item:
         item = await self.stat(path)
@@ -402,7 +402,7 @@ def _copy_folder(batch: WriteBatch, old: str, new: str, *, is_deep: bool) -> Non
         batch.put(new + path[len(old) :], row.content, row.facts)
 
 
-# --- pieces -----------------------------------------------------------------------------------------------------------
+# --- streams of content -----------------------------------------------------------------------------------------------
 
 
 async def _no_pieces() -> AsyncGenerator[bytes, None]:

@@ -99,6 +99,7 @@ class SpaceRequest:
     most_charged_bytes: int = 0
     """The most that a quota can charge for the write, or for what has arrived of a write without a length."""
     is_withdrawn: bool = False
+    """Whether the write has failed, so that its groups no longer wait for space."""
     can_link: bool = False
     storing_count: int = 0
     """The number of groups of blocks that the store is writing. Until they are durable, the store overestimates their
@@ -286,6 +287,7 @@ class Admission:
         return None
 
     async def fits_here(self, size_bytes: int) -> bool:
+        """Tell whether this node's store has this much free space now, without keeping it reserved."""
         reservation = await self.try_reserve(max(0, size_bytes))
         if reservation is not None:
             await reservation.release()

@@ -24,6 +24,7 @@ down.
 
 
 def next_pause(seconds: float) -> float:
+    """Return the pause that follows this one. Pauses grow up to ROOM_SECONDS."""
     return min(1.3 * seconds, ROOM_SECONDS)
 
 

@@ -84,6 +84,7 @@ class Spill:
         self.spilled_bytes += size_bytes
 
     def add(self, leaves: Sequence[Leaf]) -> None:
+        """Queue durable leaves for the next part."""
         self.leaves += leaves
         self.leaf_bytes += sum(leaf.stored_bytes for leaf in leaves)
 

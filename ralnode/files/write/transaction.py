@@ -322,7 +322,7 @@ class WriteTransaction:
         elif error is not None:
             await self.abort()
 
-    # --- the end ----------------------------------------------------------------------------------------------------
+    # --- commit and abort ---------------------------------------------------------------------------------------------
 
     async def commit(self, dags: Dags, files: Iterable[tuple[str, Content]], change: Callable[[WriteBatch], T]) -> T:
         """Turn the blocks of `dags` into replicas and apply `change`, which writes the rows of `files`. The result is

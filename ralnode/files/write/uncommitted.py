@@ -40,5 +40,6 @@ class UncommittedBlocks:
         self._counts -= other._counts
 
     def are_needed(self, keys: Keys) -> Flags:
+        """Tell for each block whether an open transaction may need it."""
         needed: Flags = self._counts[keys % _SLOTS] > 0
         return needed

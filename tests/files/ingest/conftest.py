@@ -1,3 +1,5 @@
+"""Provides an `Ingest` over a single store, without peers or a namespace."""
+
 from __future__ import annotations
 
 from collections import Counter
@@ -27,11 +29,11 @@ class Bench:
     lost: list[bytes] = field(default_factory=list)
 
     async def held(self, added: Added) -> Counter[Held]:
-        """How the store has its leaves. What an add has stored is cached, with a date, until it is published."""
+        """Return how the store holds the leaves of an add. They count as cached until the add is published."""
         return Counter(await self.storage.held(leaves_of(added)))
 
     def again(self) -> Bench:
-        """As after a restart of the node: nothing is remembered but what the store has."""
+        """Return a new bench on the same store, as after a restart of the node."""
         index = DagIndex(self.storage)
         return Bench(self.storage, index, Ingest(lone_writes(self.storage, index)))
 

@@ -299,7 +299,7 @@ async def test_copies_that_cannot_be_kept_are_refused(make_bench, tmp_path: Path
 
 
 async def test_slow_disk_stops_the_reading(make_bench) -> None:
-    """An upload is read no further than what memory may hold, however long the disk takes."""
+    """Reading an upload pauses at the memory limit, however long the disk takes."""
     storage = Stuck(1 << 30)
     await storage.open(lambda keys: None)
     bench = make_bench(storage)

@@ -1,4 +1,4 @@
-"""An interrupted add goes on where it stopped, and never believes a note that no longer holds."""
+"""An interrupted add resumes where it stopped, and never trusts a checkpoint that is out of date."""
 
 from __future__ import annotations
 

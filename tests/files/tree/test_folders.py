@@ -1,4 +1,4 @@
-"""CIDs of folders: what IPFS says of the same files, and blocks that come back when somebody asks for them."""
+"""Folders get the same CIDs as in IPFS, and their evicted blocks are rebuilt on request."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -30,7 +30,7 @@ class Pool:
     folders: FolderDags
 
     async def write(self, **files: str) -> None:
-        """Path with `_` for `/` -> content."""
+        """Write files. Each keyword is a path with `_` in place of `/`, and its value is the content."""
 
         def work(batch: WriteBatch) -> None:
             for path, text in files.items():

@@ -1,4 +1,4 @@
-"""Changes of the table of names: durable on return, together where they wait together, and each whole or not at all."""
+"""Changes of the namespace are atomic and durable on return, and changes that wait together are committed together."""
 
 import asyncio
 import sqlite3

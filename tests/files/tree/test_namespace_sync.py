@@ -1,4 +1,4 @@
-"""Nodes fetch what they lack of each other's tables, in pieces; what makes no sense is refused and ends."""
+"""Nodes fetch deltas of each other's namespaces in pieces, and refuse invalid ones."""
 
 import asyncio
 import errno
@@ -43,7 +43,7 @@ class Side:
         self.namespace_sync = NamespaceSync(machine.namespace_db, self.wire, self.inbox, self.tasks)  # type: ignore[arg-type]
 
     async def pull(self) -> str:
-        """Why it failed."""
+        """Pull from the other side, and return the reason for a failure."""
         self.namespace_sync.begin(PullNames(PEER))
         async with asyncio.timeout(20):
             (event,) = await self.inbox.take(10.0)
@@ -53,7 +53,7 @@ class Side:
 
 @pytest.fixture
 async def sides(make_machine: MakeMachine) -> AsyncIterator[tuple[Side, Side]]:
-    """The first asks the second."""
+    """Return two nodes, of which the first pulls from the second."""
     one, two = Side(make_machine("one")), Side(make_machine("two"))
     one.wire.answer = lambda body: two.namespace_sync.answer(bytes(32), body)
     one.machine.names.inline_contents_max = two.machine.names.inline_contents_max = (
@@ -127,7 +127,7 @@ def open_spools(tmp_path: Path) -> list[str]:
 
 
 async def fill(side: Side, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Give it news that go through files on both sides."""
+    """Write a delta so large that both sides spool it to disk."""
     monkeypatch.setattr(module, "PIECE_BYTES", 20_000)
     monkeypatch.setattr(delta_spool, "_BUFFER_BYTES", 30_000)
     await side.machine.namespace_db.change(

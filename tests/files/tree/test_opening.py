@@ -1,4 +1,4 @@
-"""A folder that came by its CID and has become rows: its versions, and what deleting for good means then."""
+"""A folder that was added by its CID and then expanded keeps its versions, and can be deleted for good."""
 
 from collections.abc import Iterator
 from functools import partial

@@ -1,4 +1,4 @@
-"""What people write after an `@`."""
+"""The times that users write after the `@` of a path are parsed correctly."""
 
 from datetime import datetime
 from time import tzset

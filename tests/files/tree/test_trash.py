@@ -1,4 +1,4 @@
-"""The date by which deleted files are kept: no single clock may move it far."""
+"""No single wrong clock can move the date by which the trash expires far."""
 
 import asyncio
 from contextlib import closing
@@ -51,7 +51,7 @@ class Bench:
         )
 
     async def date(self) -> int:
-        """In days."""
+        """Return the date in days."""
         if self.others != 0:
             unix_ms = self.machine.now.unix_ms - (0 if self.others else 400 * DAY_MS)
             self.clocks.heard(self._peer.id, SyncBody(unix_ms=unix_ms), self.machine.now)

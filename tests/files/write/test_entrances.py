@@ -125,7 +125,9 @@ class Case:
             self.pool.run(self.node.tree.delete(f"other/{number}"))
 
     def assert_unchanged(self):
-        """The old file is whole and has no successor, and the room of the failed write is free again."""
+        """Assert that the old file is intact and has no successor, and that the space of the failed write is free
+        again.
+        """
         self.pool.until(
             lambda node: not (node.writes.open or node.engine.files.parts() or node.storage.usage().reserved_bytes)
         )

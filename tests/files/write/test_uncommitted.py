@@ -1,3 +1,5 @@
+"""A block counts as needed until every transaction that added it has removed it."""
+
 import numpy as np
 
 from ralnode.files.write.uncommitted import UncommittedBlocks
