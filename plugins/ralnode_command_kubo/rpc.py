@@ -100,7 +100,8 @@ class Kubo:
         return cls(f"http://{host}:{parts[4]}")
 
     def items(self) -> list[Item]:
-        """Return the top-level entries of the MFS and the pins, except unnamed pins inside the MFS. Raises
+        """Return the top-level entries of the MFS and the pins, except pins of the empty folder and unnamed pins inside
+        the MFS. Raises
         RalnodeError.
         """
         files = [self._measured(item) for item in _listed("files", self._files)]

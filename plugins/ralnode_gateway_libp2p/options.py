@@ -21,7 +21,7 @@ class Libp2pOptions:
     """
 
     port: int = 4002
-    """Kubo has 4001. If it is taken, any free one: others learn it by themselves."""
+    """The TCP port (Kubo uses 4001). If it is taken, a free one is used and announced to peers."""
     peers: tuple[str, ...] = ()
     """Peer ids (12D3KooW…): if there are any, only these may connect."""
 

@@ -1,7 +1,8 @@
 """The authenticated request that `app.py` passes to each WebDAV handler, and the conversion between URLs and pool
 paths.
 
-`Call` parses WebDAV's own headers on demand, and raises DavError if one is invalid.
+`Call` parses WebDAV's own headers on demand, and raises DavError if Depth, Overwrite or If is invalid. An invalid
+Timeout means the longest lock.
 """
 
 from __future__ import annotations

@@ -155,7 +155,8 @@ class Membership:
         return None
 
     def met(self, entry: Entry, host: str, now: float) -> None:
-        """Mark a node as alive after contact over the transport. If it was suspect or dead, it stays `disputed` until
+        """Mark a node as alive after contact over the transport, unless it has left. If it was suspect or dead, it
+        stays `disputed` until
         it refutes that.
         """
         if entry.liveness is Liveness.LEFT:

@@ -1,4 +1,4 @@
-"""`Reclaimer` returns the bytes of deleted and evicted records to the file system. It has three methods, each safe
+"""`Reclaimer` returns the bytes of deleted and evicted records to the file system. It does so in three ways, each safe
 against a crash at any instant:
 
 1. A segment without live blocks is removed.

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 _N, _R, _P = 1 << 14, 8, 5
-"""16 MiB and a third of a second; OWASP's equal of N = 2^17, p = 1, for machines with little memory."""
+"""16 MiB and a third of a second; OWASP's low-memory equivalent of N = 2^17, p = 1."""
 
 _MEMORY_BYTES_MAX: Final = 64 * 1024 * 1024
 _N_MAX, _R_MAX, _P_MAX = 1 << 18, 16, 16

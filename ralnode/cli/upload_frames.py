@@ -73,7 +73,7 @@ def pack(
     for batch in batches(with_lineage(scan(top, hidden=hidden, selection=selection))):
         files = [item for item in batch if item.kind == FILE]
         offsets = dict(zip([item.path for item in files], offsets_of(files), strict=True)) if files else {}
-        small = bytearray()  # sent together: a piece costs both sides more than a small file does
+        small = bytearray()  # sent together: each yielded piece has more overhead than a small file has content
         for item in batch:
             is_begun, is_small = False, item.stamp.size_bytes < min(lent_bytes_min, _GATHERED_BYTES)
             if small and (not is_small or len(small) >= _GATHERED_BYTES):

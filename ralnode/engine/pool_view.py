@@ -126,7 +126,7 @@ class PoolView(Protocol):
         """Return the version vector of this node's namespace."""
 
     def copies(self) -> ReplicaSummary:
-        """Return whether every block has its replicas, according to the nodes' reports."""
+        """Return the state of the pool's replicas, according to the nodes' reports."""
 
     @property
     def least_copies(self) -> int:

@@ -1,7 +1,7 @@
 """`ContentIndex` keeps the content set and the block table in step with the namespace.
 
 It handles the engine's events about changed contents and listed blocks. It also frees the blocks that no content uses
-any more, but only when it is sure that no unlisted content uses them.
+any more, but only once every content is listed, apart from trash whose interior nodes are lost.
 """
 
 from __future__ import annotations
@@ -217,7 +217,8 @@ class ContentIndex:
         """Free the blocks that only removed contents used, a bounded number in each turn.
 
         They become cache, since another node may know a content that uses them. They are deleted if a user erased the
-        content. Nothing is freed while a content that may use them lacks its interior nodes here.
+        content. Nothing is freed while a content lacks its interior nodes here, unless it is trash whose interior nodes
+        no member has and no member is offline.
         """
         if not self._has_dropped or not self._knows_blocks_in_use() or self._files.is_lost:
             return []

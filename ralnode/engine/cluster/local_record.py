@@ -146,7 +146,7 @@ class LocalRecord:
             yield Problem(NAMES_STUCK, len(stuck), f"{self._roster.name(stuck[0][0])}: {stuck[0][1]}")
 
     def copies(self) -> ReplicaSummary:
-        """Return whether every block has its replicas, according to the nodes' reports."""
+        """Return the state of the pool's replicas, according to the nodes' reports."""
         infos = {info.id: info for info in (*self._roster.nodes(), self._describe())}
         return self._reports.read(self._planning.holders, infos, self._planning.digest)
 
@@ -167,7 +167,7 @@ class LocalRecord:
         return sorted(infos.values(), key=lambda info: (info.name, info.id))
 
     def lacking_feature(self, feature: str) -> list[str]:
-        """Name the members, online or not, that are not known to support a feature."""
+        """Name the members that are not known to support a feature. Offline members count unless they are drained."""
         members = (
             each for each in self.all_nodes() if each.activity != DRAINED or self._membership.liveness(each.id) in LIVE
         )
