@@ -16,7 +16,8 @@ import pytest
 import typer
 from interop_doors import is_open
 from interop_recipes import DOCS, filled, recipe
-from releases import ROOT, Pool, wait_for, write_tree
+from releases import ROOT, Pool, write_tree
+from waits import wait_for
 
 from ralnode.cli.arguments import hoist
 from ralnode.cli.assembly import build

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from chaos import writeback
 from chaos.shim import HANG, Disk, Scope, Shim, build
-from releases import wait_for
+from waits import wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(not shutil.which("cc"), reason="no C compiler")]
 

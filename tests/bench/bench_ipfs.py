@@ -28,8 +28,9 @@ from pairs import Figure, has_programs, leave_out, options, report, seconds, siz
 sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
 from interop_kubo import Kubo
-from interop_pool import SingleNode, free_port
-from interop_tools import TOOLS, until
+from interop_pool import SingleNode
+from interop_tools import TOOLS
+from waits import free_port, wait_for
 
 from ralnode.cliapi.process import program
 
@@ -105,7 +106,7 @@ def nginx(folder: Path) -> Iterator[str]:
     (folder / "nginx.conf").write_text(NGINX.format(folder=folder, port=port))
     process = subprocess.Popen(["nginx", "-c", str(folder / "nginx.conf"), "-e", str(folder / "nginx.err")])
     try:
-        until(lambda: process.poll() or (folder / "nginx.pid").exists(), 60, "nginx")
+        wait_for(lambda: process.poll() or (folder / "nginx.pid").exists(), 60, "nginx", tolerated=())
         assert process.poll() is None, "nginx has not started"
         yield f"http://127.0.0.1:{port}"
     finally:
@@ -216,7 +217,7 @@ def copying(film: Path) -> Iterator[Figure]:
         a = stack.enter_context(SingleNode(film.with_name("a"), capacity_bytes))
         b = stack.enter_context(SingleNode(film.with_name("b"), capacity_bytes, a))
         kubos = {each: _two_kubos(film.with_name(f"kubos-{each}"), stack, is_durable=each) for each in DURABILITIES}
-        until(lambda: len(b.status()["nodes"]) == 2 == len(a.status()["nodes"]), 120, "two nodes")
+        wait_for(lambda: len(b.status()["nodes"]) == 2 == len(a.status()["nodes"]), 120, "two nodes", tolerated=())
         turns = []
         for turn in range(SLOW_PAIRS):
             new = make_file(film.with_name("new"), size_bytes // MIB)

@@ -21,8 +21,9 @@ from pairs import IS_SMALL, Figure, options, report, sized
 sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
 from interop_doors import is_open
-from releases import FORMAT_2, SOURCE, Pool, release, wait_for, write_tree
+from releases import FORMAT_2, SOURCE, Pool, release, write_tree
 from s3_load import Endpoint
+from waits import wait_for
 
 MIB, SMALL_BYTES, AT_ONCE = 1 << 20, 4096, 4
 BAR = 0.95

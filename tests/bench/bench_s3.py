@@ -28,8 +28,9 @@ sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 import private_network
 from garage import garage_cluster
 from interop_doors import Doors
-from interop_tools import TOOLS, run, until
+from interop_tools import TOOLS, run
 from s3_load import Endpoint, Taken
+from waits import wait_for
 
 KIB, MIB = 1 << 10, 1 << 20
 NODE_COUNT = 3
@@ -87,7 +88,7 @@ class Servers:
         servers = self.cpu_seconds()
         elapsed, client = requests()
         if writes:
-            until(lambda: self.is_at_rest() and self.has_copies(), 120, "the servers to come to rest")
+            wait_for(lambda: self.is_at_rest() and self.has_copies(), 120, "the servers to come to rest", tolerated=())
         return Cost(elapsed / count, (self.cpu_seconds() - servers) / count, client / count)
 
     def write_and_read(self, bucket: str, load: Load, count: int) -> tuple[Cost, Cost]:

@@ -9,10 +9,10 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from interop_pool import free_port
-from interop_tools import run, until
+from interop_tools import run
 from measured import running
 from s3_load import REGION, Endpoint
+from waits import free_port, wait_for
 
 _MEETING_SECONDS = 1.5
 """A node that does not count as connected yet hears of the layout only ten seconds later."""
@@ -55,7 +55,7 @@ def garage_cluster(program: Path, folder: Path, count: int, bucket: str) -> Iter
             server = running([str(program), "-c", str(config), "server"], home, {"RUST_LOG": "warn"})
             pids.append((process := stack.enter_context(server).process).pid)
             stack.callback(process.kill)  # it takes seconds to stop by itself
-        until(lambda: all(map(is_up, configs)), 30, "Garage to start")
+        wait_for(lambda: all(map(is_up, configs)), 30, "Garage to start", tolerated=())
         nodes = [command("node", "id", "--quiet", at=at) for at in range(count)]
         for at, node in enumerate(nodes):
             for other in nodes[:at]:
@@ -63,8 +63,11 @@ def garage_cluster(program: Path, folder: Path, count: int, bucket: str) -> Iter
             command("layout", "assign", "--zone", f"z{at}", "--capacity", "4G", node.partition("@")[0])
         time.sleep(_MEETING_SECONDS)
         command("layout", "apply", "--version", "1")
-        until(
-            lambda: all("layout version: 1" in command("layout", "show", at=at) for at in range(count)), 30, "a layout"
+        wait_for(
+            lambda: all("layout version: 1" in command("layout", "show", at=at) for at in range(count)),
+            30,
+            "a layout",
+            tolerated=(),
         )
         command("bucket", "create", bucket)
         command("key", "import", "--yes", access_key, secret)

@@ -11,7 +11,8 @@ from contextlib import aclosing
 
 import numpy as np
 import pytest
-from home_nodes import Home, add, know_each_other, until, whole
+from home_nodes import Home, add, know_each_other, whole
+from waits import until
 
 from ralnode.api import Block, ConfigError, Health, UnavailableError
 from ralnode.api.limits import BLOCK_BYTES_MAX, MIB

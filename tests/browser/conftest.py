@@ -9,12 +9,12 @@ from __future__ import annotations
 import random
 import shutil
 import signal
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
+from waits import wait_for
 
 from ralnode.api import RalnodeError
 from ralnode_command_demo.processes import DemoCluster, DemoNode
@@ -69,13 +69,6 @@ def watch() -> Iterator[Watch]:
     assert made.complaints == []
 
 
-def until(condition: Callable[[], bool], what: str, seconds: float = 40) -> None:
-    end = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < end, f"waited {seconds:.0f} s in vain: {what}"
-        time.sleep(0.1)
-
-
 class Cluster:
     """Nodes of the demo with two files on them, each in two copies."""
 
@@ -118,7 +111,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
             demo.start(CAPACITIES)
             demo.seed()
             made = Cluster(demo)
-            until(made.is_well, "four nodes with two copies", seconds=120)
+            wait_for(made.is_well, 120, "four nodes with two copies", tolerated=())
             yield made
     finally:
         for each, handler in handlers.items():

@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from waits import free_port
 
 from ralnode.api import Address, RalnodeError
 from ralnode.cli.client import NodeClient
@@ -37,17 +38,11 @@ def code_of(node: NodeProcess) -> str:
     return str(node.ask("invite")["code"])
 
 
-def free_port() -> str:
-    """So that a node that was killed is found again where it was."""
-    with socket.create_server(("127.0.0.1", 0)) as taken:
-        return str(taken.getsockname()[1])
-
-
 def members(new_node: NewNode, *names: str) -> list[NodeProcess]:
     """A cluster of its own. All but the first were told the code at their start, as in a unit file."""
-    first = new_node("--name", names[0], "--capacity", "200MB", "--port", free_port())
+    first = new_node("--name", names[0], "--capacity", "200MB", "--port", str(free_port()))
     others = [
-        new_node("--name", name, "--capacity", "200MB", "--port", free_port(), "--join", code_of(first))
+        new_node("--name", name, "--capacity", "200MB", "--port", str(free_port()), "--join", code_of(first))
         for name in names[1:]
     ]
     await_together([first, *others], names)

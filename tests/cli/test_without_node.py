@@ -220,11 +220,6 @@ def config(cli: Cli, text: str) -> None:
     cli.env["RALNODE_CONFIG"] = str(cli.home / "c.toml")
 
 
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return int(server.getsockname()[1])
-
-
 @pytest.mark.needs_plugin("doctor")
 def test_doctor_shows_what_is_set_and_where_it_came_from(cli: Cli) -> None:
     config(cli, f'[node]\ndata_dir = "{cli.home}/d"\ntransport_port = 0\ngossip_port = 0\npage_port = 0\n')

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 from file_systems import Disks
-from releases import Pool, wait_for
+from releases import Pool
+from waits import wait_for
 
 from ralnode.api import RalnodeError
 

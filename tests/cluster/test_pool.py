@@ -9,18 +9,18 @@ from __future__ import annotations
 import hashlib
 import os
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from random import Random
 from typing import Any
 
 import pytest
+from waits import free_port
 
 from ralnode.api import RalnodeError
 from ralnode.cli.client import NodeClient
@@ -41,14 +41,6 @@ sys.exit(main(sys.argv[1:]))
 """
 
 pytestmark = pytest.mark.timeout(600 + 60 * ROUNDS)
-
-
-def free_port() -> int:
-    """Below those that the system gives to connections: nobody takes it while the machine is down."""
-    while True:
-        port = Random().randrange(20_000, 32_000)
-        with suppress(OSError), socket.create_server(("127.0.0.1", port)):
-            return port
 
 
 class Machine:

@@ -6,7 +6,8 @@ import urllib.error
 import urllib.request
 
 import pytest
-from home_nodes import Home, add, know_each_other, until, whole
+from home_nodes import Home, add, know_each_other, whole
+from waits import until
 
 from ralnode.api import Block, Health, NotFoundError, RefusedError, UsageError
 from ralnode.api.limits import MIB

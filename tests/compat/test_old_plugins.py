@@ -10,7 +10,8 @@ from typing import Any
 
 import numpy as np
 import pytest
-from home_nodes import Home, add, know_each_other, until, whole
+from home_nodes import Home, add, know_each_other, whole
+from waits import until
 
 from ralnode import api
 from ralnode.api import BlockSet, Health, Plan, PluginError

@@ -6,7 +6,7 @@ import threading
 from types import SimpleNamespace
 
 import pytest
-from home_nodes import until
+from waits import until
 
 from ralnode.api import Address
 from ralnode.identity import rotation

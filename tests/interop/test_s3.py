@@ -20,7 +20,8 @@ from boto3.s3.transfer import TransferConfig
 from botocore.config import Config
 from certificates import make_certificate
 from interop_doors import Doors
-from interop_tools import run, tool, until
+from interop_tools import run, tool
+from waits import wait_for
 
 BACKUP_BYTES = 500_000_000
 
@@ -86,7 +87,7 @@ def _kill_in_the_middle(home: Doors, size_bytes: int) -> None:
     def stored_bytes() -> int:
         return sum(int(entry["size_bytes"]) for entry in home.status()["entries"])
 
-    until(lambda: stored_bytes() > size_bytes // 4, 200, "the middle of the backup")
+    wait_for(lambda: stored_bytes() > size_bytes // 4, 200, "the middle of the backup", tolerated=())
     home.nodes[2].kill()
 
 
@@ -121,7 +122,7 @@ def test_boto3_with_large_files_and_many_keys(home: Doors, tmp_path: Path, schem
     s3, other = [client(home, (home.urls if scheme == "http" else home.tls_urls)[at], tmp_path) for at in (0, 1)]
     s3.create_bucket(Bucket="b")
     s3.upload_fileobj(io.BytesIO(data), "b", "large", Config=TransferConfig(multipart_chunksize=8 * 1024 * 1024))
-    until(lambda: _size(other, "b", "large") == len(data), 30, "the other machine to know it")
+    wait_for(lambda: _size(other, "b", "large") == len(data), 30, "the other machine to know it", tolerated=())
     target = io.BytesIO()
     other.download_fileobj("b", "large", target)
     assert target.getvalue() == data
@@ -148,8 +149,13 @@ def test_what_two_programs_write_to_machines_that_are_parted_is_all_there_afterw
         finally:
             for pid in pids:
                 os.kill(pid, signal.SIGCONT)
-        until(lambda: all(s3.list_objects_v2(Bucket="b")["KeyCount"] == 4 for s3 in clients), 90, "all names on both")
-        until(lambda: all(home.status(at)["health"] == "healthy" for at in range(2)), 90, "all copies")
+        wait_for(
+            lambda: all(s3.list_objects_v2(Bucket="b")["KeyCount"] == 4 for s3 in clients),
+            90,
+            "all names on both",
+            tolerated=(),
+        )
+        wait_for(lambda: all(home.status(at)["health"] == "healthy" for at in range(2)), 90, "all copies", tolerated=())
         for s3 in clients:
             keys = [each["Key"] for each in s3.list_objects_v2(Bucket="b")["Contents"]]
             assert {key.partition(",")[0]: s3.get_object(Bucket="b", Key=key)["Body"].read() for key in keys} == {

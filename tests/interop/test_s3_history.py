@@ -17,7 +17,8 @@ from botocore.config import Config
 from botocore.exceptions import ClientError
 from interop_doors import is_open
 from interop_tools import run, tool
-from releases import FORMAT_2, Machine, Pool, release, wait_for, write_tree
+from releases import FORMAT_2, Machine, Pool, release, write_tree
+from waits import wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 MB = 1_000_000

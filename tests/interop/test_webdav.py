@@ -18,7 +18,8 @@ from urllib.parse import urlsplit
 
 import pytest
 from interop_pool import SingleNode
-from interop_tools import run, tool, until
+from interop_tools import run, tool
+from waits import wait_for
 
 FILES = 2_000
 MIB = 1 << 20
@@ -41,7 +42,8 @@ def key(node: SingleNode, name: str) -> dict[str, Any]:
     told = dict(re.split(r"\s{2,}", line.strip()) for line in lines if re.search(r"\S\s{2,}\S", line))
     assert "need one address" in " ".join(lines)
     address = urlsplit(told["Address"])
-    until(lambda: is_open(address.hostname, address.port), 10, "the drive")  # it opens with the first key
+    # The drive opens with the first key.
+    wait_for(lambda: is_open(address.hostname, address.port), 10, "the drive", tolerated=())
     return told
 
 
@@ -98,7 +100,7 @@ def mounted(node: SingleNode, folder: Path, cache: Path) -> Iterator[subprocess.
     command = [sys.executable, "-m", "ralnode", "--socket", str(node.socket), "mount", str(folder)]
     process = subprocess.Popen(command, env={**os.environ, "XDG_CACHE_HOME": str(cache)})
     try:
-        until(lambda: os.path.ismount(folder), 30, "the mount")
+        wait_for(lambda: os.path.ismount(folder), 30, "the mount", tolerated=())
         yield process
     finally:
         process.send_signal(signal.SIGTERM)

@@ -14,7 +14,7 @@ from urllib.parse import parse_qsl, urlsplit
 
 from interop_doors import is_open
 from made_dags import file_of
-from releases import wait_for
+from waits import wait_for
 from webdav_drive import sign_in
 
 from ralnode.api import RalnodeError, StorageFullError, UnavailableError

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -61,12 +61,6 @@ class Home:
         finally:
             node.request_stop()
             await asyncio.wait_for(task, 30)
-
-
-async def until(condition: Callable[[], Any], seconds: float = 40) -> None:
-    async with asyncio.timeout(seconds):
-        while not condition():
-            await asyncio.sleep(0.05)
 
 
 async def whole(node: Node, path: str) -> bytes:

@@ -8,8 +8,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
-from interop_pool import free_port
-from interop_tools import until
+from waits import free_port, wait_for
 
 from ralnode.api import RalnodeError
 from ralnode.identity.join_code import JoinCode
@@ -69,15 +68,18 @@ class Doors:
                 )
             )  # fmt: skip
         try:
-            until(
-                lambda: all(self.live_count(at) == len(self.nodes) for at in range(len(self.nodes))), 60, "all machines"
+            wait_for(
+                lambda: all(self.live_count(at) == len(self.nodes) for at in range(len(self.nodes))),
+                60,
+                "all machines",
+                tolerated=(),
             )
         except AssertionError:
             self.__exit__(None, None, None)
             raise AssertionError("\n".join(node.last_words() for node in self.nodes)) from None
         asked = {"action": "add", "name": "all", "scopes": ["write"]}
         self.secret = str(self.nodes[0].client.command("token", asked)["secret"])
-        until(lambda: all(map(is_open, self.urls + self.webdav_urls)), 20, "the gateways to open")
+        wait_for(lambda: all(map(is_open, self.urls + self.webdav_urls)), 20, "the gateways to open", tolerated=())
         return self
 
     def __exit__(

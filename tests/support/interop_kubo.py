@@ -11,9 +11,9 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
-from interop_pool import free_port
 from interop_recipes import filled, recipe
-from interop_tools import run, until
+from interop_tools import run
+from waits import free_port, wait_for
 
 
 class Kubo:
@@ -69,7 +69,7 @@ class Kubo:
                 [self._program, "daemon"], env=self._environment(), stdin=subprocess.DEVNULL, stdout=log, stderr=log
             )
         try:
-            until(lambda: "Daemon is ready" in self.log(), 60, "the daemon")
+            wait_for(lambda: "Daemon is ready" in self.log(), 60, "the daemon", tolerated=())
         except AssertionError as error:
             raise AssertionError(f"{error}:\n{self.log()[-3000:]}") from None
         return self

@@ -2,21 +2,18 @@
 
 from __future__ import annotations
 
-import itertools
 import json
-import random
 import secrets
 import shutil
-import socket
 import time
 from collections.abc import Sequence
-from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
 from typing import Any
 
 from interop_content import FILM_BYTES, Content
-from interop_tools import run, until
+from interop_tools import run
+from waits import free_port, wait_for
 
 from ralnode.api import RalnodeError
 from ralnode.cli.client import NodeClient
@@ -50,7 +47,6 @@ gateway = ["ipfs"]
 [gateway.ipfs]
 port = {port}
 """
-_PORTS = itertools.cycle(random.SystemRandom().sample(range(12_000, 20_000), 8_000))
 
 
 class Pool:
@@ -198,7 +194,7 @@ class SingleNode:
                 gateway=gateway,
             )
         )  # fmt: skip
-        until(self._answers, 30, f"the node: {node.last_words()}")
+        wait_for(self._answers, 30, f"the node: {node.last_words()}", tolerated=())
 
     def stop(self) -> None:
         if self._node is not None:
@@ -235,13 +231,6 @@ class SingleNode:
             return bool(self._node.client.command("status"))
         except RalnodeError:
             return False
-
-
-def free_port() -> int:
-    """Not one that was given out a moment ago, here or by `free_ports`: its node may not have started yet."""
-    while True:
-        with suppress(OSError), socket.create_server(("127.0.0.1", port := next(_PORTS))):
-            return port
 
 
 def our_cids(paths: Sequence[Path], profile: str) -> list[str]:

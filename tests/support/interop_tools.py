@@ -1,12 +1,11 @@
-"""Finds, runs and waits for tools that are not ours."""
+"""Helpers that find and run the third-party programs which the interoperability tests use."""
 
 from __future__ import annotations
 
 import os
 import shutil
 import subprocess
-import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -35,11 +34,3 @@ def run(
     )
     assert done.returncode == code, f"{arguments}: {done.returncode}\n{done.stdout[-2000:]!r}\n{done.stderr[-4000:]!r}"
     return done
-
-
-def until(condition: Callable[[], Any], seconds: float, what: str) -> Any:
-    deadline = time.monotonic() + seconds
-    while not (value := condition()):
-        assert time.monotonic() < deadline, f"waited {seconds:.0f} s in vain for {what}"
-        time.sleep(0.1)
-    return value

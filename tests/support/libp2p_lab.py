@@ -11,6 +11,7 @@ from hashlib import sha256
 from pathlib import Path
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from waits import until
 
 from ralnode.api import Context, NodeInfo, Settings, UnavailableError
 from ralnode.dag import cid as cids
@@ -119,11 +120,5 @@ class Lab:
 
         self._stack.push_async_callback(end)
         if readers == "lan":
-            await until(lambda: gateway.host.port)
+            await until(lambda: gateway.host.port, pause_seconds=0.01)
         return gateway
-
-
-async def until(condition, seconds: float = 20) -> None:
-    async with asyncio.timeout(seconds):
-        while not condition():
-            await asyncio.sleep(0.01)

@@ -9,7 +9,8 @@ import tarfile
 from pathlib import Path
 
 import release_data_0_2
-from releases import FORMAT_1, FORMAT_2, ROOT, Pool, http, release, wait_for
+from releases import FORMAT_1, FORMAT_2, ROOT, Pool, http, release
+from waits import wait_for
 
 DATA = ROOT / "tests/upgrade/data"
 PASSWORD = "correct horse battery"

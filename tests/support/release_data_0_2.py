@@ -13,7 +13,8 @@ from datetime import UTC, datetime
 from urllib.parse import parse_qsl, urlsplit
 
 from interop_doors import is_open
-from releases import wait_for, write_tree
+from releases import write_tree
+from waits import wait_for
 
 from ralnode_gateway_s3.signature import UNSIGNED, Claim, Signed, Signer, canonical_request
 

@@ -6,16 +6,14 @@ import os
 import subprocess
 import sys
 import tempfile
-import time
 import urllib.request
-from contextlib import suppress
 from pathlib import Path
 
 import pytest
 from private_network import machine_network
 from removed_plugins import ABSENT
+from waits import wait_for
 
-from ralnode.api import RalnodeError
 from ralnode.cli.client import NodeClient
 from ralnode.identity.join_code import JoinCode
 from ralnode_command_demo.processes import free_ports
@@ -44,17 +42,6 @@ def release(commit):
                 subprocess.run([folder / "bin/python", "-m", "pip", "install", "--quiet", archive], check=True)
             (folder / "installed").touch()
     return (str(folder / "bin/ralnode"),)
-
-
-def wait_for(condition, seconds=120, explain=str):
-    """Return the first true result. A node that does not answer yet counts as false."""
-    deadline = time.monotonic() + seconds
-    while time.monotonic() < deadline:
-        with suppress(RalnodeError):
-            if found := condition():
-                return found
-        time.sleep(0.1)
-    raise AssertionError(f"waited {seconds} s in vain. {explain()}")
 
 
 def write_tree(folder, files):

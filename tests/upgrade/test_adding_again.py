@@ -3,7 +3,8 @@
 import shutil
 
 import pytest
-from releases import FORMAT_2, release, wait_for, write_tree
+from releases import FORMAT_2, release, write_tree
+from waits import wait_for
 
 pytestmark = pytest.mark.release
 

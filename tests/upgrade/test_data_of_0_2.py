@@ -7,7 +7,8 @@ from urllib.request import ProxyHandler, build_opener
 import pytest
 from release_data import unpack
 from release_data_0_2 import CAMERA, DOCS, MODES, ask_s3, await_s3
-from releases import V0_2, Pool, wait_for, write_tree
+from releases import V0_2, Pool, write_tree
+from waits import wait_for
 
 from ralnode.api import RalnodeError
 

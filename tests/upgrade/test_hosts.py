@@ -3,7 +3,8 @@
 import random
 
 import pytest
-from releases import FORMAT_2, release, wait_for
+from releases import FORMAT_2, release
+from waits import wait_for
 
 pytestmark = pytest.mark.release
 

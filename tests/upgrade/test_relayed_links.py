@@ -1,7 +1,8 @@
 """A node of an earlier release passes links and their revocation on, and takes none for a key."""
 
 import pytest
-from releases import Pool, release, wait_for
+from releases import Pool, release
+from waits import wait_for
 
 
 @pytest.mark.needs_plugin("watch")

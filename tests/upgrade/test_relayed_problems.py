@@ -3,7 +3,8 @@
 import os
 
 import pytest
-from releases import Pool, release, wait_for
+from releases import Pool, release
+from waits import wait_for
 
 from ralnode.api import RalnodeError
 from ralnode.api.left_out import explain_failure

@@ -12,7 +12,8 @@ import pytest
 import release_data_0_2
 from home_nodes import Home, add, whole
 from release_data import ALBUM, FILM, NEW_ALBUM, PASSWORD, unpack
-from releases import FORMAT_1, FORMAT_2, RELEASES, V0_2, http, wait_for, write_tree
+from releases import FORMAT_1, FORMAT_2, RELEASES, V0_2, http, write_tree
+from waits import wait_for
 
 from ralnode.api import LocalError
 from ralnode_ui_web.accounts import Accounts

@@ -7,7 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import pytest
-from releases import FORMAT_1, FORMAT_2, V0_2, release, wait_for, write_tree
+from releases import FORMAT_1, FORMAT_2, V0_2, release, write_tree
+from waits import wait_for
 
 from ralnode import __version__
 

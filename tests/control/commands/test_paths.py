@@ -8,8 +8,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from home_nodes import Home, add, know_each_other, until, whole
+from home_nodes import Home, add, know_each_other, whole
 from made_dags import Made, MemorySource, folder_of
+from waits import until
 
 from ralnode.api import NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError
 from ralnode.blocks.writer import GroupWriter

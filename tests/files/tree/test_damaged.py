@@ -17,10 +17,11 @@ import time
 from pathlib import Path
 
 import pytest
-from home_nodes import Home, until, whole
+from home_nodes import Home, whole
 from made_dags import file_of, folder_of
 from name_tables import content
 from page_client import Client, signed_in
+from waits import until
 
 from ralnode.api import Block, NotFoundError, UsageError
 from ralnode.cli.client import NodeClient

@@ -4,7 +4,8 @@ import asyncio
 import os
 
 import pytest
-from home_nodes import Home, add, know_each_other, until, whole
+from home_nodes import Home, add, know_each_other, whole
+from waits import until
 
 from ralnode.api import Content, RefusedError, StorageFullError, UnavailableError
 

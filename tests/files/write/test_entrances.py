@@ -14,10 +14,10 @@ from pathlib import Path
 import pytest
 from cli_process import Cli
 from entrances import ENTRANCES, BrokenOffError, Entrances
-from home_nodes import Home, until
-from interop_pool import free_port
-from releases import Pool, wait_for
+from home_nodes import Home
+from releases import Pool
 from removed_plugins import ABSENT
+from waits import free_port, until, wait_for
 
 from ralnode.api import RalnodeError, StorageFullError, UnavailableError
 from ralnode.cli.client import NodeClient

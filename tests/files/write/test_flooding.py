@@ -3,7 +3,8 @@
 import os
 
 import pytest
-from home_nodes import Home, add, know_each_other, until
+from home_nodes import Home, add, know_each_other
+from waits import until
 
 from ralnode.api import RefusedError, StorageFullError
 from ralnode.api.policy import QuotaError

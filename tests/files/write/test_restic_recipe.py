@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 from interop_doors import is_open
-from releases import ROOT, Pool, wait_for, write_tree
+from releases import ROOT, Pool, write_tree
+from waits import wait_for
 
 from ralnode.dag import cid
 from ralnode.dag.build import leaf_cid

@@ -3,7 +3,8 @@
 import os
 
 import pytest
-from home_nodes import Home, know_each_other, until, whole
+from home_nodes import Home, know_each_other, whole
+from waits import until
 
 from ralnode.api import NotFoundError, StorageFullError
 from ralnode.control.commands.registry import run

@@ -11,7 +11,8 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
-from home_nodes import Home, add, until, whole
+from home_nodes import Home, add, whole
+from waits import until
 
 from ralnode.api import LocalError
 from ralnode.api.problems import DISK_GONE, FILE_FAILING

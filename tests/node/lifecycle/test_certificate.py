@@ -12,7 +12,8 @@ from urllib.parse import urlsplit
 
 import pytest
 from certificates import make_certificate
-from home_nodes import Home, until
+from home_nodes import Home
+from waits import until
 
 from ralnode.api import ConfigError
 from ralnode.control.commands.registry import Origin, dispatch, run

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from home_nodes import Home, add, know_each_other, until, whole
+from home_nodes import Home, add, know_each_other, whole
+from waits import until
 
 from ralnode.api import Health, LocalError, RefusedError
 from ralnode.api.problems import NAMES_DIFFERED, NAMES_MISSING

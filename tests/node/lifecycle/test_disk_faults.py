@@ -5,7 +5,8 @@ import errno
 
 import pytest
 from ailing_disk import AilingDisk, zero_root_page
-from home_nodes import Home, add, know_each_other, until, whole
+from home_nodes import Home, add, know_each_other, whole
+from waits import until
 
 from ralnode.api import Health, UnavailableError
 from ralnode.control.commands.mutations import verify

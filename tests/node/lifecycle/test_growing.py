@@ -6,7 +6,8 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-from home_nodes import Home, until, whole
+from home_nodes import Home, whole
+from waits import until
 
 from ralnode.api import RefusedError, StorageFullError
 from ralnode.engine.blockmap.content_set import HIDDEN

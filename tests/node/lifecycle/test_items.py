@@ -13,8 +13,9 @@ from random import Random
 from typing import Any
 
 import pytest
-from home_nodes import Home, add, know_each_other, until, whole
+from home_nodes import Home, add, know_each_other, whole
 from tables import drop
+from waits import until
 
 from ralnode.api import (
     BadNameError,

@@ -5,8 +5,9 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from home_nodes import Home, add, until
+from home_nodes import Home, add
 from name_tables import content
+from waits import until
 
 from ralnode.api import RefusedError, Usage, limits
 from ralnode.api.problems import NAMES_TOO_LARGE

@@ -4,8 +4,9 @@ import asyncio
 import random
 
 import pytest
-from home_nodes import Home, add, know_each_other, until, whole
+from home_nodes import Home, add, know_each_other, whole
 from tables import shrink_limits
+from waits import until
 
 from ralnode.api import Health, RefusedError, limits
 from ralnode.blocks import dag_index, list_cache, list_file

@@ -8,7 +8,8 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from home_nodes import Home, add, know_each_other, until, whole
+from home_nodes import Home, add, know_each_other, whole
+from waits import until
 
 from ralnode.api import Health
 from ralnode.api.problems import NAMES_MISSING

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import cast
 
 import pytest
+from waits import until
 
 from ralnode.api import (
     ConfigError,
@@ -91,12 +92,6 @@ def lab(tmp_path: Path) -> Iterator[Lab]:
     sys.modules.pop("ralnode_t_fakes", None)
 
 
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(20):
-        while not condition():
-            await asyncio.sleep(0.01)
-
-
 ENDS: list[tuple[str, type[RalnodeError], str]] = [
     ('[storage.fake]\nfail = "start"\nerror = "storage"', StorageError, "storage fails at start"),
     ('[storage.fake]\nfail = "start"\nerror = "odd"', LocalError, "cannot start the block store: ZeroDivisionError"),
@@ -145,9 +140,11 @@ async def test_optional_parts_that_fail_are_started_again_and_counted(lab: Lab) 
         f'[{role}.fake]\nfail = "wait"\ntimes = 1\nerror = "odd"\n' for role in ("discovery", "ui", "gateway")
     )
     async with lab.running(fails + '[planner.fake]\nfail = "plan"\nerror = "odd"\n') as node:
-        await until(lambda: sum(state.restart_count for state in node.services.states) == 3)
-        await until(lambda: all(state.is_running for state in node.services.states))
-        await until(lambda: any("planner fake/1 failed" in line.text for line in node.engine.events))
+        await until(lambda: sum(state.restart_count for state in node.services.states) == 3, pause_seconds=0.01)
+        await until(lambda: all(state.is_running for state in node.services.states), pause_seconds=0.01)
+        await until(
+            lambda: any("planner fake/1 failed" in line.text for line in node.engine.events), pause_seconds=0.01
+        )
         restarts = {m.labels["service"]: m.value for m in node.metrics() if m.name == "ralnode_service_restarts_total"}
         assert restarts == {
             "discovery fake": 1,
@@ -160,7 +157,7 @@ async def test_optional_parts_that_fail_are_started_again_and_counted(lab: Lab) 
 
 async def test_a_discovery_that_cannot_start_does_not_keep_the_node_from_starting(lab: Lab) -> None:
     async with lab.running('[discovery.fake]\nfail = "start"') as node:
-        await until(lambda: node.services.states[0].restart_count == 1)
+        await until(lambda: node.services.states[0].restart_count == 1, pause_seconds=0.01)
         assert (node.services.states[0].is_running, node.services.states[0].reason) == (
             False,
             "discovery fails at start",
@@ -194,7 +191,7 @@ async def test_every_documented_metric_is_told(lab: Lab) -> None:
 async def test_the_control_socket_may_set_the_capacity_and_it_is_kept(lab: Lab) -> None:
     async with lab.running() as node:
         await node.admin.set_capacity(5 * 10**8)
-        await until(lambda: node.engine.me.capacity_bytes == 5 * 10**8)
+        await until(lambda: node.engine.me.capacity_bytes == 5 * 10**8, pause_seconds=0.01)
     async with lab.running() as node:
         assert node.engine.me.capacity_bytes == 5 * 10**8
 
@@ -224,7 +221,7 @@ async def test_an_absence_is_announced_however_busy_the_node_is(lab: Lab) -> Non
         while node.inbox.offer(Ticked()):
             pass
         await node.admin.stop_soon(60)
-        await until(lambda: node.engine.me.away_until_ms > 0)
+        await until(lambda: node.engine.me.away_until_ms > 0, pause_seconds=0.01)
 
 
 async def test_what_is_asked_too_early_is_refused_politely(lab: Lab) -> None:
@@ -276,7 +273,7 @@ async def test_a_capacity_is_cut_by_the_disk_of_the_blocks_and_comes_back_with_i
         assert node.storage.usage().capacity_bytes == 300_000_000, "not worth a new plan"
         store.faults.disk_free_bytes = None
         await node.admin.regain_capacity()
-        await until(lambda: node.engine.me.capacity_bytes == 1_000_000_000)
+        await until(lambda: node.engine.me.capacity_bytes == 1_000_000_000, pause_seconds=0.01)
     async with lab.running(small) as node:
         assert node.engine.me.capacity_bytes == 300_000_000
     async with lab.running() as node:

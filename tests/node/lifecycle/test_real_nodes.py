@@ -5,7 +5,8 @@ import random
 from pathlib import Path
 
 import pytest
-from home_nodes import Home, add, know_each_other, states, until, whole
+from home_nodes import Home, add, know_each_other, states, whole
+from waits import until
 
 from ralnode.api import Health, Liveness, RefusedError, Source
 from ralnode.control.commands.registry import dispatch

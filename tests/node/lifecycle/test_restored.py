@@ -4,7 +4,8 @@ import shutil
 from pathlib import Path
 
 import pytest
-from home_nodes import Home, add, know_each_other, states, until, whole
+from home_nodes import Home, add, know_each_other, states, whole
+from waits import until
 
 from ralnode.engine import engine
 from ralnode.engine.blockmap.block_rows import COPY

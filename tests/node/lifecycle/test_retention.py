@@ -3,8 +3,9 @@
 import hashlib
 
 import pytest
-from home_nodes import Home, add, know_each_other, until
+from home_nodes import Home, add, know_each_other
 from name_tables import content
+from waits import until
 
 from ralnode.api import Health
 from ralnode.files.tree import trash

@@ -3,7 +3,8 @@
 import sys
 
 import pytest
-from home_nodes import Home, add, until, whole
+from home_nodes import Home, add, whole
+from waits import until
 
 from ralnode.api import NotFoundError, PluginError, RalnodeError, RefusedError, UnavailableError, UsageError
 from ralnode.control.commands.registry import Origin, run

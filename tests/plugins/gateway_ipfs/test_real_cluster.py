@@ -3,15 +3,14 @@
 import asyncio
 import json
 import random
-import socket
 import urllib.error
 import urllib.request
-from collections.abc import Callable
 from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
 
 import pytest
+from waits import free_port, until
 
 from ralnode.api import NotFoundError
 from ralnode.control.commands.mutations import join_code
@@ -47,12 +46,6 @@ port = {port}
 pytestmark = pytest.mark.slow
 
 
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
-
-
 async def start(stack: AsyncExitStack, folder: Path, capacity: str, code: str = "", port: int = 0) -> Node:
     """A node; with a gateway if it has a port for one."""
     opened: asyncio.Future[Node] = asyncio.get_running_loop().create_future()
@@ -84,12 +77,6 @@ async def start(stack: AsyncExitStack, folder: Path, capacity: str, code: str = 
     return opened.result()
 
 
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(100):
-        while not condition():
-            await asyncio.sleep(0.05)
-
-
 async def add(node: Node, path: Path, **options: Any) -> bytes:
     """The CID of the first file."""
     added = await node.ingest.add_path(path, AddOptions(**options))
@@ -117,9 +104,9 @@ async def test_a_node_serves_over_http_what_only_others_hold(tmp_path: Path) -> 
     async with AsyncExitStack() as stack:
         a = await start(stack, tmp_path / "a", "100 MB")
         b = await start(stack, tmp_path / "b", "10 MB", join_code(a), port)
-        await until(lambda: len(a.engine.live()) == 2 == len(b.engine.live()))
+        await until(lambda: len(a.engine.live()) == 2 == len(b.engine.live()), 100)
         key = await add(a, tmp_path / "film")
-        await until(lambda: key in b.engine.table)
+        await until(lambda: key in b.engine.table, 100)
         root = cids.to_text(key)
         url = f"http://127.0.0.1:{port}"
         assert await get(f"{url}/ipfs/{root}") == data
@@ -139,7 +126,7 @@ async def test_a_node_serves_over_http_what_only_others_hold(tmp_path: Path) -> 
         assert records[1]["Addrs"] == [], "it has no gateway"
         assert records[0]["Addrs"] == [f"/ip4/127.0.0.1/tcp/{port}/http"]
         assert b.storage.usage().used_bytes < SIZE_BYTES // 2
-        await until(lambda: a.engine.node(b.engine.me.id).gateway_port == port)
+        await until(lambda: a.engine.node(b.engine.me.id).gateway_port == port, 100)
 
 
 async def test_every_holder_is_announced_with_the_address_of_its_gateway(tmp_path: Path) -> None:
@@ -175,9 +162,9 @@ async def test_the_cid_of_a_folder_works_on_every_node_and_when_it_was_evicted(t
     async with AsyncExitStack() as stack:
         a = await start(stack, tmp_path / "a", "100 MB")
         b = await start(stack, tmp_path / "b", "100 MB", join_code(a), port := free_port())
-        await until(lambda: len(a.engine.live()) == 2 == len(b.engine.live()))
+        await until(lambda: len(a.engine.live()) == 2 == len(b.engine.live()), 100)
         await add(a, tmp_path / "photos")
-        await until(lambda: "photos" in b.engine.files.entries)
+        await until(lambda: "photos" in b.engine.files.entries, 100)
         text = (await a.api.command("cid", {"path": "photos"}))["cid"]
         url, root = f"http://127.0.0.1:{port}", cids.parse(text)
         blocks = [root, *(link.cid for link in pb.decode(await a.storage.get(root) or b"").links)]
@@ -200,12 +187,12 @@ async def test_a_folder_that_came_by_its_cid_becomes_files_when_somebody_writes_
     async with AsyncExitStack() as stack:
         a = await start(stack, tmp_path / "a", "100 MB", port=(port := free_port()))
         b = await start(stack, tmp_path / "b", "100 MB", join_code(a))
-        await until(lambda: len(a.engine.live()) == 2 == len(b.engine.live()))
+        await until(lambda: len(a.engine.live()) == 2 == len(b.engine.live()), 100)
         await add(a, tmp_path / "photos")
         text = (await a.api.command("cid", {"path": "photos"}))["cid"]
         for name in ("one", "two", "three"):
             await a.api.pull([f"http://127.0.0.1:{port}"], cids.parse(text), f"came/{name}")
-        await until(lambda: a.engine.files.mark == b.engine.files.mark)
+        await until(lambda: a.engine.files.mark == b.engine.files.mark, 100)
 
         async def names(path: str) -> list[str]:
             return [listed.name async for listed in (await b.api.open(path)).entries()]

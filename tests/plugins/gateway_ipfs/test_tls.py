@@ -7,12 +7,12 @@ import logging
 import os
 import shutil
 import ssl
-from collections.abc import Callable
 from pathlib import Path
 from urllib.request import urlopen
 
 import pytest
 from certificates import make_certificate
+from waits import until
 
 from ralnode.api import lanserver
 from ralnode.dag import cid as cids
@@ -46,19 +46,13 @@ async def read(gateway: IpfsGateway, certificate: Path) -> bytes:
     return await asyncio.to_thread(lambda: urlopen(url, context=context, timeout=30).read())
 
 
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(30):
-        while not condition():
-            await asyncio.sleep(0.01)
-
-
 async def test_the_same_is_served_over_tls_and_a_new_certificate_counts_at_once(gateway, node, files, caplog) -> None:
     node.here[cids.make(cids.RAW, LEAF)] = LEAF
     assert await read(gateway, files[0]) == LEAF
     running = asyncio.create_task(gateway.wait())
     renewed = make_certificate(files[0].parent.parent / "renewed")
     files[0].write_text("half of a fi")
-    await until(lambda: "keeps its old certificate" in caplog.text)
+    await until(lambda: "keeps its old certificate" in caplog.text, pause_seconds=0.01)
     for new, old in zip(renewed, files, strict=True):
         shutil.copy(new, old)
         os.utime(old, ns=(1, 1))
@@ -83,12 +77,12 @@ async def test_trouble_with_tls_leaves_the_plain_port_alone_is_told_once_and_end
     await made.start()
     running = asyncio.create_task(made.wait())
     try:
-        await until(lambda: caplog.records)
+        await until(lambda: caplog.records, pause_seconds=0.01)
         await asyncio.sleep(0.1)  # in which it would be told again
         assert (made.listening().port > 0, made.listening().tls_port) == (True, 0)
         assert [record.message[:33] for record in caplog.records] == ["the ipfs gateway does without TLS"]
         await gateway.stop()
-        await until(lambda: made.listening().tls_port == taken)
+        await until(lambda: made.listening().tls_port == taken, pause_seconds=0.01)
     finally:
         running.cancel()
         await made.stop()

@@ -11,7 +11,8 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
-from libp2p_lab import Lab, Running, identity, until
+from libp2p_lab import Lab, Running, identity
+from waits import until
 
 from ralnode.api import StorageError, UnavailableError
 from ralnode.dag import cid as cids
@@ -123,7 +124,7 @@ async def test_what_is_no_yamux_ends_the_connection(lab: Lab) -> None:
 async def test_a_message_that_is_wrong_ends_the_connection(lab: Lab, message: bytes) -> None:
     victim = await lab.start("victim")
     async with connected(victim) as hostile:
-        await until(lambda: victim.host.connections)
+        await until(lambda: victim.host.connections, pause_seconds=0.01)
         victim.fetching.add(victim.host.connections[0])
         stream = await hostile.open(PROTOCOL)
         await stream.send(message)
@@ -146,7 +147,7 @@ async def test_a_flood_of_wants_is_bounded_and_holds_up_nobody(lab: Lab) -> None
 async def test_blocks_that_nobody_asked_for_are_dropped(lab: Lab) -> None:
     victim = await lab.start("victim")
     async with connected(victim) as hostile:
-        await until(lambda: victim.host.connections)
+        await until(lambda: victim.host.connections, pause_seconds=0.01)
         victim.fetching.add(victim.host.connections[0])
         stream = await hostile.open(PROTOCOL)
         block = put_part(1, b"\1\x55\x12\x20") + put_part(2, b"a gift")
@@ -164,9 +165,9 @@ async def test_a_reader_that_stops_is_cut_off(lab: Lab, monkeypatch: pytest.Monk
         stream = await hostile.open(PROTOCOL)
         await stream.send(with_length(encode_wants(map(Want, keys))))
         hostile._wire.transport.pause_reading()
-        await until(lambda: victim.serving.reading_count)
+        await until(lambda: victim.serving.reading_count, pause_seconds=0.01)
         await assert_serves(victim, lab)
-        await until(lambda: not victim.serving.reading_count)
+        await until(lambda: not victim.serving.reading_count, pause_seconds=0.01)
 
 
 async def test_a_message_that_never_ends_takes_no_more_than_its_window(lab: Lab) -> None:
@@ -227,7 +228,7 @@ async def test_who_pings_and_never_reads_gets_no_more_than_fits_the_buffer(
     victim = await lab.start("victim")
     async with connected(victim) as hostile:
         hostile._wire.transport.pause_reading()
-        await until(lambda: victim.host.connections)
+        await until(lambda: victim.host.connections, pause_seconds=0.01)
         (met,) = victim.host.connections
         with contextlib.suppress(EndedError):
             while not met.closed.done():
@@ -236,7 +237,7 @@ async def test_who_pings_and_never_reads_gets_no_more_than_fits_the_buffer(
                 await hostile.ready()
                 await asyncio.sleep(0.01)
                 assert met._wire.transport.get_write_buffer_size() < 1_000_000
-        await until(met.closed.done)
+        await until(met.closed.done, pause_seconds=0.01)
 
 
 async def test_whoever_we_dial_reads_only_if_it_is_near(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -245,7 +246,7 @@ async def test_whoever_we_dial_reads_only_if_it_is_near(lab: Lab, monkeypatch: p
     (key,) = attic.node.put(b"private")
     monkeypatch.setattr(attic, "_may_connect", lambda _host: False)
     await attic.host.dial(far.place)
-    await until(lambda: far.fetching.peers)
+    await until(lambda: far.fetching.peers, pause_seconds=0.01)
     with pytest.raises(UnavailableError):
         await far.fetch(key)
 
@@ -254,7 +255,7 @@ async def test_nobody_makes_us_knock_at_machines_that_it_names(lab: Lab) -> None
     victim, stranger = await lab.start("victim"), await lab.start("stranger")
     stranger._own = [Place("127.0.0.1", stranger.place.port), Place("192.168.1.1", 80), Place("10.0.0.1", 22)]
     await stranger.host.dial(victim.place)
-    await until(lambda: victim._neighbours._known)
+    await until(lambda: victim._neighbours._known, pause_seconds=0.01)
     (known,) = victim._neighbours._known.values()
     assert [place.host for place in known.places] == ["127.0.0.1"]
 
@@ -304,13 +305,16 @@ async def test_a_cancelled_block_leaves_no_half_sent_stream(lab: Lab) -> None:
     blocks = [DICE.randbytes(2_000_000) for _ in range(8)]
     victim.node.blocks_of_members = {cids.make(cids.RAW, block): block for block in blocks}
     async with connected(victim) as hostile:
-        await until(lambda: victim.host.connections)
+        await until(lambda: victim.host.connections, pause_seconds=0.01)
         stream = await hostile.open(PROTOCOL)
         for key in victim.node.blocks_of_members:
             await stream.send(with_length(encode_wants([Want(key)])))
             await asyncio.sleep(DICE.uniform(0, 0.02))
             await stream.send(with_length(encode_wants([Want(key, is_cancel=True)])))
-        await until(lambda: not any(s.number % 2 == 0 for s in victim.host.connections[0]._mux.streams.values()))
+        await until(
+            lambda: not any(s.number % 2 == 0 for s in victim.host.connections[0]._mux.streams.values()),
+            pause_seconds=0.01,
+        )
 
 
 async def test_what_a_peer_says_without_asking_counts_too(monkeypatch: pytest.MonkeyPatch) -> None:

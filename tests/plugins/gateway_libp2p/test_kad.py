@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import logging
 import random
-import socket
 from functools import partial
 from typing import Any
 
 import pytest
-from libp2p_lab import Lab, identity, until
+from libp2p_lab import Lab, identity
+from waits import free_port, until
 
 from ralnode.api import ConfigError
 from ralnode.api.serve import bind_port
@@ -29,12 +29,6 @@ from ralnode_gateway_libp2p.options import Libp2pOptions
 from ralnode_gateway_libp2p.yamux import Stream
 
 LOG = logging.getLogger("servers")
-
-
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
 
 
 def network(dice: random.Random, count: int) -> dict[bytes, list[Peer]]:
@@ -156,7 +150,9 @@ async def test_a_block_is_provided_and_found_through_the_public_dht(lab: Lab, mo
     attic = await lab.start("attic", options=own)
     (key,) = attic.node.put(b"hello, world")
     multihash = cids.multihash(key)
-    await until(lambda: sum(bool(kept.of(multihash, 0.0)) for kept in servers.kept) == CLOSEST_COUNT)
+    await until(
+        lambda: sum(bool(kept.of(multihash, 0.0)) for kept in servers.kept) == CLOSEST_COUNT, pause_seconds=0.01
+    )
     holding = {servers.peers[number] for number in range(40) if servers.kept[number].of(multihash, 0.0)}
     assert holding == set(closest(servers.peers, multihash))
     reader = await lab.start("reader", "members", Libp2pOptions(port=0, dht="public", bootstrap=entry))
@@ -167,7 +163,7 @@ async def test_a_block_is_provided_and_found_through_the_public_dht(lab: Lab, mo
     reader.host.drop(reader.host.connections, "the cable was pulled")
     assert await client.block(key) == b"hello, world", "the provider is dialled again"
     await client.close()
-    await until(lambda: not reader._tasks)
+    await until(lambda: not reader._tasks, pause_seconds=0.01)
     for host in servers.hosts:
         await host.close()
 
@@ -176,7 +172,7 @@ async def test_who_was_met_for_one_question_is_nobody_to_fetch_from(lab: Lab) ->
     """Kubo tells everybody what it speaks, without being asked."""
     attic, kubo = await lab.start("attic"), await lab.start("kubo")
     await attic.host.dial_apart(kubo.place)
-    await until(lambda: kubo.host.connections)
+    await until(lambda: kubo.host.connections, pause_seconds=0.01)
     (back,) = kubo.host.connections
     stream = await back.open(services.PUSH)
     await stream.send(with_length(kubo._identify.message(back)))

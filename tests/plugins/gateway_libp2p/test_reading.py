@@ -8,7 +8,8 @@ from collections.abc import Sequence
 from typing import Any
 
 import pytest
-from libp2p_lab import Lab, until
+from libp2p_lab import Lab
+from waits import until
 
 from ralnode.api import UnavailableError
 from ralnode.dag import cid as cids
@@ -76,7 +77,7 @@ async def test_many_blocks_come_from_several_peers_at_once(lab: Lab, monkeypatch
 
     async def when_all_have_answered(prefix: bytes, block: bytes) -> bytes:
         """Or the quickest peer would be the only one known when all the rest is asked for."""
-        await until(lambda: len(client._fetching._wanted[keys[0]]._having) == len(givers))
+        await until(lambda: len(client._fetching._wanted[keys[0]]._having) == len(givers), pause_seconds=0.01)
         return await key_of(prefix, block)
 
     with monkeypatch.context() as patch:
@@ -187,7 +188,7 @@ async def test_a_named_peer_is_dialled_again_until_the_fetch_ends(
         assert await client.block(key) == attic.node.blocks_here[key]
     await client.close()
     attic.host.drop(attic.host.connections, "the cable was pulled")
-    await until(lambda: not reader.host.connections)
+    await until(lambda: not reader.host.connections, pause_seconds=0.01)
     await asyncio.sleep(0.2)
     assert not reader.host.connections
 
@@ -213,12 +214,12 @@ async def test_a_dial_that_fails_after_its_fetch_has_ended_leaves_no_traceback(
     async with await asyncio.start_server(lambda _, writer: knocks.append(writer), "127.0.0.1", 0) as silent:
         place = reader.place._replace(port=silent.sockets[0].getsockname()[1])
         reading = asyncio.create_task(reader.fetch(b"", place))
-        await until(lambda: knocks)
+        await until(lambda: knocks, pause_seconds=0.01)
         (dial,) = reader.host._dials.values()
         reading.cancel()
-        await until(lambda: len(dial._callbacks) == 1)  # nobody waits for it
+        await until(lambda: len(dial._callbacks) == 1, pause_seconds=0.01)  # nobody waits for it
         knocks[0].close()
-        await until(lambda: not reader.host._dials)
+        await until(lambda: not reader.host._dials, pause_seconds=0.01)
     assert not dial._log_traceback, "asyncio would log it when the task is collected"
     assert not [record.message for record in caplog.records if record.name == "asyncio"]
 
@@ -227,9 +228,9 @@ async def test_who_stops_waiting_for_a_peer_to_say_who_it_is_leaves_no_task(lab:
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     connection = await reader.host.dial_apart(attic.place)
     waiting = asyncio.create_task(connection.get_identified())
-    await until(lambda: connection.identified._waiters)
+    await until(lambda: connection.identified._waiters, pause_seconds=0.01)
     waiting.cancel()
-    await until(lambda: not connection.identified._waiters, 5)
+    await until(lambda: not connection.identified._waiters, 5, pause_seconds=0.01)
     connection.close("done")
 
 
@@ -250,7 +251,7 @@ async def test_nobody_reads_from_a_node_that_shares_with_members_alone(
     client = private.client(other, [str(stranger.place)])
     assert await client.block(other) == b"open"
     assert private.host.port == 0
-    await until(lambda: stranger.fetching.peers)
+    await until(lambda: stranger.fetching.peers, pause_seconds=0.01)
     monkeypatch.setattr(fetching, "LOOKING_SECONDS_MAX", 0.5)
     with pytest.raises(UnavailableError):
         await stranger.fetch(key)
@@ -261,12 +262,13 @@ async def test_sharing_ends_within_a_second_whatever_is_under_way(lab: Lab) -> N
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     (key,) = attic.node.put(b"hello")
     assert await reader.fetch(key, attic.place) == b"hello"
-    await until(lambda: attic._neighbours._ask_at)  # it has announced itself, which takes more than a second
+    # Wait until the node has announced itself, which takes more than a second.
+    await until(lambda: attic._neighbours._ask_at, pause_seconds=0.01)
     place, attic.node.shares_with = attic.place, "members"
     async with asyncio.timeout(3):
         while attic.host.connections or attic.host.port:
             await asyncio.sleep(0.01)
-    await until(lambda: not reader.host.connections)
+    await until(lambda: not reader.host.connections, pause_seconds=0.01)
     with pytest.raises(UnavailableError):
         await reader.fetch(key, place)
 
@@ -291,7 +293,7 @@ async def test_whoever_is_somebody_else_than_expected_is_not_talked_to(lab: Lab)
 async def test_mdns_is_closed_even_if_the_closing_was_cancelled(lab: Lab) -> None:
     attic = await lab.start("attic")
     neighbours = attic._neighbours
-    await until(lambda: neighbours._zeroconf is not None and neighbours._zeroconf.zeroconf.started)
+    await until(lambda: neighbours._zeroconf is not None and neighbours._zeroconf.zeroconf.started, pause_seconds=0.01)
     zeroconf = neighbours._zeroconf.zeroconf
     closing = asyncio.create_task(neighbours.close())
     await asyncio.sleep(0)

@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-from home_nodes import Home, add, until
+from home_nodes import Home, add
 from libp2p_lab import Lab
+from waits import until
 
 from ralnode.dag import cid as cids
 from ralnode.dag import pb

@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 from botocore.exceptions import ClientError
-from home_nodes import Home, know_each_other, until
+from home_nodes import Home, know_each_other
+from waits import until
 
 from ralnode.testing.tree_contract import write
 

@@ -4,7 +4,8 @@ import asyncio
 import random
 from pathlib import Path
 
-from home_nodes import Home, know_each_other, until
+from home_nodes import Home, know_each_other
+from waits import until
 from webdav_drive import request
 
 from ralnode.api import Health

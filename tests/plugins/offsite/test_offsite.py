@@ -13,7 +13,8 @@ from pathlib import Path
 import pytest
 from interop_recipes import filled, recipe
 from page_status import node, status
-from releases import FORMAT_2, ROOT, Pool, release, wait_for, write_tree
+from releases import FORMAT_2, ROOT, Pool, release, write_tree
+from waits import wait_for
 
 from ralnode.api import Health, LocalError
 from ralnode.api.offsite import OffsiteStatus

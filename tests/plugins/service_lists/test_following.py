@@ -8,8 +8,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from home_nodes import Home, add, until, whole
+from home_nodes import Home, add, whole
 from made_dags import Made, MemorySource, file_of, folder_of
+from waits import until
 
 from ralnode.api import NotFoundError, UsageError
 from ralnode.control.commands.registry import run

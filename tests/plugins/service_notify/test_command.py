@@ -8,7 +8,7 @@ import urllib.request
 import pytest
 from certificates import make_certificate
 from inboxes import Http, Inbox
-from releases import wait_for
+from waits import wait_for
 
 pytestmark = pytest.mark.slow
 

@@ -5,7 +5,8 @@ import urllib.parse
 from http.client import HTTPConnection
 
 import pytest
-from releases import FORMAT_2, Pool, release, wait_for
+from releases import FORMAT_2, Pool, release
+from waits import wait_for
 
 pytestmark = pytest.mark.slow
 DELAY_SECONDS = 6

@@ -4,8 +4,9 @@ import asyncio
 from contextlib import suppress
 
 import pytest
-from home_nodes import Home, know_each_other, until
+from home_nodes import Home, know_each_other
 from inboxes import Inbox, Smtp
+from waits import until
 
 from ralnode.api import Facts, LocalError, RalnodeError, UsageError
 from ralnode.control.commands.registry import run

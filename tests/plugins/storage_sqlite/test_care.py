@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from home_nodes import until
+from waits import until
 
 from ralnode.api import Block, FileSlice, Held, StorageError
 from ralnode.dag import cid

@@ -9,7 +9,7 @@ from itertools import product
 
 import pytest
 from ailing_disk import AilingDisk, zero_root_page
-from home_nodes import until
+from waits import until
 
 from ralnode.api import Held, StorageError, StorageFullError
 from ralnode.testing.store_under_test import keys_of, make_block, make_blocks, write_file

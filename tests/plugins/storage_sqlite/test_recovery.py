@@ -25,7 +25,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import pytest
-from home_nodes import until
+from waits import until
 
 from ralnode.api import Block, Context, Held, RalnodeError, Settings, StorageError, StorageFullError
 from ralnode.dag import cid

@@ -13,7 +13,7 @@ from typing import Any
 
 import numpy as np
 import pytest
-from home_nodes import until
+from waits import until
 
 from ralnode.api import Block, Held, StorageFullError
 from ralnode.dag import cid

@@ -5,7 +5,7 @@ import os
 
 import pytest
 from ailing_disk import AilingDisk
-from home_nodes import until
+from waits import until
 
 from ralnode.api import Held, StorageError
 from ralnode.testing.store_under_test import keys_of, make_blocks

@@ -4,8 +4,8 @@ import json
 from dataclasses import replace
 
 import pytest
-from home_nodes import until
 from page_client import Web
+from waits import until
 
 from ralnode.api import LocalError
 from ralnode_ui_web import accounts, server

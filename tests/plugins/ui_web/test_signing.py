@@ -270,12 +270,6 @@ def test_passwords_are_hashed_with_scrypt_salt_and_normal_form() -> None:
         hashing.is_password("x", {**one, "n": 1 << 30})
 
 
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
-
-
 def answers_at(address: str, port: int) -> bool:
     try:
         socket.create_connection((address, port), 2).close()

@@ -18,6 +18,7 @@ import pytest
 from page_client import FakeFile, Web
 from photos import HEIC, QUARTERS, colours, encoded, opened, quarters
 from PIL import ExifTags, Image, ImageCms, PngImagePlugin
+from waits import until
 
 from ralnode_ui_web import bounds, decoders
 
@@ -60,12 +61,6 @@ async def small(web: Web, file: bytes | FakeFile, name: str = "a.jpg") -> bytes:
         return ICON
     assert (found.status, found.headers["content-type"]) == (200, "image/webp")
     return found.body
-
-
-async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(60):
-        while not condition():
-            await asyncio.sleep(0.01)
 
 
 def png_that_claims(width: int, height: int) -> bytes:
@@ -176,7 +171,7 @@ async def test_an_idle_decoder_ends_and_the_cache_needs_none(
 ) -> None:
     monkeypatch.setattr(bounds, "DECODER_IDLE_SECONDS", 0.01)
     made = await small(web, PHOTO)
-    await until(lambda: started[0].returncode is not None)
+    await until(lambda: started[0].returncode is not None, 60, pause_seconds=0.01)
     assert await small(web, PHOTO, "copy.jpg") == made != ICON and len(started) == 1
     del web.node.things["a.jpg"]
     assert (await web.client().get("/small/a.jpg")).status == 404
@@ -190,10 +185,10 @@ async def test_a_fast_scroll_makes_only_what_is_still_wanted(
     first, second, passed, late = files = [SlowFile(f"{n}.jpg", PHOTO + bytes(n)) for n in range(4)]
     web.node.things |= {file.name: file for file in files}
     asking = asyncio.gather(small(web, first), small(web, second))
-    await until(lambda: first.is_read.is_set() and second.is_read.is_set())
+    await until(lambda: first.is_read.is_set() and second.is_read.is_set(), 60, pause_seconds=0.01)
     reader, writer = await asyncio.open_connection("127.0.0.1", web.port)
     writer.write(f"GET /small/{passed.name} HTTP/1.1\r\nHost: 127.0.0.1:{web.port}\r\n\r\n".encode())
-    await until(lambda: thumbnails._waiting_count == 3)
+    await until(lambda: thumbnails._waiting_count == 3, 60, pause_seconds=0.01)
     writer.write_eof()
     await reader.read()
     writer.close()
@@ -201,7 +196,7 @@ async def test_a_fast_scroll_makes_only_what_is_still_wanted(
     for file in files:
         file.go_on.set()
     assert ICON not in await asking
-    await until(lambda: thumbnails._waiting_count == 0)
+    await until(lambda: thumbnails._waiting_count == 0, 60, pause_seconds=0.01)
     assert await small(web, late) != ICON
     assert not passed.is_read.is_set() and len(started) == bounds.DECODERS_MAX
 

@@ -16,6 +16,7 @@ import pytest
 from markupsafe import escape
 from page_client import Client
 from page_nodes import SECONDS_MAX, page_of, running
+from waits import until
 
 from ralnode.api import Content, Facts
 from ralnode.control.commands.mutations import join_code
@@ -24,12 +25,6 @@ from ralnode_ui_web.repairs import repairs
 from ralnode_ui_web.words import address, day
 
 DATA = random.Random(7).randbytes(14_000_000)
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(SECONDS_MAX):
-        while not condition():
-            await asyncio.sleep(0.05)
 
 
 async def quiet(measure: Callable[[], int]) -> None:
@@ -59,7 +54,7 @@ async def pair(tmp_path: Path) -> AsyncIterator[tuple[Node, Node, Client]]:
         running(tmp_path, "attic") as attic,
         running(tmp_path, "cellar", join_code(attic)) as cellar,
     ):
-        await until(lambda: len(attic.engine.live()) == 2 == len(cellar.engine.live()))
+        await until(lambda: len(attic.engine.live()) == 2 == len(cellar.engine.live()), SECONDS_MAX)
         yield attic, cellar, await page_of(attic)
 
 
@@ -83,20 +78,20 @@ async def test_a_file_goes_in_at_one_page_and_comes_out_at_the_other(
     attic, cellar, client = pair
     added = await send(client, "name=film.mp4&mtime_ms=1700000000000", DATA)
     assert added.status == 201, added.text
-    await until(lambda: [entry.name for entry in cellar.status().entries] == ["film.mp4"])
+    await until(lambda: [entry.name for entry in cellar.status().entries] == ["film.mp4"], SECONDS_MAX)
     other = await page_of(cellar)
     whole = await other.get("/content/film.mp4")
     assert whole.body == DATA and "film.mp4" in whole.headers["content-disposition"]
     part = await other.get("/content/film.mp4", Range="bytes=3000000-3000999")
     assert (part.status, part.body) == (206, DATA[3_000_000:3_001_000])
-    await until(lambda: attic.status().health.value == "healthy")
+    await until(lambda: attic.status().health.value == "healthy", SECONDS_MAX)
     why = await other.get("/api/v1/why/film.mp4?index=0")
     assert set(why.json["holders"]) == {"attic", "cellar"} and why.json["lines"]
     await press(other, "remove", path="film.mp4")
-    await until(lambda: not attic.status().entries)
+    await until(lambda: not attic.status().entries, SECONDS_MAX)
     assert "film.mp4" in (await client.get("/trash")).text
     await press(client, "remove", path="film.mp4", now="yes", _typed="film.mp4")
-    await until(lambda: attic.storage.usage().block_count == 0 == cellar.storage.usage().block_count)
+    await until(lambda: attic.storage.usage().block_count == 0 == cellar.storage.usage().block_count, SECONDS_MAX)
 
 
 async def test_a_file_in_a_folder_is_seen_changed_renamed_deleted_and_brought_back(tmp_path: Path) -> None:
@@ -286,7 +281,7 @@ async def test_a_long_upload_that_broke_off_goes_on_where_it_was_noted_last(tmp_
             while not (offset := (await client.get(f"/actions/upload?{query}")).json["offset"]):
                 await asyncio.sleep(0.1)
         assert offset == 64 << 20 and len(attic.status().entries) == 1
-        await until(lambda: not attic.writes.open)
+        await until(lambda: not attic.writes.open, SECONDS_MAX)
         # It fits only in the room of the interrupted one, which is not given up for a question.
         assert (await client.get("/actions/upload?name=other&size=180000000")).json["refusal"] == ""
         assert (await client.get(f"/actions/upload?{query}")).json["offset"] == offset
@@ -305,7 +300,8 @@ async def test_an_upload_may_be_larger_than_the_machine_of_the_page(
     data = random.Random(9).randbytes(24_000_000)
     async with running(tmp_path, "desk", join_code(pair[0]), "20 MB") as desk:
         await until(
-            lambda: desk.status().storable_bytes > len(data) and not desk.writes.admission.lacking_bytes(len(data), 2)
+            lambda: desk.status().storable_bytes > len(data) and not desk.writes.admission.lacking_bytes(len(data), 2),
+            SECONDS_MAX,
         )
         client = await page_of(desk)
         assert (await client.get(f"/actions/upload?name=film&size={len(data)}")).json["refusal"] == ""
@@ -320,7 +316,7 @@ async def test_the_other_node_is_resized_drained_and_taken_back(
     attic, cellar, client = pair
     there = peer_id(cellar)
     await send(client, "name=film", DATA)
-    await until(lambda: attic.status().health.value == "healthy" == cellar.status().health.value)
+    await until(lambda: attic.status().health.value == "healthy" == cellar.status().health.value, SECONDS_MAX)
 
     await press(client, "capacity", node=there, capacity="70 MB")
     assert cellar.storage.usage().capacity_bytes == 70_000_000
@@ -332,22 +328,22 @@ async def test_the_other_node_is_resized_drained_and_taken_back(
     asked = await client.post("/actions/drain", {"node": there})
     assert "would be on one machine only" in asked.text and 'name="one_copy"' in asked.text
     await press(client, "drain", node=there, one_copy="yes")
-    await until(lambda: next(n.draining for n in attic.status().nodes if n.name == "cellar"))
-    await until(lambda: any(each.title == "You can switch off cellar" for each in repairs(attic.status())))
+    await until(lambda: next(n.draining for n in attic.status().nodes if n.name == "cellar"), SECONDS_MAX)
+    await until(lambda: any(each.title == "You can switch off cellar" for each in repairs(attic.status())), SECONDS_MAX)
     assert (await (await page_of(cellar)).get("/content/film")).body == DATA  # it serves on
     await press(client, "undrain", node=there)
-    await until(lambda: attic.status().health.value == "healthy" and not cellar.engine.me.draining)
+    await until(lambda: attic.status().health.value == "healthy" and not cellar.engine.me.draining, SECONDS_MAX)
 
 
 async def test_the_other_node_is_checked_and_stopped(pair: tuple[Node, Node, Client]) -> None:
     attic, cellar, client = pair
     there = peer_id(cellar)
     await press(client, "scrub", node=there, do="start")
-    await until(lambda: cellar.verify_job.state.state == "done")
+    await until(lambda: cellar.verify_job.state.state == "done", SECONDS_MAX)
     assert cellar.verify_job.state.bad_count == 0
 
     await press(client, "stop", node=there, _typed="cellar")
-    await until(lambda: len(attic.engine.live()) == 1)
+    await until(lambda: len(attic.engine.live()) == 1, SECONDS_MAX)
     gone = await client.post("/actions/stop", {"node": there})
     assert gone.status == 503 and "is offline" in gone.text
     assert any("admin at 127.0.0.1: cellar is stopping" in line.text for line in attic.engine.events)
@@ -357,9 +353,9 @@ async def test_draining_outlives_a_restart(tmp_path: Path) -> None:
     async with running(tmp_path, "attic") as attic:
         code = join_code(attic)
         async with running(tmp_path, "cellar", code) as cellar:
-            await until(lambda: len(cellar.engine.live()) == 2)
+            await until(lambda: len(cellar.engine.live()) == 2, SECONDS_MAX)
             await cellar.admin.set_draining(True)
-            await until(lambda: cellar.engine.me.draining)
+            await until(lambda: cellar.engine.me.draining, SECONDS_MAX)
         async with running(tmp_path, "cellar", code) as cellar:
             assert cellar.engine.me.draining
 

@@ -6,7 +6,8 @@ import random
 import threading
 
 import pytest
-from home_nodes import states, until
+from home_nodes import states
+from waits import until
 from watch_lab import watch_lab
 
 from ralnode.engine.blockmap.block_rows import LINKED

@@ -6,7 +6,7 @@ import os
 import random
 import shutil
 
-from home_nodes import until
+from waits import until
 from watch_lab import watch_lab
 
 from ralnode_watch.folder import FolderWatcher

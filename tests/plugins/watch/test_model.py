@@ -10,7 +10,8 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass
 
 import pytest
-from home_nodes import Home, states, until
+from home_nodes import Home, states
+from waits import until
 from watch_lab import Lab
 
 from ralnode.engine.blockmap.block_rows import LINKED

@@ -3,7 +3,7 @@
 import json
 import random
 
-from home_nodes import until
+from waits import until
 from watch_lab import watch_lab
 
 from ralnode.engine.blockmap.block_rows import LINKED

@@ -11,9 +11,9 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from home_nodes import Home, know_each_other, until
+from home_nodes import Home, know_each_other
 from reader_process import ANNA, NODE, OTTO, ReaderProcess, write_as
-from releases import wait_for
+from waits import until, wait_for
 from watch_lab import Lab, watch_lab
 
 from ralnode.api import RefusedError

@@ -6,7 +6,8 @@ import shutil
 import sys
 
 import pytest
-from releases import CURRENT, FORMAT_2, Pool, release, wait_for, write_tree
+from releases import CURRENT, FORMAT_2, Pool, release, write_tree
+from waits import wait_for
 
 from ralnode.api import RalnodeError, RefusedError
 from ralnode.files.ingest.file_index import FileIndex

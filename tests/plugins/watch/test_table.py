@@ -4,7 +4,8 @@ import os
 import shutil
 
 import pytest
-from home_nodes import Home, until
+from home_nodes import Home
+from waits import until
 from watch_lab import Lab, watch_lab
 
 

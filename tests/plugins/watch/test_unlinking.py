@@ -3,7 +3,8 @@
 import asyncio
 
 import pytest
-from home_nodes import Home, add, know_each_other, until, whole
+from home_nodes import Home, add, know_each_other, whole
+from waits import until
 
 from ralnode.engine.blockmap.block_rows import LINKED
 from ralnode_watch.replication import count_linked_only, unlink_if_copied

@@ -7,7 +7,8 @@ from http.client import HTTPConnection, HTTPException
 from itertools import count
 
 from interop_doors import is_open
-from releases import wait_for, write_tree
+from releases import write_tree
+from waits import wait_for
 from webdav_drive import sign_in
 
 from ralnode.api import NotFoundError, RalnodeError, UnavailableError

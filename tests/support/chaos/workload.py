@@ -10,7 +10,7 @@ from random import Random
 
 from entrances import ENTRANCES, Entrances
 from made_dags import file_of
-from releases import wait_for
+from waits import wait_for
 from webdav_drive import sign_in
 
 from chaos.auditor import COPIES
