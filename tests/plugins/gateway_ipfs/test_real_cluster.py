@@ -10,71 +10,32 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from home_nodes import Home
 from waits import free_port, until
 
 from ralnode.api import NotFoundError
 from ralnode.control.commands.mutations import join_code
-from ralnode.core.config.effective import load as load_config
-from ralnode.core.plugins.finder import Where
-from ralnode.core.plugins.host import load
 from ralnode.dag import cid as cids
 from ralnode.dag import pb
 from ralnode.dag.car import CarReader
 from ralnode.files.ingest import AddOptions
 from ralnode.namespace.model.rows import Row
-from ralnode.node.api import new_node
 from ralnode.node.node import Node
 
 SIZE_BYTES = 25_000_000
-CONFIG = """\
-[node]
-name = "{name}"
-data_dir = "{folder}"
-listen_host = "127.0.0.1"
-transport_port = 0
-gossip_port = 0
-page_port = 0
-capacity = "{capacity}"
-{code}
-[use]
-discovery = ["static"]
-gateway = {gateway}
-[gateway.ipfs]
-port = {port}
-"""
 
 pytestmark = pytest.mark.slow
 
 
 async def start(stack: AsyncExitStack, folder: Path, capacity: str, code: str = "", port: int = 0) -> Node:
     """A node; with a gateway if it has a port for one."""
-    opened: asyncio.Future[Node] = asyncio.get_running_loop().create_future()
-
-    async def extras(_stack: AsyncExitStack) -> None:
-        opened.set_result(node)
-
     folder.mkdir()
-    path = folder / "ralnode.toml"
-    path.write_text(
-        CONFIG.format(
-            name=folder.name, folder=folder / "data", capacity=capacity, port=port,
-            code=f'join_code = "{code}"' if code else "", gateway='["ipfs"]' if port else "[]",
-        )
-    )  # fmt: skip
-    path.chmod(0o600)
-    home = {"HOME": str(folder)}
-    node = new_node(load_config(home, path=path), load(Where(home)), {}, extras)
-    task = asyncio.create_task(node.run())
-
-    async def stop() -> None:
-        node.request_stop()
-        await asyncio.wait_for(task, 30)
-
-    stack.push_async_callback(stop)
-    await asyncio.wait([task, opened], timeout=100, return_when=asyncio.FIRST_COMPLETED)
-    if task.done():
-        task.result()
-    return opened.result()
+    config = folder / "ralnode.toml"
+    config.write_text(f"[gateway.ipfs]\nport = {port}\n")
+    config.chmod(0o600)
+    home = Home(folder, config=config)
+    home.code = code
+    return await stack.enter_async_context(home.node(folder.name, capacity, **{"use.gateway": "ipfs" if port else ""}))
 
 
 async def add(node: Node, path: Path, **options: Any) -> bytes:
