@@ -1,7 +1,7 @@
 """Implements the two interfaces of a node: `Api` for plugins such as gateways and pages, and `Peers` for other nodes.
 
 The protocols `NodeApi` and `PeerService` in `ralnode.api` document the methods. Most delegate to a part of the `Node`,
-and commands go to the table in control/commands/registry.py. `new_node` creates a node together with both interfaces.
+and commands go to control/commands/registry.py. `new_node` creates a node together with both interfaces.
 """
 
 from __future__ import annotations

@@ -46,7 +46,7 @@ from ralnode.blocks.recoveries import Recoveries, missed_blocks
 from ralnode.blocks.scrub import VerifyJob
 from ralnode.compat.format1.readd import make_way
 from ralnode.compat.format1.upgrade import Format1Upgrade
-from ralnode.compat.node.memo import Memo
+from ralnode.compat.node.adapter import ControlAdapter
 from ralnode.core import limits
 from ralnode.core.clock import clock
 from ralnode.core.config.derived import engine_options, info_of, settings_of
@@ -187,7 +187,7 @@ class FileParts:
 
 async def open_node(node: Node, stack: AsyncExitStack) -> None:
     """Open every part of `node` and start its tasks. Unwinding `stack` closes them in the reverse order."""
-    node.compat = Memo()
+    node.compat = ControlAdapter()
     _open_data_folder(node, stack)
     node.attach(build_plugins(node))
     store = node.attach(await open_store(node, stack))

@@ -86,7 +86,7 @@ from ralnode.node.status import build_status, collect_metrics
 
 if TYPE_CHECKING:
     from ralnode.compat.format1.upgrade import Format1Upgrade
-    from ralnode.compat.node.memo import Memo
+    from ralnode.compat.node.adapter import ControlAdapter
 
 T = TypeVar("T")
 
@@ -100,7 +100,7 @@ class Node:
 
     # Set one by one during the start.
     chosen: Chosen
-    compat: Memo
+    compat: ControlAdapter
     data: DataDir
     identity: NodeIdentity
     settings: Settings

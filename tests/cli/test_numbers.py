@@ -20,6 +20,7 @@ from ralnode.cli.assembly import build
 from ralnode.cli.client import NodeClient
 from ralnode.cli.failure import SOFTWARE_FAULT
 from ralnode.cli.main import main
+from ralnode.compat.node import adapter  # noqa: F401 - declares the commands of release 5bd0c8b
 from ralnode.control.commands.registry import COMMANDS
 from ralnode.core.config.parsing import parse
 from ralnode.core.config.schema import NodeOptions
@@ -104,7 +105,7 @@ def test_no_number_harms_a_running_node_or_its_next_start(new_node: NewNode) -> 
     (node.folder / "film").write_bytes(Random(1).randbytes(3_000_000))
     node.cli.ok("add", "film")
     client, tried = NodeClient([node.socket]), 0
-    for command in COMMANDS.values():
+    for _, command in sorted(COMMANDS.items()):
         for name in numeric(command.params):
             for value in NUMBERS:
                 for others in NEEDED.get(command.name, [{}]):

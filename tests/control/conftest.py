@@ -49,7 +49,7 @@ from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.gc_guard import GcGuard
 from ralnode.blocks.scrub import VerifyJob
 from ralnode.cli.client import NodeClient
-from ralnode.compat.node.memo import Memo
+from ralnode.compat.node.adapter import ControlAdapter
 from ralnode.control.app import control_app
 from ralnode.control.commands.registry import answer
 from ralnode.control.fd_receiver import FdReceiver
@@ -356,7 +356,7 @@ class ControlNode:
         self.folders = FolderDags(self.storage, self.namespace_db)
         self.finder = BlockFinder(self.storage, self.transport, self.engine, self.folders)
         self.gc_guard = GcGuard()
-        self.compat = Memo()
+        self.compat = ControlAdapter()
         self.namespace = NamespaceAccess(
             self.namespace_db, self.engine, self.finder, lambda: self.now, self.check_clock
         )

@@ -62,7 +62,7 @@ async def check(client: NodeClient, method: str, target: str, body: Any = None) 
 
 async def test_no_parameter_of_a_command_makes_a_fault(client: NodeClient, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.ERROR)
-    for name, command in all_commands(PluginSet()).items():
+    for name, command in sorted(all_commands(PluginSet()).items()):
         hints = get_type_hints(command.params)
         sound = {each.name: "film" if hints[each.name] is str else 1 for each in dataclasses.fields(command.params)}
         if "action" in sound:

@@ -332,6 +332,8 @@ def record_tables(facts):
     record_flags(facts, "ralnode", typer.main.get_command(build(CommandLine((), ()))))
     del os.environ["_RALNODE_COMPLETE"]
     plugins = internal("settings.plugins").load(internal("settings.plugin_find").Where(os.environ, ()))
+    if importlib.util.find_spec("ralnode.engine"):
+        internal("assembly")  # declares the commands of release 5bd0c8b
     registry = internal("commands.registry")
     commands = registry.all_commands(plugins) if hasattr(registry, "all_commands") else registry.COMMANDS
     for name, command in commands.items():

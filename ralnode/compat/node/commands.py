@@ -3,23 +3,22 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Iterable
 from dataclasses import dataclass, fields
-from typing import TYPE_CHECKING, Final, Literal
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from ralnode.api import RefusedError, UnavailableError
 from ralnode.api.limits import EVENT_LOG_MAX
-from ralnode.compat.node.memo import Leftovers
 from ralnode.compat.node.roots import resolve_source
 from ralnode.compat.node.sources import Json
+from ralnode.control.commands.declaration import command
 from ralnode.control.commands.preview import preview
+from ralnode.control.commands.registry import all_commands
 from ralnode.control.protocol.answers import ChangePreview
 from ralnode.control.protocol.jsonable import to_jsonable
-from ralnode.control.protocol.params import PreviewParams
+from ralnode.control.protocol.params import Nothing, PreviewParams
 from ralnode.core.clock import clock
 
 if TYPE_CHECKING:
-    from ralnode.control.commands.registry import Command
     from ralnode.node.node import Node
 
 _DANGEROUS: Final = frozenset({"rm", "capacity", "stop", "leftovers", "empty_trash", "forget", "replace", "rotate"})
@@ -53,7 +52,16 @@ class LeftoversParams:
     everything: bool = False
 
 
-def describe_commands(commands: Iterable[Command]) -> Json:
+class Leftovers(NamedTuple):
+    """Copies that belong to no file, as counted last."""
+
+    state: str = "idle"
+    block_count: int = 0
+    size_bytes: int = 0
+
+
+@command("help", from_page=True)
+async def describe_commands(node: Node, _params: Nothing) -> Json:
     return {
         "commands": [
             {
@@ -64,15 +72,17 @@ def describe_commands(commands: Iterable[Command]) -> Json:
                 "from_page": each.from_page,
                 "is_dangerous": each.name in _DANGEROUS,
             }
-            for each in commands
+            for each in all_commands(node.plugins).values()
         ]
     }
 
 
+@command("events", from_page=True)
 async def list_events(node: Node, params: EventsParams) -> Json:
     return {"events": node.status().events[-params.limit :]}
 
 
+@command("foresee", from_page=True)
 async def foresee(node: Node, params: ForeseeParams) -> Json:
     """Preview a change. `moved_bytes` is what must leave this node, a lower bound: no plans are made."""
     me, action = node.engine.me, params.action
@@ -96,6 +106,7 @@ async def foresee(node: Node, params: ForeseeParams) -> Json:
     }
 
 
+@command("leftovers")
 async def report_leftovers(node: Node, params: LeftoversParams) -> Json:
     """Count the copies that belong to no file. Unfinished adds leave only cache, so `works` has nothing to delete."""
     if params.action != "look":

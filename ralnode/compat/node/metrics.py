@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from ralnode.api import Health, Metric
 from ralnode.compat.node.census import LEVELS, Census
 from ralnode.compat.node.sources import OLD_HEALTHS, Json, old_health
+from ralnode.control.commands.declaration import command
 from ralnode.control.protocol.params import Nothing
 from ralnode.dag import cid
 from ralnode.node.metrics.table import sample
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
     from ralnode.node.node import Node
 
 
+@command("metrics", from_page=True)
 async def list_metrics(node: Node, _params: Nothing) -> Json:
     """Return every sample of /metrics."""
     census = await node.compat.census.take(node.engine, node.finder)

@@ -6,10 +6,9 @@ import logging
 import math
 import time
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from ralnode.api import RalnodeError, UsageError
-from ralnode.compat.node.memo import FolderRoot
+from ralnode.api import Entry, RalnodeError, UsageError
 from ralnode.dag import cid
 
 if TYPE_CHECKING:
@@ -22,6 +21,14 @@ _COMMIT_FILES: Final = 200
 _KEPT_SECONDS: Final = 86_400
 """How long a folder's CID is cached. The namespace remembers how to rebuild the folder's blocks for much longer."""
 _LOG: Final = logging.getLogger("ralnode")
+
+
+class FolderRoot(NamedTuple):
+    """The CID of a folder. It holds while the engine has this very `entry`: every change replaces that object."""
+
+    entry: Entry
+    text: str
+    made_seconds: float
 
 
 async def find_roots(node: Node, names: Iterable[str], files_max: float = math.inf) -> dict[str, str]:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from ralnode.api import EntryStatus, Health, NotFoundError
 from ralnode.compat.node.roots import find_roots, resolve_source
+from ralnode.control.commands.declaration import command
 from ralnode.control.protocol.params import Nothing
 from ralnode.dag import cid
 
@@ -35,10 +36,12 @@ def old_health(health: Health) -> str:
     return (Health.HEALTHY if health is Health.MOVING else Health.REPAIRING).value
 
 
+@command("sources", from_page=True)
 async def list_sources(node: Node, _params: Nothing) -> Json:
     return {"sources": await describe_sources(node, node.status().entries)}
 
 
+@command("source", from_page=True)
 async def show_source(node: Node, params: SourceParams) -> Json:
     engine, name = node.engine, await resolve_source(node, params.source)
     described = await describe_sources(node, [each for each in node.status().entries if each.name == name])

@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from ralnode.api import ClusterStatus, EntryStatus, NodeStatus
 from ralnode.compat.node.roots import LISTING_FILES_MAX, find_roots
 from ralnode.compat.node.sources import Json, describe_sources, old_health
+from ralnode.control.commands.declaration import command
 from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode.dag import cid
 
@@ -52,6 +53,7 @@ async def status_keys(node: Node, status: ClusterStatus) -> Json:
     }
 
 
+@command("sources_page", from_page=True)
 async def page_sources(node: Node, params: SourcesPageParams) -> Json:
     """Return `status_keys` with one page of the sources, for /api/v1/status."""
     folders = [each.name for each in node.engine.files.entries.values() if not each.root] if params.words else []

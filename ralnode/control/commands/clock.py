@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from ralnode.api import RefusedError
 from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
+from ralnode.control.commands.declaration import command
 from ralnode.control.protocol.clock_answers import ClockAnswer, ClockParams
 from ralnode.core.clock import clock
 from ralnode.namespace.write import date_repair
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
     from ralnode.node.node import Node
 
 
+@command("clock")
 async def show_or_confirm(node: Node, params: ClockParams) -> ClockAnswer:
     """Describe the clock, after confirming it if asked to. Raises RefusedError if the time cannot be right."""
     before = await _describe(node)

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 from ralnode.api import Liveness, NodeId, NodeInfo, RefusedError, UnavailableError
 from ralnode.api.quantities import format_size
 from ralnode.blocks.capacity import refusal
+from ralnode.control.commands.declaration import command
 from ralnode.control.commands.lookup import find_node
 from ralnode.control.protocol import answers
 from ralnode.control.protocol.params import CapacityParams, DrainParams, ReplaceParams
@@ -29,6 +30,7 @@ _PLAN_WAIT_SECONDS: Final = 10.0
 _PLAN_POLL_SECONDS: Final = 0.25
 
 
+@command("capacity", from_page=True)
 async def capacity(node: Node, params: CapacityParams) -> answers.CapacityAnswer:
     """Show or change this node's capacity. Replicas that no longer fit stay here until other nodes have fetched
     them.
@@ -50,6 +52,7 @@ async def capacity(node: Node, params: CapacityParams) -> answers.CapacityAnswer
     return _capacity(node, before.capacity_bytes)
 
 
+@command("drain", from_page=True)
 async def drain(node: Node, params: DrainParams) -> answers.DrainAnswer:
     """Start, cancel or show the draining of this node. It keeps serving, and releases the replicas that others have
     fetched.
@@ -73,6 +76,7 @@ async def drain(node: Node, params: DrainParams) -> answers.DrainAnswer:
     return answers.DrainAnswer(engine.me.name, draining, *left, draining and engine.is_drained)
 
 
+@command("replace")
 async def replace(node: Node, params: ReplaceParams) -> answers.ReplacedAnswer:
     """Give this node the share of another one, and drain that one if it is online. Raises RefusedError as `drain` does."""
     engine = node.engine

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from ralnode.api import RefusedError
+from ralnode.control.commands.declaration import command
 from ralnode.control.commands.mutations import page_of
 from ralnode.control.protocol.link_answers import (
     AddLinkParams,
@@ -36,6 +37,7 @@ def links_of(node: Node) -> SharedLinks:
     return SharedLinks(node.identity, node.namespace_db, node.namespace, clock)
 
 
+@command("link_add", from_page=True)
 async def add(node: Node, params: AddLinkParams) -> NewLinkAnswer:
     page_url: str = getattr(page_of(node), "url", "")
     if not page_url:
@@ -50,6 +52,7 @@ async def add(node: Node, params: AddLinkParams) -> NewLinkAnswer:
     return NewLinkAnswer(link.id, link.path, link.expires_unix_ms, f"{page_url.rstrip('/')}/s/{secret}", warning)
 
 
+@command("link_list", from_page=True)
 async def list_links(node: Node, _params: Nothing) -> LinksAnswer:
     return LinksAnswer(
         tuple(
@@ -59,6 +62,7 @@ async def list_links(node: Node, _params: Nothing) -> LinksAnswer:
     )
 
 
+@command("link_remove", from_page=True)
 async def remove(node: Node, params: RemoveLinkParams) -> RemovedLinkAnswer:
     link = await links_of(node).remove(params.link)
     node.say("info", f"the link {link.id} to {link.path} was revoked")

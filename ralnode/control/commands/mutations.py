@@ -19,6 +19,7 @@ from ralnode.api import (
     UnavailableError,
     UsageError,
 )
+from ralnode.control.commands.declaration import command
 from ralnode.control.commands.lookup import find_dead_node, find_node
 from ralnode.control.protocol import answers
 from ralnode.control.protocol.jsonable import from_jsonable, to_jsonable
@@ -47,12 +48,14 @@ _HEARD_LOOKS: Final = 50
 """Within five seconds machines that are online have heard what was decided."""
 
 
+@command("stop", from_page=True)
 async def stop(node: Node, params: StopParams) -> answers.StopAnswer:
     away_seconds = None if params.away_minutes is None else params.away_minutes * 60
     await node.admin.stop_soon(away_seconds)
     return answers.StopAnswer(node.engine.me.name, away_seconds, os.getpid())
 
 
+@command("forget", from_page=True)
 async def forget(node: Node, params: NodeParams) -> answers.ForgottenAnswer:
     """Remove a dead node from the cluster. Raise RefusedError if it is online."""
     found = find_dead_node(node.engine, params.node)
@@ -60,6 +63,7 @@ async def forget(node: Node, params: NodeParams) -> answers.ForgottenAnswer:
     return answers.ForgottenAnswer(found.name, cid.peer_id(found.id))
 
 
+@command("share", from_page=True)
 async def share(node: Node, params: ShareParams) -> answers.ShareAnswer:
     """Show who may read files without a password, or change it for the whole cluster."""
     if params.readers is not None:
@@ -88,6 +92,8 @@ def _unheard(engine: PoolView) -> str:
     )
 
 
+# The answer holds the pool's new secret, so only the machine's owners may ask.
+@command("rotate", from_peer=False)
 async def rotate(node: Node, params: RotateParams) -> answers.RotatedAnswer:
     """Give this node and the named ones a new cluster secret. Raise UnavailableError, with nothing changed, if one is
     offline or refuses.
@@ -117,6 +123,7 @@ async def rotate(node: Node, params: RotateParams) -> answers.RotatedAnswer:
     )
 
 
+@command("keep_secret")
 async def keep_secret(node: Node, params: SecretParams) -> answers.DoneAnswer:
     """Save the new cluster secret that the node running `rotate` has sent."""
     try:
@@ -134,6 +141,8 @@ def page_of(node: Node) -> ManagedUi | None:
     return next((each.service for each in node.pages if isinstance(each.service, ManagedUi)), None)
 
 
+# This gives access to the page, and through it to the pool's secret, so only the machine's owners may ask.
+@command("page", from_peer=False)
 async def page(node: Node, params: PageParams) -> answers.PageAnswer:
     """Show or change who may sign in to this node's status page. Only the control socket may send this."""
     page = page_of(node)
@@ -144,6 +153,7 @@ async def page(node: Node, params: PageParams) -> answers.PageAnswer:
     return from_jsonable(answers.PageAnswer, to_jsonable({**table, "page_url": getattr(page, "url", "")}))
 
 
+@command("hint_peer")
 async def hint_peer(node: Node, params: HintParams) -> answers.DoneAnswer:
     await node.admin.hint(params.addresses)
     return answers.DoneAnswer(node.engine.me.name)
@@ -154,10 +164,13 @@ def join_code(node: Node) -> str:
     return JoinCode(node.identity.cluster_secret, node.engine.me.addresses).encode()
 
 
+# The answer holds the pool's secret, so only the machine's owners and the admins of its page may ask.
+@command("invite", from_peer=False, from_page=True)
 async def invite(node: Node, _params: Nothing) -> answers.InviteAnswer:
     return answers.InviteAnswer(join_code(node), node.config.node.group)
 
 
+@command("verify", from_page=True)
 async def verify(node: Node, params: VerifyParams) -> answers.VerifyAnswer:
     """Control or show this node's scrub, of which there is one at a time, or accept a loss."""
     job = node.verify_job

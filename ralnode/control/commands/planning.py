@@ -12,6 +12,7 @@ import numpy as np
 
 from ralnode.api import Entry, ExplainingPlanner, UnavailableError, UsageError
 from ralnode.api.measures import host_rooms
+from ralnode.control.commands.declaration import command
 from ralnode.control.protocol import answers
 from ralnode.control.protocol.params import Nothing, WhyParams
 from ralnode.dag import cid
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
     from ralnode.node.node import Node
 
 
+@command("plan", from_page=True)
 async def plan(node: Node, _params: Nothing) -> answers.PlanAnswer:
     engine, made = node.engine, _plan_in_force(node.engine)
     share, status = _share(made), node.status()
@@ -41,6 +43,7 @@ async def plan(node: Node, _params: Nothing) -> answers.PlanAnswer:
     )
 
 
+@command("plan_why", from_page=True)
 async def plan_why(node: Node, params: WhyParams) -> answers.WhyAnswer:
     engine, made = node.engine, _plan_in_force(node.engine)
     seen = await node.namespace.stat(params.path)
@@ -72,6 +75,7 @@ async def plan_why(node: Node, params: WhyParams) -> answers.WhyAnswer:
     )
 
 
+@command("plan_view")
 async def plan_view(node: Node, _params: Nothing) -> answers.ViewAnswer:
     engine, made = node.engine, _plan_in_force(node.engine)
     names = {info.id: info.name for info in engine.nodes()}

@@ -10,6 +10,7 @@ from ralnode.api import RefusedError, Usage, UsageError
 from ralnode.api.policy_text import undo_sentence
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.blocks.capacity import refusal as capacity_refusal
+from ralnode.control.commands.declaration import command
 from ralnode.control.commands.departure import lacking_room, live_nodes
 from ralnode.control.commands.lookup import find_dead_node
 from ralnode.control.protocol.answers import ChangePreview
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
     from ralnode.node.node import Node
 
 
+@command("preview", from_page=True)
 async def preview(node: Node, params: PreviewParams) -> ChangePreview:
     match params.action:
         case "remove":

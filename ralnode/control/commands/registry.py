@@ -1,63 +1,25 @@
-"""Lists every control command with its handler, its parameters and who may send it, and routes a request to the node
-that it is meant for. Requests from the control socket, from peers and from the status page all go through `run`.
+"""Runs control commands, and routes a request to the node that it is meant for. Requests from the control socket, from
+peers and from the status page all go through `run`.
+
+Each handler declares its command with `@command` (declaration.py), so importing the handlers' modules here is what makes
+the commands known (links.py imports mutations.py, and paths.py imports uploads.py).
+Requests and answers in the form of release 5bd0c8b are translated by `node.compat`.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping
 from enum import StrEnum
 from functools import wraps
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 from ralnode.api import NodeCommand, NodeId, NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError
-from ralnode.compat.node import commands as old
-from ralnode.compat.node.answers import run_with_old_keys
-from ralnode.compat.node.metrics import list_metrics
-from ralnode.compat.node.requests import translate_request
-from ralnode.compat.node.sources import SourceParams, list_sources, show_source
-from ralnode.compat.node.status import SourcesPageParams, page_sources
-from ralnode.control.commands import departure, links, paths, planning
-from ralnode.control.commands import mutations as changing
-from ralnode.control.commands import queries as showing
-from ralnode.control.commands.clock import show_or_confirm
+from ralnode.control.commands import clock, departure, links, paths, planning, preview, queries, tokens  # noqa: F401
+from ralnode.control.commands.declaration import COMMANDS as COMMANDS
+from ralnode.control.commands.declaration import Command
 from ralnode.control.commands.lookup import find_node
-from ralnode.control.commands.preview import preview
-from ralnode.control.commands.tokens import token
-from ralnode.control.commands.uploads import uploads
-from ralnode.control.protocol.clock_answers import ClockParams
 from ralnode.control.protocol.jsonable import to_jsonable
-from ralnode.control.protocol.link_answers import AddLinkParams, RemoveLinkParams
-from ralnode.control.protocol.params import (
-    CapacityParams,
-    DamagedParams,
-    DrainParams,
-    EmptyTrashParams,
-    FindParams,
-    HintParams,
-    ListParams,
-    MoveParams,
-    NodeParams,
-    Nothing,
-    PageParams,
-    PathParams,
-    PreviewParams,
-    RemoveParams,
-    ReplaceParams,
-    RotateParams,
-    SecretParams,
-    SetParams,
-    ShareParams,
-    StopParams,
-    TokenParams,
-    UndeleteParams,
-    UsageParams,
-    VerifyParams,
-    WalkParams,
-    WhyParams,
-)
-from ralnode.control.protocol.upload_answers import UploadsParams
 from ralnode.control.protocol.wire import VERSION, decode, decode_answer, encode, error_table
 from ralnode.core.config.parsing import parse_request, suggest
 from ralnode.core.plugins.host import PluginSet
@@ -76,85 +38,6 @@ class Origin(StrEnum):
     SOCKET = "socket"
     PEER = "peer"
     PAGE = "page"
-
-
-@dataclass(frozen=True, slots=True)
-class Command:
-    """A control command. `run(node, params)` gets an instance of the dataclass `params`, and returns a dataclass or a
-    mapping.
-    """
-
-    name: str
-    run: Callable[[Node, Any], Awaitable[Any]]
-    params: type = Nothing
-    from_peer: bool = True
-    from_page: bool = False
-
-    def allows(self, origin: Origin) -> bool:
-        return {Origin.SOCKET: True, Origin.PEER: self.from_peer, Origin.PAGE: self.from_page}[origin]
-
-
-async def _help(node: Node, _params: Nothing) -> Mapping[str, Any]:
-    return old.describe_commands(all_commands(node.plugins).values())
-
-
-_TABLE: Final = (
-    Command("status", showing.status, from_page=True),
-    Command("nodes", showing.nodes, from_page=True),
-    Command("entries", paths.entries, from_page=True),
-    Command("list", paths.list_folder, ListParams, from_page=True),
-    Command("find", paths.find, FindParams, from_page=True),
-    Command("walk", paths.walk, WalkParams, from_page=True),
-    Command("usage", paths.usage, UsageParams, from_page=True),
-    Command("show", paths.show, PathParams, from_page=True),
-    Command("copies", paths.copies, PathParams, from_page=True),
-    Command("cid", paths.cid_of, PathParams, from_page=True),
-    Command("log", paths.log, PathParams, from_page=True),
-    Command("trash", paths.trash, PathParams, from_page=True),
-    Command("damaged", paths.damaged, DamagedParams, from_page=True),
-    Command("plugins", showing.plugins, from_page=True),
-    Command("config", showing.config),
-    Command("plan", planning.plan, from_page=True),
-    Command("plan_why", planning.plan_why, WhyParams, from_page=True),
-    Command("plan_view", planning.plan_view),
-    Command("rm", paths.remove, RemoveParams, from_page=True),
-    Command("empty_trash", paths.empty_trash, EmptyTrashParams, from_page=True),
-    Command("uploads", uploads, UploadsParams),
-    Command("set", paths.set_policy, SetParams, from_page=True),
-    Command("preview_set", paths.preview_policy, SetParams, from_page=True),
-    Command("undelete", paths.undelete, UndeleteParams, from_page=True),
-    Command("mv", paths.move, MoveParams, from_page=True),
-    Command("capacity", departure.capacity, CapacityParams, from_page=True),
-    Command("drain", departure.drain, DrainParams, from_page=True),
-    Command("stop", changing.stop, StopParams, from_page=True),
-    Command("forget", changing.forget, NodeParams, from_page=True),
-    Command("share", changing.share, ShareParams, from_page=True),
-    Command("link_add", links.add, AddLinkParams, from_page=True),
-    Command("link_list", links.list_links, from_page=True),
-    Command("link_remove", links.remove, RemoveLinkParams, from_page=True),
-    Command("preview", preview, PreviewParams, from_page=True),
-    Command("verify", changing.verify, VerifyParams, from_page=True),
-    Command("replace", departure.replace, ReplaceParams),
-    Command("clock", show_or_confirm, ClockParams),
-    Command("hint_peer", changing.hint_peer, HintParams),
-    # These give out the secret: only for the owners of the machine, and "invite" and "token" for admins of its page.
-    Command("invite", changing.invite, from_peer=False, from_page=True),
-    Command("rotate", changing.rotate, RotateParams, from_peer=False),
-    Command("keep_secret", changing.keep_secret, SecretParams),
-    Command("page", changing.page, PageParams, from_peer=False),
-    Command("token", token, TokenParams, from_peer=False, from_page=True),
-    # For programs of 5bd0c8b.
-    Command("help", _help, from_page=True),
-    Command("sources", list_sources, from_page=True),
-    Command("sources_page", page_sources, SourcesPageParams, from_page=True),
-    Command("source", show_source, SourceParams, from_page=True),
-    Command("events", old.list_events, old.EventsParams, from_page=True),
-    Command("metrics", list_metrics, from_page=True),
-    Command("foresee", old.foresee, old.ForeseeParams, from_page=True),
-    Command("leftovers", old.report_leftovers, old.LeftoversParams),
-)
-
-COMMANDS: Final[Mapping[str, Command]] = {command.name: command for command in _TABLE}
 
 
 def all_commands(plugins: PluginSet) -> Mapping[str, Command]:
@@ -189,22 +72,18 @@ async def run(
     if command is None:
         hint = f"; {broken}" if (broken := node.plugins.warning()) else suggest(name[:80], commands)
         raise NotFoundError(f"there is no command {name[:80]!r}{hint}")
-    if not command.allows(origin):
+    if not {Origin.SOCKET: True, Origin.PEER: command.from_peer, Origin.PAGE: command.from_page}[origin]:
         where = "another node of the pool" if origin is Origin.PEER else "the status page"
         raise RefusedError(f"the command {name!r} is not allowed from {where}; run it on {node.engine.me.name} itself")
-    name, params = await translate_request(node, name, _checked(name, params))
+    if not isinstance(params, Mapping):
+        raise UsageError(f"command {name!r}: the parameters must be an object")
+    name, params = await node.compat.translate_request(node, name, params)
     command = commands[name]
     parsed: Any = parse_request(command.params, params, f"command {name!r}")
     if old_keys:
-        return await run_with_old_keys(node, name, command.run, parsed)
+        return await node.compat.run_with_old_keys(node, name, command.run, parsed)
     answer: Mapping[str, Any] = to_jsonable(await command.run(node, parsed))
     return answer
-
-
-def _checked(name: str, params: object) -> Mapping[str, Any]:
-    if not isinstance(params, Mapping):
-        raise UsageError(f"command {name!r}: the parameters must be an object")
-    return params
 
 
 async def dispatch(
@@ -224,10 +103,11 @@ async def dispatch(
     target = find_node(node.engine.nodes(), to)
     if target.id == node.engine.me.id:
         return await run(node, name, params, origin, old_keys=old_keys)
-    # Also one that is unknown here: the other node may have its plugin, and would take the page for a peer.
+    # The page may not forward a command that is unknown here either: the other node may have the command's plugin, and
+    # would grant the request the rights of a peer.
     known = all_commands(node.plugins).get(name)
     if origin is Origin.PAGE and not (known and known.from_page):
-        return await run(node, name, params, origin)  # refuses, in its own words
+        return await run(node, name, params, origin)  # raises the fitting refusal
     if target.id not in node.engine.live():
         raise UnavailableError(f"{target.name} is offline; the command was not sent. See: ralnode nodes")
     answer = await node.transport.command(node.engine.peer(target.id), encode(name, params, old_keys=old_keys))

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from ralnode.api import Door, ManagedUi, NotFoundError, ProgramKey, UsageError
+from ralnode.control.commands.declaration import command
 from ralnode.control.commands.mutations import page_of
 from ralnode.control.protocol.answers import SignInLines, TokenLine, TokensAnswer
 from ralnode.control.protocol.params import TokenParams
@@ -19,6 +20,8 @@ if TYPE_CHECKING:
 _NO_PAGE: Final = "this node has no status page with sign-in; see [use] ui in the configuration"
 
 
+# A key can give access to the pool's secret, so only the machine's owners and the admins of its page may ask.
+@command("token", from_peer=False, from_page=True)
 async def token(node: Node, params: TokenParams) -> TokensAnswer:
     page = page_of(node)
     if params.action == "remove":

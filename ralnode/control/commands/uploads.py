@@ -7,6 +7,7 @@ from dataclasses import asdict, replace
 from typing import TYPE_CHECKING, Final
 
 from ralnode.api import NodeInfo, NotFoundError, RalnodeError
+from ralnode.control.commands.declaration import command
 from ralnode.control.protocol.jsonable import from_jsonable
 from ralnode.control.protocol.upload_answers import UploadsAnswer, UploadsParams
 from ralnode.control.protocol.wire import decode_answer, encode
@@ -18,6 +19,7 @@ _ANSWER_SECONDS: Final = 10.0
 """The longest that a peer which has just gone offline can delay `du` and `rm`."""
 
 
+@command("uploads")
 async def uploads(node: Node, params: UploadsParams, *, asks_all: bool = True) -> UploadsAnswer:
     """List or end the uploads here and on the peers.
 

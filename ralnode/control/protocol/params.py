@@ -1,5 +1,5 @@
-"""Defines the parameters of the control commands. control/commands/registry.py maps each command to one of these frozen
-dataclasses, and fills it strictly from the request.
+"""Defines the parameters of the control commands. Each handler names one of these frozen dataclasses in its signature,
+and control/commands/registry.py fills it strictly from the request.
 """
 
 from __future__ import annotations
