@@ -1,6 +1,7 @@
-"""The options that every command has, and the finding of the command's word. Imports nothing heavy.
+"""Defines the global options, which every command accepts, and splits them from the rest of a command line. main.py
+calls `hoist` for every line, so this module imports nothing heavy.
 
-Users write `ralnode status --json` as often as `ralnode --json status`; both work because the global options are moved
+Users write `ralnode status --json` as often as `ralnode --json status`. Both work because the global options are moved
 to the front before typer sees the line.
 """
 
@@ -28,7 +29,7 @@ class GlobalOptions:
 
 @dataclass(frozen=True, slots=True)
 class CommandLine:
-    """A command line taken apart: global options, then the word and what follows it."""
+    """A command line in two parts: the global `options`, and the `rest`, which is the command's name and arguments."""
 
     options: tuple[str, ...]
     rest: tuple[str, ...]

@@ -124,7 +124,7 @@ def _add_subcommand(parent: CommandPlugin | None, group: Any, name: str, command
 
 
 class _Command(TyperCommand):
-    """Leaves hidden arguments, which have an empty metavar, out of the usage line."""
+    """A typer command that leaves hidden arguments, which have an empty metavar, out of its usage line."""
 
     def collect_usage_pieces(self, ctx: Any) -> list[str]:
         return [piece for piece in super().collect_usage_pieces(ctx) if piece.strip("[].")]

@@ -38,7 +38,7 @@ READ_BYTES: Final = 1 << 20
 
 
 class UnixConnection(HTTPConnection):
-    """HTTP over a socket that lies in the file system."""
+    """An HTTP connection over the Unix socket at `path`."""
 
     def __init__(self, path: Path, timeout_seconds: float | None) -> None:
         super().__init__("localhost", timeout=timeout_seconds)
@@ -126,6 +126,9 @@ class NodeClient:
         return FdSender(self._sockets)
 
     def _open(self, timeout_seconds: float | None) -> UnixConnection:
+        """Connect to the first socket on which a node listens. Raise RefusedError if this user may not connect, and
+        UnavailableError if no node listens.
+        """
         for path in self._sockets:
             connection = UnixConnection(path, timeout_seconds)
             try:
@@ -153,6 +156,7 @@ class NodeClient:
 
 
 def _target(path: str, params: Mapping[str, Any] | None) -> str:
+    """Build a request's path and query string, leaving out parameters that are None."""
     given = {key: value for key, value in (params or {}).items() if value is not None}
     given |= {key: escape_typed(given[key]) for key in given.keys() & {"ref", "path", "to"}}
     return f"{path}?{urlencode({k: json.dumps(v) if isinstance(v, bool) else v for k, v in given.items()})}"
@@ -180,7 +184,9 @@ def _get_response(connection: HTTPConnection) -> HTTPResponse:
 
 
 def _lines(response: HTTPResponse) -> Iterator[dict[str, Any]]:
-    """Yield the objects of an NDJSON answer. Not by `readline`, which takes a broken stream for a complete one."""
+    """Yield the objects of an NDJSON answer, and raise an error line. `readline` is avoided because it takes a broken
+    stream for a complete one.
+    """
     rest = b""
     while True:
         try:
@@ -269,7 +275,7 @@ class Upload:
                     self._connection.sendall(b"\r\n")
             self._connection.sendall(b"0\r\n\r\n")
         except (BrokenPipeError, ConnectionResetError):
-            return  # the node has answered already, or is gone: reading the answer tells
+            return  # the node has answered early or is gone, which the reader of the answer finds out
         except Exception as error:
             self.error = error
             with contextlib.suppress(OSError):

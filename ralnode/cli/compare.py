@@ -1,4 +1,6 @@
-"""Compares what a node sends of a file or folder with the local original: every name, every byte."""
+"""Checks a download from the node against the local original, name by name and byte by byte. The original is turned
+into frames by upload_frames.py, so that both sides are read in the same way.
+"""
 
 from __future__ import annotations
 

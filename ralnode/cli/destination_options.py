@@ -1,4 +1,6 @@
-"""The options that say where content goes and how it is kept, the same for `add` and `import`."""
+"""Defines the typer options that say where content goes in the pool and how it is kept. `add` and `import` share
+them.
+"""
 
 from __future__ import annotations
 

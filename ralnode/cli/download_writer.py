@@ -46,14 +46,16 @@ def unpack(
     mode_refused: Callable[[str], None] = lambda _path: None,
     tally: Tally | None = None,
 ) -> Entry:
-    """Writes what the frames describe as `target`; `advanced(bytes)` for every piece written. Returns the top entry.
+    """Write the file, link or folder that the frames describe as `target`, and return its top entry.
 
-    Raises UsageError when `target` exists (with `force` a file or link is replaced by a file or link), LocalError when
-    the disk fails. Whatever goes wrong, nothing is left behind. `mode_refused(path)` is called for each entry whose
+    `advanced` is called with the size of every piece written, and `mode_refused` with the path of each entry whose
     permissions the file system does not keep. Under sudo, `owner_for` decides who owns the result.
 
-    Whoever asked the node to keep going passes a `tally`, and finds there what it could not read. The folder is then written
-    without those entries, or not at all if no file is left.
+    Raise UsageError if `target` exists, unless `force` lets a file or link replace a file or link. Raise LocalError if
+    the disk fails. After any failure, nothing is left behind.
+
+    A caller that has asked the node to skip unreadable entries passes a `tally`, which then lists them. The folder is
+    written without those entries, or not at all if no file is left.
     """
     counted = tally or Tally()
     check_target(target, force=force)
@@ -87,7 +89,9 @@ def check_target(target: Path, *, force: bool) -> None:
 
 
 class Unpacker:
-    """Writes frames to disk in order. It keeps one folder open per level, and at most one file."""
+    """A context manager that writes frames in order to the temporary path `part`. It keeps one folder open per level,
+    and at most one file.
+    """
 
     def __init__(
         self,
@@ -105,7 +109,7 @@ class Unpacker:
         self._advanced = advanced
         self._top: Entry | None = None
         self._folders: list[tuple[str, int]] = []
-        """(path, descriptor) from the folder that holds `part` down to the innermost open one."""
+        """The path and descriptor of each open folder, from the folder that holds `part` down to the innermost one."""
         self._file: int | None = None
         self._name = ""
         self._mtime_ns = 0
@@ -223,6 +227,7 @@ class Unpacker:
 
 
 def _remove(part: Path) -> None:
+    """Remove the temporary file or folder if it still exists, even if it has read-only subfolders."""
     with contextlib.suppress(OSError):
         part.unlink()
         return

@@ -14,7 +14,9 @@ from ralnode.localfs.excludes import Excludes, check_syntax
 
 
 def select_paths(patterns: Sequence[str], paths: Sequence[Path]) -> list[Path]:
-    """Drop and report the paths whose own name is excluded, as in `add * --exclude '*.tmp'`. Raises UsageError."""
+    """Drop and report the paths whose own name is excluded, as in `add * --exclude '*.tmp'`, and return the others.
+    Raise UsageError for a faulty pattern, or if no path is left.
+    """
     check_patterns(patterns, paths)
     if not patterns or (len(paths) == 1 and os.path.isdir(paths[0])):  # noqa: PTH112 - pathlib raises without access
         return list(paths)
@@ -48,7 +50,9 @@ def check_patterns(patterns: Sequence[str], folders: Sequence[Path]) -> None:
 
 
 def _anchored(pattern: str, folder: Path) -> str:
-    """Rewrite a pattern that spells out the way to the folder; return "" for any other."""
+    """If `pattern` is a shell path to something inside `folder`, return the pattern that was meant, which is relative
+    to the folder. Otherwise return an empty string.
+    """
     first = pattern.lstrip("/").partition("/")[0]
     if first not in (".", "..") and os.path.lexists(folder / first):
         return ""

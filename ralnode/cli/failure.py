@@ -1,4 +1,6 @@
-"""Turns an exception into one line on standard error and an exit code; the traceback only with --debug."""
+"""Turns an exception that ends a command into one line on standard error and an exit code. main.py imports this module
+only after a failure. The traceback is printed only with `--debug`.
+"""
 
 from __future__ import annotations
 

@@ -55,7 +55,7 @@ class FdSender:
         while self._connection is not None:
             if token := self.lend(descriptor):
                 return token
-            time.sleep(_WAIT_SECONDS)  # it has as many open as it may, and is at work on them
+            time.sleep(_WAIT_SECONDS)  # the node is at its limit of lent files, and is still reading them
         raise UnavailableError("this node does not support --link. Nothing was added. Leave --link out")
 
     def lend(self, descriptor: int) -> str:

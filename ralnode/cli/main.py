@@ -25,11 +25,13 @@ BROKEN_PIPE: Final = 141
 """The exit code that shells report for a program that SIGPIPE has ended."""
 
 ONE_THREAD: Final = ("OPENBLAS_NUM_THREADS", "1")
-"""Keeps numpy's matrix library, which ralnode does not use, from starting a thread per core on import (50 to 100
-ms).
+"""The environment setting that keeps numpy's matrix library, which ralnode does not use, from starting a thread per
+core on import (50 to 100 ms).
 """
 SMALL_PAGES: Final = ("NUMPY_MADVISE_HUGEPAGE", "0")
-"""Keeps numpy from asking for pages of 2 MiB, with which a barely used array would take all of its memory."""
+"""The environment setting that keeps numpy from asking for pages of 2 MiB, with which a barely used array would take
+all of its memory.
+"""
 
 YOUNG_OBJECTS_MAX: Final = 50_000
 """The allocations between two garbage collections. At Python's default, the imports cause a hundred that find
@@ -52,7 +54,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return INTERRUPTED
     except BrokenPipeError:
         return _reader_is_gone()
-    except SystemExit as end:  # typer makes one of a broken pipe; commands of plugins may end so
+    except SystemExit as end:  # typer exits on a broken pipe, and a plugin's command may exit too
         if isinstance(end.__context__, OSError) and end.__context__.errno == errno.EPIPE:
             return _reader_is_gone()
         raise

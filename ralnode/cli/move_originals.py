@@ -1,4 +1,6 @@
-"""Removes the originals of `add --move`, one by one and never recursively."""
+"""Removes the local originals after `ralnode add --move` (commands/add.py) has stored them. Entries are removed one by
+one and never recursively, so a file that appeared or changed after it was read stays.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,7 @@ from ralnode.localfs.model import DIRECTORY, FILE, Item
 from ralnode.localfs.walk import local_item
 
 _GATEWAY_MOUNTS = frozenset({"fuse", "fuse.rclone", "fuse.s3fs", "fuse.gvfsd-fuse", "fuse.kio-fuse"})
-"""File system types that can reach a gateway; davfs2 calls itself only `fuse`."""
+"""The file system types that may be a mount of the pool's own gateway. davfs2 calls itself only `fuse`."""
 
 
 def check_movable(path: Path) -> None:
@@ -28,7 +30,9 @@ def check_movable(path: Path) -> None:
 
 
 class Originals:
-    """The entries of one add, depth first, once their copies are confirmed."""
+    """The local entries of one add, in depth-first order, whose copies are confirmed. After `remove`, `kept` lists the
+    entries that had to stay, with the reasons.
+    """
 
     def __init__(self, items: Sequence[Item]) -> None:
         self.removed_count = 0
@@ -47,6 +51,9 @@ class Originals:
                 self._attempt(item, is_stored=True)
 
     def _attempt(self, item: Item, *, is_stored: bool) -> None:
+        """Remove one entry if it is stored, and note it in `kept` if it stays for a reason that the user should
+        know.
+        """
         try:
             reason = self._remove(item) if is_stored else "the node cannot confirm that it is still in the pool"
         except OSError as error:

@@ -1,7 +1,7 @@
-"""Refuses options that would otherwise be dropped without a word.
+"""Refuses options that would otherwise be ignored silently.
 
-`refuse_repeated` runs for every command line. A command calls `refuse_given` or `refuse_together` for options that have no
-meaning beside its other arguments. Every command line imports this module, so it imports nothing heavy.
+`refuse_repeated` runs for every command line. A command calls `refuse_given` or `refuse_together` for options that have
+no meaning beside its other arguments. Every command line imports this module, so it imports nothing heavy.
 """
 
 from __future__ import annotations
@@ -20,11 +20,12 @@ _TEXT_TYPES: Final = ("text", "str")
 
 
 def refuse_repeated(command: Any, arguments: Sequence[str]) -> None:
-    """Raise UsageError if an option that holds one name is given several, since that reads as a list but is none.
+    """Raise UsageError if a text option that takes one value is given different values, since the user probably meant a
+    list.
 
     Scripts override their own defaults by repeating an option. So the last of several numbers, switches or local paths
-    counts, with a warning, and so does the last value of any option of `run`, which units start.
-    `command` is the click command of the whole program. Other mistakes in the arguments are left for it to report.
+    counts, with a warning, and so does the last value of any option of `run`, which systemd units start. `command` is
+    the click command of the whole program. Other mistakes in the arguments are left for it to report.
     """
     collecting = copy(command)
     collecting.params = [copy(each) for each in command.params]

@@ -22,9 +22,9 @@ from ralnode.control.protocol.jsonable import to_jsonable
 T = TypeVar("T")
 
 UNWATCHED_COLUMNS: Final = 2000
-"""Wider than any line, so that nothing is folded where no terminal is."""
+"""The console's width if the output is no terminal. It exceeds any line, so that nothing is wrapped."""
 _PADDED_MAX: Final = 60
-"""Where nothing is folded, a cell may widen its column up to this, or to twice the column's median."""
+"""If the output is no terminal, a cell may widen its column up to this width, or to twice the column's median."""
 
 
 class TextConsole(Console):
@@ -36,7 +36,7 @@ class TextConsole(Console):
 
 
 class _Grid(Table):
-    """A table in which, where no terminal is, a very long cell lengthens only its own line."""
+    """A table in which a very long cell lengthens only its own line, if the output is no terminal."""
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         columns = [[each.header, *each.cells] for each in self.columns]

@@ -28,14 +28,16 @@ _ID_MAX: Final = 2**32 - 2
 
 @dataclass(slots=True)
 class Owner:
-    """The user and group that get what one command writes."""
+    """The user and group that are to own the files which one command writes."""
 
     uid: int
     gid: int
     was_refused: bool = False
 
     def give(self, entry: int | str | Path, *, dir_fd: int | None = None) -> None:
-        """Hand over an open file, or a name without following it. Warn once if the file system refuses. Raises OSError."""
+        """Change the owner of an open file, or of a path without following a link. Warn once if the file system does
+        not allow that, and raise OSError for other failures.
+        """
         try:
             if isinstance(entry, int):
                 os.fchown(entry, self.uid, self.gid)

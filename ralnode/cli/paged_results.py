@@ -43,7 +43,9 @@ def pages(ctx: typer.Context, answer: type[Page], name: str, params: Mapping[str
 
 
 def show_found(ctx: typer.Context, path: str, search: Search, form: Callable[[ListingLine], str]) -> int:
-    """Print each entry in this form, or with --json one object, without holding more than a page. Return their number."""
+    """Search below `path`, and print each match as `form` formats it, or one object with `--json`. Return the number of
+    matches. Only one page is in memory at a time.
+    """
     conditions = {key: value for key, value in asdict(search).items() if value is not None}
     following = pages(ctx, FoundPage, "walk", {"path": path, **conditions})
     first, is_json, count, unopened = next(following), global_options(ctx).json, 0, list[str]()

@@ -1,4 +1,6 @@
-"""Local paths on the command line, checked as those in the configuration are."""
+"""Provides the parsers for local paths on the command line, which commands give to typer as `parser=`. They expand `~`
+and refuse empty or mistyped paths, as the configuration does.
+"""
 
 from __future__ import annotations
 
@@ -9,9 +11,11 @@ import typer
 
 
 def file_path(text: str | Path) -> Path:
-    """Parse a path for typer. An empty one, as an unset shell variable leaves, would mean the working directory.
+    """Parse a path for typer. Refuse an empty one, which an unset shell variable leaves and which would mean the
+    working directory.
 
-    Only `~/` is expanded, which shells leave alone in `--output=~/x`: names such as `~$plan.docx` are common.
+    Only `~/` is expanded, which shells leave alone in `--output=~/x`. Other names with a tilde, such as `~$plan.docx`,
+    are common and stay as they are.
     """
     if not text:
         raise typer.BadParameter("the path is empty; write . for the current folder")

@@ -1,4 +1,6 @@
-"""`ralnode plugins new planner NAME`: write a working planner and its test."""
+"""Implements `ralnode plugins new planner NAME`, which writes a working planner plugin and its test from two templates,
+as a starting point for a plugin author. commands/plugins.py calls it.
+"""
 
 from __future__ import annotations
 
@@ -60,7 +62,9 @@ class Test{title}(PlannerContract):
 
 
 def write_planner(words: Sequence[str], folder: Path) -> None:
-    """Write the planner that the words `new planner NAME` ask for, and print where. Replaces no file."""
+    """Write the planner that the words `new planner NAME` ask for, and print the paths. Raise RefusedError if a file
+    exists.
+    """
     if list(words[:-1]) != ["new", "planner"]:
         raise UsageError(f"cannot understand {' '.join(words)!r}; there is: ralnode plugins new planner NAME")
     name = words[-1]

@@ -161,5 +161,6 @@ def _command_name(command: Any) -> str:
 
 
 def warn(text: str) -> None:
-    clean = load("ralnode.cli.text", "clean")  # it imports the whole API, which `--help` must not wait for
+    """Print a warning about a plugin to standard error."""
+    clean = load("ralnode.cli.text", "clean")  # that module imports the whole API, which would slow `--help`
     typer.echo(f"ralnode: {clean(text)}", err=True)

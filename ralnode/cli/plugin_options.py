@@ -17,7 +17,9 @@ import typer
 from ralnode.cli.lazy import load
 
 PluginOptions = Callable[[Mapping[str, Any]], Any]
-"""Calls the handlers with the command's parameters for the node, and returns the first result that is not None."""
+"""A function that calls the handlers with the command's parameters for the node, and returns the first result that is
+not None.
+"""
 
 
 def with_plugin_options(word: str, command: Callable[..., None], line: Sequence[str] | None) -> Callable[..., None]:

@@ -1,4 +1,4 @@
-"""Draw the QR code of `ralnode invite --qr` in a terminal."""
+"""Draws a QR code with text characters, for `ralnode invite --qr`. `ralnode.api.qr` computes the code's matrix."""
 
 from __future__ import annotations
 
@@ -12,7 +12,9 @@ _BLACK_ON_WHITE: Final = "\x1b[38;5;16;48;5;231m{}\x1b[0m"
 
 
 def draw_qr(text: str) -> str:
-    """Draw two rows of the code in each line of half blocks. Raises RefusedError when the text does not fit."""
+    """Return the QR code of `text` as lines of half blocks, two rows of the code in each. Raise RefusedError if the
+    text is too long.
+    """
     if len(text.encode()) > qr.BYTES_MAX:
         raise RefusedError("this join code is too long for a QR code; copy the text that `ralnode invite` prints")
     code = [_MARGIN + row + _MARGIN for row in qr.matrix(text.encode())]

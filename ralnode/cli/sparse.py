@@ -1,4 +1,6 @@
-"""Writes files with holes in place of blocks of zeros, so that a restored disk image takes no more room than it did."""
+"""Writes files with holes in place of blocks of zeros, so that a restored disk image takes no more space than the
+original. download_writer.py writes all file content through this module.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Sends one local file or folder to the node on this machine, with a progress bar."""
+"""Sends one local file or folder to the node on this machine, with a progress bar, for `ralnode add`.
+
+`Sender` first counts the source and asks what the node has from an earlier attempt. If space is short, it has
+source_measurement.py hash the source. Then it streams the frames from upload_frames.py to `/v1/add`.
+"""
 
 from __future__ import annotations
 
@@ -24,11 +28,15 @@ from ralnode.localfs.walk import Selection, pool_name, resolve, scan, text_of
 
 
 class Sender:
-    """One path, with the query of `/v1/add`. Raises NotFoundError if the path does not exist."""
+    """The upload of one local path. `params` is the query of `/v1/add`. The constructor raises NotFoundError if the
+    path does not exist.
+    """
 
     def __init__(self, ctx: typer.Context, path: Path, params: Mapping[str, Any]) -> None:
         self.stored: list[Item] = []
-        """The entries that `send` has stored, if it was given excludes; only the links unless it `lists_stored`."""
+        """The entries that `send` has stored, if it was given `excludes`. Without `lists_stored`, only symlinks are
+        listed.
+        """
         self._ctx = ctx
         self._client = node_client(ctx)
         self._top = resolve(path)
@@ -67,6 +75,7 @@ class Sender:
         return replace(answer, left_out=(*left_out.values(), *links))
 
     def _measure(self, found: Survey, offsets: Offsets, excludes: Excludes | None, *, hidden: bool) -> dict[str, int]:
+        """Hash the source, and return the parameters that tell the node how much of it is new."""
         measuring = load("ralnode.cli.source_measurement")
         items = with_lineage(scan(self._top, hidden=hidden, selection=self._selection(excludes)))
         with Meter(self._ctx, f"measuring {pool_name(self._top.name)}", found.content_bytes) as meter:
@@ -78,6 +87,7 @@ class Sender:
         return [each is True for each in self._ask(items, confirm=True)["stored"]]
 
     def _offsets(self, items: Sequence[Item]) -> Sequence[int]:
+        """Ask the node how many bytes of each file it has already."""
         return [int(offset) for offset in self._ask(items)["offsets"]]
 
     def _ask(self, items: Sequence[Item], **more: bool) -> Any:

@@ -25,10 +25,10 @@ BATCH_ITEMS: Final = 256
 """The number of entries about which the node is asked in one request."""
 
 Offsets: TypeAlias = Callable[[Sequence[Item]], Sequence[int]]
-"""Returns for each file how many of its bytes are already durable on the node."""
+"""A function that returns for each file how many of its bytes are already durable on the node."""
 
 Lend: TypeAlias = Callable[[int], str]
-"""Passes a descriptor to the node and returns its token, or an empty string if the node refuses."""
+"""A function that passes a descriptor to the node and returns its token, or an empty string if the node refuses."""
 
 LENT_BYTES_MIN: Final = 256 * KIB
 """The size below which sending a file is faster than lending it."""
@@ -100,6 +100,9 @@ def pack(
 
 
 def _end(selection: Selection | None) -> Iterator[bytes]:
+    """Yield the closing frames, which list the paths that were left out. With a `selection`, the END frame is never
+    empty, which tells the node that the client accepts a partial add.
+    """
     paths = bytearray(b"\0" if selection else b"")
     for each in selection.left_out if selection else ():
         path = each.path.encode() + b"\0"
@@ -111,7 +114,7 @@ def _end(selection: Selection | None) -> Iterator[bytes]:
 
 
 def batches(items: Iterator[Item]) -> Iterator[list[Item]]:
-    """Group items as the node is asked about them."""
+    """Group items into lists of BATCH_ITEMS, one for each request to the node."""
     batch: list[Item] = []
     for item in items:
         batch.append(item)
@@ -123,6 +126,7 @@ def batches(items: Iterator[Item]) -> Iterator[list[Item]]:
 
 
 def _item(item: Item, offset: int, lend: Lend, lent_bytes_min: int) -> Iterator[bytes]:
+    """Yield the frames of one entry. A large file is lent if the node takes it; otherwise its content is sent."""
     if item.kind != FILE:
         yield encode(_entry(item).encode())
         return

@@ -1,15 +1,17 @@
-"""The routes of the control socket. What is behind them lives in the modules beside this one.
+"""Builds the ASGI app of the control socket, which server.py serves. The handlers are in commands/, downloads.py and
+uploads.py.
 
-    POST /v1/command/{name}?node=NAME    JSON parameters in, JSON answer out
-    GET  /v1/read?ref=&offset=&length=   frames of a file, folder or symlink; with keep_going=true all that is readable
-    GET  /v1/list?ref=                   NDJSON: the thing itself, then the entries of a folder
-    GET  /v1/watch                       NDJSON: the status now and after every change
-    POST /v1/add?…                       frames in, NDJSON progress and result out
-    POST /v1/add-offsets                 JSON in and out: what of each file is here of an earlier, interrupted add
+    POST /v1/command/{name}?node=NAME    runs a control command: JSON parameters in, JSON answer out
+    GET  /v1/read?ref=&offset=&length=   sends a file, folder or symlink as frames; keep_going=true skips unreadable files
+    GET  /v1/list?ref=                   sends NDJSON: one line for the path itself, then one for each entry of a folder
+    GET  /v1/watch                       sends NDJSON: the status now and after every change
+    POST /v1/add?…                       adds content: frames in, NDJSON progress and result out
+    POST /v1/add-offsets                 tells how much of each file the node has from an interrupted add
+    POST /v1/add-room, /v1/add-blocks    tell whether an add fits, and how much space its blocks need
 
-The extensions of bundled plugins add their own routes (see internal/extension.py).
-Commands and /v1/watch also answer with the keys of 5bd0c8b, unless the query says `old_keys=false`.
-Errors are JSON `{error, exit_code, class}`, as the whole answer, as a line, or as a FAILURE frame.
+The extensions of bundled plugins add their own routes (see internal/extension.py). Commands and /v1/watch also answer
+with the keys of release 5bd0c8b, unless the query says `old_keys=false`. An error is the JSON object `{error,
+exit_code, class}`, sent as the whole answer, as a line, or as a FAILURE frame.
 """
 
 from __future__ import annotations
@@ -41,7 +43,9 @@ PARAMS_BYTES_MAX: Final = 64 * 1024
 
 
 def control_app(node: Node, log: logging.Logger, take: Take) -> Starlette:
-    """Return the ASGI app of a node's control socket. `take` hands out the files that clients have lent."""
+    """Return the ASGI app of a node's control socket. `take` returns the open file that a client has passed to the node
+    with a given token (see fd_receiver.py).
+    """
     downloads, uploads = Downloads(node), Uploads(node, take)
 
     async def command(request: Request) -> Response:
@@ -51,7 +55,7 @@ def control_app(node: Node, log: logging.Logger, take: Take) -> Starlette:
         return JSONResponse(await dispatch(node, name, params, to, Origin.SOCKET, old_keys=old_keys))
 
     def failed(_request: Request, error: Exception) -> Response:
-        # As ASCII, since the error may name a path that is not UTF-8.
+        # The JSON is escaped to ASCII, since the error may name a path that is not UTF-8.
         return Response(json.dumps(error_table(error)), status_of(error), media_type="application/json")
 
     def broken(_request: Request, error: Exception) -> Response:
@@ -82,13 +86,15 @@ def control_app(node: Node, log: logging.Logger, take: Take) -> Starlette:
 
 
 async def refuse_add_path(_request: object) -> NoReturn:
-    """Refuse /v1/add-path: it made the node read files for a user who might not be allowed to."""
+    """Refuse the retired route /v1/add-path, which made the node read files that the user might not be allowed
+    to read.
+    """
     raise RefusedError("the node no longer opens a path for its clients; use: ralnode add --link PATH")
 
 
 async def read_params(request: Request) -> dict[str, Any]:
-    """Read a request's body as a JSON object; an empty body is an empty object. Raise UsageError for anything else or
-    over PARAMS_BYTES_MAX.
+    """Read a request's body as a JSON object; an empty body is an empty object. Raise UsageError if the body is
+    anything else, or is longer than PARAMS_BYTES_MAX.
     """
     body = bytearray()
     try:

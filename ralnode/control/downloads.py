@@ -1,5 +1,5 @@
-"""Serves the streaming GET routes of the control socket, such as `/v1/read`, `/v1/list` and `/v1/watch`, with bounded
-memory.
+"""Serves the streaming GET routes of the control socket with bounded memory: `/v1/read` sends content (through
+tree_frames.py), `/v1/list` lists a folder, and `/v1/watch` follows the status. app.py declares the routes.
 """
 
 from __future__ import annotations
@@ -28,16 +28,19 @@ if TYPE_CHECKING:
     from ralnode.node.node import Node
 
 _SIZED_AT_ONCE = 500
+"""The number of a folder's entries whose sizes are looked up in one query."""
 
 
 @dataclass(frozen=True, slots=True)
 class ReadQuery:
+    """The query parameters of `/v1/read`."""
+
     ref: str
-    """NAME, NAME/path, CID or CID/path."""
+    """The file or folder to read, as NAME, NAME/path, CID or CID/path."""
     offset: int = 0
     length: int | None = None
     keep_going: bool = False
-    """Report what cannot be read inside a folder, and send the rest."""
+    """Whether to report the unreadable entries of a folder and send the rest, instead of failing."""
 
     def __post_init__(self) -> None:
         if self.offset < 0 or (self.length is not None and self.length < 0):
@@ -46,11 +49,15 @@ class ReadQuery:
 
 @dataclass(frozen=True, slots=True)
 class ListQuery:
+    """The query parameters of `/v1/list`. `ref` is written as in `ReadQuery`."""
+
     ref: str
 
 
 @dataclass(frozen=True, slots=True)
 class WatchQuery:
+    """The query parameters of `/v1/watch`. With `old_keys`, the status also has the keys of release 5bd0c8b."""
+
     old_keys: bool = True
 
 
@@ -78,7 +85,7 @@ class Downloads:
         asked = parse_query(ListQuery, query, "list")
         try:
             top = await self._node.api.open(asked.ref)
-        except UnavailableError:  # opening a small file reads it, and its name alone says enough
+        except UnavailableError:  # opening a small file reads its block, but its row is enough for a listing
             if (line := await self._lost_file(asked.ref)) is None:
                 raise
             await answer.begin(NDJSON)
@@ -89,12 +96,14 @@ class Downloads:
         path = await self._node.namespace.reader.resolve(asked.ref.strip("/")) if damaged.files else ""
 
         def mark(path: str, root: bytes) -> dict[str, int]:
-            """The root counts for earlier versions and CIDs, which have no path among the present names."""
+            """Return the key `unreadable_count` for a damaged entry. Earlier versions and CIDs have no path among the
+            live rows, so they are recognised by their root.
+            """
             count = damaged.count(path) or int(root in damaged.roots)
             return {"unreadable_count": count} if count else {}
 
         await answer.begin(NDJSON)
-        old_keys = {"ticket": ""}  # of 5bd0c8b, always empty
+        old_keys = {"ticket": ""}  # a key of release 5bd0c8b, always empty
         await answer.line(to_jsonable(entry_of(top, top.name)) | old_keys | mark(path, top.cid))
         if top.kind == "directory":
             async for listed, size in self._with_sizes(asked.ref, top):
@@ -106,7 +115,9 @@ class Downloads:
         await answer.end()
 
     async def _with_sizes(self, reference: str, folder: Reading) -> AsyncIterator[tuple[Listed, FolderSize | None]]:
-        """Yield the entries of a folder, its subfolders with their sizes. What came by a CID has its own."""
+        """Yield the entries of a folder, each subfolder with its total size from the namespace. Entries that come from
+        a DAG carry their own size, and get None.
+        """
         if folder.cid:
             async for listed in folder.entries():
                 yield listed, None
@@ -120,6 +131,7 @@ class Downloads:
                 yield listed, sizes.get(joined(top.path, listed.name))
 
     async def _lost_file(self, reference: str) -> ListingLine | None:
+        """Describe an unreadable file from its row alone. Return None if `reference` names no file."""
         namespace = self._node.namespace
         path = await namespace.reader.resolve(reference.strip("/"))
         seen = await namespace.read(partial(ReadTransaction.stat, path=path))

@@ -1,5 +1,6 @@
-"""Turns the frames of an upload into entries for the ingest. Frames are read on demand, so a slow disk slows the
-client. The ingest itself reads the files that the client has lent.
+"""Turns the frames of an upload (protocol/frames.py) into entries for the ingest, on behalf of uploads.py. Frames are
+read on demand, so a slow disk slows the client. A file that the client has lent, by passing its descriptor to
+fd_receiver.py, has no DATA frames: the ingest reads it directly.
 """
 
 from __future__ import annotations
@@ -13,11 +14,13 @@ from ralnode.files.ingest.model import UploadEntry, WithdrawnError
 from ralnode.localfs.model import PassedFile
 
 Take: TypeAlias = Callable[[bytes], PassedFile | None]
-"""The file that was lent with a token."""
+"""A function that returns the file that was lent with a token, or None if there is no such file."""
 
 
 class UploadStream:
-    """One upload. The chunks of an entry are read before the next entry, or not at all."""
+    """The parser of one upload's body. The chunks of an entry must be read before the next entry, or they are
+    skipped.
+    """
 
     def __init__(self, body: AsyncIterator[bytes], take: Take) -> None:
         self._frames = _frames(body)
@@ -25,7 +28,9 @@ class UploadStream:
         self._in_file = False
         self.left_out: set[str] = set()
         self.accepts_partial = False
-        """Both are known once all entries have been read."""
+        """Whether the client accepts an add in which some files have failed. Like `left_out`, the paths that the client
+        has skipped, this is known only once all entries have been read.
+        """
 
     async def entries(self) -> AsyncIterator[UploadEntry]:
         """Yield the entries of the upload. Raise UsageError if the stream is malformed or ends without END."""
@@ -40,7 +45,7 @@ class UploadStream:
                 continue
             if frame.tag == Tag.END:
                 self.accepts_partial = bool(frame.payload)
-                await anext(self._frames, None)  # at the end of the body it is noticed when the client hangs up
+                await anext(self._frames, None)  # a disconnect is noticed only once the body has been read to its end
                 return
             if frame.tag != Tag.ENTRY:
                 raise UsageError(f"malformed upload: {frame.tag.name} at the wrong place")

@@ -1,10 +1,12 @@
-"""`FdReceiver`: a second unix socket, beside the control socket, over which a client hands open files to the node.
+"""Listens on a second Unix socket, beside the control socket, over which a client lends open files to the node.
 
-The node then reads them itself instead of being sent their content, which costs more than hashing it. It reads with the
-rights of the client, who has opened the file: it is never asked to open anything by name.
+The node then reads a file itself, because sending the content through the socket costs more than hashing it. The node
+reads with the rights of the client, who has opened the file; it never opens anything by name. cli/fd_passing.py is the
+other end.
 
-A client sends 16 bytes of its own choice, a *token*, with one descriptor; the answer is one byte, TAKEN or REFUSED. The
-entry of an upload then names the token. A file is lent until the client hangs up: whatever is not closed by then is.
+A client sends one descriptor with a *token*, 16 bytes of its own choice, and the node answers with one byte, TAKEN or
+REFUSED. The entry of an upload then names the token. When the client disconnects, the node closes all files that it has
+lent.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ from ralnode.control.server import CONNECTIONS_MAX, bind
 from ralnode.localfs.model import PassedFile
 
 LENT_MAX: Final = 128
-"""Open at once. Beyond it clients are refused, and send the content."""
+"""The most lent files that are open at once. Further files are refused, and the client sends their content."""
 _FLAGS: Final = getattr(socket, "MSG_CMSG_CLOEXEC", 0)
 
 
@@ -63,7 +65,7 @@ class FdReceiver:
 
     def _accept(self) -> None:
         assert self._listener is not None
-        with contextlib.suppress(OSError):  # it has hung up already
+        with contextlib.suppress(OSError):  # the client may have disconnected already
             connection, _ = self._listener.accept()
             if len(self._lent) == CONNECTIONS_MAX:
                 connection.close()
@@ -78,7 +80,7 @@ class FdReceiver:
             lent = [PassedFile(descriptor) for descriptor in descriptors]
             if len(token) == TOKEN_BYTES:
                 connection.send(TAKEN if self._keep(connection, token, lent) else REFUSED)
-            else:  # it has hung up, or speaks another language
+            else:  # the client has disconnected, or does not follow the protocol
                 self._hang_up(connection)
         except BlockingIOError:
             return

@@ -1,4 +1,6 @@
-"""Tells the routes of the control socket which user has connected, as the kernel reports it."""
+"""Tells the routes of the control socket which user has connected, as the kernel reports it (SO_PEERCRED). server.py
+installs the protocol class, and a route that the socket's group may not use calls `is_owner`.
+"""
 
 from __future__ import annotations
 
@@ -11,11 +13,11 @@ from starlette.requests import Request
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
 _UCRED: Final = struct.Struct("iII")
-"""Process, user and group; see unix(7)."""
+"""The layout of `struct ucred`: the ids of the process, the user and the group; see unix(7)."""
 
 
 class PeerUserProtocol(HttpToolsProtocol):
-    """Puts `peer_uid` into the state of each request."""
+    """Uvicorn's HTTP protocol, extended to put the client's user id into each request's state as `peer_uid`."""
 
     def on_message_begin(self) -> None:
         super().on_message_begin()

@@ -32,7 +32,7 @@ async def serve_control(app: Any, path: Path) -> AsyncIterator[None]:
     listens there or the folder is not writable.
     """
     limits = Limits(CONNECTIONS_MAX, CLOSE_SECONDS, idle_seconds=5)
-    server = AsgiServer(app, limits, PeerUserProtocol)  # its clients are programs of the owner
+    server = AsgiServer(app, limits, PeerUserProtocol)  # the clients are the owner's own programs
     await server.listen(bind(path))
     try:
         yield
@@ -66,12 +66,17 @@ def bind(path: Path) -> socket.socket:
 
 
 def _mode(path: Path) -> int:
-    """The group may use the socket if the folder is open to the group only (systemd's RuntimeDirectoryMode=0750). A folder
-    that is open to all users does not show whom its owner trusts."""
+    """Return the socket's permissions. The group may use the socket if the folder is open to the group but not to
+    others, as with systemd's RuntimeDirectoryMode=0750. A folder that is open to all users does not show whom its owner
+    trusts.
+    """
     return OWNER_AND_GROUP if path.parent.stat().st_mode & (stat.S_IXGRP | stat.S_IXOTH) == stat.S_IXGRP else OWNER
 
 
 def _remove_stale(path: Path) -> None:
+    """Remove a socket on which nobody listens. Raise LocalError if a node listens there, and ConfigError if the path is
+    no socket.
+    """
     try:
         if not stat.S_ISSOCK(path.lstat().st_mode):
             raise ConfigError(

@@ -21,7 +21,7 @@ Send: TypeAlias = Callable[[MutableMapping[str, Any]], Awaitable[None]]
 JSON: Final = "application/json"
 NDJSON: Final = "application/x-ndjson"
 _STATUS: Final = {64: 400, 66: 404, 69: 503, 74: 507, 77: 403, 78: 500}
-"""HTTP status for an exit code; anything else is 500. Clients of ours look at the body."""
+"""The HTTP status for each exit code; any other code gives 500. Ralnode's own clients read the error in the body."""
 
 
 def status_of(error: Exception) -> int:
@@ -30,7 +30,7 @@ def status_of(error: Exception) -> int:
 
 
 class ClientGoneError(Exception):
-    """The client has hung up."""
+    """The client disconnected before it had sent the whole request."""
 
 
 class Answer:
@@ -41,6 +41,7 @@ class Answer:
         self.has_begun = False
 
     async def begin(self, media_type: str, status: int = 200, headers: Mapping[str, str] | None = None) -> None:
+        """Send the status and the headers."""
         self.has_begun = True
         lines = [("content-type", media_type), *(headers or {}).items()]
         encoded = [(name.encode(), value.encode("latin-1")) for name, value in lines]
@@ -54,6 +55,7 @@ class Answer:
         await self.send(json.dumps(value, ensure_ascii=False).encode("utf-8", "backslashreplace") + b"\n")
 
     async def end(self, data: bytes = b"") -> None:
+        """Send the last piece of the body, and so complete the response."""
         await self._send({"type": "http.response.body", "body": data, "more_body": False})
 
     async def refuse(self, error: Exception) -> None:
@@ -63,7 +65,9 @@ class Answer:
 
 
 Work: TypeAlias = Callable[[Mapping[str, str], AsyncIterator[bytes], Answer], Coroutine[Any, Any, None]]
-"""(query, body of the request, answer). Raises RalnodeError before `answer.begin`, or `Broken` afterwards."""
+"""The handler of a streaming route, called with the query, the request's body and the answer. It may raise RalnodeError
+only before `answer.begin`; later errors must be sent as part of the stream.
+"""
 
 
 class Route:
@@ -109,6 +113,9 @@ async def _noted(body: AsyncIterator[bytes], has_come: asyncio.Event) -> AsyncIt
 
 
 async def _while_connected(work: Coroutine[Any, Any, None], receive: Receive, has_come: asyncio.Event) -> None:
+    """Run `work`, and cancel it if the client disconnects. The watch for a disconnect begins only when `has_come` is
+    set, because it would consume the request's body.
+    """
     task, gone = asyncio.ensure_future(work), asyncio.ensure_future(_disconnected(receive, has_come))
     try:
         await asyncio.wait((task, gone), return_when=asyncio.FIRST_COMPLETED)

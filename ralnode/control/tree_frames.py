@@ -1,5 +1,5 @@
-"""Sends a file or a whole folder of the pool as frames. Small frames are buffered, so that 10,000 small files do not
-take 30,000 writes.
+"""Sends a file or a whole folder of the pool as frames (protocol/frames.py), for the route `/v1/read` in downloads.py.
+Small frames are buffered, so that 10,000 small files do not take 30,000 writes.
 """
 
 from __future__ import annotations
@@ -26,18 +26,19 @@ from ralnode.control.streams import Answer
 from ralnode.dag import cid
 
 GATHER_BYTES: Final = 64 * 1024
-"""Sent at once when this much has come together."""
+"""The size at which buffered frames are sent."""
 
 OPENED_AHEAD: Final = 8
-"""Files of one block opened at once; each holds that block, 2 MiB at most."""
+"""The most single-block files that are opened concurrently. Each holds its block in memory, 2 MiB at most."""
 
 _Child: TypeAlias = tuple[Listed, Reading | RalnodeError]
 
 
 class TreeWriter:
-    """Use as `async with`: leaving it sends END, or FAILURE when a RalnodeError leaves it (which ends there).
+    """An async context manager that writes frames to an answer. On exit it sends END, or a FAILURE frame for a
+    RalnodeError, which it then suppresses.
 
-    With `keeps_going`, what cannot be read inside a folder becomes an UNREADABLE frame instead.
+    With `keeps_going`, an entry of a folder that cannot be read becomes an UNREADABLE frame, and the stream continues.
     """
 
     def __init__(self, answer: Answer, *, keeps_going: bool = False) -> None:
@@ -65,7 +66,7 @@ class TreeWriter:
         """Send content, split into as many DATA frames as it needs."""
         for start in range(0, len(piece), FRAME_BYTES_MAX):
             part = piece[start : start + FRAME_BYTES_MAX] if len(piece) > FRAME_BYTES_MAX else piece
-            if len(part) >= GATHER_BYTES:  # gathering would copy it once more
+            if len(part) >= GATHER_BYTES:  # buffering would copy the data once more
                 await self._flush()
                 await self._answer.send(head(Tag.DATA, len(part)) + part)
             else:
@@ -124,6 +125,7 @@ class TreeWriter:
 
 
 def entry_of(found: Reading, path: str) -> Entry:
+    """Describe an opened file, folder or symlink as the `Entry` at `path`."""
     size = found.size_bytes if found.kind == "file" else 0
     return Entry(
         path, found.kind, size, found.target if found.kind == "symlink" else "", found.mtime_ms * 1_000_000,
@@ -132,9 +134,10 @@ def entry_of(found: Reading, path: str) -> Entry:
 
 
 async def _children(folder: Reading) -> AsyncIterator[_Child]:
-    """All entries, opened; those of one block several at a time. None is held open while a folder is gone into.
+    """Open and yield each entry of a folder, with the error in place of an entry that cannot be opened.
 
-    If the folder cannot be listed to its end, that is raised after the entries that could be.
+    Single-block files are opened several at a time, but none is held open while the caller descends into a subfolder.
+    If the listing fails partway, its error is raised after the entries that were listed.
     """
     batch: list[Listed] = []
     fault: RalnodeError | None = None

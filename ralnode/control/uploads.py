@@ -39,10 +39,10 @@ if TYPE_CHECKING:
     from ralnode.node.node import Node
 
 PROGRESS_SECONDS: Final = 0.2
-"""Between two lines of progress."""
+"""The interval between two lines of progress."""
 
 OFFSETS_BYTES_MAX: Final = 4 << 20
-"""256 files with paths of 4 KiB, escaped."""
+"""The size limit of a JSON request body, enough for 256 files with escaped paths of 4 KiB."""
 
 FILES_ASKED_MAX: Final = 1024
 
@@ -63,27 +63,27 @@ class AddQuery:
     """The part of `content_bytes` that the node has from an interrupted upload."""
     entry_count: int = 0
     link: bool = False
-    """By reference; every file is lent, as a proof that the client may read it."""
+    """Whether the files are linked instead of copied. The client lends every file, to prove that it may read it."""
     places: tuple[str, ...] = ()
-    """Where to pull `cid` from; see `NodeApi.pull`."""
+    """The IPFS gateways or nodes from which to pull `cid`; see `NodeApi.pull`."""
     cid: str = ""
     insecure: bool = False
-    """Take any certificate."""
+    """Whether a pull accepts any TLS certificate."""
     to: str = ""
-    """The folder that it goes into."""
+    """The folder of the pool into which the content goes."""
     origin: str = ""
-    """Where it lies, for the next time."""
+    """The source's path on the client's machine, by which a later add of the same source is recognised."""
     replace: bool = False
     mirror: bool = False
     keep_both: bool = False
     checksum: bool = False
     confirm: bool = False
-    """Makes `add-offsets` report which files are stored, before their originals are removed."""
+    """Whether `add-offsets` reports which files are stored, as a client asks before it removes the originals."""
     is_car: bool = False
-    """Tells `add-room` that the source is a CAR file."""
+    """Whether the source is a CAR file, which `add-room` needs to know."""
     new_bytes: int | None = None
     changed_bytes: int = 0
-    """The `Measurement` of a client that has hashed its source."""
+    """With `new_bytes`, the `Measurement` of a client that has hashed its source."""
 
     def __post_init__(self) -> None:
         if self.keep_both and (self.replace or self.mirror):
@@ -167,10 +167,11 @@ class Uploads:
             yield entry
 
     async def offsets(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
-        """`{"files": [[origin, size, mtime_ns], …]}` in, `{"offsets": […]}` out: what of each file is here already.
+        """Take `{"files": [[origin, size, mtime_ns], …]}`, and answer `{"offsets": […]}` with the bytes of each file
+        that the node has already.
 
-        Only with `"stamps": [[path, inode, ctime_ns, lineage], …]` can a file count as unchanged since an earlier add.
-        With `confirm`, the answer is `{"stored": [true, …]}`.
+        A file can count as unchanged since an earlier add only if the request also has `"stamps": [[path, inode,
+        ctime_ns, lineage], …]`. With `confirm`, the answer is `{"stored": [true, …]}`.
         """
         asked = parse_query(AddQuery, query, "add-offsets")
         files = _files(await _whole(body))
@@ -180,7 +181,9 @@ class Uploads:
         await answer.end(json.dumps({"stored" if asked.confirm else "offsets": found}).encode())
 
     async def room(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
-        """Answer `{"fits": true}` if the write with this query fits even if all of it is new. Else the client measures it."""
+        """Answer `{"fits": true}` if the write with this query fits even if all of its content is new. Otherwise the
+        client must measure its source first.
+        """
         asked, writes = parse_query(AddQuery, query, "add-room"), self._node.writes
         await _whole(body)
         options = await resolve_options(self._node, asked)
@@ -208,7 +211,7 @@ async def resolve_options(node: NodeAccess, asked: AddQuery) -> AddOptions:
 
 async def stream_add(node: NodeAccess, answer: Answer, work: Callable[[Report], Awaitable[list[Added]]]) -> None:
     """Run `work` and publish its adds. Stream the progress, then one line for each result or one with the error."""
-    node.check_clock()  # not only when all of it has been stored
+    node.check_clock()  # fail now, not only after everything has been stored
     latest = Progress()
 
     def report(progress: Progress) -> None:
@@ -226,6 +229,7 @@ async def _follow(
     job: asyncio.Future[list[Added]],
     progress: Callable[[], Progress],
 ) -> None:
+    """Stream the progress of `job`, publish its adds when it ends, and send their results or the error."""
     try:
         told: Progress | None = None
         while not job.done():
@@ -286,6 +290,7 @@ def _progress(progress: Progress) -> dict[str, Any]:
 
 
 async def _whole(body: AsyncIterator[bytes]) -> bytes:
+    """Read a request's whole body. Raise UsageError if it is longer than OFFSETS_BYTES_MAX."""
     data = bytearray()
     async for piece in body:
         data += piece
@@ -295,6 +300,7 @@ async def _whole(body: AsyncIterator[bytes]) -> bytes:
 
 
 def _files(data: bytes) -> list[UploadFile]:
+    """Parse the body of `/v1/add-offsets`. Raise UsageError if it is malformed."""
     try:
         table = json.loads(data)
         rows = zip(table["files"], table.get("stamps") or [()] * len(table["files"]), strict=True)
@@ -307,6 +313,7 @@ def _files(data: bytes) -> list[UploadFile]:
 
 
 def _blocks(data: bytes) -> tuple[list[int], list[int]]:
+    """Parse the body of `/v1/add-blocks` into short keys and sizes. Raise UsageError if it is malformed."""
     try:
         pairs = [(key, size_bytes) for key, size_bytes in json.loads(data)["blocks"]]
     except (ValueError, TypeError, KeyError, RecursionError) as error:
@@ -320,6 +327,7 @@ def _blocks(data: bytes) -> tuple[list[int], list[int]]:
 
 
 def _is_plain(file: UploadFile) -> bool:
+    """Tell whether the fields that a client sent for a file have the right types, and the size is not negative."""
     numbers_fit = all(
         type(number) is int for number in (file.size_bytes, file.mtime_ns, file.inode, file.ctime_ns, file.lineage)
     )

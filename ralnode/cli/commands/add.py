@@ -132,6 +132,7 @@ def command(
 
 
 def _refuse_together(these: dict[str, object], those: dict[str, object]) -> None:
+    """Raise UsageError if a flag of `these` and a flag of `those` are both set."""
     one, other = (next(filter(options.get, options), "") for options in (these, those))
     if one and other:
         raise UsageError(f"{one} and {other} do not go together; leave one of them out. Nothing was added")
@@ -139,6 +140,8 @@ def _refuse_together(these: dict[str, object], those: dict[str, object]) -> None
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class _LocalAdd:
+    """One run of `ralnode add` on local paths. `params` is the query for the node; the flags are the command's own."""
+
     ctx: typer.Context
     params: dict[str, Any]
     excludes: Excludes
@@ -193,6 +196,7 @@ class _LocalAdd:
         return format_added(dataclasses.replace(answer, missing_count=0) if has_more else answer)
 
     def _remove_originals(self, sender: Sender, answer: AddedAnswer) -> AddedAnswer:
+        """Wait for all copies, then remove the local files of `--move` and note the outcome in the answer."""
         try:
             await_copies(self.ctx, node_client(self.ctx), answer, self.params.get("copies"))
         except UnavailableError as error:
@@ -206,6 +210,7 @@ class _LocalAdd:
         )
 
     def _check_complete(self, answers: Sequence[AddedAnswer]) -> None:
+        """Raise LocalError if a file is missing from the pool, or an original could not be removed."""
         # After waiting, a script may go on to delete the whole folder.
         kinds = ("failed", "hidden", "data folder") if self.wait or self.move else ("failed",)
         if lacking := sum(each.kind in kinds for answer in answers for each in answer.left_out):
@@ -230,9 +235,8 @@ def _print_left_out(left_out: Sequence[SkippedFile]) -> None:
 
 
 def await_copies(ctx: typer.Context, client: NodeClient, added: AddedAnswer, asked_copies: int | None = None) -> None:
-    """Wait until the machines confirm the copies that were asked for, and those that each file inherits.
-
-    Raises UnavailableError when there are too few machines, or there is no room, for all of them.
+    """Wait until the nodes confirm the copies that were asked for, and the copies that each file's policy requires.
+    Raise UnavailableError if there are too few machines or too little space for all of them.
     """
     total_bytes = left_bytes = stuck = 0
     with Meter(ctx, f"copying {added.path}", None) as meter:

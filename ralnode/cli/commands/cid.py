@@ -26,6 +26,8 @@ from ralnode.localfs.walk import Selection
 
 @dataclass(frozen=True, slots=True)
 class CidOf:
+    """The result for one path, which `--json` prints."""
+
     path: str
     cid: str
     size_bytes: int

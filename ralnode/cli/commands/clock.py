@@ -50,6 +50,7 @@ def command(
 
 
 def _consequences(answer: ClockAnswer) -> list[str]:
+    """Return a phrase for each effect that confirming the time would have on stored versions."""
     found = []
     if answer.expiring_count:
         found.append(f"let {count(answer.expiring_count, 'version')} leave the trash for good")

@@ -86,6 +86,7 @@ def command(
 
 
 def _frames(client: NodeClient, reference: str) -> Iterator[Frame]:
+    """Start the download. The node is asked to skip unreadable files of a folder, if its release can do that."""
     frames = client.frames("/v1/read", {"ref": reference, "keep_going": True})
     try:
         first = list(islice(frames, 1))

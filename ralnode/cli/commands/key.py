@@ -71,6 +71,7 @@ def command(
 
 
 def _asked(words: list[str]) -> dict[str, object]:
+    """Turn the command's arguments into the parameters `action` and `name`. Raise UsageError for other words."""
     match words:
         case ["list"]:
             return {"action": "list"}
@@ -88,6 +89,7 @@ def _format(answer: TokensAnswer, written: str = "") -> RenderableType:
 
 
 def _protection(folder: str) -> tuple[Text, ...]:
+    """Return advice on protecting `folder` against deletions by the program that gets the key."""
     return (
         plain("If the folder has a keep time, nothing that this key deletes or replaces goes sooner. To set one:"),
         plain(f"  ralnode set {path_argument(folder)} --keep 30d --create"),

@@ -73,7 +73,9 @@ def command(
 
 
 def _top(client: NodeClient, found: EntriesAnswer) -> RenderableType:
-    """Render the top-level names. A node that has none may still be waiting for them, or have trash: its status says so."""
+    """Render the top-level entries. If there are none, show the status headline where it explains why: the node may
+    still be waiting for the names, or everything may be in the trash.
+    """
     if not found.entries:
         status = client.ask(ClusterStatus, "status")
         if status.health is not Health.HEALTHY or status.trash_bytes:
@@ -101,7 +103,7 @@ def _damaged_pages(client: NodeClient, path: str) -> Iterator[DamagedPage]:
 
 
 def _show_damaged(ctx: typer.Context, pages: Iterator[DamagedPage]) -> None:
-    """Print each page as it comes; with --json, one object at the end."""
+    """Print each page of damaged files as it arrives. With `--json`, print one object at the end."""
     is_json, path, is_exact, found = global_options(ctx).json, "", True, list[DamagedFile]()
     for page in pages:
         path, is_exact = page.path, is_exact and page.is_exact

@@ -19,7 +19,7 @@ from ralnode.control.protocol.answers import PageAnswer
 
 _CHARS_MAX: Final = 4096
 _OLDER_VERSIONS: Final = "0.1."
-"""These know only passwords of their own."""
+"""The version prefix of nodes that know only their own password, not the pool's."""
 
 
 def command(

@@ -20,7 +20,9 @@ from ralnode.cli.text import clean
 from ralnode.control.protocol.answers import NodesAnswer, RotatedAnswer
 
 _TOGETHER_SECONDS_MAX: Final = 60.0
-"""All nodes open again within seconds; a large store takes longer."""
+"""The longest wait for the nodes to restart with the new secret. A restart takes seconds, or longer with a large
+store.
+"""
 
 
 def command(
@@ -63,8 +65,8 @@ def _nodes(client: NodeClient) -> Sequence[NodeStatus]:
 
 
 def _chosen(online: Sequence[NodeStatus], but: Sequence[str], *, everyone: bool) -> Sequence[NodeStatus]:
-    """Return the online nodes that get the new secret. An unknown name raises UsageError, or the machine that was meant
-    would stay a member.
+    """Return the online nodes that get the new secret, asking about each if no option decides. Raise UsageError for an
+    unknown name in `but`, because after a typing mistake the machine to be shut out would stay a member.
     """
     for word in but:
         if not any(word in (node.name, node.id) for node in online):
@@ -95,7 +97,7 @@ def _await_together(client: NodeClient, answer: RotatedAnswer, started_unix_ms: 
         try:
             found = _nodes(client)
         except UnavailableError:
-            continue  # it opens
+            continue  # the node is restarting
         if any(node.is_me and node.started_unix_ms > started_unix_ms for node in found):
             here = [node.name for node in found if node.liveness is Liveness.ALIVE]
             missing = [name for name in answer.nodes if name not in here]

@@ -71,6 +71,7 @@ def command(
 
 
 def _change(texts: Mapping[str, str | None], inherited: Sequence[str]) -> PolicyChange:
+    """Parse the options into a change of policy, in which None makes a setting inherited again."""
     given = {SETTINGS[word]: parse_setting(word, text) for word, text in texts.items() if text is not None}
     for word in inherited:
         if word not in (*SETTINGS, "all"):

@@ -46,6 +46,7 @@ def command(
 
 
 def _check(ctx: typer.Context) -> None:
+    """Print whether the files are safe, and exit with code 1 if they are not."""
     as_json = global_options(ctx).json
     answer = node_client(ctx).command("status", {}, old_keys=as_json)
     safe = is_safe(Health(answer["health"]))
@@ -58,6 +59,7 @@ def _check(ctx: typer.Context) -> None:
 
 
 def _watch(ctx: typer.Context) -> None:
+    """Print the status after every change, and raise UnavailableError when the node stops."""
     out, lines = console(), watch_status(ctx)
     statuses = (from_jsonable(ClusterStatus, line) for line in lines)
     if global_options(ctx).json:

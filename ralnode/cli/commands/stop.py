@@ -19,7 +19,7 @@ from ralnode.cli.text import clean
 from ralnode.control.protocol.answers import StopAnswer
 
 GONE_SECONDS_MAX: Final = 12.0
-"""The node closes within 8 s; a little more for a busy machine."""
+"""The longest wait for the process to end: the 8 s that a shutdown may take, and a margin for a busy machine."""
 _LOOK_SECONDS: Final = 0.05
 
 
@@ -87,7 +87,7 @@ def _poll(pid: int, seconds_max: float) -> bool:
         except ProcessLookupError:
             return True
         except PermissionError:
-            pass  # it is somebody else's, and it is there
+            pass  # the process exists, and belongs to another user
         if _is_zombie(pid):
             return True
         time.sleep(_LOOK_SECONDS)

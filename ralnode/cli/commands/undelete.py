@@ -41,7 +41,7 @@ def command(
     for path in paths:
         try:
             answer = client.ask(BroughtBackAnswer, "undelete", {"path": path, **options})
-        except (NotFoundError, RefusedError) as error:  # the others come back all the same
+        except (NotFoundError, RefusedError) as error:  # the other paths are still restored
             failures.append(error)
             continue
         show(ctx, answer, partial(_format, reference=path, trash_later=trash_later))

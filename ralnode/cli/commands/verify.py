@@ -21,12 +21,13 @@ from ralnode.cli.text import clean, count
 from ralnode.control.protocol.answers import VerifyAnswer
 
 _POLL_SECONDS: Final = 0.2
-"""Between two looks at the progress."""
+"""The interval between two requests for the scrub's progress."""
 _NAMES_FOUND: Final = {
     "repaired": "the list of files was damaged, and has been repaired",
     "incomplete": "part of the list of files is missing. It comes back from any machine that knows it; if there is "
     "none: ralnode verify --accept-loss",
 }
+"""The message for each result of the namespace check that counts as damage."""
 
 
 def command(

@@ -22,10 +22,12 @@ from ralnode.cli.text import argument, clean, count
 from ralnode.control.protocol.answers import ListingAnswer
 
 _SHADES: Final = " ▁▂▃▄▅▅▆▇█"
-"""A digit of the map: tenths of a stretch that a node has."""
+"""The character for each digit of a holder's map. The digits 0 to 9 say how much of one stretch of blocks a node
+has.
+"""
 _CHANGES_SHOWN: Final = 30
 _CHANGES_ANSWERED: Final = 1000
-"""The most that a node sends."""
+"""The most versions that a node sends in one answer to `log`."""
 _PADDED_MAX: Final = 60
 _DAMAGED_HINT: Final = "To see which machines the damaged files need: ralnode ls --damaged"
 
@@ -59,6 +61,7 @@ def table(entries: Sequence[EntryStatus]) -> RenderableType:
 
 
 def listing(answer: ListingAnswer) -> RenderableType:
+    """Render the entries of a folder, or a single file, as a table."""
     has_damage = any(line.unreadable_count for line in (answer.top, *answer.entries))
     made = grid("NAME", "SIZE", "CHANGED", *["HEALTH"] * has_damage, right=("SIZE",))
     is_folder = answer.top.kind == "directory"
@@ -74,7 +77,7 @@ def listing(answer: ListingAnswer) -> RenderableType:
 
 
 def damaged(files: Sequence[DamagedFile]) -> Iterator[str]:
-    """Yield a line for each file. Not a table, which would take a minute for 100,000."""
+    """Yield a line for each damaged file. A rich table would take a minute for 100,000 files."""
     names = [clean(file.path) + "/" * file.is_folder for file in files]
     width = min(max(map(len, names), default=0), _PADDED_MAX)
     for name, file in zip(names, files, strict=True):
@@ -113,10 +116,11 @@ def one(answer: FileAnswer) -> RenderableType:
 
 
 def log(answer: LogAnswer) -> RenderableType:
+    """Render the latest changes of a path as a table, followed by the commands that restore an earlier state."""
     if not answer.versions:
         return plain(f"{answer.path} is a folder without files or old versions", "dim")
     made = grid("WHEN", "WHAT", "NAME", "SIZE", "ON", right=("SIZE",))
-    # The next page begins before the latest moment, so all of that one is shown.
+    # The next page begins before the latest change's time, so all changes with that time are shown here.
     latest_count = sum(_changed_ms(line) == _changed_ms(answer.versions[0]) for line in answer.versions)
     shown = answer.versions[: max(_CHANGES_SHOWN, latest_count)]
     for line in shown:
@@ -130,7 +134,7 @@ def log(answer: LogAnswer) -> RenderableType:
     name, then = argument(answer.path), _time_to_restore(answer).replace(" ", "T")
     hint = f"To save what was there at a time: ralnode get -o old {name}@{then}\nTo bring it back: ralnode undelete {name}@{then}"
     if len(answer.versions) > _CHANGES_SHOWN:
-        # Always further back, also if one moment has more changes than are shown.
+        # The suggested time must be earlier, also if more changes share one time than are shown.
         next_ms = min(_changed_ms(answer.versions[_CHANGES_SHOWN]), _changed_ms(answer.versions[0]) - 1)
         hint = f"Earlier changes: ralnode log {name}@{when(next_ms, 'milliseconds').replace(' ', 'T')}\n{hint}"
     if latest_count >= _CHANGES_ANSWERED:
@@ -143,11 +147,14 @@ def log(answer: LogAnswer) -> RenderableType:
 
 
 def _changed_ms(line: VersionLine) -> int:
+    """Return the time of the change that a line shows: when the version was written, or else when it was removed."""
     return line.born_unix_ms if line.machine else line.ended_unix_ms
 
 
 def _time_to_restore(answer: LogAnswer) -> str:
-    """Return the time asked for, else that of a file's previous version, or the moment before a folder last lost one."""
+    """Return the time to suggest for a restore: the time that the user gave, or else that of a file's previous version,
+    or the moment before the latest removal or replacement in a folder.
+    """
     if answer.until_unix_ms:
         return when(answer.until_unix_ms, "milliseconds")
     ended_ms = max(line.ended_unix_ms for line in answer.versions)
@@ -159,6 +166,7 @@ def _time_to_restore(answer: LogAnswer) -> str:
 
 
 def trash(answer: TrashAnswer, now_ms: int) -> RenderableType:
+    """Render the deleted entries as a table, with the time for which each can still be restored."""
     if not answer.deleted:
         where = f" in {clean(answer.path)}" if answer.path else ""
         return Text(f"nothing was deleted{where} that can be brought back", style="dim")

@@ -30,4 +30,5 @@ def sentence(status: ClusterStatus) -> Text:
 
 
 def word(health: Health) -> Text:
+    """Render the name of a health state in its colour."""
     return Text(health.value, style=COLOURS[health])

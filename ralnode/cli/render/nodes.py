@@ -1,4 +1,4 @@
-"""Renders the table of nodes, with a bar for the space that each uses."""
+"""Renders the table of nodes for `ralnode nodes` and `ralnode status`, with a bar for the space that each node uses."""
 
 from __future__ import annotations
 
@@ -20,8 +20,12 @@ _EIGHTHS: Final = " ▏▎▍▌▋▊▉█"
 
 
 def table(nodes: Sequence[NodeStatus], *, in_full: bool = False) -> Table:
-    """One row per node, below a heading if its machine has several. Those that are gone are grey, with the countdown to
-    repair. Fits 80 columns unless `in_full`; then no column that would be empty is left out."""
+    """Render one row per node, below a heading if its machine has several nodes. Offline nodes are grey, and show the
+    time until their copies are replaced.
+
+    The table fits 80 columns and omits empty columns. With `in_full` it has all columns, including address, zone and
+    version.
+    """
     figures = {
         "COPIES": [format_size(node.copy_bytes) if node.copy_bytes and in_full else "" for node in nodes],
         "TO GET": [format_size(node.missing_bytes) if node.missing_bytes else "" for node in nodes],
@@ -57,7 +61,7 @@ def _add_heading(made: Table, machine: Machine) -> None:
 
 
 def usage(used_bytes: int, capacity_bytes: int) -> str:
-    """Draw a bar with its figures; nothing for a node whose capacity is not known."""
+    """Draw a bar of the used space with its figures. Return an empty string if the capacity is not known."""
     if not capacity_bytes:
         return ""
     return f"{bar(used_bytes, capacity_bytes, 10)} {format_size(used_bytes)} of {format_size(capacity_bytes)}"
@@ -70,9 +74,9 @@ def state(node: NodeStatus) -> Text:
     if node.liveness is Liveness.LEFT:
         return Text("left", style=LIVENESS[node.liveness])
     text = "not answering" if node.liveness is Liveness.SUSPECT else "offline"
-    if node.last_seen_seconds >= 1:  # else not since this node started
+    if node.last_seen_seconds >= 1:  # 0 if it has not been seen since this node started
         text += f" for {format_duration(node.last_seen_seconds)}"
-    if node.repair_in_seconds:  # afterwards they are being copied
+    if node.repair_in_seconds:  # 0 once the copying has begun
         text += f"; re-copying starts in {format_duration(node.repair_in_seconds)}"
     return Text(text, style=LIVENESS[node.liveness])
 

@@ -12,6 +12,7 @@ from ralnode.control.protocol.answers import PlanAnswer, WhyAnswer
 
 
 def whole(answer: PlanAnswer) -> RenderableType:
+    """Render the plan's summary, and a table with this node's share of each top-level entry."""
     agreement = "all machines agree" if answer.agreement else "the machines do not agree yet"
     head = Text(
         f"{clean(answer.node)} shares {answer.share:.1%} of the space of {count(answer.node_count, 'machine')}. "
@@ -29,6 +30,7 @@ def whole(answer: PlanAnswer) -> RenderableType:
 
 
 def why(answer: WhyAnswer) -> RenderableType:
+    """Render which nodes hold one block, and the planner's reasons for its placement."""
     here = f"{'wanted' if answer.wanted_here else 'not wanted'} and {'stored' if answer.stored_here else 'not stored'}"
     lines = [f"Block {answer.index:,} of {answer.leaf_count:,} of {clean(answer.name)} ({answer.root})"]
     lines.append(f"on {clean(answer.node)}: {here}")

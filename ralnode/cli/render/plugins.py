@@ -11,6 +11,7 @@ from ralnode.core.plugins.host import PluginsAnswer
 
 
 def whole(answer: PluginsAnswer) -> RenderableType:
+    """Render the table of plugins, followed by the refused ones."""
     made = grid("NAME", "ROLE", "OFFERS", "", "VERSION", "ORIGIN", "SUMMARY")
     for line in answer.plugins:
         made.add_row(

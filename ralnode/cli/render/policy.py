@@ -10,6 +10,9 @@ from ralnode.cli.output import plain
 
 
 def settings(answer: PolicyAnswer) -> RenderableType:
+    """Render each setting with its origin, then the use of quotas, the paths below that have their own settings, and
+    any warnings.
+    """
     lines = [f"{line.word:9}{line.value:9} ({line.origin})" for line in setting_lines(answer)]
     lines += map(format_quota_use, answer.quotas)
     lines += (f"{path} has its own: {format_change(own)}" for path, own in answer.below.items())

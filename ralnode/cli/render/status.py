@@ -15,14 +15,17 @@ from ralnode.cli.render import health, nodes
 from ralnode.cli.text import clean, count
 
 FILES_SHOWN_MAX: Final = 5
-"""Of those that need attention. With a few machines that fits a terminal of 24 lines; `ralnode ls` lists all files."""
+"""The most entries that are listed as needing attention. With a few machines, the status then fits a terminal of 24
+lines.
+"""
 
 _WORST_FIRST: Final = list(reversed(Health))
 _TOLD_PART: Final = 10
-"""Deleted files are told of when they take more than this part of what is free."""
+"""The trash is mentioned if it is larger than the free space divided by this number."""
 
 
 def whole(status: ClusterStatus) -> RenderableType:
+    """Render the complete output of `ralnode status`."""
     needy = [entry for entry in status.entries if entry.needs_attention]
     busy = [Text(f"{clean(each.text)}: {each.done_count:,} of {each.total_count:,}.") for each in status.activities]
     parts: list[RenderableType] = [health.sentence(status)]
@@ -52,6 +55,7 @@ def whole(status: ClusterStatus) -> RenderableType:
 
 
 def _footer(status: ClusterStatus) -> Text:
+    """Render the last lines: pending copies, free space, addresses, who may read, and the scrub."""
     left = f"{format_size(status.deficit_bytes)} to copy" if status.deficit_bytes else ""
     left += (
         f", about {format_duration(status.seconds_left)}."
@@ -71,6 +75,7 @@ def _footer(status: ClusterStatus) -> Text:
 
 
 def _room(status: ClusterStatus) -> str:
+    """Say how much more can be stored, or why nothing can."""
     if status.trash_bytes > status.storable_bytes // _TOLD_PART:
         size = format_size(status.trash_bytes)
         trash = f" Deleted files and old versions take up to {size}: ralnode rm --trash removes them."

@@ -31,7 +31,7 @@ _NAMES: Final = {
     "ralnode.api.status": {"api.values": "SourceStatus"},
     "ralnode.testing.planner_views": {"testing.planner_views": "make_source seen_by source_root with_holdings"},
 }
-"""Public module -> module below `ralnode.compat` -> the names that it supplies."""
+"""For each public module, the modules below `ralnode.compat` that supply its former names, with those names."""
 
 
 class RemovedError(AttributeError):
@@ -39,7 +39,7 @@ class RemovedError(AttributeError):
 
 
 def removed(name: str) -> property:
-    """Make a property that refuses to be read."""
+    """Return a property for the removed member `name`, which raises RemovedError when it is read."""
 
     def refuse(_self: object) -> NoReturn:
         raise RemovedError(f"{name} is no longer available; use {REMOVED_MEMBERS[name]}")
@@ -100,6 +100,7 @@ _MEMBERS: Final[dict[str, object]] = {
     "View.sources": _Lazy("api.views", "sources"),
     **{name: removed(name) for name in REMOVED_MEMBERS},
 }
+"""The former members of public classes, as `Class.member`, each with the descriptor that stands in for it."""
 
 _ARGUMENTS: Final = {
     "Asked": {"streams": "streams_begun"},
@@ -108,11 +109,15 @@ _ARGUMENTS: Final = {
     "NodeStatus": {"wanted_count": "planned_count", "stored_count": "missing_count", "linked_count": "copy_bytes"},
     "PlanChange": {"gained_count": "missing_count", "gained_bytes": "missing_bytes", "wanted_count": "planned_count"},
 }
-"""Refused arguments, with their replacements, of classes that plugins only read."""
+"""The removed constructor arguments of classes that plugins only read, each with its replacement for the error
+message.
+"""
 
 
 class _Overload(NamedTuple):
-    """The former version of a function or class. It serves calls with `keyword`, or with a `kind` at `position`."""
+    """The former version of a function or class, found at `place` (module, name). It serves the calls that pass
+    `keyword`, or an argument of the type `kind` at `position`.
+    """
 
     place: tuple[str, str]
     keyword: str
@@ -169,6 +174,8 @@ def _restore_class(cls: Any) -> None:
 
 
 def _refusing(init: Callable[..., None], class_name: str) -> Callable[..., None]:
+    """Wrap a constructor so that a removed argument raises a TypeError which names its replacement."""
+
     @functools.wraps(init)
     def checked(*args: Any, **kwargs: Any) -> None:
         for old, new in _ARGUMENTS[class_name].items():
@@ -180,6 +187,8 @@ def _refusing(init: Callable[..., None], class_name: str) -> Callable[..., None]
 
 
 def _taking_capacity(init: Callable[..., None]) -> Callable[..., None]:
+    """Wrap the constructor of `PlanNode` so that it accepts `capacity_bytes` for `room_bytes`."""
+
     @functools.wraps(init)
     def renamed(*args: Any, **kwargs: Any) -> None:
         if "capacity_bytes" in kwargs:
@@ -190,6 +199,8 @@ def _taking_capacity(init: Callable[..., None]) -> Callable[..., None]:
 
 
 def _diverted(current: Callable[..., Any], overload: _Overload) -> Callable[..., Any]:
+    """Wrap a function so that calls in the old form go to its former version."""
+
     @functools.wraps(current)
     def call(*args: Any, **kwargs: Any) -> Any:
         return (_load(*overload.place) if overload.matches(args, kwargs) else current)(*args, **kwargs)
@@ -198,6 +209,8 @@ def _diverted(current: Callable[..., Any], overload: _Overload) -> Callable[...,
 
 
 def _diverted_new(init: Callable[..., None], overload: _Overload) -> Callable[..., Any]:
+    """Return a `__new__` that builds the former class for calls in the old form."""
+
     @functools.wraps(init)
     def new(cls: type[Any], *args: Any, **kwargs: Any) -> Any:
         return _load(*overload.place)(*args, **kwargs) if overload.matches(args, kwargs) else object.__new__(cls)

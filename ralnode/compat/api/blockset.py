@@ -1,7 +1,8 @@
-"""`BlockSet`: an immutable set of leaf indexes of one source, kept as the bits of one big integer.
+"""Defines `BlockSet`, with which planners of release 5bd0c8b name blocks: an immutable set of leaf indexes of one
+source (a file or folder), kept as the bits of one big integer.
 
-Union, intersection and counting over ten million blocks cost tens of microseconds. Exact by design:
-a false "he has it" would be unsafe, so there is no probabilistic form.
+Union, intersection and counting over ten million blocks cost tens of microseconds. The set is exact, because a false
+claim that a node holds a block would be unsafe.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ import numpy as np
 import numpy.typing as npt
 
 Range: TypeAlias = tuple[int, int]
-"""Half-open (start, stop) of leaf indexes."""
+"""A half-open range (start, stop) of leaf indexes."""
 
 _NONE: Final = 0
 _ALL: Final = 1
@@ -22,14 +23,16 @@ _RANGES: Final = 3
 
 
 class BlockSet:
-    """Leaf indexes, each >= 0. Compare with ==; combine with | & - ; `len` counts; `in` asks; iterate ascending."""
+    """A set of non-negative leaf indexes. It supports `==`, `|`, `&`, `-`, `len` and `in`, and iterates in ascending
+    order.
+    """
 
     __slots__ = ("bits",)
 
     bits: int
 
     def __init__(self, bits: int = 0) -> None:
-        """Bit i of `bits` says whether index i is in the set."""
+        """Make the set that contains each index i for which bit i of `bits` is set."""
         self.bits = bits
 
     @classmethod
@@ -152,7 +155,7 @@ class BlockSet:
 
 
 def _encode_ranges(ranges: list[Range], size_limit: int) -> bytes | None:
-    """Varint gaps and lengths in turn; None once longer than `size_limit` bytes."""
+    """Encode ranges as alternating varints of gap and length. Return None if that takes `size_limit` bytes or more."""
     out, at = bytearray(), 0
     for start, stop in ranges:
         for value in (start - at, stop - start):

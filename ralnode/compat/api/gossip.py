@@ -1,4 +1,6 @@
-"""Runs a gossip plugin of release 5bd0c8b, which spreads two version numbers where there is now one."""
+"""Runs a gossip plugin of release 5bd0c8b, which spreads two version numbers for each node where the current interface
+has one. plugins.py recognises such a plugin and wraps it in `GossipAdapter`.
+"""
 
 from __future__ import annotations
 
@@ -18,14 +20,14 @@ class Versions(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class VersionsHeard:
-    """The predecessor of `VersionHeard`."""
+    """The output with which an old plugin reports an author's versions. The adapter turns it into `VersionHeard`."""
 
     author: NodeId
     versions: Versions
 
 
 class GossipAdapter:
-    """Implements `Gossip`, and `GaugingGossip` if the plugin does."""
+    """A wrapper that makes an old plugin a `Gossip`, and a `GaugingGossip` if the plugin has gauges."""
 
     def __init__(self, gossip: Any) -> None:
         self._gossip = gossip

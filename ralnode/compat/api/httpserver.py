@@ -37,10 +37,14 @@ class QuietServer(uvicorn.Server):
 
 
 class BoundedProtocol(HttpToolsProtocol):
-    """A connection that sends nothing, or its head too slowly, is closed; one whose head is too large is told so first."""
+    """An HTTP protocol that limits the time and size of a request's head. It closes a connection that sends nothing or
+    is too slow, and answers 431 before closing one whose head is too large.
+    """
 
     takes_bodies: ClassVar[bool] = False
-    """A body may come in one piece with its head: then what stands behind the head does not count as head."""
+    """Whether a body may arrive in one piece with its head. If so, the bytes after the head do not count towards its
+    limit.
+    """
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)

@@ -1,4 +1,6 @@
-"""`context.node` as gateways and pages of release 5bd0c8b knew it."""
+"""Gives gateways and pages of release 5bd0c8b the `context.node` that they were written for. plugins.py wraps the node
+in `NodeAdapter` if a plugin's source (see usage.py) mentions a method that has changed.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +13,7 @@ from ralnode.compat.api.usage import PluginCode
 
 
 class NodeControl(NodeApi, Protocol):
-    """The predecessor of `NodeApi`."""
+    """The interface that a node had in release 5bd0c8b, where it differs from `NodeApi`."""
 
     def sources(self) -> Sequence[Source]:
         """List the contents that have a name now."""
@@ -31,7 +33,9 @@ class NodeControl(NodeApi, Protocol):
 
 
 class NodeAdapter:
-    """Implements `NodeApi` and `NodeControl`; where they conflict, the one that the plugin's code expects."""
+    """A wrapper of the node that implements both `NodeApi` and `NodeControl`. Where the two conflict, it behaves as the
+    plugin's code expects.
+    """
 
     def __init__(self, node: NodeApi, code: PluginCode) -> None:
         self._node = node
@@ -62,7 +66,7 @@ class NodeAdapter:
 
 
 class ReadingAdapter:
-    """A `Reading` whose entries are (name, CID, size)."""
+    """A wrapper of a `Reading` that yields a folder's entries as (name, CID, size) tuples."""
 
     def __init__(self, reading: Reading) -> None:
         self._reading = reading

@@ -20,7 +20,9 @@ from ralnode.api.model import Blocks, NodeId, Plan, PlanNode, View
 from ralnode.compat.api.views import Layout, SourcePlan, SourceView
 
 ROUNDS_MAX: Final = 200
-"""Four times what a planner needs that takes 2 % of its room in each round. The last round counts."""
+"""The most rounds of planning; the last round's plans count. A planner that takes 2 % of its space in each round needs
+a quarter of them.
+"""
 _RANK_MAX: Final = 254
 
 
@@ -36,11 +38,13 @@ class Solution:
 
 
 class PlannerAdapter:
-    """Implements `Planner` with a planner that has `needs_holdings`."""
+    """A wrapper that makes a `Planner` of an old planner, which is recognised by its attribute `needs_holdings`."""
 
     needs_files = True
     reuses_plans = True
-    """Of the plans for one cluster, only the first costs what a real node pays."""
+    """The plans of all nodes are computed together, so only the first plan for a view takes as long as on a real
+    node.
+    """
 
     def __init__(self, planner: Any) -> None:
         self.planner = planner
@@ -60,15 +64,16 @@ class PlannerAdapter:
         return Plan(mine, solution.owners)
 
     def solve(self, view: View) -> Solution | None:
-        """Plan for all nodes; None if the planner answers with `Plan.mine` and needs no adapter.
+        """Plan for all nodes. Return None if the planner answers with `Plan.mine`, and so needs no adapter.
 
-        With `needs_holdings` the nodes start empty and plan in turn, each holding what it wanted, until nothing changes.
+        If `needs_holdings` is true, the nodes start empty and plan in turn until nothing changes. Each is assumed to
+        hold what it wanted in its last turn.
         """
         last = self._last
         if last and last.view.blocks is view.blocks and last.view.files is view.files and last.view.nodes == view.nodes:
             return last
         layout = Layout(view)
-        interior_bytes = sum(source.interior_bytes for source in layout.sources)  # a capacity included these
+        interior_bytes = sum(source.interior_bytes for source in layout.sources)  # an old planner subtracts these
         nodes = tuple(replace(node, room_bytes=node.room_bytes + interior_bytes) for node in view.nodes)
         shown = SourceView(view.me, nodes, layout.sources, {}, view.blocks)
         plans: dict[NodeId, SourcePlan] = {}
@@ -112,7 +117,9 @@ def _owners(view: View, layout: Layout, plans: Mapping[NodeId, SourcePlan]) -> n
 
 
 def _fitted(blocks: Blocks, node: PlanNode, wanted: npt.NDArray[np.bool_]) -> npt.NDArray[np.bool_]:
-    """Drop what exceeds the node's room, lowest priority first: these planners know only the mean size of blocks."""
+    """Return the mask `wanted` without the blocks that exceed the node's space, dropping the lowest priority first. Old
+    planners can exceed it because they know only the mean size of blocks.
+    """
     if int(blocks.sizes[wanted].sum(dtype=np.int64)) > node.room_bytes:
         rows = np.flatnonzero(wanted)
         drawn = draws(blocks.keys[rows], np.uint64(node_salt(node.id)))

@@ -1,4 +1,6 @@
-"""The helpers of `ralnode.api.planning` and `ralnode.api.mixing` that name blocks by source and index (release 5bd0c8b)."""
+"""Keeps the helpers that `ralnode.api.planning` and `ralnode.api.mixing` offered to planners in release 5bd0c8b. They
+name a block by its source (a file or folder) and its leaf index. The public modules import them on first use.
+"""
 
 from __future__ import annotations
 
@@ -16,9 +18,9 @@ from ralnode.compat.api.blockset import BlockSet
 from ralnode.compat.api.views import SourceView
 
 _STEP: Final = 0x9E3779B97F4A7C15
-"""2^64 / golden ratio: the increment of SplitMix64."""
+"""The increment of SplitMix64, which is 2^64 divided by the golden ratio."""
 _WEIGHT_MAX: Final = 1 << 52
-"""Heavier blocks do not exist; keeps absurd figures within 64 bits."""
+"""A cap on a block's size, far above any real one, that keeps absurd figures within 64 bits."""
 
 MARGIN_PARTS: Final = 64
 """One part in 64 of a node's capacity (1.6 %) is left to what is stored beside the bytes of the blocks: about 130 bytes
@@ -56,8 +58,9 @@ def view_digest(label: str, view: SourceView, extra: bytes = b"") -> bytes:
 
 
 class Run(NamedTuple):
-    """The blocks start … stop - 1 of the source at a position of the list that was handed in. `start` is a multiple
-    of 8, so that marks of runs can be joined byte by byte."""
+    """The blocks `start` to `stop - 1` of the source at `position` in the list given to `batches`. `start` is a
+    multiple of 8, so that `Marks` can join the bits of runs byte by byte.
+    """
 
     position: int
     start: int
@@ -65,7 +68,7 @@ class Run(NamedTuple):
 
 
 class Batch(NamedTuple):
-    """Blocks in a row, of one large source or of many small ones."""
+    """Consecutive blocks of one large source or of many small ones, with a hash key for each block."""
 
     runs: tuple[Run, ...]
     keys: Keys
@@ -101,7 +104,7 @@ def _batch(sources: Sequence[Source], runs: list[Run]) -> Batch:
 
 
 class Marks:
-    """Collects which blocks are chosen, batch by batch, one bit per block."""
+    """A collector of the blocks that a planner chooses, batch by batch, with one bit per block."""
 
     def __init__(self, sources: Sequence[Source]) -> None:
         self._sources = sources

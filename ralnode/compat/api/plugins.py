@@ -1,4 +1,5 @@
-"""Recognises role objects that were written for release 5bd0c8b, and adapts or refuses them.
+"""Recognises the objects that plugins written for release 5bd0c8b provide, and adapts or refuses them.
+core/plugins/construction.py calls this module when it builds a provider.
 
 Plugins do not declare a version, so each role is recognised by something that only its old interface required.
 """
@@ -48,7 +49,7 @@ def adapt(role: str, made: Any) -> Any:
 
 def adapt_context(role: str, context: Context, module: str) -> Context:
     """Give the plugin in `module` the node that it expects. Raises PluginError if it reads a status field that is gone."""
-    if role in ("gossip", "planner"):  # pure: they never ask the node
+    if role in ("gossip", "planner"):  # these roles never call the node
         return context
     from ralnode.compat.api.node import NodeAdapter  # noqa: PLC0415
     from ralnode.compat.api.usage import PluginCode  # noqa: PLC0415
@@ -81,7 +82,7 @@ def _is_old_gossip(made: Any) -> bool:
 
 
 def _required(made: Any, method: str) -> list[str]:
-    """Name the required parameters of a method; none if there is no such method."""
+    """Return the names of a method's required parameters, or an empty list if there is no such method."""
     function = getattr(made, method, None)
     parameters = inspect.signature(function).parameters.values() if callable(function) else ()
     return [each.name for each in parameters if each.default is each.empty and each.kind < each.VAR_POSITIONAL]

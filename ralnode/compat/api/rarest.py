@@ -1,6 +1,7 @@
-"""Lets configurations that name the planner `rarest` of release 5bd0c8b start, with a warning, on the default planner.
+"""Lets a configuration that names `rarest`, a planner of release 5bd0c8b, start with a warning on the default planner.
+core/plugins/host.py offers the substitute.
 
-It chose blocks by what other nodes held, which nodes no longer tell each other.
+`rarest` chose blocks by what other nodes held, which nodes no longer tell each other.
 """
 
 from __future__ import annotations
@@ -17,6 +18,8 @@ PLUGIN_NAMES: Final = (f"planner_{NAME}", f"ralnode_planner_{NAME}")
 
 @dataclass(frozen=True, slots=True)
 class RarestOptions:
+    """The options of the retired planner, which are accepted and ignored."""
+
     batch_percent: int = 2
 
 

@@ -1,8 +1,9 @@
-"""Reads a plugin's source to see how it uses `context.node`. Nothing is executed.
+"""Analyses a plugin's source code, without running it, to see how the plugin uses `context.node`. plugins.py and
+node.py choose their adapters by the result.
 
 Two methods kept their names after release 5bd0c8b and changed their results: `holders` became a coroutine, and
-`Reading.entries` yields six fields instead of three. Only the calling code shows which one a plugin expects. In doubt,
-and without source, it gets the current one.
+`Reading.entries` yields six fields instead of three. Only the calling code shows which form a plugin expects. If the
+code is unclear or its source is missing, the plugin gets the current form.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from types import ModuleType
 from typing import Final
 
 _CONSUMERS: Final = {"bool", "enumerate", "len", "list", "set", "sorted", "tuple"}
+"""The built-in functions that take a sequence, and would make no sense with a coroutine."""
 
 
 class PluginCode:
@@ -29,21 +31,21 @@ class PluginCode:
         self._is_typed_old = any(isinstance(node, ast.alias) and node.name == "NodeControl" for node in self._nodes)
 
     def mentions(self, *attributes: str) -> bool:
-        """Tell whether it uses one of these attributes of anything."""
+        """Tell whether the plugin uses an attribute with one of these names, on any object."""
         return any(isinstance(node, ast.Attribute) and node.attr in attributes for node in self._nodes)
 
     def foreign_fields(self) -> set[str]:
-        """Name the attributes that it reads, but neither calls nor defines."""
+        """Return the attributes that the plugin reads, but neither calls nor defines."""
         called = {node.func for node in self._nodes if isinstance(node, ast.Call)}
         return {node.attr for node in self._nodes if isinstance(node, ast.Attribute) and node not in called} - self._own
 
     def reads_status_sources(self) -> bool:
-        """Tell whether it reads `sources` of something that it calls a status."""
+        """Tell whether the plugin reads `sources` of an expression that contains the word `status`."""
         read = (node.value for node in self._nodes if isinstance(node, ast.Attribute) and node.attr == "sources")
         return "sources" not in self._own and any("status" in ast.unparse(value) for value in read)
 
     def expects_plain_holders(self) -> bool:
-        """Tell whether it uses the result of `holders` without awaiting it."""
+        """Tell whether the plugin uses the result of `holders` without awaiting it."""
         if any(isinstance(node, ast.Await) and self._is_call(node.value, "holders") for node in self._nodes):
             return False
         results = {
@@ -58,7 +60,7 @@ class PluginCode:
         )
 
     def expects_triples(self) -> bool:
-        """Tell whether it unpacks the entries of a folder into three names."""
+        """Tell whether the plugin unpacks each entry of a folder into three variables."""
         return self._is_typed_old or any(
             self._is_call(node.iter, "entries")
             and isinstance(node.target, ast.Tuple)
@@ -68,12 +70,15 @@ class PluginCode:
         )
 
     def _is_call(self, node: ast.AST | None, method: str) -> bool:
-        """Tell whether this calls the node's method, not one that the plugin defines under the same name."""
+        """Tell whether the syntax node calls ralnode's `method`, not one that the plugin defines under the same
+        name.
+        """
         if not (isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute) and node.func.attr == method):
             return False
         return method not in self._own or ast.unparse(node.func.value).endswith("node")
 
     def _defined(self) -> Iterator[str]:
+        """Yield the names of the functions, attributes and fields that the plugin defines."""
         for node in self._nodes:
             match node:
                 case (

@@ -1,4 +1,6 @@
-"""Values and limits that `ralnode.api` had in release 5bd0c8b. The node applies none of these limits."""
+"""Keeps the value types and limits that `ralnode.api` had in release 5bd0c8b, so that old plugins can still import
+them. `restore` in this package loads them on first use. The node applies none of these limits.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +42,7 @@ class ListingStorage(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class SourceStatus:
-    """The predecessor of `EntryStatus`."""
+    """The status of a top-level file or folder in release 5bd0c8b, which `EntryStatus` has replaced."""
 
     root: str
     name: str
@@ -72,3 +74,4 @@ class EntryAsSource:
 
 
 sources = property(lambda status: tuple(map(EntryAsSource, status.entries)))
+"""The property `ClusterStatus.sources`, which presents the status's entries in their old form."""

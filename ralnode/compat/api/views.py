@@ -1,4 +1,6 @@
-"""Views and plans of release 5bd0c8b, which name a block by its source and index instead of its key."""
+"""Defines the views and plans of release 5bd0c8b, which name a block by its source (a file or folder) and leaf index
+instead of its key. planner.py uses `Layout` to translate between the two forms.
+"""
 
 from __future__ import annotations
 
@@ -15,6 +17,7 @@ from ralnode.api.model import Blocks, NodeId, PlanNode, Root, Source, View
 from ralnode.compat.api.blockset import BlockSet
 
 CID_PREFIX: Final = bytes.fromhex("01711220")
+"""The first bytes of a made-up root: CIDv1, dag-cbor, and a SHA-256 hash of 32 bytes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +74,7 @@ class Layout:
 
 
 def _grouped(blocks: Blocks) -> list[tuple[Source, npt.NDArray[np.intp]]]:
+    """Make up one source for each group of blocks with equal size, copies and priority, and return it with its rows."""
     kinds = blocks.sizes.astype(np.int64) << 16 | blocks.copies.astype(np.int64) << 8 | blocks.priority.view(np.uint8)
     found = []
     for number, kind in enumerate(np.unique(kinds).tolist(), 1):
@@ -82,3 +86,4 @@ def _grouped(blocks: Blocks) -> list[tuple[Source, npt.NDArray[np.intp]]]:
 
 
 sources = property(functools.lru_cache(maxsize=1)(lambda view: Layout(view).sources))
+"""The property `View.sources`. It remembers the result for the last view."""

@@ -1,10 +1,11 @@
-"""Reads the catalogue of data format 1 from a store's state documents. Pure.
+"""Decodes the catalogue of data format 1 from a store's state documents, for upgrade.py. It does no IO. The documents
+are:
 
-    catalogue/record/<author>/node            what that node said of itself
-    catalogue/record/<author>/source/<root>   what it said of a file or folder; per root the latest record counts
+    catalogue/record/<author>/node            the author's record of itself
+    catalogue/record/<author>/source/<root>   its record of a file or folder; for each root the latest record counts
     catalogue/author/<author>                 [1, number up to which all its records are here, _, sum of their hashes]
 
-A record is `[payload, signature]`, its payload `[1, type, author, number, clock, subject, …fields]`.
+A record is `[payload, signature]`, and its payload is `[1, type, author, number, clock, subject, …fields]`.
 """
 
 from __future__ import annotations
@@ -91,7 +92,7 @@ def read_catalogue(documents: Mapping[bytes, bytes], identity: Identity) -> OldC
 
 
 def _known_number(document: bytes, hash_sum: int) -> int:
-    """Return how far an author's records are complete; 0 if some are missing or damaged."""
+    """Return the number up to which an author's records are complete, or 0 if some are missing or damaged."""
     try:
         _, known, _, fingerprint = dagcbor.decode(document)[:4]
         return int(known) if int.from_bytes(fingerprint) == hash_sum % (1 << 128) else 0
@@ -100,6 +101,7 @@ def _known_number(document: bytes, hash_sum: int) -> int:
 
 
 def _add_record(catalogue: OldCatalogue, items: list[Any]) -> None:
+    """Add a decoded payload to the catalogue, unless a later record of the same root is there already."""
     _, kind, author, number, clock, root, name = items[:7]
     if kind == _TYPE_NODE:
         addresses = tuple(Address(host, port) for host, port in items[10])

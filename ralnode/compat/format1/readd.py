@@ -1,4 +1,5 @@
-"""The first add under a name that came from data format 1.
+"""Handles the first add under a name that was upgraded from data format 1. node/assembly.py calls `make_way` before an
+add is published.
 
 That format stored a folder as one CID, and kept both when a name was added twice. Scripts that add a folder every night
 must go on working, and must not replace files that may have come from somewhere else.
@@ -42,7 +43,7 @@ async def make_way(namespace: NamespaceAccess, added: Added, log_event: Callable
     elif not is_known:
         is_known = old.root in ({single} if single else await asyncio.to_thread(_roots, files))
     if is_known:
-        with suppress(RefusedError, UnavailableError):  # it has names that no row can have, or cannot be listed now
+        with suppress(RefusedError, UnavailableError):  # the old folder has invalid names, or cannot be listed now
             if not single:
                 await namespace.expander.expand_above(f"{place.path}/")
             await namespace.change(lambda batch: batch.set_origin(place.path, place.origin))

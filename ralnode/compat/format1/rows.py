@@ -27,7 +27,9 @@ UNKNOWN_ORIGIN: Final = "format1 an earlier release"
 """The origin of upgraded entries: format 1 did not record where a file was added from."""
 _TOKEN: Final = b"fmt1"
 _BACKDATING: Final = 4
-"""Divides the dates of options: they keep their order, and lie in the past even if a clock was decades ahead."""
+"""The divisor for the dates of upgraded options. The dates keep their order, and lie in the past even if a clock was
+decades ahead.
+"""
 
 
 def path_for(name: str) -> str:
@@ -43,9 +45,10 @@ def _shorten(text: str, size_bytes: int) -> str:
 
 
 def as_news(catalogue: OldCatalogue, me: NodeInfo, origins: Mapping[Root, str], seen: Mapping[Writer, int]) -> bytes:
-    """Return what a table that has `seen` this much lacks of the catalogue. Merging it twice changes nothing.
+    """Return the catalogue as a delta for a namespace with the version vector `seen`. Merging the delta twice changes
+    nothing.
 
-    `origins` names the place of each root in this node's watched folder.
+    `origins` holds the origin of each root that came from this node's watched folder.
     """
     live = [record for record in catalogue.live() if is_hash(record.content.root)]
     writer = me.id + blake2b(repr((live, sorted(origins.items()))).encode(), digest_size=4).digest()

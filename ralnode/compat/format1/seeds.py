@@ -43,9 +43,11 @@ class Seeded:
 
 @dataclass(frozen=True, slots=True)
 class Untouched:
-    """Top-level entries that are on disk as they were published, and have no rows to be compared with.
+    """The top-level entries of the watched folder that are unchanged since they were published, but have no rows to be
+    compared with.
 
-    The user has removed them from the pool, or format 1 stored them as one CID. They are indexed, not published again.
+    The user has removed them from the pool, or format 1 stored them as one CID. The watcher indexes them, and does not
+    publish them again.
     """
 
     names: set[bytes]
@@ -55,6 +57,8 @@ class Untouched:
     async def find(
         cls, seeds: Mapping[str, Seeded], folder: Path, namespace: NamespaceAccess, disk: Workers
     ) -> Untouched:
+        """Find the entries among `seeds` that have no rows and still have their stored signature."""
+
         def without_rows(names: ReadTransaction) -> list[str]:
             table = names.table
             if not table.version_vector():  # the table was lost: nobody has removed anything
@@ -70,6 +74,7 @@ class Untouched:
         return cls(set(map(os.fsencode, same)), checked_ns)
 
     def has(self, entry: IndexEntry) -> bool:
+        """Tell whether a file belongs to one of these entries, is not hidden, and has not changed since the check."""
         is_covered = bool(self.names) and entry.path.partition(b"/")[0] in self.names and b"/." not in entry.path
         return is_covered and entry.stamp.ctime_ns < self.checked_ns
 
@@ -85,7 +90,7 @@ async def load_seeds(storage: Storage) -> dict[str, Seeded]:
 
 
 def renamed_tops(seeds: Mapping[str, Seeded]) -> dict[str, str]:
-    """Return the name in the pool of each entry that had to take another than its own."""
+    """Return the path in the pool of each entry that could not be published under its own name, by that name."""
     return {pool_name(name): seed.path for name, seed in seeds.items() if seed.path != name == text_of(name)}
 
 

@@ -121,7 +121,9 @@ def _mark_as_lost(batch: WriteBatch) -> None:
 def _convert_seeds(
     documents: Mapping[bytes, bytes], catalogue: OldCatalogue
 ) -> tuple[dict[bytes, bytes | None], dict[Root, str]]:
-    """Return the watcher's new documents, and the name in the watched folder of each root that it has published."""
+    """Convert the watched folder's documents (see seeds.py). Return the new documents, with None for those to delete,
+    and the name in the watched folder of each root that is already published.
+    """
     converted: dict[bytes, bytes | None] = {}
     entries: dict[Root, str] = {}
     for key, document in documents.items():
@@ -129,7 +131,8 @@ def _convert_seeds(
             old, name = json.loads(document), os.fsdecode(key.removeprefix(SEED_PREFIX))
             root, path = bytes.fromhex(old["root"]), path_for(text_of(name))
             record = catalogue.sources.get(root)
-            # Equal contents had one name between them. The others are added again, as is what may have been lost.
+            # Format 1 kept one name for equal contents. Entries with the other names are added again, as are entries
+            # whose record may have been lost.
             is_done = record.is_removed or path_for(record.name) == path if record else bool(catalogue.known)
             converted[key] = Seeded(old["signature"], path).encode() if is_done else None
             if is_done:

@@ -1,4 +1,6 @@
-"""Add the keys of 5bd0c8b to the answers of today's control commands. No key of today changes its meaning."""
+"""Adds the JSON keys of release 5bd0c8b to the answers of the current control commands, for scripts that still read
+them. No current key changes its meaning. The registry calls `run_with_old_keys` through adapter.py.
+"""
 
 from __future__ import annotations
 
@@ -29,6 +31,9 @@ async def run_with_old_keys(node: Node, name: str, command: Callable[[Node, Any]
 
 
 async def _request_keys(node: Node, params: Any) -> Json:
+    """Return the old keys that derive from the request. They are computed first, since `rm` removes what they
+    describe.
+    """
     if isinstance(params, RemoveParams):
         name = params.path.strip("/")
         return {"name": name, "root": (await find_roots(node, [name], LISTING_FILES_MAX)).get(name, "")}
@@ -36,6 +41,7 @@ async def _request_keys(node: Node, params: Any) -> Json:
 
 
 async def _answer_keys(node: Node, answer: Any) -> Json:
+    """Return the old keys for this type of answer, or none if the type had no others."""
     keys: Json = {}
     match answer:
         case ClusterStatus():
@@ -74,6 +80,7 @@ async def _plan_sources(node: Node, plan: answers.PlanAnswer) -> list[Json]:
 
 
 async def _linked_at(node: Node, why: answers.WhyAnswer) -> list[str]:
+    """Name the nodes that can serve the block without holding a replica."""
     source = node.engine.files.get(cid.parse(why.root))
     keys = [(await node.dag.leaf_keys(source))[why.index]] if source else []
     return [why.node, *why.there] if Held.LINKED in await node.storage.held(keys) else list(why.there)
@@ -89,7 +96,7 @@ def _view_nodes(node: Node, view: answers.ViewAnswer) -> list[Json]:
 
 
 async def _sign_in_keys(node: Node, answer: answers.PageAnswer | answers.TokensAnswer) -> Json:
-    """Join what `page` and `token` answer: they were one command."""
+    """Return the keys that an answer to `page` or `token` lacks, since release 5bd0c8b had one command for both."""
     page = page_of(node)
     shown = to_jsonable(await page.administer("show", {})) if page else {}
     if isinstance(answer, answers.PageAnswer):

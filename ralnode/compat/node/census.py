@@ -1,4 +1,5 @@
-"""Count the copies of every block by asking the live nodes. In 5bd0c8b each node knew what all others held.
+"""Counts the replicas of every block by asking the live nodes. In release 5bd0c8b each node knew what all others held,
+so its status and metrics had such figures; the other adapters in this package get them from `CensusTaker`.
 
 A node that does not answer counts as holding nothing. A block that repeats within one file counts once.
 """
@@ -24,11 +25,13 @@ from ralnode.engine.replication.have import Flags
 LEVELS: Final = ("0", "1", "2", "3+")
 """The columns of a histogram of copies."""
 SMALL_POOL_BLOCKS_MAX: Final = 10_000
-"""Counting so many takes milliseconds, so it is repeated after every change."""
+"""The most blocks of a pool that is counted again after every change, which then takes milliseconds."""
 _ONE_PART_BLOCKS_MAX: Final = 200_000
 _RETRY_SECONDS: Final = 10.0
 _PAUSE_FACTOR: Final = 100
-"""A larger pool is counted again only after so many times the last count's duration: 1 % of the node's time."""
+"""A larger pool is counted again only after this multiple of the last count's duration, so counting takes 1 % of the
+time.
+"""
 
 Numbers = npt.NDArray[np.int64]
 
@@ -38,7 +41,7 @@ class Holdings(NamedTuple):
 
     copies: Flags
     linked: Flags
-    """It can serve them without having a copy. Other nodes do not tell their linked files from their cache."""
+    """The blocks that the node can serve without holding a replica. For a peer, this includes its cached blocks."""
 
 
 class Contents(NamedTuple):
@@ -46,21 +49,24 @@ class Contents(NamedTuple):
 
     keys: Keys
     wanted: Flags
-    """Which of `keys` the plan gives this node."""
+    """The flags of the `keys` that the plan gives this node."""
     rows: Numbers
     """Indexes into `keys`: the blocks of the first entry file by file, then those of the second, and so on."""
     lengths: Numbers
-    """How many of `rows` each entry has."""
+    """The number of `rows` that each entry has."""
 
 
 class Census:
-    """Figures for each top-level entry, in lists that `positions` indexes. Call `add` in a thread.
+    """The counts of replicas for each top-level entry, in arrays that `positions` indexes by the entry's name.
 
-    A large pool is added in parts. Its maps are drawn from the first part alone.
+    A large pool is added in parts. The maps, strings of digits that show which stretches of an entry a node holds, are
+    drawn from the first part alone.
     """
 
     def __init__(self, positions: Mapping[str, int], unlisted_counts: Numbers) -> None:
-        """`unlisted_counts`: for each entry the leaves of files whose interior nodes have not arrived."""
+        """Start an empty census. `unlisted_counts` has, for each entry, the leaves of files whose interior nodes have
+        not arrived.
+        """
         self.positions = positions
         self.histograms: Numbers = np.zeros((len(positions), len(LEVELS)), np.int64)
         self.histograms[:, 0] = unlisted_counts
@@ -68,7 +74,7 @@ class Census:
         self.owned: dict[NodeId, Numbers] = {}
         self.linked: dict[NodeId, Numbers] = {}
         self.totals: dict[NodeId, tuple[int, int]] = {}
-        """Each node's distinct blocks: (copies, linked)."""
+        """The number of distinct replicas and of linked blocks on each node."""
         self.stored_maps: dict[NodeId, str] = {}
         self.wanted_map = ""
         self.cell_starts: list[int] = []
@@ -77,13 +83,16 @@ class Census:
 
     @property
     def copies_min(self) -> int:
+        """Return the lowest number of replicas that any block has."""
         return min((each for each, _ in self._least), default=0)
 
     @property
     def copies_elsewhere_min(self) -> int:
+        """Return the lowest number of replicas that any block has on other nodes."""
         return min((each for _, each in self._least), default=0)
 
     def add(self, contents: Contents, holdings: Mapping[NodeId, Holdings], me: NodeId) -> None:
+        """Count one part of the pool's blocks, given what each node holds of it. Call this in a thread."""
         layout = _Layout(contents)
         copies, servers = np.zeros((2, len(contents.keys)), np.uint16)
         for node, each in holdings.items():
@@ -132,7 +141,7 @@ def _running_sums(values: Numbers | Flags) -> Numbers:
 
 
 class CensusTaker:
-    """Takes one census at a time, and reuses it while nothing has changed."""
+    """The source of one node's censuses. It takes one at a time, and reuses the last while nothing has changed."""
 
     def __init__(self) -> None:
         self._lock = asyncio.Lock()
@@ -145,7 +154,9 @@ class CensusTaker:
     async def take(
         self, engine: PoolView, finder: BlockFinder, *, names: Sequence[str] = (), fresh: bool = False
     ) -> Census:
-        """Return a census that has `names`, as far as they exist. Unless `fresh`, that of a large pool may lag."""
+        """Return a census that covers the entries `names`, as far as they exist. Unless `fresh` is set, the census of a
+        large pool may be out of date.
+        """
         asked_seconds = time.monotonic()
         async with self._lock:
             if self._last is not None and self._began_seconds > asked_seconds:  # taken while this request waited
@@ -171,7 +182,9 @@ def _state_of(engine: PoolView) -> object:
 
 
 async def _count(engine: PoolView, finder: BlockFinder, peers: Sequence[NodeId]) -> tuple[Census, bool]:
-    """Return a census, and whether all peers have answered. One that fails to is asked no further."""
+    """Take a census, and return it with whether all peers have answered. A peer that fails once is not asked about
+    later parts.
+    """
     table, positions = engine.table, {name: position for position, name in enumerate(engine.files.entries)}
     census, asked = Census(positions, _unlisted_counts(engine, positions)), list(peers)
     for rows in [table.all_rows()] if len(table) <= _ONE_PART_BLOCKS_MAX else table.parts():
@@ -187,7 +200,9 @@ async def _count(engine: PoolView, finder: BlockFinder, peers: Sequence[NodeId])
 
 
 def _unlisted_counts(engine: PoolView, positions: Mapping[str, int]) -> Numbers:
-    """Count the leaves of unlisted files by entry. Of very many files, a sample stands for all."""
+    """Count, for each entry, the leaves of files whose blocks are not known yet. With very many files, estimate from a
+    sample.
+    """
     numbers, counts = engine.files.known.numbers(), np.zeros(len(positions), np.int64)
     numbers = numbers[~engine.table.listed.flags[numbers]]
     step = 1 + len(numbers) // SMALL_POOL_BLOCKS_MAX
@@ -204,6 +219,7 @@ def _contents_of(engine: PoolView, rows: Rows, positions: Mapping[str, int]) -> 
 
 
 async def _ask(engine: PoolView, finder: BlockFinder, node: NodeId, keys: Keys) -> Holdings | None:
+    """Ask a peer which of the blocks it holds. Return None if it does not answer."""
     found = Holdings(np.zeros(len(keys), bool), np.zeros(len(keys), bool))
     for start in range(0, len(keys), KEYS_MAX):
         part = slice(start, start + KEYS_MAX)

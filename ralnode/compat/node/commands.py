@@ -1,4 +1,7 @@
-"""The control commands `help`, `events`, `foresee` and `leftovers` of 5bd0c8b."""
+"""Handles four control commands that only scripts for release 5bd0c8b send. `help` lists all commands, `events` returns
+the latest lines of the event log, `foresee` is the predecessor of `preview`, and `leftovers` counts the replicas that
+belong to no file. adapter.py imports this module, which declares them.
+"""
 
 from __future__ import annotations
 
@@ -22,9 +25,9 @@ if TYPE_CHECKING:
     from ralnode.node.node import Node
 
 _DANGEROUS: Final = frozenset({"rm", "capacity", "stop", "leftovers", "empty_trash", "forget", "replace", "rotate"})
-"""Commands that can lose data or service when sent by mistake."""
+"""The commands that can lose data or interrupt service when sent by mistake."""
 _READ_BLOCKS_MAX: Final = 16
-"""Blocks in memory at once while leftovers are measured."""
+"""The most blocks that are in memory at once while leftovers are measured."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,12 +51,12 @@ class ForeseeParams:
 class LeftoversParams:
     action: Literal["count", "delete", "look"] = "look"
     before_unix_ms: int = 0
-    """Selects among unfinished adds, which leave no copies any more."""
+    """An ignored parameter. It selected among unfinished adds, which no longer leave replicas."""
     everything: bool = False
 
 
 class Leftovers(NamedTuple):
-    """Copies that belong to no file, as counted last."""
+    """The result of the last count of replicas that belong to no file."""
 
     state: str = "idle"
     block_count: int = 0

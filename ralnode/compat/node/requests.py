@@ -1,4 +1,9 @@
-"""Translate control requests of 5bd0c8b into today's."""
+"""Translates control requests of release 5bd0c8b into the current form. The registry passes every request through
+`translate_request`, by way of adapter.py.
+
+That release managed keys with the command `page`, named a top-level entry by the parameter `source`, which could be a
+CID, and numbered the blocks of a folder as one sequence.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +21,9 @@ if TYPE_CHECKING:
 
 
 async def translate_request(node: Node, name: str, params: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:
-    """Return today's command and parameters. Malformed ones pass through, for the command to refuse."""
+    """Return the current name and parameters of a request. Malformed parameters pass through, for the command to
+    refuse.
+    """
     if name == "page" and params.get("action") in ("add_token", "remove_token"):
         return "token", {**params, "action": params["action"].removesuffix("_token")}
     if name not in ("rm", "plan_why") or params.get("now"):

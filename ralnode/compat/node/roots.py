@@ -1,4 +1,6 @@
-"""Translate between top-level names and CIDs. In 5bd0c8b every entry had a CID; a folder's is now made on demand."""
+"""Translates between top-level names and CIDs for the other adapters in this package. In release 5bd0c8b every entry
+had a CID. A folder's CID is now computed on demand, so this module limits that work and caches the results.
+"""
 
 from __future__ import annotations
 
@@ -15,16 +17,20 @@ if TYPE_CHECKING:
     from ralnode.node.node import Node
 
 LISTING_FILES_MAX: Final = 10_000
-"""Files that a status or listing may go through to make the CIDs of folders: a fifth of a second."""
+"""The most files that a status or listing may go through to compute the CIDs of folders, which takes a fifth of a
+second.
+"""
 _COMMIT_FILES: Final = 200
-"""Noting one folder's CID takes about as long as so many files."""
+"""The fixed cost of recording one folder's CID, expressed as a number of files."""
 _KEPT_SECONDS: Final = 86_400
 """How long a folder's CID is cached. The namespace remembers how to rebuild the folder's blocks for much longer."""
 _LOG: Final = logging.getLogger("ralnode")
 
 
 class FolderRoot(NamedTuple):
-    """The CID of a folder. It holds while the engine has this very `entry`: every change replaces that object."""
+    """A cached CID of a folder. It is valid while the engine has the identical `entry` object, which every change
+    replaces.
+    """
 
     entry: Entry
     text: str
@@ -46,7 +52,7 @@ async def find_roots(node: Node, names: Iterable[str], files_max: float = math.i
             files_max -= entry.file_count + _COMMIT_FILES
             try:
                 found[entry.name] = cid.to_text(await node.folders.cid_of(entry.name, stores=False))
-            except RalnodeError as error:  # a full disk must not take the status with it
+            except RalnodeError as error:  # a full disk must not make the status fail
                 _LOG.warning("cannot make the CID of the folder %r: %s", entry.name, error)
                 files_max = -1
             else:
@@ -55,9 +61,9 @@ async def find_roots(node: Node, names: Iterable[str], files_max: float = math.i
 
 
 async def resolve_source(node: Node, word: str) -> str:
-    """Return the top-level name that has the CID `word`; else `word`, which also wins when it is a name itself.
-
-    Raises UsageError when several names have that CID."""
+    """Return the top-level name whose CID is `word`. Return `word` unchanged if it is a name itself or matches nothing.
+    Raise UsageError if several names have that CID.
+    """
     entries = node.engine.files.entries
     if word in entries:
         return word

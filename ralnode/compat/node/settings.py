@@ -1,6 +1,8 @@
-"""Translate the settings that only release 5bd0c8b had. Each translation leaves a warning with today's spelling.
+"""Translates the settings that only release 5bd0c8b had, when core/config/effective.py loads the configuration. Each
+translation leaves a warning that names the current setting.
 
-They stand in plugins' tables, but are translated here because `public` has become a setting of the whole node.
+The old settings are in plugins' tables, but are translated here because `public` has become a setting of the whole
+node.
 """
 
 from __future__ import annotations
@@ -25,6 +27,7 @@ def translate_settings(config: Config) -> Config:
 
 
 def _translate_public(config: Config) -> Config:
+    """Turn `public` in [gateway.ipfs] into `readers` in [node]."""
     table = dict(config.tables.get("gateway", {}).get("ipfs", {}))
     if "public" not in table:
         return config
@@ -43,6 +46,7 @@ def _translate_public(config: Config) -> Config:
 
 
 def _translate_tls(config: Config) -> Config:
+    """Turn the switch `tls` in [gateway.ipfs] into the settings of the certificate."""
     table = dict(config.tables.get("gateway", {}).get("ipfs", {}))
     if "tls" not in table:
         return config
@@ -72,6 +76,7 @@ def _translate_sources_shown(config: Config) -> Config:
 
 
 def _with_table(config: Config, section: tuple[str, str], table: dict[str, Any], warning: str) -> Config:
+    """Return the configuration with the table of `section` (role, provider) replaced, and with one more warning."""
     role, provider = section
     tables = {**config.tables, role: {**config.tables[role], provider: table}}
     warnings = (*config.warnings, f"[{role}.{provider}] in {config.path}: {warning}")

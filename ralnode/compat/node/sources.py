@@ -1,4 +1,6 @@
-"""Present the top-level files and folders as the "sources" of 5bd0c8b."""
+"""Presents the top-level files and folders as the "sources" of release 5bd0c8b, and handles that release's control
+commands `sources` and `source`. census.py supplies the counts of replicas, and roots.py the CIDs of folders.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +28,7 @@ OLD_HEALTHS: Final = (Health.HEALTHY, Health.FULL, Health.REPAIRING, Health.AT_R
 @dataclass(frozen=True, slots=True)
 class SourceParams:
     source: str
-    """Name or CID."""
+    """The name or CID of a top-level entry."""
 
 
 def old_health(health: Health) -> str:

@@ -1,4 +1,6 @@
-"""Add the keys of 5bd0c8b to the status."""
+"""Computes the keys that the status had in release 5bd0c8b, which answers.py adds to the current status. It also
+handles the control command `sources_page`, which returns those keys with a filtered page of the top-level entries.
+"""
 
 from __future__ import annotations
 
@@ -27,12 +29,12 @@ class SourcesPageParams:
     offset: int = 0
     limit: int = 1000
     words: str = ""
-    """Part of a name, or the start of a CID."""
+    """A filter: part of a name, or the start of a CID."""
     health: str = ""
 
 
 async def status_keys(node: Node, status: ClusterStatus) -> Json:
-    """Return the keys that 5bd0c8b had in addition, and those whose items had more keys."""
+    """Return the keys that only release 5bd0c8b had, and the lists whose items had more keys in that release."""
     moves = node.engine.plan_moves  # before anything is awaited, so that they belong to this status
     sources = await describe_sources(node, status.entries, LISTING_FILES_MAX)
     census = await node.compat.census.take(node.engine, node.finder)
@@ -68,7 +70,7 @@ async def page_sources(node: Node, params: SourcesPageParams) -> Json:
 
 
 async def describe_nodes(node: Node, nodes: Sequence[NodeStatus]) -> list[Json]:
-    """Add the counts of blocks to each node. For one that does not answer, its last report counts."""
+    """Return the nodes as JSON with the old counts of blocks. For a node that does not answer, use its last report."""
     census = await node.compat.census.take(node.engine, node.finder)
     totals, described = {cid.peer_id(holder): counts for holder, counts in census.totals.items()}, []
     for each in nodes:

@@ -1,4 +1,6 @@
-"""The part of `PlannerContract` that looks at the plans of a 5bd0c8b planner before the adapter fits them to the room."""
+"""Holds the part of `PlannerContract` (ralnode/testing/planner_contract.py) that applies only to planners of release
+5bd0c8b. It checks their own plans, before the adapter trims them to each node's space.
+"""
 
 from __future__ import annotations
 

@@ -39,7 +39,9 @@ def copies_histogram(view: SourceView, plans: Plans) -> list[int]:
 
 @dataclass(frozen=True, slots=True)
 class Movement:
-    """Bytes that nodes newly want after a change, and how many that must be at least: what loads have grown by."""
+    """The data that a change of plan moves. `moved_bytes` is what nodes newly want. `bound_bytes` is the least that
+    could move, which is the sum by which the nodes' shares have grown.
+    """
 
     moved_bytes: int
     bound_bytes: int

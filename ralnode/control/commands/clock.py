@@ -35,6 +35,7 @@ async def show_or_confirm(node: Node, params: ClockParams) -> ClockAnswer:
 
 
 async def _describe(node: Node) -> ClockAnswer:
+    """Return the state of the clock, with the number of versions that confirming it would redate or let expire."""
     clocks, now = node.engine.clocks, clock()
     clocks.follow(now)
     fault, jump = clocks.fault(now), clocks.describe_jump(now)

@@ -1,5 +1,7 @@
-"""Handles the control commands that take space from the pool or move it: `capacity`, `drain` and `replace`. A node
-releases no replica before others hold it.
+"""Handles the control commands that change how much space a node offers to the pool: `capacity`, `drain` and `replace`.
+
+The handlers check that the other nodes have space for the replicas that must move, and then record the change through
+`node.admin`. The replicas move later; a node releases none before others hold it. preview.py uses the same checks.
 """
 
 from __future__ import annotations
@@ -91,9 +93,11 @@ async def replace(node: Node, params: ReplaceParams) -> answers.ReplacedAnswer:
 
 
 async def _drain_replaced(node: Node, old: NodeId, *, one_copy: bool) -> None:
-    """Ask the old node to drain. It checks the room itself, because a new node may not know the pool's files yet.
+    """Ask the old node to drain. That node checks the space itself, because a new node may not know the pool's files
+    yet.
 
-    Its refusal is final once both nodes have the same plan. Before that, it may not have counted this node's room.
+    The old node's refusal is final once both nodes have the same plan. Before that, it may not have counted this node's
+    space, so the request is repeated for up to _PLAN_WAIT_SECONDS.
     """
     engine, deadline = node.engine, time.monotonic() + _PLAN_WAIT_SECONDS
     request = encode("drain", {"draining": True, "one_copy": one_copy})
@@ -115,7 +119,9 @@ def live_nodes(engine: PoolView) -> list[NodeInfo]:
 
 
 def check_room(engine: PoolView, room_bytes: int, *, one_copy: bool) -> None:
-    """Raise RefusedError if replicas that have a place now would lose it when this node offers only `room_bytes`."""
+    """Raise RefusedError if replicas that have a place now would lose it when this node offers only `room_bytes`. With
+    `one_copy`, it is enough that one replica of every block still fits.
+    """
     reason, is_one_left = lacking_room(engine, room_bytes)
     if reason and not (one_copy and is_one_left):
         way = ", or say --one-copy" if is_one_left else ""

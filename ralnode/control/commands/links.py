@@ -1,5 +1,5 @@
-"""Handles `link_add`, `link_list` and `link_remove`. A link shares one file or folder through the status page of any
-node.
+"""Handles the control commands `link_add`, `link_list` and `link_remove` (`ralnode link`). A link is a secret URL that
+shares one file or folder through the status page of any node. files/tree/shared_links.py stores the links.
 """
 
 from __future__ import annotations
@@ -31,9 +31,11 @@ _LOOPBACK: Final = (
     "run `ralnode password`, and check that no listen_host in the configuration names a loopback address. "
     "Then put this machine's address into the link in place of {host}."
 )
+"""The warning that comes with a new link if the status page listens only on a loopback address."""
 
 
 def links_of(node: Node) -> SharedLinks:
+    """Return the object through which this node reads and changes the pool's links."""
     return SharedLinks(node.identity, node.namespace_db, node.namespace, clock)
 
 

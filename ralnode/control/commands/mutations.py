@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from ralnode.node.node import Node
 
 _HEARD_LOOKS: Final = 50
-"""Within five seconds machines that are online have heard what was decided."""
+"""The number of times that `share` checks, at intervals of 0.1 s, whether all live nodes have learned of the change."""
 
 
 @command("stop", from_page=True)
@@ -81,6 +81,7 @@ async def share(node: Node, params: ShareParams) -> answers.ShareAnswer:
 
 
 def _unheard(engine: PoolView) -> str:
+    """Return a sentence that names the nodes which have not learned who may read files, or an empty string."""
     names = sorted(info.name for info in map(engine.node, engine.unaware_of_sharing()) if info is not None)
     if not names:
         return ""

@@ -1,4 +1,8 @@
-"""Handles the control commands for files and folders, by passing their parameters to the node's tree and namespace."""
+"""Handles the control commands that list, search, move, remove and restore files and folders, or set their policies.
+
+Most handlers strip the slashes around a path and pass the parameters on to `node.tree` (files/tree/node_tree.py).
+registry.py parses the requests and turns the answers into JSON.
+"""
 
 from __future__ import annotations
 

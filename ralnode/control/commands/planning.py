@@ -1,5 +1,6 @@
-"""Handles `plan`, `plan_why` and `plan_view`: this node's share of each file, the reason for one block's placement, and
-the plan's inputs.
+"""Handles the control commands that show the plan in force, for `ralnode plan`. `plan` reports this node's share of
+each top-level file and folder, `plan_why` explains the placement of one block, and `plan_view` returns the plan's
+inputs.
 """
 
 from __future__ import annotations
@@ -92,7 +93,9 @@ def _plan_in_force(engine: PoolView) -> ActivePlan:
 
 
 async def _count_by_entry(engine: PoolView) -> list[tuple[Entry, list[int]]]:
-    """Count for each file and folder at the top its blocks, those planned here, their bytes, the missing and the extra ones."""
+    """Return five figures for each top-level entry: its distinct blocks, the blocks planned for this node, their bytes,
+    the planned blocks that are missing here, and the replicas that are here but not planned.
+    """
     entries = [entry for _, entry in sorted(engine.files.entries.items())]
     positions, sums = {entry.name: at for at, entry in enumerate(entries)}, np.zeros((len(entries), 5), np.int64)
     for part in engine.table.parts():
@@ -145,7 +148,9 @@ def _share(made: ActivePlan) -> float:
 
 
 async def _explain(node: Node, made: ActivePlan, rows: Rows) -> tuple[str, ...]:
-    """Ask the planner why a block is placed where it is. Call this in a thread: it can take as long as planning."""
+    """Return the planner's reasons for the placement of the block in `rows`, or nothing if it gives none. The planner
+    runs in a thread, because explaining can take as long as planning.
+    """
     planner, view = made.rule.planner if made.rule else node.planner, made.view
     if not isinstance(planner, ExplainingPlanner) or not len(rows):
         return ()

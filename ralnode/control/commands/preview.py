@@ -38,14 +38,15 @@ async def preview(node: Node, params: PreviewParams) -> ChangePreview:
 
 
 async def _remove(node: Node, path: str, *, now: bool) -> ChangePreview:
+    """Preview removing `path`: for good with all its versions if `now` is set, and otherwise to the trash."""
     path = await node.namespace.reader.resolve(path, with_trash=now)
     is_in_dag = await node.namespace.expander.is_within(path)
     if is_in_dag and now:
         return ChangePreview(path, (f"Deletes {path} from all machines, at once.",), ("This cannot be undone.",))
-    if now:  # also what is in the trash already
+    if now:  # this also deletes versions that are in the trash already
         count, size_bytes = await node.namespace.read(lambda names: totals.version_totals(names.table, path))
         if not count:
-            await node.namespace.stat(path)  # raises, unless it is an empty folder
+            await node.namespace.stat(path)  # raises, unless the path is an empty folder
         line = f"Deletes {path} with all its versions ({format_size(size_bytes)}) from all machines, at once."
         return ChangePreview(path, (line,), ("This cannot be undone.",))
     what = path
@@ -60,6 +61,7 @@ async def _remove(node: Node, path: str, *, now: bool) -> ChangePreview:
 
 
 def _capacity(engine: PoolView, usage: Usage, params: PreviewParams) -> ChangePreview:
+    """Preview a new capacity for this node, whose store now has this `usage`."""
     name, capacity_bytes = engine.me.name, params.capacity_bytes
     if capacity_bytes is None:
         raise UsageError("a preview of a new capacity needs the capacity. Nothing was changed")
@@ -110,6 +112,7 @@ def _stop(engine: PoolView, away_minutes: float) -> ChangePreview:
 
 
 def _forget(engine: PoolView, word: str) -> ChangePreview:
+    """Preview forgetting the dead node with the name or peer id `word`."""
     try:
         found = find_dead_node(engine, word)
     except RefusedError as error:

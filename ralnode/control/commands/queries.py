@@ -1,4 +1,7 @@
-"""Handles the read-only control commands `status`, `nodes`, `plugins` and `config`."""
+"""Handles the read-only control commands that describe a node and its pool. `status` returns the pool's status as this
+node sees it, `nodes` only the list of nodes, `plugins` the loaded and refused plugins, and `config` every effective
+setting with its origin. registry.py runs the handlers.
+"""
 
 from __future__ import annotations
 

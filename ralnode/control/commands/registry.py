@@ -51,6 +51,10 @@ def all_commands(plugins: PluginSet) -> Mapping[str, Command]:
 
 
 def _of_plugin(command: NodeCommand) -> Command:
+    """Wrap a plugin's command. Its handler gets the plugin's running service, or else the node's public API, and its
+    unexpected errors are reported as the plugin's.
+    """
+
     @wraps(command.run)
     async def guarded(node: Node, params: Any) -> Mapping[str, Any]:
         target = node.services.running(command.service) if command.service else node.api

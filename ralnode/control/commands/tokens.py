@@ -34,6 +34,7 @@ async def token(node: Node, params: TokenParams) -> TokensAnswer:
 
 
 async def _add(node: Node, page: ManagedUi | None, params: TokenParams) -> TokensAnswer:
+    """Create a gateway key if the scopes are read or write, and otherwise a key of the status page."""
     if set(params.scopes).isdisjoint(SCOPES):
         if params.folder:
             raise UsageError("only keys with the scope read or write can be for one folder. Nothing was changed")
@@ -57,12 +58,16 @@ async def _remove(node: Node, page: ManagedUi | None, name: str) -> None:
 
 
 async def _tell(page: ManagedUi | None, action: str, params: TokenParams) -> Any:
+    """Have the status page add or remove one of its keys. Raise NotFoundError if the node has no such page."""
     if page is None:
         raise NotFoundError(_NO_PAGE)
     return await page.administer(action, {"name": params.name, "scopes": params.scopes, "days": params.days})
 
 
 async def _answer(node: Node, page: ManagedUi | None, table: Any = None, key: ProgramKey | None = None) -> TokensAnswer:
+    """List the keys of the page and of the gateways. After an add, `table` is the page's reply or `key` is the new
+    gateway key, and the answer includes the new secret.
+    """
     table = table or (await page.administer("show", {}) if page is not None else {})
     tokens = [
         TokenLine(each["name"], tuple(each["scopes"]), each["expires_unix_ms"]) for each in table.get("tokens", ())

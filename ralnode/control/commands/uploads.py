@@ -1,4 +1,6 @@
-"""The command `uploads`, which lists or ends the unfinished uploads of all machines that are online."""
+"""Handles the control command `uploads`, which lists or ends the unfinished uploads of all nodes that are online. The
+handlers of `usage` and `rm` in paths.py call it too.
+"""
 
 from __future__ import annotations
 
@@ -38,6 +40,7 @@ async def uploads(node: Node, params: UploadsParams, *, asks_all: bool = True) -
 
 
 async def _ask(node: Node, peer: NodeInfo, params: UploadsParams) -> UploadsAnswer:
+    """Send the command to one peer. A peer that fails or is too slow is named in the answer as unanswered."""
     try:
         async with asyncio.timeout(_ANSWER_SECONDS):
             answer = await node.transport.command(node.engine.peer(peer.id), encode("uploads", asdict(params)))
