@@ -34,8 +34,9 @@ _PLAN_POLL_SECONDS: Final = 0.25
 
 @command("capacity", from_page=True)
 async def capacity(node: Node, params: CapacityParams) -> answers.CapacityAnswer:
-    """Show or change this node's capacity. Replicas that no longer fit stay here until other nodes have fetched
-    them.
+    """Show or change this node's capacity.
+
+    Replicas that no longer fit stay here until other nodes have fetched them.
     """
     before, new_bytes = await node.storage.measure(), params.capacity_bytes
     if new_bytes is None:
@@ -56,8 +57,9 @@ async def capacity(node: Node, params: CapacityParams) -> answers.CapacityAnswer
 
 @command("drain", from_page=True)
 async def drain(node: Node, params: DrainParams) -> answers.DrainAnswer:
-    """Start, cancel or show the draining of this node. It keeps serving, and releases the replicas that others have
-    fetched.
+    """Start, cancel or show the draining of this node.
+
+    The node keeps serving, and releases the replicas that others have fetched.
     """
     engine = node.engine
     if params.draining and not engine.me.draining:

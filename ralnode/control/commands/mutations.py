@@ -96,8 +96,9 @@ def _unheard(engine: PoolView) -> str:
 # The answer holds the pool's new secret, so only the machine's owners may ask.
 @command("rotate", from_peer=False)
 async def rotate(node: Node, params: RotateParams) -> answers.RotatedAnswer:
-    """Give this node and the named ones a new cluster secret. Raise UnavailableError, with nothing changed, if one is
-    offline or refuses.
+    """Give this node and the named ones a new cluster secret.
+
+    Raise UnavailableError, with nothing changed, if a named node is offline or does not accept the secret.
     """
     engine = node.engine
     named = {found.id: found for found in (find_node(engine.nodes(), word) for word in params.nodes)}
