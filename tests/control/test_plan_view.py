@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from ralnode.api import RefusedError, UnavailableError
+from ralnode.compat.node.adapter import ControlAdapter
 from ralnode.control.commands.registry import Origin, run
 from ralnode.control.protocol.answers import ViewAnswer
 from ralnode.control.protocol.jsonable import from_jsonable
@@ -38,6 +39,7 @@ class Unplanned:
     """A node that has just started, as far as this command looks."""
 
     plugins = PluginSet()
+    compat = ControlAdapter()
 
     class engine:  # noqa: N801
         made = None
