@@ -31,7 +31,7 @@ class MdnsOptions:
     announce_seconds: float = 10.0
     """python-zeroconf asks only in its first 14 s: a node whose link was down then is found by what others repeat."""
     lookup_seconds: float = 3.0
-    """To ask for the rest of an announcement that came in part."""
+    """The time allowed for looking up the rest of an incomplete announcement."""
 
     def __post_init__(self) -> None:
         if self.announce_seconds <= 0 or self.lookup_seconds <= 0:

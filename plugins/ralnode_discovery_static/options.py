@@ -15,7 +15,7 @@ class StaticOptions:
     peers: tuple[str, ...] = ()
     """`host`, `host:port` or `[v6]:port` of other nodes' transport, beside `[node] known_peers`."""
     interval_seconds: float = 30.0
-    """Between two reports of the whole list: a peer that was off may be on by now."""
+    """The interval at which the whole list is tried again, since a peer may have been switched on."""
     jitter_share: float = 0.2
     """The interval varies by this share either way, so that nodes started together do not dial together."""
 

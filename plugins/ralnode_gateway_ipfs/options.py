@@ -15,20 +15,20 @@ class IpfsOptions:
     """
 
     port: int = 8080
-    """0 picks a free one."""
+    """The TCP port; 0 picks a free one."""
     no_fetch: bool = False
     """Serve only blocks that this node holds; never ask the other nodes for them."""
     convert: bool = False
     """Give IPLD documents and UnixFS nodes as DAG-JSON or DAG-CBOR on request; else that is 406 (IPIP-524)."""
     connections_max: int = 128
-    """Of both ports together."""
+    """The limit on open connections, counted over both ports."""
     requests_max: int = 32
-    """Answered at one time."""
+    """The limit on requests that are answered at the same time."""
     requests_waiting_max: int = 512
-    """Wait up to 10 s for their turn; more get 429 and are to try again."""
+    """The limit on requests that wait, for up to 10 s, to be answered. Further ones get status 429."""
     tls_certificate: str = ""
     """PEM file with a certificate of your own, the chain behind it: then the same is served over TLS, too."""
     tls_key: str = ""
     """PEM file with the key for it, if that is not in the same file."""
     tls_port: int = 8443
-    """0 picks a free one."""
+    """The port for TLS; 0 picks a free one."""

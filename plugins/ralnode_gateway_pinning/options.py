@@ -15,7 +15,7 @@ class PinningOptions:
     """
 
     port: int = 9097
-    """0 picks a free one."""
+    """The TCP port; 0 picks a free one."""
     public: bool = False
     """Listen on all addresses, for other machines of the LAN. Without a certificate the token crosses it in the clear."""
     token_file: str = ""
@@ -27,10 +27,10 @@ class PinningOptions:
     origins: str = "lan"
     """Which addresses in a request's `origins` are asked: those of the `lan`, `any`, or `none`."""
     pulls_max: int = 2
-    """At one time; the others are queued."""
+    """The limit on concurrent pulls. Further requests are queued."""
     pins_max: int = 10_000
     give_up_minutes: int = 60
-    """After so long without success a pin has failed. It may be asked for again."""
+    """A pin fails after this long without success. It may then be requested again."""
     connections_max: int = 64
     tls_certificate: str = ""
     """PEM file with a certificate of your own, the chain behind it: then the port speaks HTTPS."""

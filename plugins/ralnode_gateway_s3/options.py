@@ -15,12 +15,12 @@ class S3Options:
     """
 
     port: int = 9070
-    """0 picks a free one."""
+    """The TCP port; 0 picks a free one."""
     connections_max: int = 128
-    """Of both ports together."""
+    """The limit on open connections, counted over both ports."""
     tls_certificate: str = ""
     """PEM file with a certificate of your own, the chain behind it: then the same is served over TLS, too."""
     tls_key: str = ""
     """PEM file with the key for it, if that is not in the same file."""
     tls_port: int = 9470
-    """0 picks a free one."""
+    """The port for TLS; 0 picks a free one."""

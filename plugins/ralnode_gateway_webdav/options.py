@@ -13,12 +13,12 @@ class WebdavOptions:
     """The gateway's plain and TLS ports, and the limit on their connections. Access is granted with `ralnode key`."""
 
     port: int = 9071
-    """0 picks a free one."""
+    """The TCP port; 0 picks a free one."""
     connections_max: int = 128
-    """Of both ports together."""
+    """The limit on open connections, counted over both ports."""
     tls_certificate: str = ""
     """PEM file with a certificate of your own, the chain behind it: then the same is served over https, too."""
     tls_key: str = ""
     """PEM file with the key for it, if that is not in the same file."""
     tls_port: int = 9471
-    """0 picks a free one."""
+    """The port for TLS; 0 picks a free one."""

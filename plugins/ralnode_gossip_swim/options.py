@@ -61,7 +61,7 @@ assert EXCHANGE_BYTES_MAX >= 4 * MIB, "10,000 members of 300 B must fit"
 
 @dataclass(frozen=True, slots=True)
 class SwimOptions:
-    """Times in seconds, rates per second."""
+    """The settings of the gossip protocol. Times are in seconds, and rates are per second."""
 
     probe_interval_seconds: float = 1.0
     probe_timeout_seconds: float = 0.5
@@ -83,7 +83,7 @@ class SwimOptions:
     late_tick_seconds: float = 0.25
     """A tick later than this means that this machine is slow: its deadlines move on and its local health worsens."""
     renew_pause_seconds: float = 30.0
-    """Between two changes of the boot number while another machine uses this node's key."""
+    """The pause between two changes of the boot number while another machine uses this node's key."""
     packets_per_second_per_host: float = 500.0
     packets_burst_per_host: float = 1000.0
     strangers_per_second: float = 500.0

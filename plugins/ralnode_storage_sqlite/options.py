@@ -19,7 +19,7 @@ class SqliteOptions:
     """How long an idle writer lets the first block of a group wait for company, at most 50. While it is busy, blocks
     gather anyway, so waiting only helps many tiny puts on a disk with a slow fsync."""
     read_threads: int = 3
-    """Reading and hashing beside each other."""
+    """The number of threads that read and hash blocks."""
     verified_seconds: int = 600
     """A block that was hashed so short a time ago, at reading or storing, is served without; 0 hashes every block at every
     read. The scrub, files that are stored by reference and segments that another program has changed are hashed always."""

@@ -18,7 +18,7 @@ class HttpOptions:
     accepts_per_second: float = 50.0
     """Connections that one address may open per second, with bursts of four times as many."""
     connect_timeout_seconds: float = 3.0
-    """For one address of a peer; the next one is tried then."""
+    """The time allowed for connecting to one address of a peer, before the next one is tried."""
     stall_timeout_seconds: float = 30.0
     """A transfer that makes no progress for so long is given up."""
 

@@ -1,4 +1,6 @@
-"""multipart/form-data (RFC 7578) read part by part, with bounded memory for files of any size. No IO of its own."""
+"""Parses multipart/form-data (RFC 7578) part by part, for uploads from the page's plain form. Memory stays bounded for
+files of any size. It does no IO of its own.
+"""
 
 from __future__ import annotations
 
@@ -17,14 +19,16 @@ _FIELD_BYTES_MAX: Final = 4 * 1024
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """`filename` is None for a plain field."""
+    """The header of one part. `filename` is None for a field that is not a file."""
 
     name: str
     filename: str | None
 
 
 class MultipartReader:
-    """`next_part`, then `read` or `text` of it, until None comes. Raises UsageError for what is malformed or cut off."""
+    """A streaming reader of one form. Call `next_part`, and then `read` or `text`, until `next_part` returns None.
+    Every method raises UsageError if the form is malformed or cut off.
+    """
 
     def __init__(self, pieces: AsyncIterator[bytes], boundary: bytes) -> None:
         self._pieces = pieces
@@ -34,10 +38,13 @@ class MultipartReader:
         self._in_part = True  # what stands before the first delimiter is skipped like a part
 
     def rest_of(self, body_bytes: int) -> int:
-        """How long the content of this part is if it is the last one of a body of so many bytes."""
+        """Return the length of the current part's content, assuming that it is the last part of a body of
+        `body_bytes`.
+        """
         return body_bytes - self._taken - len(self._delimiter) - len(b"--\r\n")
 
     async def next_part(self) -> Part | None:
+        """Skip what is left of the current part, and return the next part's header, or None at the end of the form."""
         async for _piece in self.read():
             pass
         while len(self._buffer) < 2:
@@ -53,7 +60,7 @@ class MultipartReader:
         return _part(head)
 
     async def read(self) -> AsyncIterator[bytes]:
-        """The content of the part, or what is left of it."""
+        """Yield the content of the current part that has not been read yet."""
         while self._in_part:
             at = self._buffer.find(self._delimiter)
             if at >= 0:
@@ -69,7 +76,7 @@ class MultipartReader:
             await self._more()
 
     async def text(self) -> str:
-        """A plain field."""
+        """Return the current part as text, for a field that is not a file."""
         content = bytearray()
         async for piece in self.read():
             content += piece
@@ -91,7 +98,9 @@ class MultipartReader:
 
 
 def boundary_of(content_type: str) -> bytes:
-    """Raises UsageError."""
+    """Return the boundary that a Content-Type header names. Raise UsageError if the type is not multipart/form-data
+    with a valid boundary.
+    """
     message = Message()
     message["content-type"] = content_type
     boundary = message.get_param("boundary")
@@ -104,7 +113,9 @@ def boundary_of(content_type: str) -> bytes:
 
 
 def _part(head: bytes) -> Part:
-    """Names as browsers write them: in UTF-8, a `"` percent-encoded (HTML standard)."""
+    """Parse a part's header. Browsers write names in UTF-8 and percent-encode a quotation mark, as the HTML standard
+    says.
+    """
     message = message_from_string(head.decode("utf-8", "replace").lstrip())
     name, filename = (message.get_param(key, header="content-disposition") for key in ("name", "filename"))
     if not isinstance(name, str):

@@ -22,16 +22,16 @@ class WebOptions:
     view_without_sign_in: Literal["until_password", "always", "never"] = "until_password"
     """until_password: only from this machine, until a password is set."""
     session_idle_seconds: float = 7200.0
-    """Signed out after so long without a click."""
+    """A browser is signed out after this long without a click."""
     session_seconds: float = 86400.0
-    """Signed out after so long in any case."""
+    """A browser is signed out after this long, even if it is in use."""
     tls_certificate: Path | None = None
     """PEM file with the chain; together with `tls_key` the page speaks HTTPS."""
     tls_key: Path | None = None
     viewers_max: int = 32
     """How many browsers can have the page open at a time."""
     files_shown: int = 200
-    """Files and folders on one page."""
+    """The number of files and folders on one page."""
 
     def __post_init__(self) -> None:
         if (self.tls_certificate is None) != (self.tls_key is None):
