@@ -49,7 +49,8 @@ def test_every_built_in_plugin_is_inside_and_loads(frozen: Frozen) -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     answer = listed(frozen, dropins.drop(frozen.home / "plugins", "unrelated", ""))
     assert answer["refused"] == []
-    assert names(answer) == {name for group in project["entry-points"].values() for name in group}
+    points = project["entry-points"]
+    assert names(answer) == {*points["ralnode.plugins"], *points["ralnode.commands"]}
 
 
 def test_the_cid_is_the_same_as_from_source(frozen: Frozen) -> None:
