@@ -117,7 +117,7 @@ async def test_a_large_restore_is_read_if_the_trash_would_not_keep_what_it_repla
 
 @pytest.mark.usefixtures("all_changes_are_large")
 async def test_a_large_move_of_blocks_that_no_machine_has_is_refused_before_the_status_knows_of_them(node, monkeypatch):
-    monkeypatch.setattr(type(node.engine), "damage", lambda *_: {})
+    monkeypatch.setattr(node.engine, "damage", lambda *_: {})
     absent = Content(Kind.FILE, b"\x01\x55\x12\x20" + hashlib.sha256(b"absent").digest(), 6, 6, 1, 6)
     await put(node, "plan", b"good")
     await node.namespace_db.change(lambda batch: batch.put("spare", absent))
