@@ -324,8 +324,11 @@ def test_a_sources_json_that_does_not_fit_its_files_is_told(here: Cli) -> None:
 
 
 def test_the_status_for_people_and_for_programs_is_one(here: Cli) -> None:
-    status = from_jsonable(ClusterStatus, here.ok("status", "--json").json)
-    shown = here.ok("status").out
+    for _attempt in range(10):  # the headline may change between two commands, while the node works on earlier adds
+        status = from_jsonable(ClusterStatus, here.ok("status", "--json").json)
+        shown = here.ok("status").out
+        if status.sentence in shown:
+            break
     assert status.sentence in shown
     assert "attic" in shown and status.nodes[0].page_url in shown
     assert "attic" in here.ok("nodes").out
