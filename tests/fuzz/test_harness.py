@@ -1,4 +1,4 @@
-"""That the harness for atheris runs. How long it runs is up to who calls it; here a moment for each decoder."""
+"""The fuzzing harness runs for a few seconds with each decoder, and finds nothing."""
 
 import importlib.util
 import subprocess
@@ -14,7 +14,10 @@ from ralnode.testing.decoders import CHECKS
 def test_a_moment_of_fuzzing_finds_nothing(name: str, tmp_path: Path) -> None:
     if importlib.util.find_spec("atheris") is None:
         pytest.skip("atheris is not installed; pip install atheris, where it has a wheel")
-    command = [sys.executable, str(Path(__file__).parent / "fuzz.py"), name, "3"]
+    # libFuzzer limits the peak memory of its process, and Linux carries that peak from the test worker across
+    # exec. A shell that forks in between starts the count afresh.
+    fuzz = [sys.executable, str(Path(__file__).parent / "fuzz.py"), name, "3"]
+    command = ["sh", "-c", '"$@"; exit $?', "sh", *fuzz]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=55)
     assert done.returncode == 0, done.stderr[-3000:]
     assert "Done" in done.stderr
