@@ -19,7 +19,6 @@ from ralnode.api.quantities import format_size
 from ralnode.core.config.host import default_host
 from ralnode.identity.data_dir import BOOT_FILE
 from ralnode.identity.data_dir_record import DataDirRecord
-from ralnode.identity.held_folder import hold_folder
 from ralnode.identity.identity import SECRET_BYTES, SECRET_FILE, open_identity, replace_secret, store_secret
 from ralnode.identity.join_code import JoinCode
 from ralnode.identity.move_marker import is_occupied, node_id, refuse_if_moved
@@ -27,6 +26,7 @@ from ralnode.identity.secret_file import read_secret
 from ralnode.identity.suitability import find_flaw, flaw_of_type
 from ralnode.internal import access, account, data_folder_dropin, units
 from ralnode.internal.config_file import Key, read_settings, share_with_service, write_config
+from ralnode.internal.held_folder import hold_folder
 from ralnode.internal.step import Plan, Step, never
 from ralnode_install import disk_settings, node_migration
 from ralnode_install.devices import mount_of

@@ -16,7 +16,6 @@ from typing import Final
 from ralnode.api import ConfigError, LocalError, RefusedError
 from ralnode.core.config.effective import load as load_config
 from ralnode.identity.data_dir_record import FOLDER, DataDirRecord, write_record
-from ralnode.identity.held_folder import hold_folder
 from ralnode.identity.identity import KEY_FILE, stored_id
 from ralnode.identity.last_start import (
     DEFAULT_SLOT,
@@ -28,6 +27,7 @@ from ralnode.identity.last_start import (
 )
 from ralnode.identity.move_marker import is_occupied, locate, read_marker
 from ralnode.internal import access, account, data_folder_dropin, units
+from ralnode.internal.held_folder import hold_folder
 from ralnode.internal.layout import USER, Layout
 from ralnode.internal.step import Plan, Step, never
 from ralnode_install import user_nodes

@@ -29,11 +29,11 @@ from ralnode.api.quantities import format_size
 from ralnode.cli.context import load_plugins
 from ralnode.identity import data_dir_record
 from ralnode.identity.data_dir import LOCK_FILE, RESERVE_FILE
-from ralnode.identity.held_folder import hold_folder
 from ralnode.identity.identity import KEY_FILE, open_identity, stored_id
 from ralnode.identity.move_marker import PENDING_KEY_FILE, MoveMarker, has_moved_to, locate, node_id, read_marker
 from ralnode.identity.suitability import find_flaw
 from ralnode.internal.account import Owner
+from ralnode.internal.held_folder import hold_folder
 from ralnode_install.sparse_copy import copy_sparse, data_bytes, open_no_follow
 
 _SPARE_FILES: Final = (RESERVE_FILE, *BALLAST_FILES)

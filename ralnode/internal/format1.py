@@ -4,7 +4,7 @@ The backup plugin counts the files and nodes in a data folder that has not been 
 reads the seed documents, in which releases before 0.2.0 recorded what they had published from a watched folder.
 """
 
-from ralnode.compat.format1.catalogue import read_catalogue
-from ralnode.compat.format1.seeds import Untouched, load_seeds, renamed_tops
+from ralnode.internal.format1_catalogue import read_catalogue
+from ralnode.internal.format1_seeds import Untouched, load_seeds, renamed_tops
 
 __all__ = ["Untouched", "load_seeds", "read_catalogue", "renamed_tops"]

@@ -13,9 +13,9 @@ from typing import Final
 
 from ralnode.api import LocalError
 from ralnode.api.filesystem import mounts
-from ralnode.identity.held_folder import hold_folder
 from ralnode.internal import access, account, units
 from ralnode.internal.grants import Grant, read_grants, write_grants
+from ralnode.internal.held_folder import hold_folder
 from ralnode.internal.layout import Layout
 
 _NO_GROUP: Final = 65534

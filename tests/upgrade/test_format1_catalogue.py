@@ -6,11 +6,11 @@ from hashlib import blake2b, sha256
 import pytest
 
 from ralnode.api import NodeInfo
-from ralnode.compat.format1.catalogue import read_catalogue
 from ralnode.compat.format1.rows import as_news, path_for
 from ralnode.engine.cluster.hybrid_clock import unix_ms_of
 from ralnode.engine.cluster.signed_records import SIGNED_PREFIX
 from ralnode.engine.encoding import dagcbor
+from ralnode.internal.format1_catalogue import read_catalogue
 from ralnode.namespace.model.rows import DAY_MS, NEVER, check_path
 from ralnode.namespace.model.table import MEMORY
 from ralnode.namespace.store import NamespaceStore

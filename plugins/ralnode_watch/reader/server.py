@@ -18,8 +18,8 @@ from typing import Final, NoReturn
 
 from ralnode.api import RalnodeError, RefusedError
 from ralnode.api.filesystem import file_system_type, mounts
-from ralnode.identity.held_folder import hold_folder
 from ralnode.internal.grants import Grant, GrantsVersion, read_grants
+from ralnode.internal.held_folder import hold_folder
 from ralnode.internal.layout import GRANTS_SUFFIX
 from ralnode_watch.reader import protocol
 from ralnode_watch.reader.confinement import confine

@@ -14,10 +14,10 @@ from typing import Final
 
 from ralnode.api import NodeInfo, Root
 from ralnode.api.limits import COPIES_MAX, FILE_NAME_BYTES_MAX, FORBIDDEN_IN_NAMES, PRIORITY_MAX
-from ralnode.compat.format1.catalogue import OldCatalogue, SourceRecord
 from ralnode.dag.cid import is_hash
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.engine.cluster.hybrid_clock import unix_ms_of
+from ralnode.internal.format1_catalogue import OldCatalogue, SourceRecord
 from ralnode.namespace.model.rows import NEVER, PATH_BYTES_MAX, Writer, entry_of
 from ralnode.namespace.model.table import MEMORY, Table
 from ralnode.namespace.sync.merge import delta_for
