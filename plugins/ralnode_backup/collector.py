@@ -17,7 +17,7 @@ from ralnode.core.plugins.host import PluginSet
 from ralnode.dag import cid
 from ralnode.engine.cluster.node_records import PREFIX, NodeRecords
 from ralnode.identity.identity import KEY_FILE, SECRET_FILE, NodeIdentity
-from ralnode.internal.format1 import read_catalogue
+from ralnode.internal.format1_catalogue import read_catalogue
 from ralnode.namespace.integrity.repair_state import has_gaps
 from ralnode.namespace.model.table import FILE, MEMORY
 from ralnode.namespace.store import NamespaceStore

@@ -16,7 +16,7 @@ from ralnode.api.filenames import escape_path
 from ralnode.api.workers import Workers
 from ralnode.core.process.logs import logger
 from ralnode.internal.folder_list import WatchedFolder
-from ralnode.internal.format1 import Untouched, load_seeds, renamed_tops
+from ralnode.internal.format1_seeds import Untouched, load_seeds, renamed_tops
 from ralnode.internal.grants import Grant, read_grants
 from ralnode.localfs.model import FILE
 from ralnode_watch.backlog import RETRY_SECONDS

@@ -26,7 +26,7 @@ from ralnode.files.ingest.publish import new_file
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.write.transaction import WritePath
 from ralnode.internal.folder_list import WatchedFolder
-from ralnode.internal.format1 import Untouched
+from ralnode.internal.format1_seeds import Untouched
 from ralnode.localfs.file_identity import is_coarse
 from ralnode.localfs.hashing import FileChangedError
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, IngestedFile, Item

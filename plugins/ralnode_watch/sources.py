@@ -12,7 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from ralnode.internal.folder_list import WatchedFolder
-from ralnode.internal.format1 import load_seeds
+from ralnode.internal.format1_seeds import load_seeds
 from ralnode_watch.publisher import NodeParts
 
 
