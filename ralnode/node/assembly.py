@@ -89,9 +89,9 @@ from ralnode.files.tree.contents import ContentWriter
 from ralnode.files.tree.keys import ProgramKeys
 from ralnode.files.tree.node_tree import NodeTree
 from ralnode.files.tree.policies import PathPolicies
-from ralnode.files.tree.trash import Trash
 from ralnode.files.write.destination import Destinations
 from ralnode.files.write.transaction import WritePath
+from ralnode.files.write.trash import Trash
 from ralnode.identity.data_dir import NODE_FILE, DataDir
 from ralnode.identity.data_dir_record import DataDirRecord
 from ralnode.identity.identity import open_identity

@@ -65,8 +65,8 @@ from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.keys import ProgramKeys
 from ralnode.files.tree.node_tree import NodeTree
 from ralnode.files.tree.policies import PathPolicies
-from ralnode.files.tree.trash import Trash
 from ralnode.files.write.transaction import WritePath
+from ralnode.files.write.trash import Trash
 from ralnode.identity.data_dir import DataDir
 from ralnode.identity.identity import NodeIdentity
 from ralnode.identity.rotation import Rotation

@@ -27,8 +27,8 @@ from ralnode.engine.pool_view import PoolView
 from ralnode.files.ingest.staging import Staging
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.item_rows import check_condition, checked_facts, complete_facts, item_at, version_of
-from ralnode.files.tree.trash import Trash
 from ralnode.files.write.transaction import WritePath
+from ralnode.files.write.trash import Trash
 from ralnode.namespace.model.modes import inherit_mode
 from ralnode.namespace.model.rows import Content, Kind, decode_facts
 from ralnode.namespace.query.queries import ReadTransaction

@@ -2,7 +2,7 @@
 emptying the trash.
 
 `NodeTree` delegates these requests to `History`, and `ralnode.api.PoolTree` documents them. The automatic expiry of the
-trash is in trash.py.
+trash is in files/write/trash.py.
 """
 
 from __future__ import annotations

@@ -73,7 +73,7 @@ class InterruptedWrite:
 
 
 class Trash(Protocol):
-    """The methods of files/tree/trash.py that admission calls. Sizes include all replicas, except the size for
+    """The methods of files/write/trash.py that admission calls. Sizes include all replicas, except the size for
     quotas.
     """
 

@@ -1,6 +1,6 @@
 """Decides which deleted files and old versions may leave the trash early, and enforces the quotas of folders.
 
-This module only reads; `WriteBatch` and files/tree/trash.py act on its answers. The rules are:
+This module only reads; `WriteBatch` and files/write/trash.py act on its answers. The rules are:
 
 1. An ended row is kept for the `keep` setting of its path.
 2. Trash older than a week may be evicted to make room, except under a `keep` that a user has set.

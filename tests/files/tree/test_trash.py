@@ -16,7 +16,7 @@ from ralnode.engine.blockmap.block_lists import Leaves
 from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.cluster.sync_messages import SyncBody
 from ralnode.files.tree import expander
-from ralnode.files.tree.trash import Trash
+from ralnode.files.write.trash import Trash
 from ralnode.namespace.model import retention
 from ralnode.namespace.model.rows import DAY_MS, Kind
 from ralnode.namespace.write.add_rules import NewFile

@@ -8,7 +8,7 @@ from name_tables import content
 from waits import until
 
 from ralnode.api import Health
-from ralnode.files.tree import trash
+from ralnode.files.write import trash
 from ralnode.namespace.model import retention
 from ralnode.namespace.model.rows import Content, Kind
 
