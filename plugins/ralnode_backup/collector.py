@@ -18,11 +18,11 @@ from ralnode.dag import cid
 from ralnode.engine.cluster.node_records import PREFIX, NodeRecords
 from ralnode.identity.identity import KEY_FILE, SECRET_FILE, NodeIdentity
 from ralnode.internal.format1_catalogue import read_catalogue
+from ralnode.internal.offline_store import store_alone
 from ralnode.namespace.integrity.repair_state import has_gaps
 from ralnode.namespace.model.table import FILE, MEMORY
 from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.sync.merge import file_count
-from ralnode.node.offline_store import store_alone
 from ralnode_backup.archive import FILE_BYTES_MAX, FILES_MAX, NAME, Contents, Manifest
 
 

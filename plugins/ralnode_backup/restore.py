@@ -26,8 +26,8 @@ from ralnode.dag import cid
 from ralnode.identity.data_dir import LOCK_FILE, DataDir
 from ralnode.identity.identity import KEY_FILE, SECRET_BYTES, SECRET_FILE
 from ralnode.identity.join_source import find_join_code
+from ralnode.internal.offline_store import store_alone
 from ralnode.namespace.store import NamespaceStore
-from ralnode.node.offline_store import store_alone
 from ralnode_backup.archive import Contents
 
 CONFIG_COPY: Final = "restored-ralnode.toml"

@@ -16,7 +16,7 @@ from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
 from ralnode.api.quantities import format_duration
 from ralnode.cli import system
 from ralnode.cli.text import clean
-from ralnode.control.protocol.clock_answers import ClockAnswer
+from ralnode.control.protocol.clock import ClockAnswer
 from ralnode.engine.cluster.peer_clocks import EARLIEST_MS
 from ralnode_doctor.finding import Target, bad, ok, warning
 

@@ -52,6 +52,7 @@ from ralnode.engine.replication import have
 from ralnode.files.ingest import Added, AddOptions, UploadFile
 from ralnode.files.ingest.ingest import uploaded_totals
 from ralnode.files.ingest.model import UploadEntry
+from ralnode.internal.extension_loader import RESERVED_COMMANDS
 from ralnode.localfs.model import FILE
 from ralnode.namespace.model.pool_settings import read_settings, write_settings
 from ralnode.namespace.model.rows import Row, split
@@ -61,7 +62,6 @@ from ralnode.namespace.service import peer_sync
 from ralnode.namespace.write.add_rules import AddTarget, NewFile, add
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.node.download import download
-from ralnode.node.extensions import RESERVED_COMMANDS
 from ralnode.node.node import Node
 
 _ORDERED_ON_PURPOSE_KEYS: Final = 8

@@ -70,6 +70,7 @@ from ralnode.files.write.trash import Trash
 from ralnode.identity.data_dir import DataDir
 from ralnode.identity.identity import NodeIdentity
 from ralnode.identity.rotation import Rotation
+from ralnode.internal.extension_loader import Extensions
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.service.folder_dags import FolderDags
 from ralnode.namespace.service.peer_sync import NamespaceSync
@@ -77,7 +78,6 @@ from ralnode.namespace.write.add_rules import AddOutcome
 from ralnode.node.admin import Admin
 from ralnode.node.assembly import prepare_add
 from ralnode.node.effects import LEVELS
-from ralnode.node.extensions import Extensions
 from ralnode.node.lifecycle import Lifecycle
 from ralnode.node.metrics.meters import Meters
 from ralnode.node.metrics.rates import Rates

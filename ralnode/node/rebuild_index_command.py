@@ -1,4 +1,4 @@
-"""Implements `ralnode rebuild-index`, which opens a stopped node's store through offline_store.py and rebuilds its
+"""Implements `ralnode rebuild-index`, which opens a stopped node's store through internal/offline_store.py and rebuilds its
 index.
 """
 
@@ -20,7 +20,7 @@ from ralnode.cli.progress import Meter
 from ralnode.cli.text import count
 
 if TYPE_CHECKING:
-    from ralnode.node.offline_store import Rebuilt
+    from ralnode.internal.offline_store import Rebuilt
 
 
 def _sentence(done: Rebuilt) -> Text:
@@ -40,7 +40,7 @@ def command(ctx: typer.Context) -> None:
     if folder is None or not folder.is_dir():
         raise NotFoundError(f"there is no node in {folder}; point [node] data_dir (or --config) to the right place")
     plugins = load_plugins()
-    rebuild = load("ralnode.node.offline_store", "rebuild_index")
+    rebuild = load("ralnode.internal.offline_store", "rebuild_index")
     with Meter(ctx, "rebuilding the index", None) as meter:
         found: Rebuilt = asyncio.run(rebuild(config, plugins, os.environ, meter.at))
     show(ctx, found, _sentence)

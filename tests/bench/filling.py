@@ -21,9 +21,9 @@ from ralnode.dag.profile import Profile
 from ralnode.engine.blockmap.block_lists import BlockLists, Leaves
 from ralnode.engine.blockmap.block_rows import CACHED
 from ralnode.engine.blockmap.key_sets import key_ranges
+from ralnode.internal.offline_store import store_alone
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.store import NamespaceStore
-from ralnode.node.offline_store import store_alone
 
 BLOCKS_AT_ONCE = 8192
 

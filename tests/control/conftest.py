@@ -77,11 +77,11 @@ from ralnode.files.tree.node_tree import NodeTree
 from ralnode.files.tree.policies import PathPolicies
 from ralnode.files.write.destination import Destinations
 from ralnode.files.write.transaction import WritePath
+from ralnode.internal.extension_loader import Extensions
 from ralnode.namespace.model.pool_settings import read_settings, write_settings
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.service.folder_dags import FolderDags
 from ralnode.namespace.write.batch import WriteBatch
-from ralnode.node.extensions import Extensions
 from ralnode.node.node import Node
 from ralnode.testing.content import Blocks, build_file
 from ralnode.testing.fake_identity import FakeIdentity

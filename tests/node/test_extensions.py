@@ -7,8 +7,8 @@ from types import SimpleNamespace
 import pytest
 
 from ralnode.api import UnavailableError
-from ralnode.node import extensions
-from ralnode.node.extensions import Extensions
+from ralnode.internal import extension_loader
+from ralnode.internal.extension_loader import Extensions
 
 
 def node_in(folder, sources_dir=None, expect="0 5"):
@@ -24,7 +24,7 @@ def node_in(folder, sources_dir=None, expect="0 5"):
 
 
 def test_a_broken_extension_is_named_and_its_feature_is_refused(tmp_path, monkeypatch):
-    monkeypatch.setattr(extensions, "entry_points", lambda: [EntryPoint("import", "no_such_module:X", "")])
+    monkeypatch.setattr(extension_loader, "entry_points", lambda: [EntryPoint("import", "no_such_module:X", "")])
     found = Extensions()
     found.load(node_in(tmp_path))
     assert "the plugin import was refused" in found.warning()

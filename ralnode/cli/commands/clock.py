@@ -14,7 +14,7 @@ from ralnode.cli import confirmation
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
 from ralnode.cli.text import clean, count
-from ralnode.control.protocol.clock_answers import ClockAnswer
+from ralnode.control.protocol.clock import ClockAnswer
 
 _STATES: Final = {
     "confirmed": "The time is confirmed.",

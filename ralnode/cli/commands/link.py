@@ -13,7 +13,7 @@ from ralnode.api.quantities import parse_duration
 from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.output import grid, plain
 from ralnode.cli.text import clean
-from ralnode.control.protocol.link_answers import LinksAnswer, NewLinkAnswer, RemovedLinkAnswer
+from ralnode.control.protocol.links import LinksAnswer, NewLinkAnswer, RemovedLinkAnswer
 
 
 def command(

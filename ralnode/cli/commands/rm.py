@@ -18,7 +18,7 @@ from ralnode.cli.context import node_client
 from ralnode.cli.output import plain, show
 from ralnode.cli.text import argument, clean, count
 from ralnode.control.protocol.answers import ChangePreview
-from ralnode.control.protocol.upload_answers import UploadsAnswer
+from ralnode.control.protocol.uploads import UploadsAnswer
 
 
 def command(

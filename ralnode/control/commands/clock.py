@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from ralnode.api import RefusedError
 from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
 from ralnode.control.commands.declaration import command
-from ralnode.control.protocol.clock_answers import ClockAnswer, ClockParams
+from ralnode.control.protocol.clock import ClockAnswer, ClockParams
 from ralnode.core.clock import clock
 from ralnode.namespace.write import date_repair
 

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 from ralnode.api import RefusedError
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.mutations import page_of
-from ralnode.control.protocol.link_answers import (
+from ralnode.control.protocol.links import (
     AddLinkParams,
     LinkLine,
     LinksAnswer,

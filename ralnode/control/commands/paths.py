@@ -39,7 +39,7 @@ from ralnode.control.protocol.params import (
     UsageParams,
     WalkParams,
 )
-from ralnode.control.protocol.upload_answers import UploadsParams
+from ralnode.control.protocol.uploads import UploadsParams
 from ralnode.dag import cid
 
 if TYPE_CHECKING:

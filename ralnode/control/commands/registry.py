@@ -24,7 +24,7 @@ from ralnode.control.protocol.wire import VERSION, decode, decode_answer, encode
 from ralnode.core.config.parsing import parse_request, suggest
 from ralnode.core.plugins.host import PluginSet
 from ralnode.core.supervision.background import plugin_errors
-from ralnode.node.extensions import extension_commands
+from ralnode.internal.extension_loader import extension_commands
 
 if TYPE_CHECKING:
     from ralnode.node.node import Node

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 from ralnode.api import NodeInfo, NotFoundError, RalnodeError
 from ralnode.control.commands.declaration import command
 from ralnode.control.protocol.jsonable import from_jsonable
-from ralnode.control.protocol.upload_answers import UploadsAnswer, UploadsParams
+from ralnode.control.protocol.uploads import UploadsAnswer, UploadsParams
 from ralnode.control.protocol.wire import decode_answer, encode
 
 if TYPE_CHECKING:

@@ -18,8 +18,8 @@ from typing import Any, Final, get_type_hints
 from ralnode.api import ConfigError
 from ralnode.api.peer_text import TRANSPORT_PORT, likely_transport
 from ralnode.api.typed_text import decode_text
-from ralnode.compat.node.settings import translate_settings
 from ralnode.core.config.parsing import convert, convert_text, field_of, parse, suggest, with_line
+from ralnode.core.config.retired_settings import translate_settings
 from ralnode.core.config.schema import NodeOptions, UseOptions
 from ralnode.core.config.toml_file import key_lines, parse_toml
 from ralnode.core.plugins.roles import ROLES

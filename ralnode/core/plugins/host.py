@@ -18,8 +18,8 @@ import pluggy
 from ralnode.api import NodeCommand, PluginError, Provider, hooks
 from ralnode.api.problems import ProblemKind
 from ralnode.cliapi import CommandPlugin
-from ralnode.compat.api import rarest
 from ralnode.core.config.parsing import suggest
+from ralnode.core.plugins import rarest
 from ralnode.core.plugins.finder import BUILT_IN, Candidate, Refused, Where, find
 from ralnode.core.plugins.roles import ROLES
 

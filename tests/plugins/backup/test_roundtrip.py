@@ -18,10 +18,10 @@ from ralnode.dag import cid
 from ralnode.identity.data_dir import DataDir
 from ralnode.identity.identity import KEY_FILE, open_identity
 from ralnode.identity.join_code import JoinCode
+from ralnode.internal.offline_store import store_alone
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.model.table import FILE
 from ralnode.namespace.store import NamespaceStore
-from ralnode.node.offline_store import store_alone
 from ralnode_backup.archive import Contents, pack, unpack
 from ralnode_backup.collector import collect_offline
 from ralnode_backup.restore import CONFIG_COPY, restore
