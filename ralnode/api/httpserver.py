@@ -3,12 +3,7 @@
 New plugins use `ralnode.api.serve` instead.
 """
 
-from ralnode.compat.api.httpserver import (
-    HEAD_BYTES_MAX,
-    HEAD_SECONDS_MAX,
-    BoundedBodyProtocol,
-    BoundedProtocol,
-    QuietServer,
-)
+from ralnode.api.serve import HEAD_BYTES_MAX, HEAD_SECONDS_MAX
+from ralnode.compat.api.httpserver import BoundedBodyProtocol, BoundedProtocol, QuietServer
 
 __all__ = ["HEAD_BYTES_MAX", "HEAD_SECONDS_MAX", "BoundedBodyProtocol", "BoundedProtocol", "QuietServer"]

@@ -94,19 +94,16 @@ class _HeadJoiner:
         self._transport.close()
 
 
-class BoundedProtocol(HttpToolsProtocol):
-    """An HTTP connection with limits against slow and greedy clients.
+class _HeadLimitedProtocol(HttpToolsProtocol):
+    """An HTTP connection that limits the time and size of a request's head. compat/api/httpserver.py extends it too.
 
-    It closes if the client sends nothing, sends a request head too slowly, stops reading, or has too many connections.
-    A head that is too large gets status 431 first.
+    It closes if the client sends nothing or sends a head too slowly. A head that is too large gets status 431 first.
     """
 
     takes_bodies: ClassVar[bool] = False
     """Whether requests may have bodies. If so, bytes that arrive together with a head do not count towards its
     limit.
     """
-    taking_seconds: ClassVar[float] = 10.0
-    """The time for which a client may read nothing of a pending response."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -116,21 +113,11 @@ class BoundedProtocol(HttpToolsProtocol):
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
-        self._watch = TakingWatch(transport, self.taking_seconds)
         self._expect_head()
-        self.peer = peer_of(transport)
-        same = sum(isinstance(each, BoundedProtocol) and each.peer == self.peer for each in self.connections)
-        if self.peer and same > CONNECTIONS_PER_CLIENT_MAX:
-            transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._watch.end()
         self._forget_deadline()
         super().connection_lost(exc)
-
-    def pause_writing(self) -> None:
-        self._watch.paused()
-        super().pause_writing()
 
     def data_received(self, data: bytes) -> None:
         if not self._is_in_body:
@@ -146,8 +133,6 @@ class BoundedProtocol(HttpToolsProtocol):
     def on_headers_complete(self) -> None:
         self._forget_deadline()
         self._is_in_body = True
-        self.url = self.url.replace(b"#", b"%23")  # part of the name; without it, DELETE /photos/#1 would mean /photos/
-        self.server_state.default_headers = [(b"date", http_date(int(time.time())).encode())]
         super().on_headers_complete()
 
     def on_message_complete(self) -> None:
@@ -167,6 +152,38 @@ class BoundedProtocol(HttpToolsProtocol):
         if self._deadline is not None:
             self._deadline.cancel()
             self._deadline = None
+
+
+class BoundedProtocol(_HeadLimitedProtocol):
+    """An HTTP connection with limits against slow and greedy clients.
+
+    It closes if the client sends nothing, sends a request head too slowly, stops reading, or has too many connections.
+    A head that is too large gets status 431 first.
+    """
+
+    taking_seconds: ClassVar[float] = 10.0
+    """The time for which a client may read nothing of a pending response."""
+
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
+        super().connection_made(transport)
+        self._watch = TakingWatch(transport, self.taking_seconds)
+        self.peer = peer_of(transport)
+        same = sum(isinstance(each, BoundedProtocol) and each.peer == self.peer for each in self.connections)
+        if self.peer and same > CONNECTIONS_PER_CLIENT_MAX:
+            transport.abort()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._watch.end()
+        super().connection_lost(exc)
+
+    def pause_writing(self) -> None:
+        self._watch.paused()
+        super().pause_writing()
+
+    def on_headers_complete(self) -> None:
+        self.url = self.url.replace(b"#", b"%23")  # part of the name; without it, DELETE /photos/#1 would mean /photos/
+        self.server_state.default_headers = [(b"date", http_date(int(time.time())).encode())]
+        super().on_headers_complete()
 
 
 class BoundedBodyProtocol(BoundedProtocol):
