@@ -51,7 +51,10 @@ def build(line: CommandLine) -> typer.Typer:
         commands |= load(PLUGIN_COMMANDS, "find_builtin")(word)
     targets = {name: _load_target(name, each, line) for name, each in commands.items() if loads_all or name == word}
     listed, offered = list(commands), typer.Typer()
-    if word not in commands or _needs_subcommands(line, commands[word], targets[word]):
+    needs_plugins = (
+        _needs_subcommands(line, commands[word], targets[word]) if word in commands else _needs_listing(line)
+    )
+    if needs_plugins:
         for name, command in load(PLUGIN_COMMANDS, "find_commands")(offered).items():
             if name in commands:
                 continue
@@ -80,6 +83,13 @@ def _is_asked_for(name: str, line: CommandLine) -> bool:
     """Tell whether the line runs the command `name`, such as `mount` or `plan.simulate`."""
     words = name.split(".")
     return words[0] == line.word and all(each in line.rest for each in words)
+
+
+def _needs_listing(line: CommandLine) -> bool:
+    """Tell whether a line without a built-in command needs the plugins' declarations. `--version` needs them only to
+    warn about third-party plugins.
+    """
+    return line.rest != ("--version",) or load(PLUGIN_COMMANDS, "may_have_third_party_plugins")(os.environ)
 
 
 def _needs_subcommands(line: CommandLine, command: CommandPlugin, target: Any) -> bool:
