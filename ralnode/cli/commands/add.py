@@ -119,8 +119,9 @@ def command(
     }
     given: dict[str, Any] = destination_params(name, to, copies, priority, replace=replace)
     given |= {key: value for key, value in cut.items() if value is not None}
+    pulled = plugin_options(given)
     client = node_client(ctx)
-    if (pulled := plugin_options(given)) is not None:
+    if pulled is not None:
         for answer in pulled:
             show_added(ctx, answer, format_added)
             if wait:
