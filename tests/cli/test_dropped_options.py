@@ -10,8 +10,10 @@ from ralnode.api import UsageError
 from ralnode.cli.arguments import hoist
 from ralnode.cli.assembly import COMPLETION_VARIABLE, build
 from ralnode.cli.client import NodeClient
+from ralnode.cli.command_table import CORE_COMMANDS
 from ralnode.cli.main import main
 from ralnode.cli.option_checks import refuse_repeated
+from ralnode.cli.plugin_commands import builtin_commands
 
 
 @pytest.fixture(autouse=True)
@@ -74,7 +76,8 @@ def test_no_option_of_any_command_drops_the_first_of_two_values_without_a_word(m
     monkeypatch.setenv(COMPLETION_VARIABLE, "all commands")
     program = typer.main.get_command(build(hoist([])))
     options = list(single_options(program, []))
-    assert len(options) > 80
+    assert {*CORE_COMMANDS, *(name for name in builtin_commands() if "." not in name)} <= program.commands.keys()
+    assert sum(words[0] in CORE_COMMANDS for words, _ in options if words) > 40  # bundled plugins may be absent
     for words, option in options:
         flag = option.opts[0]
         try:

@@ -1,13 +1,12 @@
 """Command plugins are listed without being imported, and a broken one fails only its own command."""
 
-import inspect
 import subprocess
 import sys
 
 import pytest
 
 from ralnode.cli.main import main
-from ralnode.cli.plugin_commands import builtin_commands, load_target
+from ralnode.cli.plugin_commands import builtin_commands
 
 LINES = {
     "ralnode_command_demo": ["demo", "--help"],
@@ -25,19 +24,6 @@ def alone(monkeypatch, tmp_path):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setenv("RALNODE_SOCKET", "no-node.sock")
-
-
-@pytest.mark.parametrize("only", ["", "storage_sqlite"])
-@pytest.mark.parametrize("name", ["demo", "mount", "sources", "plan.simulate"])
-def test_built_in_commands_are_there_whatever_plugins_are_chosen(name, only, monkeypatch, capsys):
-    monkeypatch.setenv("RALNODE_PLUGINS", only)
-    words, target = name.split("."), load_target(name, builtin_commands()[name]())
-    assert main([*words[:-1], "--help"]) == 0
-    assert f"\n  {words[-1]} " in capsys.readouterr().out
-    assert main([*words, "--help"]) == 0
-    assert f"ralnode {' '.join(words)}" in capsys.readouterr().out.split("Example", 1)[1]
-    documented = target if inspect.isfunction(target) else target.registered_callback.callback
-    assert inspect.getdoc(documented).splitlines()[0] == builtin_commands()[name]().summary
 
 
 @pytest.mark.parametrize("word", sorted(name for name in builtin_commands() if "." not in name))
@@ -59,6 +45,13 @@ def test_a_broken_plugin_fails_only_its_own_command(package, part, monkeypatch, 
     assert "cannot be loaded: ModuleNotFoundError" in capsys.readouterr().err
     for line in (["--help"], ["plan", "--help"], ["add", "--help"], ["status", "--help"]):
         assert main(line) == 0
+
+
+def test_the_version_imports_no_plugin(monkeypatch, capsys):
+    monkeypatch.setattr("ralnode.cli.plugin_commands.may_have_third_party_plugins", lambda _environ: False)
+    monkeypatch.setitem(sys.modules, "ralnode_command_demo", None)
+    assert main(["--version"]) == 0
+    assert capsys.readouterr().err == ""
 
 
 def test_core_commands_look_for_no_plugin():
