@@ -13,6 +13,7 @@ import typer
 
 from ralnode.api import RalnodeError, UsageError
 from ralnode.api.credentials import redacted
+from ralnode.cli.client import NodeClient
 from ralnode.cli.context import node_client
 from ralnode.cli.progress import Meter
 from ralnode.cli.pull_client import Job, Pulls
@@ -39,20 +40,21 @@ def pull_from(
     ] = False,
 ) -> Iterator[AddedAnswer] | None:
     """Return the pulls of the CIDs that were given as paths, or None without `--from`."""
+    for name in ("move", "checksum", "exclude", "no_ralignore"):
+        if places and ctx.params[name]:
+            raise UsageError(f"--from and {_flag(name)} do not go together; leave one of them out. Nothing was added")
+    client = node_client(ctx)
     if not places:
         if insecure:
             raise UsageError("--insecure works with --from only; leave it out")
         return None
-    for name in ("move", "checksum", "exclude", "no_ralignore"):
-        if ctx.params[name]:
-            raise UsageError(f"--from and {_flag(name)} do not go together; leave one of them out. Nothing was added")
     # Options that say how files are chunked have no meaning for a DAG that exists already.
     named = [name for name in ("chunk_size", "max_links", "raw_leaves") if name in params]
     named += ["profile"] if params["profile"] != V1_2025.name else []
     named += [name for name in ("link", "hidden") if ctx.params[name]]
     if named:
         raise UsageError(f"with --from everything is as it was made there; leave {', '.join(map(_flag, named))} out")
-    return _pull(ctx, places, list(map(str, ctx.params["paths"])), {**params, "insecure": insecure})
+    return _pull(ctx, client, places, list(map(str, ctx.params["paths"])), {**params, "insecure": insecure})
 
 
 def _flag(name: str) -> str:
@@ -60,10 +62,9 @@ def _flag(name: str) -> str:
 
 
 def _pull(
-    ctx: typer.Context, places: Sequence[str], roots: Sequence[str], params: Mapping[str, Any]
+    ctx: typer.Context, client: NodeClient, places: Sequence[str], roots: Sequence[str], params: Mapping[str, Any]
 ) -> Iterator[AddedAnswer]:
     """Yield the answer of each pull as soon as it ends. Raise the first failure after the other pulls have ended."""
-    client = node_client(ctx)
     for root in roots:
         try:
             cid.parse(cid.from_address(root))
