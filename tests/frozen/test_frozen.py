@@ -50,7 +50,12 @@ def test_every_built_in_plugin_is_inside_and_loads(frozen: Frozen) -> None:
     answer = listed(frozen, dropins.drop(frozen.home / "plugins", "unrelated", ""))
     assert answer["refused"] == []
     points = project["entry-points"]
-    assert names(answer) == {*points["ralnode.plugins"], *points["ralnode.commands"]}
+    commands = points["ralnode.commands"]
+    shown = {name for name, target in commands.items() if target.startswith(("ralnode_command_", "ralnode_service_"))}
+    assert names(answer) == {*points["ralnode.plugins"], *shown}
+    listing = frozen.ok("--help")
+    assert [name for name in commands if "." not in name and f"\n  {name} " not in listing] == []
+    assert "--insecure" in frozen.ok("add", "--help")
 
 
 def test_the_cid_is_the_same_as_from_source(frozen: Frozen) -> None:

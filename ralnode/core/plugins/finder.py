@@ -61,6 +61,11 @@ class Candidate:
         return self.is_builtin and (self.is_command or self.name.startswith("service_"))
 
     @property
+    def is_feature(self) -> bool:
+        """Whether this is part of a bundled feature such as backup, which users see as ralnode itself."""
+        return self.is_builtin and self.module in _BUNDLED_PACKAGES
+
+    @property
     def imported_as(self) -> str:
         """The plugin's name in `sys.modules`. It differs from `module` for a drop-in file named like a bundled package."""
         return alias if (alias := f"{self.module}_dropin") in sys.modules else self.module

@@ -89,8 +89,8 @@ class PluginSet:
         return list(offers.values())
 
     def rows(self, active: frozenset[tuple[str, str]] = frozenset()) -> list[Loaded]:
-        """Return one row for each plugin and role, and for each command. `active` holds the (role, provider) pairs in
-        use.
+        """Return one row for each plugin and role, and for each command but those of the bundled features. `active`
+        holds the (role, provider) pairs in use.
         """
         rows = []
         for plugin in self.plugins:
@@ -103,7 +103,8 @@ class PluginSet:
                 )
                 rows.append(Loaded(plugin.name, plugin.origin, plugin.version, role, names, used, summary))
         for name, (plugin, command) in self.cli_commands.items():
-            rows.append(Loaded(name, plugin.origin, plugin.version, "command", (name,), True, command.summary))
+            if not plugin.is_feature:
+                rows.append(Loaded(name, plugin.origin, plugin.version, "command", (name,), True, command.summary))
         return rows
 
     def warning(self) -> str:

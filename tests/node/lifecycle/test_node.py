@@ -175,7 +175,7 @@ async def test_an_open_node_answers_what_it_is_asked(lab: Lab) -> None:
         with pytest.raises(RefusedError, match="not allowed from the status page"):
             await node.api.command("config", {})
         assert await node.api.block(b"\x01\x55\x12\x20" + bytes(32)) is None
-        assert [row["active"] for row in (await run(node, "plugins", {}))["plugins"]] == [True] * 27
+        assert [row["active"] for row in (await run(node, "plugins", {}))["plugins"]] == [True] * 15
         assert {"key": "node.name", "value": "lab", "origin": "flag --name"} in (await run(node, "config", {}))["rows"]
         assert join_code(node).startswith("ral1")
         with pytest.raises(RalnodeError, match="nothing"):
