@@ -1,165 +1,160 @@
 """`PoolView` is the read-only face of the engine, for all code that needs the pool's state but feeds no events.
 
-`Engine` implements the protocol. Call it only on the thread that runs the engine; any event may change the answers.
+`Engine` extends it with the methods that take events. Call it only on the thread that runs the engine; any event may
+change the answers.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Protocol
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Final
 
-from ralnode.api import (
-    ClusterStatus,
-    Instant,
-    Keys,
-    Liveness,
-    Member,
-    NodeId,
-    NodeInfo,
-    Peer,
-    Readers,
-    Root,
-    Usage,
-)
-from ralnode.api.problems import Problem
-from ralnode.engine.blockmap.block_table import BlockTable
-from ralnode.engine.blockmap.content_set import ContentSet
-from ralnode.engine.cluster.clock_guard import ClockGuard
-from ralnode.engine.cluster.hosts import Machines
-from ralnode.engine.health.replica_reports import ReplicaSummary
-from ralnode.engine.health.unreadable_contents import Damaged
-from ralnode.engine.placement.plan_changes import Moves
-from ralnode.engine.placement.plan_scheduler import ActivePlan
+import numpy as np
+
+from ralnode.api import Instant, Keys, Member, NodeId, NodeInfo, Peer, Readers, Root, Usage
+
+if TYPE_CHECKING:
+    from ralnode.engine.blockmap.content_index import ContentIndex
+    from ralnode.engine.cluster.local_record import LocalRecord
+    from ralnode.engine.health.status_builder import StatusBuilder
+    from ralnode.engine.placement.plan_changes import Moves
+    from ralnode.engine.placement.plan_scheduler import ActivePlan
+    from ralnode.engine.state import EngineState
+
+_RESTART_SECONDS: Final = 60.0
+"""A node that has been silent for less than this time may just be restarting."""
 
 
-class PoolView(Protocol):
+class PoolView:
     """A read-only view of one node's knowledge of the pool: its members, contents, plan and health."""
+
+    def __init__(self, state: EngineState, contents: ContentIndex, record: LocalRecord, status: StatusBuilder) -> None:
+        self._state = state
+        self._contents = contents
+        self._record = record
+        self.table: Final = state.table
+        """The block table. Readers must not change it."""
+        self.files: Final = state.content_set
+        """The contents that the pool keeps. Readers must not change them."""
+        self.clocks: Final = state.clocks
+        """The judge of which dates can be trusted."""
+        # These queries are methods of the engine's parts, and are documented there.
+        self.nodes = state.nodes
+        self.node = state.node
+        self.machines = state.machines
+        self.damage = state.damage
+        self.liveness = state.membership.liveness
+        self.live = state.membership.live
+        self.peer = state.membership.peer
+        self.ever_met = state.node_records.known
+        self.unaware_of_sharing = state.node_records.unaware_of_sharing
+        self.clock_fault = state.clocks.fault
+        self.is_listed = contents.is_listed
+        self.problems = record.problems
+        self.copies = record.copies
+        self.lacking_feature = record.lacking_feature
+        self.status = status.status
 
     @property
     def me(self) -> NodeInfo:
         """This node's record, as last published."""
+        return self._state.me
 
     @property
     def usage(self) -> Usage:
         """The latest measurement of this node's store."""
+        return self._state.usage
 
     @property
     def cut_off(self) -> frozenset[NodeId]:
         """The live nodes that no other node can reach."""
-
-    @property
-    def clocks(self) -> ClockGuard:
-        """The judge of which dates can be trusted."""
+        return self._state.cut_off
 
     @property
     def members(self) -> Sequence[Member]:
         """The members as gossip reports them."""
+        return self._state.membership.all()
 
     @property
     def made(self) -> ActivePlan | None:
         """The plan in force with its inputs, or None before the first plan."""
-
-    @property
-    def table(self) -> BlockTable:
-        """The block table. Readers must not change it."""
-
-    @property
-    def files(self) -> ContentSet:
-        """The contents that the pool keeps. Readers must not change them."""
+        return self._state.planning.made
 
     @property
     def plan_moves(self) -> Sequence[Moves]:
         """The data that moved with each entry of the status's `plan_changes`."""
-
-    def is_listed(self) -> bool:
-        """Tell whether the blocks of every content are known."""
+        return tuple(self._state.plan_changes.moves)
 
     @property
     def is_freeing(self) -> bool:
         """Whether blocks of removed files are still to be deleted or to become cache."""
+        return self._contents.is_freeing
 
     @property
     def is_freeing_paused(self) -> bool:
         """Whether freeing waits for an offline member that may hold missing interior nodes of the trash."""
+        return self._contents.is_freeing_paused
 
     @property
     def is_loading(self) -> bool:
         """Whether the blocks of many contents are still unknown after a start."""
-
-    def nodes(self) -> Sequence[NodeInfo]:
-        """Return all nodes that have a record, this node included, sorted by name."""
-
-    def node(self, node: NodeId) -> NodeInfo | None:
-        """Return a node's record, or None if no record is known."""
-
-    def liveness(self, node: NodeId) -> Liveness:
-        """Return a node's liveness according to gossip."""
-
-    def live(self) -> Sequence[NodeId]:
-        """Return this node and the peers believed alive, sorted."""
-
-    def machines(self) -> Machines:
-        """Return the hosts of all members, online or not."""
-
-    def damage(self, now: Instant) -> Damaged:
-        """Return the contents that cannot be read now."""
-
-    def problems(self) -> Iterator[Problem]:
-        """Yield what is wrong with this node's disk and with its connections."""
-
-    def peer(self, node: NodeId) -> Peer:
-        """Return a node with the addresses at which to call it."""
-
-    def holders_of(self, keys: Keys) -> list[list[Peer]]:
-        """Return, for each block, the live peers to which the plan assigns it."""
-
-    def names_of_absent(self, keys: Keys) -> list[str]:
-        """Name the offline nodes that hold some of these blocks, by the plan or by what they held when they went."""
-
-    def author_of(self, root: Root) -> Peer | None:
-        """Return the node that added a content, if it is live. It has the blocks that others have not fetched yet."""
-
-    def left_out(self, now: Instant) -> list[NodeId]:
-        """Return the peers that the plan omits but may soon include: they are online, or were a minute ago."""
-
-    def seen(self) -> Mapping[bytes, int]:
-        """Return the version vector of this node's namespace."""
-
-    def copies(self) -> ReplicaSummary:
-        """Return the state of the pool's replicas, according to the nodes' reports."""
-
-    @property
-    def least_copies(self) -> int:
-        """The fewest replicas that must remain elsewhere when this node releases its own."""
-
-    @property
-    def readers(self) -> Readers:
-        """Return who may read the files, as a user last decided on any node."""
-
-    def unaware_of_sharing(self) -> list[NodeId]:
-        """Return the nodes that are not known to have heard the latest choice of `readers`."""
-
-    def ever_met(self) -> Sequence[NodeId]:
-        """Return all nodes that have a record here, including this node and forgotten nodes."""
-
-    @property
-    def active_features(self) -> frozenset[str]:
-        """The features that the cluster has activated."""
-
-    def lacking_feature(self, feature: str) -> list[str]:
-        """Name the members, online or not, that are not known to support a feature."""
+        return self._contents.is_loading
 
     @property
     def is_drained(self) -> bool:
         """Whether this node is draining and has released all its replicas."""
+        return self._record.is_drained
 
-    def clock_fault(self, now: Instant) -> str:
-        """Return why a doubtful clock forbids changes on this node, or an empty string."""
+    @property
+    def least_copies(self) -> int:
+        """The fewest replicas that must remain elsewhere when this node releases its own."""
+        return self._state.releaser.least_copies
 
-    def status(
-        self,
-        now: Instant,
-        rates: Mapping[NodeId, tuple[float, float]] | None = None,
-        problems: tuple[Problem, ...] | None = None,
-    ) -> ClusterStatus:
-        """Build the status. `problems` are this node's current problems, which its record follows with a delay."""
+    @property
+    def readers(self) -> Readers:
+        """Who may read the files, as a user last decided on any node."""
+        return "members" if self._state.node_records.members_only else "lan"
+
+    @property
+    def active_features(self) -> frozenset[str]:
+        """The features that the cluster has activated."""
+        return self._state.node_records.features.active
+
+    def seen(self) -> Mapping[bytes, int]:
+        """Return the version vector of this node's namespace."""
+        return self.files.seen
+
+    def holders_of(self, keys: Keys) -> list[list[Peer]]:
+        """Return, for each block, the live peers to which the plan assigns it."""
+        rows, found = self.table.lookup(keys)
+        owners = iter(rows.owner_table().T.tolist())
+        holders, live = self._state.planning.holders, set(self._state.membership.live_others())
+        answer: list[list[Peer]] = []
+        for is_known in found.tolist():
+            named: list[int] = next(owners, []) if is_known else []
+            answer.append([self.peer(holders[place]) for place in named if place >= 0 and holders[place] in live])
+        return answer
+
+    def names_of_absent(self, keys: Keys) -> list[str]:
+        """Name the offline nodes that hold some of these blocks, by the plan or by what they held when they went."""
+        state, places = self._state, np.unique(self.table.lookup(keys)[0].owner_table())
+        named = [state.planning.holders[place] for place in places.tolist() if place >= 0]
+        named += [node for node in state.losses.last_holders(keys) if node not in named and self.node(node)]
+        return [state.name(node) for node in named if node != self.me.id and not state.membership.is_live(node)]
+
+    def author_of(self, root: Root) -> Peer | None:
+        """Return the node that added a content, if it is live. It has the blocks that others have not fetched yet."""
+        source = self.files.get(root)
+        is_live = self._state.membership.is_live
+        return self.peer(source.author) if source is not None and is_live(source.author) else None
+
+    def left_out(self, now: Instant) -> list[NodeId]:
+        """Return the peers that the plan omits but may soon include: they are online, or were a minute ago."""
+        state, membership = self._state, self._state.membership
+
+        def is_expected(node: NodeId) -> bool:
+            is_restarting = membership.has_died(node) and membership.silent_seconds(node, now) < _RESTART_SECONDS
+            return node not in state.cut_off and (membership.is_live(node) or is_restarting)
+
+        others = [info.id for info in state.node_records.node_infos() if not info.draining and info.id != self.me.id]
+        return [node for node in others if node not in state.planning.holders and is_expected(node)]

@@ -147,7 +147,7 @@ def test_a_wrong_clock_is_named_beside_a_copied_disk(parts: Parts) -> None:
     c.run(15)
     node = c["n0"]
     node.skew_ms = 3_600_000
-    node.engine._roster.me = replace(node.engine.me, copied_unix_ms=node.now.unix_ms)
+    node.engine._state.me = replace(node.engine.me, copied_unix_ms=node.now.unix_ms)
     c.run(30)
     warning = next(each.warning for each in node.engine.status(node.now).nodes if each.is_me)
     assert "a copy of its disk" in warning and "its clock is" in warning

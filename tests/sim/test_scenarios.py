@@ -125,7 +125,7 @@ def test_a_partition_longer_than_gossip_remembers_the_dead_heals(forgetful_parts
     c.run(15)
     c.partition(["n0", "n1"], ["n2", "n3"])
     c.run(600)
-    assert all(c["n0"].id != member.id for member in c["n3"].engine._gossip.members())
+    assert all(c["n0"].id != member.id for member in c["n3"].engine._state.gossip.members())
     c.settle()
 
 

@@ -208,7 +208,7 @@ def test_s6_a_number_used_for_other_bytes_is_noticed(four: Cluster) -> None:
 def test_s7_holding_a_live_node_for_dead_is_noticed(four: Cluster) -> None:
     node, other = four["n1"], four["n2"]
     dead = Member(other.id, other.name, other.gossip_address, other.transport_address.port, Liveness.DEAD)
-    node.engine._membership.changed(dead, node.now)
+    node.engine._state.membership.changed(dead, node.now)
     with broken("S7"):
         four.run(200)
 
@@ -276,7 +276,7 @@ def test_l3_blocks_that_move_for_no_reason_are_noticed(four: Cluster) -> None:
 
     def want_everything() -> None:
         take_plan(table, Plan(np.ones(len(table), np.uint8)))
-        node.engine._fetcher.look_again()
+        node.engine._state.fetcher.look_again()
         node.tell(ev.UsageMeasured(node.disk.usage()))
 
     assert (table.all_rows().held != COPY).any()
@@ -287,7 +287,7 @@ def test_l3_blocks_that_move_for_no_reason_are_noticed(four: Cluster) -> None:
 
 def test_l4_a_node_that_gives_nothing_back_is_noticed(four: Cluster) -> None:
     for node in four.up():
-        node.engine._releaser.begin = lambda *args: []  # type: ignore[method-assign]
+        node.engine._state.releaser.begin = lambda *args: []  # type: ignore[method-assign]
     four["n1"].drain()
     with broken("L4"):
         four.settle()

@@ -11,27 +11,13 @@ from typing import Final
 
 import numpy as np
 
-from ralnode.api import (
-    Activity,
-    Instant,
-    NodeId,
-)
+from ralnode.api import Activity, Instant
 from ralnode.engine import events as ev
-from ralnode.engine.blockmap.block_table import UNUSED_KEYS_MAX, BlockTable
-from ralnode.engine.blockmap.content_set import ContentSet
-from ralnode.engine.blockmap.dag_indexer import ASKED_FILES_MAX, DagIndexer
-from ralnode.engine.blockmap.interior_nodes import InteriorScheduler
+from ralnode.engine.blockmap.block_table import UNUSED_KEYS_MAX
+from ralnode.engine.blockmap.dag_indexer import ASKED_FILES_MAX
 from ralnode.engine.blockmap.key_sets import distinct
-from ralnode.engine.cluster.membership import Membership
-from ralnode.engine.cluster.record_schedule import RecordSchedule
-from ralnode.engine.cluster.roster import Roster
-from ralnode.engine.event_log import EventLog
 from ralnode.engine.events import Effect
-from ralnode.engine.health.pool_status import has_left
-from ralnode.engine.options import EngineOptions
-from ralnode.engine.placement.plan_scheduler import PlanScheduler
-from ralnode.engine.replication.release import ReplicaReleaser
-from ralnode.engine.replication.replicator import Replicator
+from ralnode.engine.state import Change, EngineState
 
 _LOGGED_NAMES_MAX: Final = 5
 """Names that one change writes into the event log."""
@@ -51,35 +37,8 @@ million blocks.
 
 
 class ContentIndex:
-    def __init__(
-        self,
-        options: EngineOptions,
-        files: ContentSet,
-        table: BlockTable,
-        membership: Membership,
-        planning: PlanScheduler,
-        releaser: ReplicaReleaser,
-        interiors: InteriorScheduler,
-        indexer: DagIndexer,
-        record_schedule: RecordSchedule,
-        peer_digests: dict[NodeId, bytes],
-        log: EventLog,
-        roster: Roster,
-        replicator: Replicator,
-    ) -> None:
-        self._options = options
-        self._files = files
-        self._table = table
-        self._membership = membership
-        self._planning = planning
-        self._releaser = releaser
-        self._interiors = interiors
-        self._indexer = indexer
-        self._record_schedule = record_schedule
-        self._peer_digests = peer_digests
-        self._log = log
-        self._roster = roster
-        self._replicator = replicator
+    def __init__(self, state: EngineState) -> None:
+        self._state = state
         self._has_dropped = False
         """Whether contents have gone whose blocks are still to be freed."""
         self._has_reported_pause = False
@@ -96,97 +55,95 @@ class ContentIndex:
 
     def is_listed(self) -> bool:
         """Tell whether the blocks of every content are known."""
-        return not (self._interiors.count or self._indexer.is_busy)
+        return not (self._state.interiors.count or self._state.indexer.is_busy)
 
     @property
     def is_freeing(self) -> bool:
         """Whether blocks of files that have gone are still to be deleted, or to become cache."""
-        is_due = self._has_dropped and not self._files.is_lost and not self.is_freeing_paused
-        return is_due or bool(self._releaser.leaving_count)
+        is_due = self._has_dropped and not self._state.content_set.is_lost and not self.is_freeing_paused
+        return is_due or bool(self._state.releaser.leaving_count)
 
     @property
     def is_freeing_paused(self) -> bool:
         """Whether the missing interior nodes of some trash may be on a member that is offline, so that any block may be in use."""
         return self._lacks_only_unreachable_trash() and any(
-            info.id not in self._membership.live() and not has_left(info, self._membership.liveness(info.id))
-            for info in self._roster.nodes()
+            info.id not in self._state.membership.live() and self._state.is_member(info) for info in self._state.nodes()
         )
 
     @property
     def is_loading(self) -> bool:
         """Whether, after a start, the blocks of many files are not known yet."""
-        return self._files.is_loading or len(self._indexer.unchecked) > ASKED_FILES_MAX
+        return self._state.content_set.is_loading or len(self._state.indexer.unchecked) > ASKED_FILES_MAX
 
     def check_progress(self) -> Activity | None:
         """Return the progress of the check after a start, or None once this node knows its blocks and has a plan for
         them.
         """
-        made = self._planning.made
-        if not self._indexer.is_checking and made is not None and made.version >= self.checked_version:
+        state = self._state
+        made = state.planning.made
+        if not state.indexer.is_checking and made is not None and made.version >= self.checked_version:
             return None
-        done, left = self._indexer.checked_count, len(self._indexer.unchecked) + self._files.is_loading
+        done, left = state.indexer.checked_count, len(state.indexer.unchecked) + state.content_set.is_loading
         return Activity("Checking this node's files", max(done, int(not left)), max(done + left, 1))
 
     def unlisted_entries(self) -> Set[str]:
         """Return the top-level names with files whose blocks are not known yet."""
-        if self._files.is_partial:
-            return self._files.entries.keys()
-        return self._files.entries_at(np.append(self._indexer.waiting.numbers(), self._interiors.wanted.numbers()))
+        if self._state.content_set.is_partial:
+            return self._state.content_set.entries.keys()
+        return self._state.content_set.entries_at(
+            np.append(self._state.indexer.waiting.numbers(), self._state.interiors.wanted.numbers())
+        )
 
-    def names_changed(self, event: ev.NamesChanged, now: Instant) -> list[Effect]:
-        number, entries = self._files.number_of(self._roster.me.id), self._files.entries
+    def names_changed(self, event: ev.NamesChanged, now: Instant) -> None:
+        state = self._state
+        number, entries = state.content_set.number_of(state.me.id), state.content_set.entries
         before = {name: entries[name] for name in event.entries if name in entries}
         self.contents_changed(event, now)
-        self._log.add_name_changes(before, event, now)
+        state.log.add_name_changes(before, event, now)
         for note in event.notes[:_LOGGED_NAMES_MAX]:
-            self._log.add(now, "warning", note)
-        if self._files.number_of(self._roster.me.id) != number:
-            self._record_schedule.announce_soon(now, 0.0)
-        return []
+            state.log.add(now, "warning", note)
+        if state.content_set.number_of(state.me.id) != number:
+            state.changes |= Change.OWN_VERSION
 
-    def contents_changed(self, event: ev.NamesChanged | ev.ContentsChanged, now: Instant) -> list[Effect]:
-        was_checking, was_partial = self._indexer.is_checking, self._files.is_partial
-        taken = self._files.take(event)
-        self._indexer.follow(taken, event.blocks)
-        self.note_checked(now, was_checking=was_checking)
+    def contents_changed(self, event: ev.NamesChanged | ev.ContentsChanged, now: Instant) -> None:
+        state = self._state
+        was_checking, was_partial = state.indexer.is_checking, state.content_set.is_partial
+        taken = state.content_set.take(event)
+        state.indexer.follow(taken, event.blocks)
+        self.note_checked(was_checking=was_checking)
         if event.blocks:
-            self._releaser.keeps(distinct(np.concatenate([each.leaves.keys for each in event.blocks if each.leaves])))
-            self._releaser.stored(now.seconds)
-            self._replicator.is_due = True
+            state.releaser.keeps(distinct(np.concatenate([each.leaves.keys for each in event.blocks if each.leaves])))
+            state.releaser.stored(now.seconds)
         self._has_dropped |= bool(len(taken.expired) or len(taken.erased))
-        if len(taken.new) and (isinstance(event, ev.NamesChanged) or not self._files.is_loading):
-            self._replicator.recent_authors.update(dict.fromkeys(self._files.authors_at(taken.new), now.unix_ms))
+        if len(taken.new) and (isinstance(event, ev.NamesChanged) or not state.content_set.is_loading):
+            state.recent_authors.update(dict.fromkeys(state.content_set.authors_at(taken.new), now.unix_ms))
         if any(map(len, taken)) or event.blocks or was_partial:
-            self._replicator.is_due = True
-            self._releaser.soon(now.seconds)
-            self._planning.soon(now)
-        elif self._options.plan.needs_files:
-            self._planning.again(now)
-        return []
+            state.wake_releaser(now)
+            state.changes |= Change.CONTENTS
+        elif state.options.plan.needs_files:
+            state.changes |= Change.PLAN_INPUTS
 
-    def lists_recalled(self, event: ev.ListsRecalled, _now: Instant) -> list[Effect]:
-        self._indexer.recall(event.lists)
-        return []
+    def lists_recalled(self, event: ev.ListsRecalled, _now: Instant) -> None:
+        self._state.indexer.recall(event.lists)
 
-    def held_listed(self, event: ev.HeldListed, now: Instant) -> list[Effect]:
-        self._indexer.take_held(event)
-        self.orphan_scan_at = now.seconds + _FIRST_LOOK_SECONDS_PER_BLOCK * len(self._table)
-        return []
+    def held_listed(self, event: ev.HeldListed, now: Instant) -> None:
+        self._state.indexer.take_held(event)
+        self.orphan_scan_at = now.seconds + _FIRST_LOOK_SECONDS_PER_BLOCK * len(self._state.table)
 
-    def blocks_listed(self, event: ev.BlocksListed, now: Instant) -> list[Effect]:
-        was_checking, version = self._indexer.is_checking, self._table.version
-        self._indexer.take(event.files)
-        self.note_checked(now, was_checking=was_checking)
-        if self._table.version != version or any(each.leaves is not None for each in event.files):
-            self._planning.soon(now)
-        self._replicator.is_due |= not self._indexer.is_checking
-        return []
+    def blocks_listed(self, event: ev.BlocksListed, now: Instant) -> None:
+        state = self._state
+        was_checking, version = state.indexer.is_checking, state.table.version
+        state.indexer.take(event.files)
+        self.note_checked(was_checking=was_checking)
+        if state.table.version != version or any(each.leaves is not None for each in event.files):
+            state.changes |= Change.CONTENTS
+        if not state.indexer.is_checking:
+            state.changes |= Change.REPLICATION
 
-    def interior_stored(self, event: ev.InteriorStored, now: Instant) -> list[Effect]:
-        numbers = self._files.roots.numbers_of(event.roots)
-        self._interiors.stored(numbers)
-        self._indexer.ask(numbers[self._files.known.flags[numbers]])
-        return []
+    def interior_stored(self, event: ev.InteriorStored, now: Instant) -> None:
+        numbers = self._state.content_set.roots.numbers_of(event.roots)
+        self._state.interiors.stored(numbers)
+        self._state.indexer.ask(numbers[self._state.content_set.known.flags[numbers]])
 
     def copies_listed(self, event: ev.CopiesListed, now: Instant) -> list[Effect]:
         """Release those of the listed replicas that belong to no content. Interrupted work leaves such replicas behind.
@@ -195,23 +152,24 @@ class ContentIndex:
         while interior nodes are missing, even those of trash: a replica that seems unused may be the last one of such a
         version.
         """
-        others = self._membership.live_others()
+        state = self._state
+        others = state.membership.live_others()
         is_whole = (
-            len(self._files)
-            and not self._files.is_lost
-            and (not others or any(self._peer_digests.get(node) == self._files.mark for node in others))
+            len(state.content_set)
+            and not state.content_set.is_lost
+            and (not others or any(state.peer_digests.get(node) == state.content_set.mark for node in others))
         )
-        if self._indexer.is_busy or self._interiors.count or not is_whole:
+        if state.indexer.is_busy or state.interiors.count or not is_whole:
             self.orphan_scan_at = now.seconds + _RETRY_SECONDS
             return []
-        unused = self._table.of_no_file(event.keys)
-        return [self._releaser.of_no_file(unused)] if len(unused) else []
+        unused = state.table.of_no_file(event.keys)
+        return [state.releaser.of_no_file(unused)] if len(unused) else []
 
-    def note_checked(self, now: Instant, *, was_checking: bool) -> None:
-        if was_checking and not self._indexer.is_checking:
-            self.checked_version = self._table.version if self._planning.is_large else 0
-            self._record_schedule.record_soon(now, 0.0)
-            self._replicator.is_due = True
+    def note_checked(self, *, was_checking: bool) -> None:
+        """Note the end of the check after a start, if it was running before this event and is over now."""
+        if was_checking and not self._state.indexer.is_checking:
+            self.checked_version = self._state.table.version if self._state.planning.is_large else 0
+            self._state.changes |= Change.START_CHECK
 
     def free_unused_blocks(self, now: Instant) -> list[Effect]:
         """Free the blocks that only removed contents used, a bounded number in each turn.
@@ -220,44 +178,49 @@ class ContentIndex:
         content. Nothing is freed while a content lacks its interior nodes here, unless it is trash whose interior nodes
         no member has and no member is offline.
         """
-        if not self._has_dropped or not self._knows_blocks_in_use() or self._files.is_lost:
+        state = self._state
+        if not self._has_dropped or not self._knows_blocks_in_use() or state.content_set.is_lost:
             return []
         was_reported, self._has_reported_pause = self._has_reported_pause, self.is_freeing_paused
         if self._has_reported_pause:
             if not was_reported:
-                self._log.add(now, "warning", _FREEING_PAUSED)
+                state.log.add(now, "warning", _FREEING_PAUSED)
             return []
         effects: list[Effect] = []
-        for is_erased, let_go in ((True, self._releaser.erase), (False, self._releaser.of_no_file)):
-            if self._table.has_unused(is_erased=is_erased) and self._releaser.leaving_count < UNUSED_KEYS_MAX:
-                effects += [let_go(keys)] if len(keys := self._table.take_unused(is_erased=is_erased)) else []
-            if self._table.has_unused(is_erased=is_erased):  # the rest follows in later turns
+        for is_erased, let_go in ((True, state.releaser.erase), (False, state.releaser.of_no_file)):
+            if state.table.has_unused(is_erased=is_erased) and state.releaser.leaving_count < UNUSED_KEYS_MAX:
+                effects += [let_go(keys)] if len(keys := state.table.take_unused(is_erased=is_erased)) else []
+            if state.table.has_unused(is_erased=is_erased):  # the rest follows in later turns
                 return effects
         self._has_dropped = False
         return effects
 
     def _knows_blocks_in_use(self) -> bool:
         """Tell whether every file is listed, apart from trash whose interior nodes no machine that is online has."""
-        return not self._indexer.is_busy and (not self._interiors.count or self._lacks_only_unreachable_trash())
+        state = self._state
+        return not state.indexer.is_busy and (not state.interiors.count or self._lacks_only_unreachable_trash())
 
     def _lacks_only_unreachable_trash(self) -> bool:
         """Tell whether interior nodes are missing, all of them of trash, and no machine that is online has them."""
-        if not self._interiors.count:
+        state = self._state
+        if not state.interiors.count:
             return False
-        unreachable = self._interiors.nowhere() if self._membership.live_others() else self._interiors.wanted.numbers()
-        return len(unreachable) == self._interiors.count and bool(self._files.are_trash(unreachable).all())
+        unreachable = state.interiors.nowhere() if state.membership.live_others() else state.interiors.wanted.numbers()
+        return len(unreachable) == state.interiors.count and bool(state.content_set.are_trash(unreachable).all())
 
-    def maintain_table(self, now: Instant) -> None:
-        """Do one step of the sweeping and tidying that large changes leave behind in the block table."""
-        table = self._table
+    def maintain_table(self, now: Instant) -> bool:
+        """Do one step of the sweeping and tidying that large changes leave behind in the block table. Return
+        True if this step has finished a sweep.
+        """
+        table = self._state.table
         if table.version != self._unchanged_since[0]:
             self._unchanged_since = (table.version, now.seconds)
-        if table.is_lent or self._files.is_partial:
+        if table.is_lent or self._state.content_set.is_partial:
             self.sweep_at = float("inf")
-            return
-        if not table.is_swept:
+            return False
+        if is_sweeping := not table.is_swept:
             table.sweep()
-            self._replicator.is_due |= table.is_swept
         elif not table.is_tidy and now.seconds >= self._unchanged_since[1] + _TIDY_SECONDS:
             table.tidy()
         self.sweep_at = float("inf") if table.is_swept else now.seconds + _SWEEP_SECONDS
+        return is_sweeping and table.is_swept

@@ -1,22 +1,20 @@
 """`Cluster` handles the engine's events about other nodes: gossip, anti-entropy, node records, namespace pulls, clocks
 and clones.
 
-It also answers have requests, which arrive as sync messages. When membership or a record changes, it wakes the plan
-scheduler and the `Replicator`. Peers' bytes are decoded inside the fault boundary.
+It also answers have requests, which arrive as sync messages. When membership or a record changes, it notes a
+`Change` for the plan and for replication. Peers' bytes are decoded inside the fault boundary.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from random import Random
 from typing import Final
 
 import numpy as np
 
 from ralnode.api import (
     Address,
-    Gossip,
     GossipOutput,
     Instant,
     Liveness,
@@ -28,34 +26,21 @@ from ralnode.api import (
     VersionHeard,
 )
 from ralnode.engine import events as ev
-from ralnode.engine.blockmap.content_set import ContentSet
-from ralnode.engine.blockmap.dag_indexer import DagIndexer
-from ralnode.engine.blockmap.interior_nodes import InteriorScheduler
-from ralnode.engine.cluster.anti_entropy import AntiEntropy, SyncResult
+from ralnode.engine.cluster.anti_entropy import SyncResult
 from ralnode.engine.cluster.clock_guard import DOCUMENT as CLOCK_DOCUMENT
-from ralnode.engine.cluster.clock_guard import ClockGuard
 from ralnode.engine.cluster.clone_detector import CloneDetector
-from ralnode.engine.cluster.exchange_failures import RETRY_SECONDS, FailureStreaks
-from ralnode.engine.cluster.fault_boundary import PeerFaultBoundary
+from ralnode.engine.cluster.exchange_failures import RETRY_SECONDS
 from ralnode.engine.cluster.features import TURNED_AWAY
 from ralnode.engine.cluster.local_record import LOOKING_FOR_PEERS, LocalRecord
-from ralnode.engine.cluster.membership import LIVE, Membership
-from ralnode.engine.cluster.node_records import TOO_FAR_AHEAD, MergeResult, NodeRecords
+from ralnode.engine.cluster.membership import LIVE
+from ralnode.engine.cluster.node_records import TOO_FAR_AHEAD, MergeResult
 from ralnode.engine.cluster.reachability import cut_off_nodes
-from ralnode.engine.cluster.record_schedule import RecordSchedule
-from ralnode.engine.cluster.roster import Roster
 from ralnode.engine.cluster.sync_messages import SyncBody, decode_sync
-from ralnode.engine.cluster.sync_scheduler import SyncScheduler
-from ralnode.engine.event_log import EventLog
 from ralnode.engine.events import Effect
-from ralnode.engine.health.loss_detector import LossDetector
-from ralnode.engine.placement.eligibility import Eligibility
-from ralnode.engine.placement.plan_scheduler import PlanScheduler
 from ralnode.engine.placement.space_offer import has_failed
 from ralnode.engine.replication import have
-from ralnode.engine.replication.fetch_scheduler import FetchScheduler
-from ralnode.engine.replication.release import ReplicaReleaser
 from ralnode.engine.replication.replicator import Replicator
+from ralnode.engine.state import Change, EngineState
 
 _MAINTAIN_SECONDS: Final = 3600.0
 _TOGETHER_SECONDS: Final = 60
@@ -66,61 +51,11 @@ CUT_OFF_WARNING: Final = "no other machine can reach it, so the others store its
 
 
 class Cluster:
-    def __init__(
-        self,
-        border: PeerFaultBoundary,
-        gossip: Gossip,
-        rng: Random,
-        node_records: NodeRecords,
-        files: ContentSet,
-        membership: Membership,
-        placement: Eligibility,
-        planning: PlanScheduler,
-        fetcher: FetchScheduler,
-        releaser: ReplicaReleaser,
-        interiors: InteriorScheduler,
-        indexer: DagIndexer,
-        losses: LossDetector,
-        failed_syncs: FailureStreaks,
-        failed_pulls: FailureStreaks,
-        rounds: SyncScheduler,
-        exchange: AntiEntropy,
-        record_schedule: RecordSchedule,
-        clocks: ClockGuard,
-        runs: CloneDetector,
-        peer_digests: dict[NodeId, bytes],
-        documents: dict[bytes, bytes | None],
-        log: EventLog,
-        roster: Roster,
-        replicator: Replicator,
-        record: LocalRecord,
-    ) -> None:
-        self._boundary = border
-        self._gossip = gossip
-        self._rng = rng
-        self._node_records = node_records
-        self._files = files
-        self._membership = membership
-        self._eligibility = placement
-        self._planning = planning
-        self._fetcher = fetcher
-        self._releaser = releaser
-        self._interiors = interiors
-        self._indexer = indexer
-        self._losses = losses
-        self._failed_syncs = failed_syncs
-        self._failed_pulls = failed_pulls
-        self._sync_scheduler = rounds
-        self._anti_entropy = exchange
-        self._record_schedule = record_schedule
-        self._clocks = clocks
-        self._runs = runs
-        self._peer_digests = peer_digests
-        self._documents = documents
-        self._log = log
-        self._roster = roster
+    def __init__(self, state: EngineState, replicator: Replicator, record: LocalRecord) -> None:
+        self._state = state
         self._replicator = replicator
         self._record = record
+        self.clones = CloneDetector()
         self.turned_away: dict[NodeId, Member] = {}
         """The outdated nodes that count as dead, with their real state according to gossip."""
         self._pulling: dict[NodeId, bytes] = {}
@@ -135,10 +70,10 @@ class Cluster:
 
     def datagram_received(self, event: ev.DatagramReceived, now: Instant) -> list[Effect]:
         try:
-            with self._boundary.around():
-                return self.apply_gossip(self._gossip.datagram_received(event.data, event.sender, now), now)
+            with self._state.fault_boundary.around():
+                return self.apply_gossip(self._state.gossip.datagram_received(event.data, event.sender, now), now)
         except PeerError as error:
-            self._log.add(now, "error", f"{event.sender}: {error}")
+            self._state.log.add(now, "error", f"{event.sender}: {error}")
             return []
 
     def apply_gossip(self, outputs: Sequence[GossipOutput], now: Instant) -> list[Effect]:
@@ -158,7 +93,7 @@ class Cluster:
         replicas.
         """
         self.turned_away.pop(member.id, None)
-        if member.liveness in LIVE and self._node_records.is_outdated(member.id):
+        if member.liveness in LIVE and self._state.node_records.is_outdated(member.id):
             self.turned_away[member.id] = member
             member = replace(member, liveness=Liveness.DEAD)
         self._member_changed(member, now)
@@ -166,158 +101,157 @@ class Cluster:
 
     def _review_admissions(self, now: Instant) -> list[Effect]:
         """Turn away the nodes that have become outdated, and admit those that were upgraded."""
-        if not self._node_records.features.active:
+        state = self._state
+        if not state.node_records.features.active:
             return []
-        is_outdated = self._node_records.is_outdated
+        is_outdated = state.node_records.is_outdated
         changed = [member for member in self.turned_away.values() if not is_outdated(member.id)]
-        changed += [member for member in self._membership.all() if member.liveness in LIVE and is_outdated(member.id)]
+        changed += [member for member in state.membership.all() if member.liveness in LIVE and is_outdated(member.id)]
         return [effect for member in changed for effect in self._admit(member, now)]
 
     def _member_changed(self, member: Member, now: Instant) -> None:
-        before = self._membership.changed(member, now)
+        state = self._state
+        before = state.membership.changed(member, now)
         if before is member.liveness:
             return
         self._observe_presence(member.id, now)
-        self._roster.cached_machines = None
+        state.cached_machines = None
         if member.liveness not in LIVE:
-            self._failed_syncs.clear(member.id)
-            self._failed_pulls.clear(member.id)
-            self._losses.went_offline(member.id, now)
+            state.failed_syncs.clear(member.id)
+            state.failed_delta_pulls.clear(member.id)
+            state.losses.went_offline(member.id, now)
         elif before not in LIVE:
-            self._losses.came_online(member.id, now)
+            state.losses.came_online(member.id, now)
         if member.liveness is Liveness.ALIVE:
-            self._sync_scheduler.news_at(member.id, now.seconds)
-            if self._roster.me.activity == LOOKING_FOR_PEERS:
-                self._record_schedule.record_soon(now, 1.0)
+            state.sync_scheduler.news_at(member.id, now.seconds)
+            if state.me.activity == LOOKING_FOR_PEERS:
+                state.record_schedule.record_soon(now, 1.0)
             if before is not Liveness.SUSPECT:
-                self._fetcher.look_again()
-                self._interiors.look_again()
-                self._releaser.soon(now.seconds)
-                self._log.add(now, "info", f"{member.name} is online")
+                state.changes |= Change.AVAILABILITY
+                state.interiors.look_again()
+                state.wake_releaser(now)
+                state.log.add(now, "info", f"{member.name} is online")
         elif member.liveness is not Liveness.SUSPECT:
             word = "left the pool" if member.liveness is Liveness.LEFT else "is offline"
             word = "is turned away until its ralnode is upgraded" if member.id in self.turned_away else word
-            self._log.add(now, "warning", f"{member.name} {word}")
+            state.log.add(now, "warning", f"{member.name} {word}")
         self._review_reachability(now)
-        self._planning.again(now)
-        self._replicator.is_due = True
+        state.changes |= Change.PLAN_INPUTS | Change.REPLICATION
 
     def _observe_presence(self, node: NodeId, now: Instant) -> None:
         """Tell `Eligibility` whether a node is present. A node that is cut off counts as dead."""
-        self._eligibility.observe(
-            node, Liveness.DEAD if node in self._roster.cut_off else self._membership.liveness(node), now
+        self._state.eligibility.observe(
+            node, Liveness.DEAD if node in self._state.cut_off else self._state.membership.liveness(node), now
         )
 
     def _review_reachability(self, now: Instant) -> None:
         """Publish which peers this node cannot reach, and plan again if that changes which nodes are cut off."""
-        if self._record.unreachable() != self._roster.me.unreachable:
+        state = self._state
+        if self._record.unreachable() != state.me.unreachable:
             self._record.publish(now)
-        before, self._roster.cut_off = (
-            self._roster.cut_off,
-            cut_off_nodes(self._roster.me, self._membership.live(), self._node_records),
-        )
-        for node in sorted(before ^ self._roster.cut_off):
+        before = state.cut_off
+        state.cut_off = cut_off_nodes(state.me, state.membership.live(), state.node_records)
+        for node in sorted(before ^ state.cut_off):
             self._observe_presence(node, now)
-            if node in self._roster.cut_off:
-                self._log.add(now, "warning", f"node {self._roster.name(node)}: {CUT_OFF_WARNING}")
-            self._planning.again(now)
-            self._releaser.soon(now.seconds)
-            self._replicator.is_due = True
+            if node in state.cut_off:
+                state.log.add(now, "warning", f"node {state.name(node)}: {CUT_OFF_WARNING}")
+            state.wake_releaser(now)
+            state.changes |= Change.PLAN_INPUTS
 
     def _version_heard(self, author: NodeId, version: int, now: Instant) -> None:
-        if author == self._roster.me.id or version <= self._anti_entropy.version(author):
+        state = self._state
+        if author == state.me.id or version <= state.anti_entropy.version(author):
             return
-        self._anti_entropy.heard(author, version, now)
-        others = self._membership.live_others()
-        if others and not self._membership.is_live(author):
-            self._anti_entropy.has_more(self._rng.choice(others), now)
+        state.anti_entropy.heard(author, version, now)
+        others = state.membership.live_others()
+        if others and not state.membership.is_live(author):
+            state.anti_entropy.has_more(state.rng.choice(others), now)
 
-    def peer_hinted(self, event: ev.PeerHinted, now: Instant) -> list[Effect]:
+    def peer_hinted(self, event: ev.PeerHinted, now: Instant) -> None:
         try:
             event.address.check_host()
         except ValueError as error:
-            self._log.add(now, "warning", f"ignored the address of a peer ({event.origin}): {error}")
-            return []
-        if event.address not in self._roster.me.addresses:
-            self._sync_scheduler.hinted(event.address, now.seconds)
-        return []
+            self._state.log.add(now, "warning", f"ignored the address of a peer ({event.origin}): {error}")
+            return
+        if event.address not in self._state.me.addresses:
+            self._state.sync_scheduler.hinted(event.address, now.seconds)
 
     def sync_requested(self, event: ev.SyncRequested, now: Instant) -> list[Effect]:
-        if event.peer == self._roster.me.id:
-            reply = ev.ReplySync(event.request, self._anti_entropy.introduction(now))
+        if event.peer == self._state.me.id:
+            reply = ev.ReplySync(event.request, self._state.anti_entropy.introduction(now))
             return [reply, *self._check_for_clone(event.body, event.seen_at, now)]
         effects: list[Effect] = []
         try:
-            with self._boundary.around():
+            with self._state.fault_boundary.around():
                 if have.is_request(event.body):
                     return self._answer_have_request(event, now)
-                news = self._anti_entropy.take(event.body, event.peer, event.seen_at, now)
+                news = self._state.anti_entropy.take(event.body, event.peer, event.seen_at, now)
                 effects += self.apply_gossip(news.gossip, now) + self._apply_sync_result(news, event.peer, now)
-                answer = self._anti_entropy.answer(news.body, now)
+                answer = self._state.anti_entropy.answer(news.body, now)
         except PeerError as error:
             return [*effects, ev.ReplySync(event.request, b"", refusal=str(error))]
         return [*effects, ev.ReplySync(event.request, answer)]
 
     def sync_answered(self, event: ev.SyncAnswered, now: Instant) -> list[Effect]:
+        state = self._state
         if event.question:
-            return self._replicator.have_answered(event, now)
-        self._sync_scheduler.answered(event.asked, event.peer, now.seconds)
-        self._failed_syncs.clear(event.peer)
+            self._replicator.have_answered(event, now)
+            return []
+        state.sync_scheduler.answered(event.asked, event.peer, now.seconds)
+        state.failed_syncs.clear(event.peer)
         self._review_reachability(now)
-        if event.peer == self._roster.me.id:
+        if event.peer == state.me.id:
             return self._check_for_clone(event.body, event.seen_at, now)
         effects: list[Effect] = []
         try:
-            with self._boundary.around():
-                news = self._anti_entropy.take(event.body, event.peer, event.seen_at, now)
+            with state.fault_boundary.around():
+                news = state.anti_entropy.take(event.body, event.peer, event.seen_at, now)
                 effects += self.apply_gossip(news.gossip, now) + self._apply_sync_result(news, event.peer, now)
-                effects += self._anti_entropy.push(news.body, event.asked, event.peer, now)
+                effects += state.anti_entropy.push(news.body, event.asked, event.peer, now)
         except PeerError as error:
-            self._log.add(now, "warning", f"{event.seen_at}: {error}")
+            state.log.add(now, "warning", f"{event.seen_at}: {error}")
         return effects
 
-    def sync_failed(self, event: ev.SyncFailed, now: Instant) -> list[Effect]:
+    def sync_failed(self, event: ev.SyncFailed, now: Instant) -> None:
         if event.question:
             self._replicator.have_ended(event.question, now)
-            return []
-        self._anti_entropy.failed(event.asked, now)
-        if (peer := event.asked.id) is not None and self._membership.is_live(peer):
-            self._failed_syncs.failed(peer, event.reason, now.seconds)
+            return
+        self._state.anti_entropy.failed(event.asked, now)
+        if (peer := event.asked.id) is not None and self._state.membership.is_live(peer):
+            self._state.failed_syncs.failed(peer, event.reason, now.seconds)
             self._review_reachability(now)
-            self._anti_entropy.has_more(peer, now._replace(seconds=now.seconds + RETRY_SECONDS))
-        return []
+            self._state.anti_entropy.has_more(peer, now._replace(seconds=now.seconds + RETRY_SECONDS))
 
     def _answer_have_request(self, event: ev.SyncRequested, now: Instant) -> list[Effect]:
         """Answer a peer's have request. Raise PeerError if the request is malformed or the peer is outdated."""
-        if self._node_records.is_outdated(event.peer):
+        state = self._state
+        if state.node_records.is_outdated(event.peer):
             raise PeerError(TURNED_AWAY)
         try:
             question = have.decode_request(event.body)
         except ValueError as error:
             raise PeerError(f"the question about blocks is malformed: {error}") from error
         seen = question.seen or {}
-        is_behind = any(number > self._files.seen.get(writer, 0) for writer, number in seen.items())
+        is_behind = any(number > state.content_set.seen.get(writer, 0) for writer, number in seen.items())
         if is_behind:
-            self._anti_entropy.has_more(event.peer, now)
-        answer = self._releaser.answer(question, event.peer, is_behind=is_behind)
-        if has_failed(self._replicator.usage):
+            state.anti_entropy.has_more(event.peer, now)
+        answer = state.releaser.answer(question, event.peer, is_behind=is_behind)
+        if has_failed(state.usage):
             nothing = np.zeros_like(answer.copies)
-            answer = replace(
-                answer, copies=nothing, there=nothing if self._replicator.usage.unreadable_reason else answer.there
-            )
-        if self._indexer.is_checking and question.seen is None:  # it may have more than it knows yet
+            answer = replace(answer, copies=nothing, there=nothing if state.usage.unreadable_reason else answer.there)
+        if state.indexer.is_checking and question.seen is None:  # it may have more than it knows yet
             answer = replace(answer, is_behind=True)
         reply = ev.ReplySync(event.request, have.encode_response(answer))
         return [reply, *self._hurry(event.peer, now, is_behind=is_behind)] if question.is_urgent else [reply]
 
     def _hurry(self, peer: NodeId, now: Instant, *, is_behind: bool) -> list[Effect]:
         """Skip the pauses that gather changes, since a write on that peer waits for this node."""
-        self._planning.hurry(now)
-        if not is_behind or peer in self._pulling or not self._membership.is_live(peer):
+        self._state.planning.hurry(now)
+        if not is_behind or peer in self._pulling or not self._state.membership.is_live(peer):
             return []
-        self._pulling[peer] = self._peer_digests.get(peer, b"")
+        self._pulling[peer] = self._state.peer_digests.get(peer, b"")
         self._hurried.add(peer)
-        return [ev.PullNames(self._membership.peer(peer))]
+        return [ev.PullNames(self._state.membership.peer(peer))]
 
     def _check_for_clone(self, message: bytes, seen_at: Address, now: Instant) -> list[Effect]:
         """Handle a message from a sender that uses this node's key: either this very process, or a clone.
@@ -326,18 +260,19 @@ class Cluster:
         clones, the one that started clearly later stops; otherwise both warn. A delayed message understates the
         sender's running time, so it never stops the wrong node.
         """
+        state = self._state
         try:
             body = decode_sync(message)
         except ValueError:  # of another version of ralnode
             return []
-        if body.run == self._anti_entropy.run:
+        if body.run == state.anti_entropy.run:
             return []
-        what = f"({self._roster.me.name}): one of the two disks is a copy of the other"
+        what = f"({state.me.name}): one of the two disks is a copy of the other"
         cure = (
-            f"Start the machine that is not to be {self._roster.me.name} with a new folder of its own (ralnode run --data FOLDER "
+            f"Start the machine that is not to be {state.me.name} with a new folder of its own (ralnode run --data FOLDER "
             "--join CODE), and keep its old folder: it may have the only copy of a file"
         )
-        if body.run_seconds > self._anti_entropy.run_seconds(now) + _TOGETHER_SECONDS:
+        if body.run_seconds > state.anti_entropy.run_seconds(now) + _TOGETHER_SECONDS:
             return [
                 ev.GiveUp(
                     f"the machine at {seen_at.host} already runs as this same node {what}. This one was started later and "
@@ -346,8 +281,8 @@ class Cluster:
             ]
         if now.seconds >= self._clone_logged_at + _CLONE_LOG_INTERVAL_SECONDS:
             self._clone_logged_at = now.seconds
-            self._log.add(now, "error", f"the machine at {seen_at.host} also runs as this same node {what}. {cure}")
-            self._roster.me = replace(self._roster.me, copied_unix_ms=max(0, now.unix_ms))
+            state.log.add(now, "error", f"the machine at {seen_at.host} also runs as this same node {what}. {cure}")
+            state.me = replace(state.me, copied_unix_ms=max(0, now.unix_ms))
             self._record.publish(now)
         return []
 
@@ -355,76 +290,80 @@ class Cluster:
         """Try the addresses that a record of this node names but this node does not use. They are former addresses, or
         a clone listens there.
         """
-        for address in sorted(set(addresses) - set(self._roster.me.addresses)):
-            self._sync_scheduler.hinted(address, now.seconds)
+        for address in sorted(set(addresses) - set(self._state.me.addresses)):
+            self._state.sync_scheduler.hinted(address, now.seconds)
 
     def _apply_sync_result(self, news: SyncResult, peer: NodeId, now: Instant) -> list[Effect]:
-        self._runs.heard(peer, news.body.run, now.seconds)
+        self.clones.heard(peer, news.body.run, now.seconds)
         effects = self._records_changed(news.merged, now)
-        self._peer_digests[peer] = news.body.names
-        if news.body.names == self._files.mark:
-            self._failed_pulls.clear(peer)
+        self._state.peer_digests[peer] = news.body.names
+        if news.body.names == self._state.content_set.mark:
+            self._state.failed_delta_pulls.clear(peer)
         return effects + self._pull(peer) + self._clock_compared(peer, news.body, now)
 
     def _pull(self, peer: NodeId) -> list[Effect]:
         """Pull from a peer whose vector digest differs. The digest does not show which side is behind, so both sides
         pull.
         """
-        mark = self._peer_digests.get(peer, b"")
-        if peer in self._pulling or not mark or mark == self._files.mark or self._node_records.is_outdated(peer):
+        state = self._state
+        mark = state.peer_digests.get(peer, b"")
+        if peer in self._pulling or not mark or mark == state.content_set.mark or state.node_records.is_outdated(peer):
             return []
         self._pulling[peer] = mark
-        return [ev.PullNames(self._membership.peer(peer))]
+        return [ev.PullNames(state.membership.peer(peer))]
 
     def names_pulled(self, event: ev.NamesPulled, now: Instant) -> list[Effect]:
         """Note the outcome of a namespace pull, and pull again if the peer's digest has changed meanwhile."""
+        state = self._state
         mark, was_hurried = self._pulling.pop(event.peer, b""), event.peer in self._hurried
         self._hurried.discard(event.peer)
         if event.reason and was_hurried:  # it may have overtaken a record; an ordinary pull reports what lasts
-            return self._pull(event.peer) if self._peer_digests.get(event.peer, b"") != mark else []
+            return self._pull(event.peer) if state.peer_digests.get(event.peer, b"") != mark else []
         if event.reason:
-            self._log.warn_about_peer(now, f"{self._roster.name(event.peer)}: {event.reason}")
-            if self._membership.is_live(event.peer):
-                self._failed_pulls.failed(event.peer, event.reason, now.seconds)
+            state.log.warn_about_peer(now, f"{state.name(event.peer)}: {event.reason}")
+            if state.membership.is_live(event.peer):
+                state.failed_delta_pulls.failed(event.peer, event.reason, now.seconds)
             return []
-        self._failed_pulls.clear(event.peer)
-        return self._pull(event.peer) if self._peer_digests.get(event.peer) != mark else []
+        state.failed_delta_pulls.clear(event.peer)
+        return self._pull(event.peer) if state.peer_digests.get(event.peer) != mark else []
 
     def _clock_compared(self, peer: NodeId, body: SyncBody, now: Instant) -> list[Effect]:
         """Compare clocks with a peer, and log a wrong clock once. Maintain the node records only while this node's
         clock is known to be right.
         """
-        was_warned = self._clocks.warning_of(peer, now)
-        self._clocks.heard(peer, body, now)
+        state = self._state
+        was_warned = state.clocks.warning_of(peer, now)
+        state.clocks.heard(peer, body, now)
         self.report_clock(now)
-        if not was_warned and (warning := self._clocks.warning_of(peer, now)):
-            self._log.add(
-                now, "warning", f"node {self._roster.name(peer)}: {warning}, so nothing can be added or removed there"
+        if not was_warned and (warning := state.clocks.warning_of(peer, now)):
+            state.log.add(
+                now, "warning", f"node {state.name(peer)}: {warning}, so nothing can be added or removed there"
             )
-        is_due = now.seconds >= self.maintain_at or self._node_records.is_ahead(now)
-        return self._maintain_records(now) if is_due and self._clocks.is_agreed(now) else []
+        is_due = now.seconds >= self.maintain_at or state.node_records.is_ahead(now)
+        return self._maintain_records(now) if is_due and state.clocks.is_agreed(now) else []
 
     def report_clock(self, now: Instant) -> None:
         """Log when this machine's clock begins or ceases to be in doubt."""
-        doubt, self.clock_reported_at = self._clocks.fault(now) or self._clocks.describe_jump(now), now.seconds
+        state = self._state
+        doubt, self.clock_reported_at = state.clocks.fault(now) or state.clocks.describe_jump(now), now.seconds
         if bool(doubt) != self._is_clock_wrong:
             self._is_clock_wrong = bool(doubt)
-            self._log.add(now, "warning" if doubt else "info", doubt or "this machine's clock is no longer in doubt")
+            state.log.add(now, "warning" if doubt else "info", doubt or "this machine's clock is no longer in doubt")
 
     def time_confirmed(self, _event: ev.TimeConfirmed, now: Instant) -> list[Effect]:
-        self._clocks.confirm(now)
+        self._state.clocks.confirm(now)
         return self._maintain_records(now)
 
     def _maintain_records(self, now: Instant) -> list[Effect]:
         self.maintain_at = now.seconds + _MAINTAIN_SECONDS
-        return self._records_changed(self._node_records.maintain(now), now)
+        return self._records_changed(self._state.node_records.maintain(now), now)
 
     def _records_changed(self, merged: MergeResult, now: Instant) -> list[Effect]:
-        self._documents.update(merged.documents)
-        self._replicator.is_due |= bool(merged.nodes)
+        state = self._state
+        state.documents.update(merged.documents)
         if merged.own_came_back and now.seconds >= self._stale_record_logged_at + _CLONE_LOG_INTERVAL_SECONDS:
             self._stale_record_logged_at = now.seconds
-            self._log.add(
+            state.log.add(
                 now,
                 "warning",
                 "other machines know newer records of this node: its disk was lost, or its key is used twice",
@@ -432,56 +371,55 @@ class Cluster:
         self.probe_for_clones(merged.own_addresses, now)
         for refusal in merged.refused:
             if refusal.reason != TOO_FAR_AHEAD:  # a wrong clock is logged once, by `_clock_compared`
-                self._log.warn_about_peer(now, f"refused a record: {refusal}")
+                state.log.warn_about_peer(now, f"refused a record: {refusal}")
         for node in merged.nodes:  # or a node that gossip has never met would stay in the plans for ever
             self._observe_presence(node, now)
-            info = self._node_records.node_info(node)
-            if info is not None and self._membership.is_live(node):
-                self._losses.reported(node, info.report.nowhere_count, now)
+            info = state.node_records.node_info(node)
+            if info is not None and state.membership.is_live(node):
+                state.losses.reported(node, info.report.nowhere_count, now)
         if merged.nodes:
-            self._roster.cached_machines = None
+            state.cached_machines = None
             self.compare_plans(now)
-            self._releaser.soon(now.seconds)
-            self._membership.records_changed()
+            state.wake_releaser(now)
+            state.membership.records_changed()
             self._review_reachability(now)
-            self._planning.again(now)
+            state.changes |= Change.PLAN_INPUTS
         if merged.own_changed:
-            self._record_schedule.announce_soon(now, 0.0)
+            state.changes |= Change.OWN_VERSION
         return self._review_admissions(now) if merged.nodes or merged.own_changed else []
 
     def compare_plans(self, now: Instant) -> None:
         """Note since when some live node of the plan has reported a different plan."""
+        state = self._state
         infos = (
-            self._node_records.node_info(node) for node in self._planning.holders if self._membership.is_live(node)
+            state.node_records.node_info(node) for node in state.planning.holders if state.membership.is_live(node)
         )
-        if all(info is None or info.report.digest == self._planning.digest for info in infos):
+        if all(info is None or info.report.digest == state.planning.digest for info in infos):
             self.disagreeing_since = None
         elif self.disagreeing_since is None:
             self.disagreeing_since = now.seconds
 
-    def node_forgotten(self, event: ev.NodeForgotten, now: Instant) -> list[Effect]:
-        if self._membership.is_live(event.node) or event.node == self._roster.me.id:
-            return []
-        self._log.add(now, "info", f"{self._roster.name(event.node)} was forgotten")
-        self._documents.update(self._node_records.forget_node(event.node, now))
-        self._roster.cached_machines = None
-        self._record_schedule.announce_soon(now, 0.0)
-        self._planning.again(now)
-        return []
+    def node_forgotten(self, event: ev.NodeForgotten, now: Instant) -> None:
+        state = self._state
+        if state.membership.is_live(event.node) or event.node == state.me.id:
+            return
+        state.log.add(now, "info", f"{state.name(event.node)} was forgotten")
+        state.documents.update(state.node_records.forget_node(event.node, now))
+        state.cached_machines = None
+        state.changes |= Change.OWN_VERSION | Change.PLAN_INPUTS
 
-    def readers_chosen(self, event: ev.ReadersChosen, now: Instant) -> list[Effect]:
-        self._documents.update(self._node_records.share(now, members_only=event.readers == "members"))
-        self._record_schedule.announce_soon(now, 0.0)
-        return []
+    def readers_chosen(self, event: ev.ReadersChosen, now: Instant) -> None:
+        self._state.documents.update(self._state.node_records.share(now, members_only=event.readers == "members"))
+        self._state.changes |= Change.OWN_VERSION
 
     def feature_activated(self, event: ev.FeatureActivated, now: Instant) -> list[Effect]:
-        self._log.add(
+        self._state.log.add(
             now, "info", f"the pool now uses the feature {event.feature!r}: older releases can no longer join"
         )
         return self._records_changed(
-            MergeResult(self._node_records.activate(event.feature, now), own_changed=True), now
+            MergeResult(self._state.node_records.activate(event.feature, now), own_changed=True), now
         )
 
     def stopping(self, event: ev.Stopping, now: Instant) -> list[Effect]:
-        self._documents[CLOCK_DOCUMENT] = self._clocks.document(now)
-        return self.apply_gossip(self._gossip.leave(now), now) if event.for_good else []
+        self._state.documents[CLOCK_DOCUMENT] = self._state.clocks.document(now)
+        return self.apply_gossip(self._state.gossip.leave(now), now) if event.for_good else []

@@ -8,35 +8,19 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
-from ralnode.api import (
-    ClusterStatus,
-    Instant,
-    NodeId,
-    NodeInfo,
-)
+from ralnode.api import ClusterStatus, Instant, NodeId, NodeInfo
 from ralnode.api.problems import Problem
-from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.blockmap.content_index import ContentIndex
-from ralnode.engine.blockmap.content_set import ContentSet
-from ralnode.engine.cluster.clock_guard import ClockGuard
-from ralnode.engine.cluster.clone_detector import CloneDetector
 from ralnode.engine.cluster.cluster import CUT_OFF_WARNING, Cluster
 from ralnode.engine.cluster.features import TURNED_AWAY
 from ralnode.engine.cluster.hosts import same_kernel
 from ralnode.engine.cluster.local_record import LocalRecord
-from ralnode.engine.cluster.membership import LIVE, Membership
-from ralnode.engine.cluster.node_records import NodeRecords
-from ralnode.engine.cluster.roster import Roster
-from ralnode.engine.event_log import EventLog
+from ralnode.engine.cluster.membership import LIVE
 from ralnode.engine.health.headline import listed
-from ralnode.engine.health.loss_detector import LossDetector
 from ralnode.engine.health.pool_status import HealthAssessor, HealthInputs, NodeInputs
 from ralnode.engine.health.problem_status import with_problems
-from ralnode.engine.options import EngineOptions
-from ralnode.engine.placement.eligibility import Eligibility
-from ralnode.engine.placement.plan_changes import PlanChanges
-from ralnode.engine.placement.plan_scheduler import PlanScheduler
 from ralnode.engine.replication.replicator import Replicator
+from ralnode.engine.state import EngineState
 
 _CLONE_WARNING_MS: Final = 86_400_000
 """The time for which the status of every node warns about a clone."""
@@ -48,45 +32,14 @@ class StatusBuilder:
     """Reads the engine's parts to build a `ClusterStatus` on request."""
 
     def __init__(
-        self,
-        options: EngineOptions,
-        node_records: NodeRecords,
-        files: ContentSet,
-        table: BlockTable,
-        membership: Membership,
-        placement: Eligibility,
-        plan_changes: PlanChanges,
-        planning: PlanScheduler,
-        losses: LossDetector,
-        clocks: ClockGuard,
-        runs: CloneDetector,
-        peer_digests: dict[NodeId, bytes],
-        log: EventLog,
-        roster: Roster,
-        replicator: Replicator,
-        contents: ContentIndex,
-        record: LocalRecord,
-        cluster: Cluster,
+        self, state: EngineState, replicator: Replicator, contents: ContentIndex, record: LocalRecord, cluster: Cluster
     ) -> None:
-        self._options = options
-        self._node_records = node_records
-        self._files = files
-        self._table = table
-        self._membership = membership
-        self._eligibility = placement
-        self._plan_changes = plan_changes
-        self._planning = planning
-        self._losses = losses
-        self._clocks = clocks
-        self._runs = runs
-        self._peer_digests = peer_digests
-        self._log = log
-        self._roster = roster
+        self._state = state
         self._replicator = replicator
         self._contents = contents
         self._record = record
         self._cluster = cluster
-        self._maker = HealthAssessor(self._table, self._files)
+        self._assessor = HealthAssessor(state.table, state.content_set)
 
     def status(
         self,
@@ -95,86 +48,86 @@ class StatusBuilder:
         problems: tuple[Problem, ...] | None = None,
     ) -> ClusterStatus:
         """Build the status. `problems` are this node's current problems, which its record follows with a delay."""
-        own = self._roster.me.problems if problems is None else problems
-        infos = [
-            replace(info, problems=own) if info.id == self._roster.me.id else info for info in self._record.all_nodes()
-        ]
-        infos = [self._clocks.with_problem(info, now) for info in infos]
-        is_urgent, twins = self._planning.is_urgent(), self._on_one_kernel()
+        state = self._state
+        own = state.me.problems if problems is None else problems
+        infos = [replace(info, problems=own) if info.id == state.me.id else info for info in self._record.all_nodes()]
+        infos = [state.clocks.with_problem(info, now) for info in infos]
+        is_urgent, twins = state.planning.is_urgent(), self._on_one_kernel()
         inputs = HealthInputs(
-            me=self._roster.me.id,
-            group=self._options.group,
-            version=self._options.version,
+            me=state.me.id,
+            group=state.options.group,
+            version=state.options.version,
             now=now,
             nodes=[self._node_facts(info, now, twins, is_urgent=is_urgent) for info in infos],
             unlisted=self._contents.unlisted_entries(),
-            holders=self._planning.holders,
-            digest=self._planning.digest,
+            holders=state.planning.holders,
+            digest=state.planning.digest,
             copies=self._record.copies(),
-            usage=self._replicator.usage,
-            events=list(self._log.lines),
-            node_text=self._options.node_text,
-            root_text=self._options.root_text,
-            machines=self._roster.machines(),
-            damaged=self._replicator.damage(now),
-            is_damage_exact=self._losses.census.is_exact,
+            usage=state.usage,
+            events=list(state.log.lines),
+            node_text=state.options.node_text,
+            root_text=state.options.root_text,
+            machines=state.machines(),
+            damaged=state.damage(now),
+            is_damage_exact=state.losses.census.is_exact,
             disagreeing_seconds=0.0
             if self._cluster.disagreeing_since is None
             else now.seconds - self._cluster.disagreeing_since,
             rates=rates or {},
-            default_copies=self._options.default_copies,
-            plan_changes=self._plan_changes.all(),
+            default_copies=state.options.default_copies,
+            plan_changes=state.plan_changes.all(),
             checking=self._contents.check_progress(),
             names_from=self._names_awaited(),
             is_settling=now.seconds < self._replicator.settled_at,
             alarm=self._alarm(now),
         )
-        status = with_problems(self._maker.make(inputs))
-        if jump := self._clocks.describe_jump(now):
+        status = with_problems(self._assessor.make(inputs))
+        if jump := state.clocks.describe_jump(now):
             status = replace(status, sentence=f"{status.sentence} {jump}")
         if twins:
             advice = (
                 f"{listed([info.name for info in twins], 'and')} run on one computer: give them the same `[node] host`."
             )
             status = replace(status, sentence=f"{status.sentence} {advice}")
-        if names := sorted(map(self._roster.name, self._cluster.turned_away)):
+        if names := sorted(map(state.name, self._cluster.turned_away)):
             advice = f"Upgrade ralnode on {listed(names, 'and')}: an outdated machine counts as offline."
             return replace(status, sentence=f"{status.sentence} {advice}")
         return status
 
     def _on_one_kernel(self) -> Sequence[NodeInfo]:
         """Return the live nodes that share a computer but count as separate machines."""
-        return same_kernel(info for info in self._roster.nodes() if self._membership.liveness(info.id) in LIVE)
+        return same_kernel(info for info in self._state.nodes() if self._state.membership.liveness(info.id) in LIVE)
 
     def _alarm(self, now: Instant) -> str:
         """Give every reason why this node cannot take changes or judge the pool, as sentences."""
-        outdated = (
-            f"{TURNED_AWAY[0].upper()}{TURNED_AWAY[1:]}." if self._node_records.is_outdated(self._roster.me.id) else ""
+        state = self._state
+        outdated = f"{TURNED_AWAY[0].upper()}{TURNED_AWAY[1:]}." if state.node_records.is_outdated(state.me.id) else ""
+        return " ".join(
+            filter(None, (outdated, state.clocks.fault(now), _LOST if state.content_set.is_all_lost else ""))
         )
-        return " ".join(filter(None, (outdated, self._clocks.fault(now), _LOST if self._files.is_all_lost else "")))
 
     def _upgrade_advice(self, info: NodeInfo) -> str:
-        if self._node_records.is_outdated(info.id):
+        if self._state.node_records.is_outdated(info.id):
             return f"its ralnode {info.version} is too old for this pool: it counts for no copies until you upgrade it"
-        if info.version and self._options.features - self._node_records.features_of(info.id).supported:
-            return f"it runs ralnode {info.version}: upgrade it to use everything in {self._options.version}"
+        if info.version and self._state.options.features - self._state.node_records.features_of(info.id).supported:
+            return f"it runs ralnode {info.version}: upgrade it to use everything in {self._state.options.version}"
         return ""
 
     def _node_facts(self, info: NodeInfo, now: Instant, twins: Sequence[NodeInfo], *, is_urgent: bool) -> NodeInputs:
         twin = _SAME_KERNEL if any(each.id == info.id for each in twins) else ""
-        is_cut_off = info.id in self._roster.cut_off
+        is_cut_off = info.id in self._state.cut_off
         warnings = (
             self._copied_disk_warning(info, now),
-            self._clocks.warning_of(info.id, now),
+            self._state.clocks.warning_of(info.id, now),
             CUT_OFF_WARNING if is_cut_off else "",
             twin,
             self._upgrade_advice(info),
         )
-        repair_at = self._eligibility.repair_at(info, now, is_urgent=is_urgent)
+        repair_at = self._state.eligibility.repair_at(info, now, is_urgent=is_urgent)
         return NodeInputs(
             info,
-            self._membership.liveness(info.id),
-            self._membership.silent_seconds(info.id, now),
+            self._state.membership.liveness(info.id),
+            self._state.membership.silent_seconds(info.id, now),
             None if repair_at is None else max(0.0, repair_at - now.seconds),
             warning="; ".join(filter(None, warnings)),
             is_cut_off=is_cut_off,
@@ -182,19 +135,19 @@ class StatusBuilder:
 
     def _names_awaited(self) -> list[str]:
         """Name the live peers that have a namespace, as long as this node has seen no change at all."""
-        if self._files.seen:
+        if self._state.content_set.seen:
             return []
-        others = self._membership.live_others()
+        others = self._state.membership.live_others()
         return sorted(
-            self._roster.name(each)
+            self._state.name(each)
             for each in others
-            if self._peer_digests.get(each) not in (None, b"", self._files.mark)
+            if self._state.peer_digests.get(each) not in (None, b"", self._state.content_set.mark)
         )
 
     def _copied_disk_warning(self, info: NodeInfo, now: Instant) -> str:
         """Warn if a second machine runs, or has lately run, on a copy of this node's disk."""
         if info.copied_unix_ms and now.unix_ms - info.copied_unix_ms < _CLONE_WARNING_MS:
             return "another machine was started with a copy of its disk. Start that one with a new data folder (--data)"
-        if self._runs.is_cloned(info.id, now.seconds):
+        if self._cluster.clones.is_cloned(info.id, now.seconds):
             return "two machines run as this node, one of them on a copy of its disk. Switch that one off"
         return ""
