@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import LocalError, NotFoundError, RefusedError, UsageError
-from ralnode.files.write.checks import check_not_hidden
+from ralnode.files.tree.access import check_not_hidden
 from ralnode.internal.extension import NodeAccess
 from ralnode.internal.folder_list import WatchedFolder, read_folders, write_folders
 from ralnode.localfs.excludes import check_syntax

@@ -85,7 +85,6 @@ from ralnode.files.ingest.resume import forget_stale_checkpoints
 from ralnode.files.ingest.staging import Staging
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.browser import Browser
-from ralnode.files.tree.contents import ContentWriter
 from ralnode.files.tree.keys import ProgramKeys
 from ralnode.files.tree.node_tree import NodeTree
 from ralnode.files.tree.policies import PathPolicies
@@ -410,10 +409,9 @@ def open_files(node: Node, stack: AsyncExitStack) -> FileParts:
     file_index = FileIndex(node.data.path, node.data.monitor)
     previous_adds = partial(PreviousAdds, file_index, node.namespace_db, namespace.copies.whole)
     ingest = Ingest(writes, previous_adds)
-    staging = Staging(writes, lambda root, size_bytes: namespace.reader.content(root, 0, size_bytes))
-    contents = ContentWriter(namespace, staging, writes, trash, node.engine, clock)
+    staging = Staging(writes, namespace.reader, namespace.check_write)
     browser = Browser(namespace, policies, node.engine, finder, node.status)
-    tree = NodeTree(namespace, contents, browser, policies, node.engine, clock)
+    tree = NodeTree(namespace, staging, writes, browser, policies, clock)
     verify_job = VerifyJob(
         lambda: node.storage, check_names=names_guard.check, missed=partial(missed_blocks, node.engine)
     )

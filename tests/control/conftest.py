@@ -71,7 +71,6 @@ from ralnode.engine.options import EngineOptions
 from ralnode.files.ingest.ingest import Ingest
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.browser import Browser
-from ralnode.files.tree.contents import ContentWriter
 from ralnode.files.tree.keys import ProgramKeys
 from ralnode.files.tree.node_tree import NodeTree
 from ralnode.files.tree.policies import PathPolicies
@@ -368,14 +367,7 @@ class ControlNode:
             storage=self.storage, index=self.dag, engine=self.engine, names=self.namespace_db, finder=self.finder,
             guard=self.gc_guard, trash=NoTrash(), destinations=Destinations(self.namespace_db, 2, self.policies.prepare),
         )  # fmt: skip
-        self.tree = NodeTree(
-            self.namespace,
-            ContentWriter(self.namespace, None, self.writes, NoTrash(), self.engine, lambda: self.now),
-            browser,
-            self.policies,
-            self.engine,
-            lambda: self.now,
-        )
+        self.tree = NodeTree(self.namespace, AsyncMock(), self.writes, browser, self.policies, lambda: self.now)
         self.ingest = Ingest(self.writes)
         self.config = Config(NodeOptions(name=name, group="lab", copies=2), UseOptions())
         self.data = SimpleNamespace(path=Path("/nowhere"))

@@ -1,6 +1,6 @@
 """Stores the uploads of gateways, and later commits one or several of them as a file.
 
-Gateways write in two steps, through the tree (tree/contents.py). `stage` chunks and hashes a stream into a transaction
+Gateways write in two steps, through the tree (tree/node_tree.py). `stage` chunks and hashes a stream into a transaction
 that stays open. `put` joins the staged parts and gives the file its name. A file smaller than one chunk stays in memory
 until `put`.
 """
@@ -10,13 +10,14 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import secrets
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial
 from typing import Final, TypeVar
 
 from ralnode.api import Block, Root, Staged
 from ralnode.api.limits import MIB
 from ralnode.api.workers import Workers
+from ralnode.blocks.reader import Reader
 from ralnode.blocks.writer import MemoryBudget
 from ralnode.dag import cid as cids
 from ralnode.dag.build import Built, FileBuilder, Leaf, leaf_cid, make_leaf
@@ -45,11 +46,12 @@ _HELD_BYTES_MAX: Final = 16 * MIB
 
 
 class Staging:
-    """The staged uploads of one node. `read` returns the content of a file by its root and size."""
+    """The staged uploads of one node. `check_write` raises if nothing may be written at a path now."""
 
-    def __init__(self, writes: WritePath, read: Callable[[Root, int], AsyncIterator[bytes]]) -> None:
+    def __init__(self, writes: WritePath, reader: Reader, check_write: Callable[[str], Awaitable[None]]) -> None:
         self._writes = writes
-        self._read = read
+        self._reader = reader
+        self._check_write = check_write
         self._turns = asyncio.Semaphore(_TURNS)
         self._options = WriteOptions(budget=MemoryBudget(_HELD_BYTES_MAX), under_way_max=_GROUPS_MAX)
         self._hash_thread = Workers("upload cut")
@@ -66,14 +68,15 @@ class Staging:
     async def stage(
         self,
         source: AsyncIterator[bytes],
-        path: str,
-        size_bytes: int | None,
-        earlier_bytes: int,
         *,
-        is_part: bool,
-        upload_id: str,
+        is_part: bool = False,
+        path: str = "",
+        size_bytes: int | None = None,
+        earlier_bytes: int = 0,
+        upload_id: str = "",
     ) -> Staged:
         """Store an upload in a transaction that stays open. See `ralnode.api.Tree.stage`."""
+        await self._check_write(path)
         chunks = _Chunker(source)
         may_be_small = not is_part and (size_bytes or 0) < V1_2025.chunk_bytes
         if may_be_small and (content := await chunks.all_if_small()) is not None:
@@ -169,7 +172,7 @@ class Staging:
             if part.content is not None:
                 yield part.content
                 continue
-            async for piece in self._read(part.cid, part.size_bytes):
+            async for piece in self._reader.content(part.cid, 0, part.size_bytes):
                 yield piece
 
     async def _walk(self, root: Root, size_bytes: int) -> Dag:

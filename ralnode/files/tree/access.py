@@ -1,7 +1,9 @@
 """Gives the parts of `NodeTree` their shared access to the namespace and to the content of files.
 
-`NamespaceAccess` wraps the transactions of `NamespaceDb` with the rules that every change by a user must obey. It also
-builds the helpers that several parts need, such as the `Reader` and the `DagExpander`.
+`NamespaceAccess` wraps the transactions of `NamespaceDb` with the rules that every change by a user must obey. Its
+`check_write` checks the clock, reserved names, the depth of folders and the limits of the pool for every entrance; the
+size of a write is left to admission. It also builds the helpers that several parts need, such as the `Reader` and the
+`DagExpander`.
 """
 
 from __future__ import annotations
@@ -10,18 +12,19 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import TypeVar
 
-from ralnode.api import Instant
+from ralnode.api import Instant, RefusedError, limits
 from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.reader import Reader
 from ralnode.blocks.replica_counts import ReplicaCounter
+from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.tree.damaged import DamageIndex
 from ralnode.files.tree.expander import DagExpander
 from ralnode.files.tree.former_names import FormerNames
 from ralnode.files.tree.replacement_guard import ReplacementGuard
-from ralnode.files.write.checks import WriteChecks
 from ralnode.files.write.sync import wait_until_known
-from ralnode.namespace.model.rows import Row
+from ralnode.namespace.model.depth import check_depth, is_too_deep
+from ralnode.namespace.model.rows import Row, split
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.batch import WriteBatch
@@ -45,10 +48,10 @@ class NamespaceAccess:
         now: Callable[[], Instant],
         check_clock: Callable[[], None],
     ) -> None:
-        self._namespace_db = namespace_db
+        self.db = namespace_db
         self._engine = engine
         self.check_clock = check_clock
-        self.check_write = WriteChecks(check_clock, namespace_db, engine).check
+        self.read = namespace_db.read
         self.reader = Reader(finder, engine, namespace_db, now)
         self.damaged = DamageIndex(namespace_db, engine, self.reader, now)
         self.expander = DagExpander(finder, namespace_db)
@@ -57,14 +60,6 @@ class NamespaceAccess:
         self.replacements = ReplacementGuard(namespace_db, self.reader, self.copies)
 
     # --- reads --------------------------------------------------------------------------------------------------------
-
-    @property
-    def change_count(self) -> int:
-        """Return a counter that grows whenever the namespace changes, for invalidating caches."""
-        return self._namespace_db.change_count
-
-    async def read(self, question: Callable[[ReadTransaction], T]) -> T:
-        return await self._namespace_db.read(question)
 
     async def stat(self, path: str) -> DirEntry:
         """Return the entry at a path that a user has typed. If there is none, raise a NotFoundError that suggests a
@@ -83,13 +78,13 @@ class NamespaceAccess:
 
     async def change(self, work: Callable[[WriteBatch], T]) -> T:
         """Run `work` in a transaction that writes no blocks, and return its result or raise its error."""
-        return await self._apply(self._namespace_db.change, work)
+        return await self._apply(self.db.change, work)
 
     async def remove(self, work: Callable[[WriteBatch], T]) -> T:
         """Run `work` like `change`, for a removal that must succeed even on a full disk. `work` may run more
         than once.
         """
-        return await self._apply(self._namespace_db.remove, work)
+        return await self._apply(self.db.remove, work)
 
     async def _apply(
         self,
@@ -110,7 +105,37 @@ class NamespaceAccess:
 
     async def prepare(self, path: str) -> None:
         """Make a path writable, by expanding any folder above it that was added by its CID. Raise the errors of
-        `WriteChecks.check`.
+        `check_write`.
         """
         await self.check_write(path, adds_content=False)
         await self.expander.expand_above(path)
+
+    async def check_write(self, path: str, *, adds_content: bool = True) -> None:
+        """Raise RefusedError or BadNameError if nothing may be written at a path now.
+
+        The limits on rows and blocks apply only to a write that `adds_content`, so that a full pool can still be
+        tidied. The write may put further paths below this one; `WriteBatch` applies the depth limit to each of them.
+        """
+        self.check_clock()
+        check_not_hidden(path)
+        if is_too_deep(folder := split(path)[0]):
+            await self.db.read(lambda txn: check_depth(txn.table, folder))
+        if adds_content:
+            self.db.check_room()
+            self._check_block_count()
+
+    def _check_block_count(self) -> None:
+        """Raise RefusedError if the pool has as many blocks as the memory of a node is meant for."""
+        if len(self._engine.table) >= limits.POOL_BLOCKS_MAX:
+            raise RefusedError(
+                f"a pool holds at most {limits.POOL_BLOCKS_MAX:,} blocks, and this one has {len(self._engine.table):,}. "
+                "Nothing was changed. Delete files for good (ralnode rm --now, ralnode rm --trash), or start a second pool"
+            )
+
+
+def check_not_hidden(path: str) -> None:
+    """Raise RefusedError for a name that is reserved for ralnode."""
+    if path.startswith(HIDDEN):
+        raise RefusedError(
+            f"names that begin with {HIDDEN!r} belong to ralnode itself. Nothing was changed. Choose another one"
+        )

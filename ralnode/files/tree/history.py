@@ -17,9 +17,8 @@ from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import BroughtBackAnswer, DeletedLine, LogAnswer, RemovedAnswer, TrashAnswer, VersionLine
 from ralnode.control.protocol.times import parse_time
 from ralnode.dag import cid
-from ralnode.files.tree.access import NamespaceAccess
+from ralnode.files.tree.access import NamespaceAccess, check_not_hidden
 from ralnode.files.tree.replacement_guard import refuse_unreadable
-from ralnode.files.write.checks import check_not_hidden
 from ralnode.namespace.integrity.checksums import digest_of
 from ralnode.namespace.model import retention
 from ralnode.namespace.model.policy import Policies

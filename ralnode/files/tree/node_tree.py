@@ -1,17 +1,17 @@
 """Defines `NodeTree`, the file tree behind all commands, the web page and the gateways.
 
-It implements `ralnode.api.PoolTree`, which documents the methods. Lookups and changes that write only rows, such as
-copy, move and delete, are implemented here; each change is one transaction of the namespace. Uploads, listings, history
-and policies are delegated to the other modules of this package.
+It implements `ralnode.api.PoolTree`, which documents the methods. Lookups and changes of rows, such as put, copy, move
+and delete, are implemented here; each change is one transaction of the namespace. The content of uploads is stored by
+`Staging` (ingest/staging.py). Listings, history and policies are delegated to the other modules of this package.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from ralnode.api import (
     ANY,
@@ -21,6 +21,7 @@ from ralnode.api import (
     Facts,
     Instant,
     Item,
+    Liveness,
     NotEmptyError,
     NotFoundError,
     OccupiedError,
@@ -29,14 +30,15 @@ from ralnode.api import (
     Root,
     Staged,
     UsageError,
+    joined_etag,
 )
 from ralnode.api.limits import MIB
 from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import MovedAnswer
-from ralnode.engine.pool_view import PoolView
-from ralnode.files.tree.access import NamespaceAccess
+from ralnode.blocks.reader import Reader
+from ralnode.files.ingest.staging import Staging
+from ralnode.files.tree.access import NamespaceAccess, check_not_hidden
 from ralnode.files.tree.browser import Browser
-from ralnode.files.tree.contents import ContentWriter
 from ralnode.files.tree.history import History
 from ralnode.files.tree.item_rows import (
     check_condition,
@@ -46,13 +48,14 @@ from ralnode.files.tree.item_rows import (
     item_of,
     list_items,
     require_item,
+    version_of,
     version_rows,
 )
 from ralnode.files.tree.name_finder import NameFinder
 from ralnode.files.tree.policies import PathPolicies
 from ralnode.files.tree.replacement_guard import relocated
 from ralnode.files.tree.versions import FileVersions
-from ralnode.files.write.checks import check_not_hidden
+from ralnode.files.write.transaction import WritePath
 from ralnode.namespace.model import folders
 from ralnode.namespace.model.modes import inherit_mode, keep_private
 from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, encode_facts, joined, split
@@ -77,20 +80,24 @@ class NodeTree:
     def __init__(
         self,
         namespace: NamespaceAccess,
-        contents: ContentWriter,
+        staging: Staging,
+        writes: WritePath,
         browser: Browser,
         policies: PathPolicies,
-        engine: PoolView,
         now: Callable[[], Instant],
     ) -> None:
         self._namespace = namespace
-        self._contents = contents
-        self._engine = engine
+        self._staging = staging
+        self._writes = writes
+        self._engine = writes.engine
         self._now = now
         self._stat_cache: dict[str, Item] = {}
         self._stat_cache_change_count = 0
+        self.stage = staging.stage
+        self.was_discarded = staging.was_discarded
+        self.forget = staging.forget
         history = History(namespace, now)
-        self._versions = FileVersions(namespace, contents)
+        self._versions = FileVersions(namespace, writes)
         self.timeline = self._versions.timeline
         self.deletion = self._versions.deletion
         self.add_deletion = self._versions.add_deletion
@@ -132,8 +139,8 @@ class NodeTree:
         """Return the current item at a path, or None. Results are cached until the namespace changes, since programs
         ask again for each range that they read.
         """
-        if self._stat_cache_change_count != self._namespace.change_count or len(self._stat_cache) >= _STAT_CACHE_MAX:
-            self._stat_cache, self._stat_cache_change_count = {}, self._namespace.change_count
+        if self._stat_cache_change_count != self._namespace.db.change_count or len(self._stat_cache) >= _STAT_CACHE_MAX:
+            self._stat_cache, self._stat_cache_change_count = {}, self._namespace.db.change_count
         known = self._stat_cache  # a change replaces the cache, and this result must not enter the new one
         found = known.get(path) or await self._namespace.read(partial(item_at, path=path))
         if found is not None and len(found.facts.meta) <= _CACHED_META_MAX:
@@ -173,39 +180,35 @@ class NodeTree:
 
     async def open(self, file: Item, start: int = 0, end: int | None = None) -> AsyncGenerator[bytes, None]:
         end = file.size_bytes if end is None else min(end, file.size_bytes)
-        pieces = (
-            _split_pieces(self._namespace.reader.content(file.cid, start, end - start, file.path))
-            if start < end
-            else _no_pieces()
-        )
+        pieces = _read_pieces(self._namespace.reader, file, start, end)
         first = await anext(pieces, b"")  # so that an error is raised before the caller has begun its response
         return _prepend(first, pieces)
 
     # --- uploads ------------------------------------------------------------------------------------------------------
 
     async def room(self) -> Room:
-        return await self._contents.room()
-
-    async def stage(
-        self,
-        source: AsyncIterator[bytes],
-        *,
-        is_part: bool = False,
-        path: str = "",
-        size_bytes: int | None = None,
-        earlier_bytes: int = 0,
-        upload_id: str = "",
-    ) -> Staged:
-        return await self._contents.stage(source, path, size_bytes, earlier_bytes, is_part=is_part, upload_id=upload_id)
-
-    def was_discarded(self, staged: Staged) -> bool:
-        return self._contents.was_discarded(staged)
-
-    async def forget(self, staged: Staged) -> None:
-        await self._contents.forget(staged)
+        """Return the size of the pool's files, and how much more content fits if old trash is evicted."""
+        used_bytes = sum(entry.size_bytes for entry in self._engine.files.entries.values())
+        status = self._engine.status(self._now())
+        # a single node keeps only one replica
+        live = [node for node in status.nodes if node.liveness is Liveness.ALIVE]
+        reclaimable_bytes = await self._writes.trash.reclaimable_bytes()
+        if len(live) == 1:
+            return Room(used_bytes, live[0].free_bytes + reclaimable_bytes)
+        copies = min(self._writes.destinations.default_copies, len(live))
+        return Room(used_bytes, status.storable_bytes + reclaimable_bytes // max(1, copies))
 
     async def put(self, path: str, parts: Sequence[Staged], facts: Facts = NO_FACTS, only_if: Condition = ANY) -> Item:
-        return await self._contents.put(path, parts, facts, only_if)
+        await self._namespace.check_write(path)
+        facts = complete_facts(self._now(), facts, parts[0].md5 if len(parts) == 1 else joined_etag(parts))
+        new = _NewFile(path, facts, checked_facts(facts), only_if)
+        try:
+            return await self._staging.put(path, parts, new.write)
+        except OccupiedError:
+            # A folder that was added by its CID must be expanded before it takes files.
+            if not await self._namespace.expander.expand_above(path):
+                raise
+            return await self._staging.put(path, parts, new.write)
 
     # --- changes that write only rows ---------------------------------------------------------------------------------
 
@@ -301,7 +304,7 @@ class NodeTree:
             is_there = batch.table.shown_at(source.path) == row
             return require_item(batch, new), b"" if is_there else row.content.root
 
-        async with self._contents.syncing(new):
+        async with self._writes.syncing(new):
             await self._namespace.replacements.check_copy(sources)
             item, old = await self._namespace.change(work)
         if old:
@@ -321,7 +324,7 @@ class NodeTree:
                 batch.put(new, row.content, keep_private(row.facts, row.content.kind, replaced), keeps=True)
             return require_item(batch, new)
 
-        async with self._contents.syncing(new):
+        async with self._writes.syncing(new):
             return await self._namespace.change(work)
 
     async def rename(self, old: str, new: str, *, replaces: bool = False, into_folder: bool = False) -> MovedAnswer:
@@ -352,11 +355,36 @@ class NodeTree:
             fewer = [(counts[old + tail], before[tail], after[tail]) for tail in tails if after[tail] < before[tail]]
             return MovedAnswer(old, new, _fewer_copies(new, [each for each in fewer if each[0]]))
 
-        async with self._contents.syncing(new):
+        async with self._writes.syncing(new):
             return await self._namespace.change(work)
 
 
 # --- within a transaction ---------------------------------------------------------------------------------------------
+
+
+class _NewFile(NamedTuple):
+    """The path, facts and precondition of a file that is about to be written."""
+
+    path: str
+    facts: Facts
+    encoded_facts: bytes
+    only_if: Condition
+
+    def write(self, content: Content, batch: WriteBatch) -> Item:
+        """Write the file's row and return its item. Raise BadNameError, ChangedError or OccupiedError before changing
+        anything.
+        """
+        path = self.path
+        batch.check_name(path)
+        if self.only_if != ANY:
+            check_condition(item_at(ReadTransaction(batch.table), path), path, self.only_if)
+        facts, data = self.facts, self.encoded_facts
+        if facts.mode is None and (before := batch.table.shown_at(path)) and before.content.kind is Kind.FILE:
+            data = inherit_mode(data, before)
+        if facts.mode is not None or data != self.encoded_facts:
+            facts = decode_facts(data)
+        row = batch.put(path, content, data, is_separate=True, is_new=True)
+        return Item(path, False, content.size_bytes, facts, content.root, version_of(row), written_ms=batch.clock)
 
 
 def _copies_at(batch: WriteBatch, path: str, tails: set[str]) -> dict[str, int]:
@@ -405,16 +433,14 @@ def _copy_folder(batch: WriteBatch, old: str, new: str, *, is_deep: bool) -> Non
 # --- streams of content -----------------------------------------------------------------------------------------------
 
 
-async def _no_pieces() -> AsyncGenerator[bytes, None]:
-    return
-    yield b""
-
-
-async def _split_pieces(contents: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
-    async with aclosing(contents):
+async def _read_pieces(reader: Reader, file: Item, start: int, end: int) -> AsyncGenerator[bytes, None]:
+    """Yield a range of a file in pieces of at most 1 MiB. An empty range reads no block."""
+    if start >= end:
+        return
+    async with aclosing(reader.content(file.cid, start, end - start, file.path)) as contents:
         async for content in contents:
-            for start in range(0, len(content), MIB):
-                yield content[start : start + MIB]
+            for at in range(0, len(content), MIB):
+                yield content[at : at + MIB]
 
 
 async def _prepend(first: bytes, pieces: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:

@@ -15,8 +15,7 @@ from ralnode.api.policy import Policy, PolicyChange, check_policy_change
 from ralnode.api.tree_answers import PolicyAnswer, PolicyPreview, QuotaUse
 from ralnode.engine.cluster.features import PATH_POLICY
 from ralnode.engine.pool_view import PoolView
-from ralnode.files.tree.access import NamespaceAccess
-from ralnode.files.write.checks import check_not_hidden
+from ralnode.files.tree.access import NamespaceAccess, check_not_hidden
 from ralnode.namespace.model import retention
 from ralnode.namespace.model.policy import Policies, needs_no_feature
 from ralnode.namespace.model.rows import DAY_MS, Content, Kind, is_within, split
@@ -120,7 +119,7 @@ class PathPolicies:
 
     async def prepare(self, path: str, change: PolicyChange) -> None:
         """Check that the pool can accept a write to this path with these settings. Raise the errors of
-        `WriteChecks.check`, or RefusedError if a node is too old for the settings.
+        `NamespaceAccess.check_write`, or RefusedError if a node is too old for the settings.
         """
         await self._namespace.check_write(path)
         await self._check_honoured(path, change)

@@ -17,8 +17,7 @@ from typing import Final
 from ralnode.api import Identity, Instant, Listed, NotFoundError, Reading, UsageError
 from ralnode.api.filenames import escape_name
 from ralnode.blocks.reader import CurrentTree
-from ralnode.files.tree.access import NamespaceAccess
-from ralnode.files.write.checks import check_not_hidden
+from ralnode.files.tree.access import NamespaceAccess, check_not_hidden
 from ralnode.namespace.model import shared_links as rows
 from ralnode.namespace.model.rows import check_path, split
 from ralnode.namespace.model.shared_links import ID_CHARS, LinkTarget, SharedLink

@@ -11,8 +11,8 @@ from contextlib import nullcontext
 
 from ralnode.api import ANY, Condition, FileVersion, Item
 from ralnode.files.tree.access import NamespaceAccess
-from ralnode.files.tree.contents import ContentWriter
 from ralnode.files.tree.item_rows import check_condition, item_at, item_of, version_of
+from ralnode.files.write.transaction import WritePath
 from ralnode.namespace.model.rows import joined
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.query.timeline import Step, deletion, kept_names, timeline
@@ -23,9 +23,9 @@ from ralnode.namespace.write.batch import WriteBatch
 class FileVersions:
     """Implements what `ralnode.api.VersionedTree` adds to `Tree`."""
 
-    def __init__(self, namespace: NamespaceAccess, contents: ContentWriter) -> None:
+    def __init__(self, namespace: NamespaceAccess, writes: WritePath) -> None:
         self._namespace = namespace
-        self._contents = contents
+        self._writes = writes
 
     async def with_deleted(self, present: Sequence[Item], folder: str, start: str, limit: int) -> Sequence[Item]:
         """Merge the names that exist only in the trash into a page of `Tree.list`."""
@@ -63,7 +63,7 @@ class FileVersions:
 
         await self._namespace.prepare(path)
         steps = await self._namespace.read(lambda names: timeline(names.table, path))
-        async with self._contents.syncing(path) if version_delete.successor(steps, is_chosen) else nullcontext():
+        async with self._writes.syncing(path) if version_delete.successor(steps, is_chosen) else nullcontext():
             found, root, has_sync = await self._namespace.remove(work)
         if root:
             await self._namespace.copies.confirm([root])

@@ -2,5 +2,5 @@
 
 Every entrance hands its blocks and rows to a `WriteTransaction` (transaction.py). admission.py finds space for the
 blocks, spill.py moves them to peers if this node is too small, and commit.py publishes them. sync.py makes a commit
-wait for its replicas. This package imports neither ingest/ nor tree/.
+wait for its replicas, and trash.py expires old versions. This package imports neither ingest/ nor tree/.
 """

@@ -20,7 +20,7 @@ import time
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
-from typing import Final, Protocol
+from typing import Final
 
 import numpy as np
 import numpy.typing as npt
@@ -35,11 +35,12 @@ from ralnode.core.clock import clock
 from ralnode.core.limits import ROOM_SECONDS
 from ralnode.dag import cid as cids
 from ralnode.engine.blockmap.block_rows import COPY
-from ralnode.engine.placement.space_offer import lacking_bytes, storable_bytes
+from ralnode.engine.placement.space_offer import lacking_bytes
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.commit import Committer
 from ralnode.files.write.destination import Destination
 from ralnode.files.write.spill import Spill, Spiller
+from ralnode.files.write.trash import Trash, bytes_to_free, planned_host_count
 from ralnode.files.write.upload_evictor import UploadEvictor
 from ralnode.namespace.model.rows import is_within
 
@@ -70,24 +71,6 @@ class InterruptedWrite:
     since: float
     keys: Keys
     size_bytes: int
-
-
-class Trash(Protocol):
-    """The methods of files/write/trash.py that admission calls. Sizes include all replicas, except the size for
-    quotas.
-    """
-
-    async def expire(self) -> None: ...
-
-    async def wait_for_release(self, path: str) -> None: ...
-
-    async def reclaimable_bytes(self, path: str = "") -> int: ...
-
-    async def make_room(self, size_bytes: int, path: str = "") -> bool: ...
-
-    async def check_quotas(self, path: str, size_bytes: int) -> None: ...
-
-    async def advice(self) -> str: ...
 
 
 @dataclass(slots=True)
@@ -186,9 +169,6 @@ class Admission:
     def _has_peers(self) -> bool:
         return self._engine.made is not None and len(self._engine.made.view.nodes) > 1
 
-    def _machine_count(self) -> int:
-        return max(1, len(host_rooms(self._engine.made.view.nodes))) if self._engine.made else 1
-
     def new_sizes(self, keys: Keys, sizes: npt.ArrayLike, copies: int) -> npt.NDArray[np.int64]:
         """Return the bytes that each block adds to the pool, per copy, if it is kept with `copies` copies.
 
@@ -198,7 +178,7 @@ class Admission:
         table, found = self._engine.table, np.array(sizes, np.int64)
         if self._has_peers():
             rows, are_pooled = table.lookup(keys)
-            wanted = min(copies, self._machine_count())
+            wanted = min(copies, planned_host_count(self._engine))
             found[are_pooled] = found[are_pooled] * np.maximum(0, wanted - rows.copies.astype(np.int64)) // wanted
         else:
             found[table.held_of(keys) == COPY] = 0
@@ -559,7 +539,7 @@ class Admission:
         if (to_free := self._shortfall()[1]) and await self._can_free(to_free, path, with_staged=False):
             await self._expire_trash()
             idle, to_free = await self._upload_evictor.candidates(path), self._shortfall()[1]
-            sizes = [each.pool_bytes(self._machine_count(), with_staged=False) for each in idle]
+            sizes = [each.pool_bytes(planned_host_count(self._engine), with_staged=False) for each in idle]
             await self._upload_evictor.end(idle, sizes, to_free, path)
             if to_free > sum(sizes):
                 await self._trash.make_room(to_free - sum(sizes), path)
@@ -591,7 +571,7 @@ class Admission:
         elif any(sizes) and await self.fits_here(rest_bytes - sum(sizes)):
             can_fit, to_free = True, step_bytes
         else:
-            sizes = [each.pool_bytes(self._machine_count()) for each in idle]
+            sizes = [each.pool_bytes(planned_host_count(self._engine)) for each in idle]
             can_fit, to_free = lacking <= sum(sizes) + reclaimable, self._lacking_for(spill, step_bytes) or 0
         if not (can_fit and to_free and (any(sizes) or reclaimable)):
             return False
@@ -609,7 +589,7 @@ class Admission:
     async def _can_free(self, size_bytes: int, path: str, *, with_staged: bool = True) -> bool:
         """Tell whether evicting idle uploads and old trash would free this much of the pool's space."""
         idle = await self._upload_evictor.candidates(path)
-        size_bytes -= sum(each.pool_bytes(self._machine_count(), with_staged=with_staged) for each in idle)
+        size_bytes -= sum(each.pool_bytes(planned_host_count(self._engine), with_staged=with_staged) for each in idle)
         return size_bytes <= await self._trash.reclaimable_bytes(path)
 
     async def _expire_trash(self) -> bool:
@@ -630,16 +610,6 @@ class Admission:
         if (checksum := int(keys.sum())) != self._unnamed[0]:
             self._unnamed = checksum, now
         return len(keys) > 0 and now < self._unnamed[1] + _FREEING_SECONDS
-
-
-def bytes_to_free(rooms: Sequence[int], block_bytes: int, copy_bytes: int, unplaced_bytes: int) -> int:
-    """Return how many bytes of replicas must be deleted so that the rest fit on hosts with these `rooms`.
-
-    `block_bytes` counts each block once, and `copy_bytes` counts all its replicas. The result can exceed `unplaced_bytes`:
-    if one disk is much larger than the others, space that is freed on that disk makes room for no further replica.
-    """
-    mean_copies = copy_bytes / block_bytes
-    return max(unplaced_bytes, copy_bytes - int(mean_copies * storable_bytes(rooms, mean_copies)))
 
 
 def _stored_bytes(blocks: Sequence[Block]) -> int:

@@ -39,7 +39,7 @@ from ralnode.dag.walk import Bounds, Dag, enumerate_dag
 from ralnode.engine.blockmap.block_rows import ABSENT
 from ralnode.engine.blockmap.key_sets import Flags
 from ralnode.engine.pool_view import PoolView
-from ralnode.files.write.admission import Admission, InterruptedWrite, SpaceRequest, Trash
+from ralnode.files.write.admission import Admission, InterruptedWrite, SpaceRequest
 from ralnode.files.write.commit import Committer, Dags
 from ralnode.files.write.copy_check import CopyCheck
 from ralnode.files.write.destination import Destination, Destinations
@@ -48,6 +48,7 @@ from ralnode.files.write.sizes import WriteSize, most_charged_bytes
 from ralnode.files.write.spill import Spiller, leaves_among
 from ralnode.files.write.spool import Record, Spool
 from ralnode.files.write.sync import SyncCommitter
+from ralnode.files.write.trash import Trash
 from ralnode.files.write.uncommitted import UncommittedBlocks
 from ralnode.files.write.unfinished import UnfinishedUploads, UploadPart
 from ralnode.files.write.upload_evictor import UploadEvictor, peers_upload_bytes
@@ -434,6 +435,7 @@ class WritePath:
         self.index = index
         self.engine = engine
         self.finder = finder
+        self.trash = trash
         self.destinations = destinations
         self.copies = CopyCheck(engine, finder, index)
         self.committer = Committer(storage, guard, names, engine, ReplicaCounter(engine, finder))

@@ -1,7 +1,7 @@
 """Maintains the trash: expires old versions, releases holds, and evicts trash early when the pool runs out of space.
 
 The rules are in namespace/model/retention.py. `Trash` applies them from a periodic task, and whenever admission needs
-space for a write. The user's own operations on the trash are in history.py.
+space for a write. The user's own operations on the trash are in tree/history.py.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from ralnode.api import Instant, Liveness, RalnodeError, Root
 from ralnode.api.measures import host_rooms
 from ralnode.core.limits import ROOM_SECONDS
 from ralnode.engine.health.replica_reports import has_disk_problem
+from ralnode.engine.placement.space_offer import storable_bytes
 from ralnode.engine.pool_view import PoolView
-from ralnode.files.write.admission import bytes_to_free
 from ralnode.namespace.model import retention
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.model.trash_expiry import TrashExpiry
@@ -179,10 +179,7 @@ class Trash:
         return await self._namespace_db.read(lambda txn: retention.victims(txn.table, now.unix_ms, path))
 
     def _freed_by(self, victims: Sequence[retention.Victim]) -> np.ndarray[tuple[int], np.dtype[np.int64]]:
-        made = self._engine.made
-        return self._engine.table.freed_by(
-            [each.root for each in victims], max(1, len(host_rooms(made.view.nodes))) if made else 1
-        )
+        return self._engine.table.freed_by([each.root for each in victims], planned_host_count(self._engine))
 
     async def _make_room_for_repair(self) -> None:
         """Evict trash if replicas have lacked space for two rounds in a row. Nodes that do this at the same time choose
@@ -200,3 +197,18 @@ class Trash:
             self._lacked_room = False
             rooms, wanted_bytes = host_rooms(made.view.nodes), made.demand.wanted_bytes
             await self.make_room(bytes_to_free(rooms, wanted_bytes(1), wanted_bytes(len(rooms)), copies.unplaced_bytes))
+
+
+def bytes_to_free(rooms: Sequence[int], block_bytes: int, copy_bytes: int, unplaced_bytes: int) -> int:
+    """Return how many bytes of replicas must be deleted so that the rest fit on hosts with these `rooms`.
+
+    `block_bytes` counts each block once, and `copy_bytes` counts all its replicas. The result can exceed `unplaced_bytes`:
+    if one disk is much larger than the others, space that is freed on that disk makes room for no further replica.
+    """
+    mean_copies = copy_bytes / block_bytes
+    return max(unplaced_bytes, copy_bytes - int(mean_copies * storable_bytes(rooms, mean_copies)))
+
+
+def planned_host_count(engine: PoolView) -> int:
+    """Return the number of hosts in the active plan, and at least 1."""
+    return max(1, len(host_rooms(engine.made.view.nodes))) if engine.made else 1
