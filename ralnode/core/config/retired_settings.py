@@ -1,4 +1,4 @@
-"""Translates the settings that only release 5bd0c8b had, when core/config/effective.py loads the configuration. Each
+"""Translates the settings that only release 5bd0c8b had, when effective.py loads the configuration. Each
 translation leaves a warning that names the current setting.
 
 The old settings are in plugins' tables, but are translated here because `public` has become a setting of the whole

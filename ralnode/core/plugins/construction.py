@@ -28,8 +28,8 @@ from ralnode.api import (
     Ui,
     UnavailableError,
 )
+from ralnode.api._old_plugins import adapt, adapt_context, check_supported
 from ralnode.api.serve import load_tls
-from ralnode.compat.api.plugins import adapt, adapt_context, check_supported
 from ralnode.core.config.effective import Config
 from ralnode.core.plugins.host import Offer, PluginSet
 
