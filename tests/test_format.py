@@ -21,7 +21,7 @@ from ralnode.dag.profile import Profile
 from ralnode.files.ingest import AddOptions
 from ralnode.namespace.model.rows import encode_facts
 from ralnode.namespace.write.batch import WriteBatch
-from ralnode.node.api import new_node
+from ralnode.node.node import Node
 from ralnode.testing.content import content
 from ralnode_storage_sqlite.carfile import HEADER
 
@@ -36,7 +36,7 @@ async def add(folder: Path, unfinished: Path, data: Path, home: Path) -> None:
         row = writing.table.shown_at(f"{folder.name}/empty")
         writing.put(row.path, row.content, encode_facts(Facts(1, etag="abc")))
 
-    async def extras(_stack: AsyncExitStack) -> None:
+    async def on_open(_stack: AsyncExitStack) -> None:
         added = await node.ingest.add_path(folder, AddOptions(folder.name))
         await node.publish(added)
         await node.namespace_db.change(upload)
@@ -48,8 +48,8 @@ async def add(folder: Path, unfinished: Path, data: Path, home: Path) -> None:
         "node.page_port": "0", "node.capacity": "100 MB", "use.discovery": "static", "use.gateway": "",
     }  # fmt: skip
     environ = {"HOME": str(home)}
-    node = new_node(load_config(environ, flags), load(Where(environ)), environ, extras)
-    await asyncio.wait_for(node.run(), 60)
+    node = Node(load_config(environ, flags), load(Where(environ)), environ)
+    await asyncio.wait_for(node.run(on_open), 60)
 
 
 def tree(folder: Path) -> dict[str, bytes | str | None]:

@@ -19,7 +19,7 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Final, NoReturn
+from typing import Any, Final, NoReturn
 
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
@@ -28,21 +28,20 @@ from starlette.responses import JSONResponse, Response
 from starlette.routing import Route as StarletteRoute
 
 from ralnode.api import NotFoundError, RalnodeError, RefusedError, UsageError
+from ralnode.control.access import ControlAccess
 from ralnode.control.commands.registry import Origin, dispatch
 from ralnode.control.downloads import Downloads
 from ralnode.control.entries import Take
 from ralnode.control.protocol.wire import error_table
 from ralnode.control.streams import Route, status_of
 from ralnode.control.uploads import Uploads
-
-if TYPE_CHECKING:
-    from ralnode.node.node import Node
+from ralnode.internal.extension_loader import BUNDLED_ROUTES
 
 PARAMS_BYTES_MAX: Final = 64 * 1024
 """The size limit of a command's parameters, which are only names, addresses and numbers."""
 
 
-def control_app(node: Node, log: logging.Logger, take: Take) -> Starlette:
+def control_app(node: ControlAccess, log: logging.Logger, take: Take) -> Starlette:
     """Return the ASGI app of a node's control socket. `take` returns the open file that a client has passed to the node
     with a given token (see fd_receiver.py).
     """
@@ -64,9 +63,9 @@ def control_app(node: Node, log: logging.Logger, take: Take) -> Starlette:
         return JSONResponse(error_table(fault), 500)
 
     def unknown(request: Request, _error: Exception) -> Response:
-        fault = NotFoundError(
-            f"the node does not know {request.method} {request.url.path}; is it older than this command?"
-        )
+        extension = BUNDLED_ROUTES.get(request.url.path.removeprefix("/v1/").partition("/")[0])
+        why = node.extensions.absence(extension) or "is it older than this command?"
+        fault = NotFoundError(f"the node does not know {request.method} {request.url.path}; {why}")
         return JSONResponse(error_table(fault), 404)
 
     routes = [

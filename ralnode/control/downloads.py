@@ -7,12 +7,12 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from ralnode.api import Listed, Reading, UnavailableError, UsageError
 from ralnode.api.finding import FolderSize
 from ralnode.api.tree_answers import ListingLine
 from ralnode.blocks.circuit_breaker import bulk_read
+from ralnode.control.access import ControlAccess
 from ralnode.control.commands.registry import run
 from ralnode.control.protocol.frames import MEDIA_TYPE
 from ralnode.control.protocol.jsonable import to_jsonable
@@ -23,9 +23,6 @@ from ralnode.dag import cid
 from ralnode.files.tree.name_finder import line_of
 from ralnode.namespace.model.rows import joined
 from ralnode.namespace.query.queries import ReadTransaction
-
-if TYPE_CHECKING:
-    from ralnode.node.node import Node
 
 _SIZED_AT_ONCE = 500
 """The number of a folder's entries whose sizes are looked up in one query."""
@@ -64,7 +61,7 @@ class WatchQuery:
 class Downloads:
     """The handlers of the routes that read from the node. app.py maps the paths to them."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: ControlAccess) -> None:
         self._node = node
 
     async def read(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:

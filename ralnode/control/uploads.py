@@ -12,10 +12,11 @@ import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from ralnode.api import RalnodeError, UsageError
 from ralnode.api.limits import BLOCK_BYTES_MAX, COPIES_MAX, FORBIDDEN_IN_NAMES, PRIORITY_MAX
+from ralnode.control.access import ControlAccess
 from ralnode.control.entries import Take, UploadStream
 from ralnode.control.protocol.answers import AddedAnswer, AddProgress, RenamedFile, SkippedFile, describe_added
 from ralnode.control.protocol.jsonable import to_jsonable
@@ -34,9 +35,6 @@ from ralnode.localfs.measurement import BLOCKS_ASKED_MAX, Measurement
 from ralnode.localfs.model import DIRECTORY
 from ralnode.localfs.walk import brief_reason
 from ralnode.namespace.write.add_rules import AddOutcome, machine_mark
-
-if TYPE_CHECKING:
-    from ralnode.node.node import Node
 
 PROGRESS_SECONDS: Final = 0.2
 """The interval between two lines of progress."""
@@ -121,7 +119,7 @@ class AddQuery:
 class Uploads:
     """The handlers of the routes that add content. Content becomes durable first, and is published afterwards."""
 
-    def __init__(self, node: Node, take: Take) -> None:
+    def __init__(self, node: ControlAccess, take: Take) -> None:
         self._node = node
         self._take = take
 

@@ -1,6 +1,6 @@
 """Loads the extensions of the bundled plugins for one node, and reports those that are broken or missing.
 
-ralnode/internal/extension.py defines their hooks. The node calls the hooks in the order of the extensions' names.
+extension.py defines their hooks. The node calls the hooks in the order of the extensions' names.
 """
 
 from __future__ import annotations
@@ -19,8 +19,16 @@ from ralnode.core.plugins.finder import OWN_DISTRIBUTION
 from ralnode.core.supervision.background import plugin_errors
 from ralnode.internal.extension import Importer, NodeAccess, NodeExtension
 
-RESERVED_COMMANDS: Final = ("left_out", "offsite")
-"""The control commands that no third party may provide, even while the extension that has them is missing."""
+BUNDLED_COMMANDS: Final = {"left_out": "watch", "offsite": "offsite"}
+"""The extension of each bundled control command. No third party may provide these, even while the extension is missing."""
+BUNDLED_ROUTES: Final = {
+    "add-from": "import",
+    "import": "import",
+    "export": "import",
+    "backup": "backup",
+    "folders": "watch",
+}
+"""The extension of each bundled route of the control socket, by the segment of its path that follows `/v1/`."""
 _POLL_SECONDS: Final = 3.0
 """The interval at which a node without the off-site extension checks whether the pool expects an off-site copy."""
 
@@ -72,7 +80,7 @@ class Extensions:
     def importer(self) -> Importer:
         """Return the extension that fetches from outside the pool. Raise UnavailableError if it is not loaded."""
         if not isinstance(found := self.loaded.get("import"), Importer):
-            raise UnavailableError(f"{self._absence('import')}. Nothing was fetched")
+            raise UnavailableError(f"{self.absence('import')}. Nothing was fetched")
         return found
 
     def problems(self) -> Iterator[Problem]:
@@ -81,10 +89,15 @@ class Extensions:
             yield from extension.problems()
         yield from self._missing.values()
 
-    async def check_watch(self, node: NodeAccess, *, has_sources: bool) -> None:
-        """Report a problem if folders should be watched but the extension is not loaded. `has_sources` is `--sources`."""
-        if "watch" not in self.loaded and (has_sources or await asyncio.to_thread(_has_watched_folders, node)):
-            self._missing["watch"] = Problem(WATCH_FAILED, text=self._absence("watch"))
+    async def check_watch(self, node: NodeAccess) -> None:
+        """Report a problem if a folder is configured or saved for watching, but the extension is not loaded."""
+        if "watch" not in self.loaded and await asyncio.to_thread(_has_watched_folders, node):
+            self.expect_watch()
+
+    def expect_watch(self) -> None:
+        """Report a problem if the extension for watching is not loaded. Call this when a folder should be watched."""
+        if absence := self.absence("watch"):
+            self._missing["watch"] = Problem(WATCH_FAILED, text=absence)
 
     async def check_offsite(self, node: NodeAccess) -> None:
         """Report a problem for as long as the pool expects an off-site copy but the extension is not loaded."""
@@ -93,12 +106,13 @@ class Extensions:
                 allowed_age = (await node.api.pool_settings("offsite")).get("expect", "0").partition(" ")[0]
                 self._missing.pop("offsite", None)
                 if allowed_age != "0":
-                    text = f"an off-site copy is expected, but {self._absence('offsite')}"
+                    text = f"an off-site copy is expected, but {self.absence('offsite')}"
                     self._missing["offsite"] = Problem("plugin missing", text=text)
             await asyncio.sleep(_POLL_SECONDS)
 
-    def _absence(self, name: str) -> str:
-        return self._refusals.get(name, f"the plugin {name} is missing")
+    def absence(self, name: str | None) -> str:
+        """Explain why the extension `name` is not loaded. Return an empty string if it is loaded, or `name` is None."""
+        return "" if name is None or name in self.loaded else self._refusals.get(name, f"the plugin {name} is missing")
 
 
 def _has_watched_folders(node: NodeAccess) -> bool:

@@ -1,17 +1,17 @@
 """Implements the two interfaces of a node: `Api` for plugins such as gateways and pages, and `Peers` for other nodes.
 
 The protocols `NodeApi` and `PeerService` in `ralnode.api` document the methods. Most delegate to a part of the `Node`,
-and commands go to control/commands/registry.py. `new_node` creates a node together with both interfaces.
+and commands go to control/commands/registry.py. Each `Node` creates its own pair.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from contextlib import AsyncExitStack, aclosing
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import aclosing
 from dataclasses import replace
 from functools import cached_property, partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
 from ralnode.api import (
@@ -43,16 +43,13 @@ from ralnode.blocks.derived import DerivedCache
 from ralnode.blocks.finder import WantedBlocks
 from ralnode.blocks.read_groups import find_blocks
 from ralnode.control.commands.links import links_of
-from ralnode.control.commands.registry import COMMANDS, Origin, answer, dispatch
-from ralnode.core.config.effective import Config
+from ralnode.control.commands.registry import Origin, answer, dispatch
 from ralnode.core.limits import CHANGES_SECONDS_MIN
-from ralnode.core.plugins.host import PluginSet
 from ralnode.dag import cid
 from ralnode.engine.replication import have
 from ralnode.files.ingest import Added, AddOptions, UploadFile
 from ralnode.files.ingest.ingest import uploaded_totals
 from ralnode.files.ingest.model import UploadEntry
-from ralnode.internal.extension_loader import RESERVED_COMMANDS
 from ralnode.localfs.model import FILE
 from ralnode.namespace.model.pool_settings import read_settings, write_settings
 from ralnode.namespace.model.rows import Row, split
@@ -62,23 +59,12 @@ from ralnode.namespace.service import peer_sync
 from ralnode.namespace.write.add_rules import AddTarget, NewFile, add
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.node.download import download
-from ralnode.node.node import Node
+
+if TYPE_CHECKING:
+    from ralnode.node.node import Node
 
 _ORDERED_ON_PURPOSE_KEYS: Final = 8
 """The number of sorted keys that rules out chance. Eight keys of a file are in order once in 40,320 times."""
-
-
-def new_node(
-    config: Config,
-    plugins: PluginSet,
-    environ: Mapping[str, str],
-    extras: Callable[[AsyncExitStack], Awaitable[None]] | None = None,
-) -> Node:
-    """Create a `Node` with its `api` and `peers`, and refuse the plugin commands whose names ralnode itself uses."""
-    plugins.reserve_node_commands({*COMMANDS, *RESERVED_COMMANDS})
-    node = Node(config, plugins, environ, extras)
-    node.api, node.peers = Api(node), Peers(node)
-    return node
 
 
 class Api:

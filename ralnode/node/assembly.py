@@ -1,7 +1,7 @@
 """Builds the parts of a node, connects them, and registers how each is closed.
 
-node/lifecycle.py calls `open_node`, which lists the stages in order. The main stages each return a frozen dataclass of
-the parts that they have built, and `Node.attach` makes those parts attributes of the node for the later stages.
+node/lifecycle.py calls `open_node`, which lists the stages in order. Each stage sets the attributes of the `Node` that
+node.py lists under the stage's name, and may use those of the earlier stages.
 Closing runs in the reverse order, also after a start that has failed halfway.
 """
 
@@ -12,26 +12,11 @@ import random
 import secrets
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
-from ralnode.api import (
-    Address,
-    ConfigError,
-    Context,
-    Discovery,
-    EventLine,
-    Gateway,
-    Gossip,
-    Hint,
-    ListsHeld,
-    NodeInfo,
-    Planner,
-    Storage,
-    Transport,
-    Ui,
-)
+from ralnode.api import Address, ConfigError, Context, EventLine, Hint, ListsHeld, NodeInfo, Transport
 from ralnode.api.quantities import format_size
 from ralnode.api.roles.storage import RecoveringStorage
 from ralnode.api.roles.transport import CopyingTransport
@@ -114,95 +99,32 @@ from ralnode.node.metrics.rates import Rates
 if TYPE_CHECKING:
     from ralnode.node.node import Node
 
-
-@dataclass(frozen=True)
-class PluginParts:
-    """The objects that the chosen plugins provide."""
-
-    store: Storage
-    transport: Transport
-    gossip: Gossip
-    planner: Planner
-    discoveries: Sequence[Named[Discovery]]
-    gateways: Sequence[Named[Gateway]]
-    pages: Sequence[Named[Ui]]
-    services: OptionalServices
+OnOpen: TypeAlias = Callable[[AsyncExitStack], Awaitable[None]]
+"""A step that the caller of `Node.run` adds to the start, once the services run. It pushes its closing onto the stack."""
 
 
-@dataclass(frozen=True)
-class StoreParts:
-    """The open block store, and the objects that watch it."""
-
-    storage: Storage
-    meters: Meters
-    dag: DagIndex
-    usage: UsageWatch
-    recoveries: Recoveries
-    heap: HeapTrimmer
-
-
-@dataclass(frozen=True)
-class NamespaceParts:
-    """The open namespace. `repairs` holds the errors that were logged while a damaged names.db was repaired."""
-
-    namespace_store: NamespaceStore
-    namespace_db: NamespaceDb
-    format1: Format1Upgrade
-    repairs: list[str]
-
-
-@dataclass(frozen=True)
-class ClusterParts:
-    """The engine, the loop that feeds it, and the objects that carry out its effects."""
-
-    engine: Engine
-    core_loop: CoreLoop
-    saver: StateSaver
-    effects: Dispatcher
-    inventory: Inventory
-    namespace_sync: NamespaceSync
-    list_cache: ListCache
-    rates: Rates
-
-
-@dataclass(frozen=True)
-class FileParts:
-    """The objects through which commands and gateways read, write and check files."""
-
-    folders: FolderDags
-    names_guard: IntegrityGuard
-    finder: BlockFinder
-    namespace: NamespaceAccess
-    program_keys: ProgramKeys
-    trash: Trash
-    policies: PathPolicies
-    writes: WritePath
-    file_index: FileIndex
-    ingest: Ingest
-    staging: Staging
-    tree: NodeTree
-    verify_job: VerifyJob
-
-
-async def open_node(node: Node, stack: AsyncExitStack) -> None:
+async def open_node(node: Node, stack: AsyncExitStack, on_open: OnOpen | None) -> None:
     """Open every part of `node` and start its tasks. Unwinding `stack` closes them in the reverse order."""
     node.compat = ControlAdapter()
     _open_data_folder(node, stack)
-    node.attach(build_plugins(node))
-    store = node.attach(await open_store(node, stack))
+    build_plugins(node)
+    await open_store(node, stack)
     await _fit_capacity(node)
     await _open_network(node, stack)
-    namespace = node.attach(await open_namespace(node, stack))
+    names, repairs = await open_namespace(node, stack)
     await node.admin.write_data_folder(node.data.refill_ballast)
     await node.storage.measure()
-    cluster = node.attach(open_cluster(node, namespace))
-    files = node.attach(open_files(node, stack))
+    open_cluster(node, names)
+    open_files(node, stack)
     node.rotation = Rotation(node.identity, node.data, node.engine, node.lifecycle.request_reopening)
-    await files.folders.load()
-    is_loading = await _start_engine(node, namespace, cluster)
-    _on_close(stack, "the last words", partial(_stop_engine, cluster), limits.GOODBYE_SECONDS)
-    _start_tasks(node, store, cluster, files, is_loading=is_loading)
+    await node.folders.load()
+    is_loading = await _start_engine(node, names, repairs)
+    _on_close(stack, "the last words", partial(_stop_engine, node), limits.GOODBYE_SECONDS)
+    _start_tasks(node, is_loading=is_loading)
     await _start_services(node, stack)
+    if on_open is not None:
+        await on_open(stack)
+    _start_reporting(node, stack)
 
 
 def _on_close(stack: AsyncExitStack, name: str, step: Callable[[], Awaitable[object]], seconds: float) -> None:
@@ -226,7 +148,7 @@ def _open_data_folder(node: Node, stack: AsyncExitStack) -> None:
     node.settings = settings_of(options, node.data.path, wanted_bytes or INT_MAX, code.addresses if code else ())
 
 
-def build_plugins(node: Node) -> PluginParts:
+def build_plugins(node: Node) -> None:
     """Build the chosen provider of every role, without starting any. A background service is built when it starts."""
     boot_nonce = node.data.next_boot_nonce()
 
@@ -239,39 +161,40 @@ def build_plugins(node: Node) -> PluginParts:
     def build_all(role: str) -> Sequence[Named[Any]]:
         return [Named(role_name(offer), build(offer)) for offer in node.chosen.by_role[role]]
 
-    store = build(node.chosen.one("storage"))
+    node.store = build(node.chosen.one("storage"))
     transport = build(node.chosen.one("transport"))
     if node.bandwidth and not isinstance(transport, CopyingTransport):
         raise ConfigError(
             "[node] bandwidth_limit: the chosen transport cannot tell copies from reads. Nothing was started"
         )
-    gossip = build(node.chosen.one("gossip"))
-    planner = build(node.chosen.one("planner"))
-    discoveries, gateways, pages = build_all("discovery"), build_all("gateway"), build_all("ui")
-    transport = cast("Transport", GuardedTransport(transport, node.border))  # it forwards the members that it lacks
+    node.gossip = build(node.chosen.one("gossip"))
+    node.planner = build(node.chosen.one("planner"))
+    discoveries, node.gateways, node.pages = build_all("discovery"), build_all("gateway"), build_all("ui")
+    # GuardedTransport forwards the members that it lacks.
+    node.transport = cast("Transport", GuardedTransport(transport, node.border))
     background = [
         Named(role_name(offer), BackgroundService(partial(build, offer))) for offer in node.chosen.by_role["service"]
     ]
-    services = OptionalServices(discoveries, gateways, pages, background, Tasks(node.lifecycle.fail), node.log)
-    return PluginParts(store, transport, gossip, planner, discoveries, gateways, pages, services)
+    tasks = Tasks(node.lifecycle.fail)
+    node.services = OptionalServices(discoveries, node.gateways, node.pages, background, tasks, node.log)
 
 
-async def open_store(node: Node, stack: AsyncExitStack) -> StoreParts:
+async def open_store(node: Node, stack: AsyncExitStack) -> None:
     """Open the block store, wrapped so that its operations are counted for the metrics."""
-    meters, recoveries, heap = Meters(node.store), Recoveries(), HeapTrimmer()
-    storage = meters.storage
+    node.meters, node.recoveries, node.heap = Meters(node.store), Recoveries(), HeapTrimmer()
+    node.storage = node.meters.storage
+    node.dag = DagIndex(node.storage)
 
     async def when_idle() -> None:
-        await asyncio.to_thread(heap.trim)
+        await asyncio.to_thread(node.heap.trim)
         await node.admin.write_data_folder(node.data.refill_ballast)
         await node.admin.regain_capacity()
 
-    usage = UsageWatch(storage, node.inbox, when_idle)
+    node.usage = UsageWatch(node.storage, node.inbox, when_idle)
     _on_close(stack, "the block store", node.store.close, limits.STORE_STOP_SECONDS)
     if isinstance(node.store, RecoveringStorage):
-        node.store.report_recovery(recoveries.note_blocks, recoveries.note_rebuild)
-    await guarded_start("the block store", storage.open(node.lost_blocks.add))
-    return StoreParts(storage, meters, DagIndex(storage), usage, recoveries, heap)
+        node.store.report_recovery(node.recoveries.note_blocks, node.recoveries.note_rebuild)
+    await guarded_start("the block store", node.storage.open(node.lost_blocks.add))
 
 
 async def _fit_capacity(node: Node) -> None:
@@ -313,9 +236,13 @@ async def _open_network(node: Node, stack: AsyncExitStack) -> None:
     await guarded_start("the transport", node.transport.start(node.peers))
 
 
-async def open_namespace(node: Node, stack: AsyncExitStack) -> NamespaceParts:
-    """Open names.db, repair it if it is damaged, and convert a catalogue of data format 1. Raise LocalError on failure."""
+async def open_namespace(node: Node, stack: AsyncExitStack) -> tuple[NamespaceStore, list[str]]:
+    """Open names.db, repair it if it is damaged, and convert a catalogue of data format 1.
+
+    Return the open store and the errors that the repair has logged. Raise LocalError on failure.
+    """
     format1 = Format1Upgrade(node.storage, node.data, node.say)
+    node.upgrade_advice = format1.advice
     await format1.load()
     repairs: list[str] = []
 
@@ -332,21 +259,21 @@ async def open_namespace(node: Node, stack: AsyncExitStack) -> NamespaceParts:
         return NamespaceStore.in_folder(folder, me, name, secrets.token_bytes(4), lost_ms, table=table)
 
     names = await asyncio.to_thread(open_names)
-    namespace_db = NamespaceDb(
+    node.namespace_db = NamespaceDb(
         names, node.data.path, clock, lambda event: node.core_loop.turn([event]), node.data.monitor
     )
-    _on_close(stack, "the table of names", namespace_db.close, limits.STORE_STOP_SECONDS)
+    _on_close(stack, "the table of names", node.namespace_db.close, limits.STORE_STOP_SECONDS)
     if format1.is_due:
         me = NodeInfo(node.identity.id, node.settings.name, 0)
         await format1.run(names, node.identity, me, node.config.node.sources_dir)
-    return NamespaceParts(names, namespace_db, format1, repairs)
+    return names, repairs
 
 
-def open_cluster(node: Node, namespace: NamespaceParts) -> ClusterParts:
+def open_cluster(node: Node, names: NamespaceStore) -> None:
     """Build the engine, its loop and the objects that carry out its effects. Nothing runs until `_start_engine`."""
     options, settings = node.config.node, node.settings
     me = info_of(node.identity.id, settings, node.addresses(), node.udp.port)
-    engine = Engine(
+    node.engine = engine = Engine(
         replace(me, draining=node.data.is_draining(), replaces=node.data.replaced()),
         node.identity,
         node.gossip,
@@ -359,81 +286,79 @@ def open_cluster(node: Node, namespace: NamespaceParts) -> ClusterParts:
     node.problems.sources.append(engine.problems)
     stored, held = node.usage.changed, node.store if isinstance(node.store, ListsHeld) else None
     fetches = Fetches(node.storage, node.transport, node.inbox, node.tasks, stored, limit=node.bandwidth)
-    inventory = Inventory(
+    node.inventory = Inventory(
         node.storage, node.transport, node.dag, node.inbox, node.tasks, node.gc_guard, node.say, stored, held,
     )  # fmt: skip
-    saver = StateSaver(node.storage, node.say)
-    namespace_sync = NamespaceSync(
+    node.saver = StateSaver(node.storage, node.say)
+    node.namespace_sync = NamespaceSync(
         node.namespace_db, node.transport, node.inbox, node.tasks, lambda: engine.active_features
     )
-    dispatcher = Dispatcher(
-        saver=saver,
+    node.effects = Dispatcher(
+        saver=node.saver,
         exchanges=node.exchanges,
         planning=PlannerThread(node.planner, node.inbox, node.tasks, node.say),
         fetches=fetches,
-        inventory=inventory,
+        inventory=node.inventory,
         send=node.udp.send,
-        namespace_sync=namespace_sync,
+        namespace_sync=node.namespace_sync,
         fail=node.lifecycle.fail,
         log=node.log,
     )
-    list_cache = ListCache(node.data.path, node.storage, held, engine)
+    node.list_cache = ListCache(node.data.path, node.storage, held, engine)
 
     def watch(events: Sequence[Event], effects: Sequence[Effect]) -> None:
         node.meters.tally.watch(events, effects)
-        list_cache.watch(events)
+        node.list_cache.watch(events)
 
-    core_loop = CoreLoop(engine, node.inbox, dispatcher.carry_out, clock, watch)
-    rates = Rates(node.identity.id, node.transport.traffic, late=node.meters.loop_lag.observe)
-    namespace.namespace_store.rules = WriteRules(options.copies, lambda: PATH_POLICY in engine.active_features)
-    return ClusterParts(engine, core_loop, saver, dispatcher, inventory, namespace_sync, list_cache, rates)
+    node.core_loop = CoreLoop(engine, node.inbox, node.effects.carry_out, clock, watch)
+    node.rates = Rates(node.identity.id, node.transport.traffic, late=node.meters.loop_lag.observe)
+    names.rules = WriteRules(options.copies, lambda: PATH_POLICY in engine.active_features)
 
 
-def open_files(node: Node, stack: AsyncExitStack) -> FileParts:
+def open_files(node: Node, stack: AsyncExitStack) -> None:
     """Build the read and write paths on top of the store, the namespace and the engine."""
-    folders = FolderDags(node.storage, node.namespace_db)
-    names_guard = IntegrityGuard(node.namespace_db, node.namespace_sync, folders, node.engine, node.say)
+    node.folders = folders = FolderDags(node.storage, node.namespace_db)
+    node.names_guard = names_guard = IntegrityGuard(
+        node.namespace_db, node.namespace_sync, folders, node.engine, node.say
+    )
     node.problems.sources.append(names_guard.problems)
     node.problems.sources.append(node.services.problems)
-    finder = BlockFinder(node.storage, node.transport, node.engine, folders)
-    namespace = NamespaceAccess(node.namespace_db, node.engine, finder, clock, node.check_clock)
-    program_keys = ProgramKeys(node.identity, node.engine, namespace)
-    trash = Trash(node.namespace_db, node.engine, clock, lambda wanted: writes.copies.confirmed(wanted))  # noqa: PLW0108 - `writes` is built below
-    policies = PathPolicies(namespace, node.engine, clock, node.config.node.copies, node.admin.require_feature)
-    writes = WritePath(
+    node.finder = finder = BlockFinder(node.storage, node.transport, node.engine, folders)
+    node.namespace = namespace = NamespaceAccess(node.namespace_db, node.engine, finder, clock, node.check_clock)
+    node.program_keys = ProgramKeys(node.identity, node.engine, namespace)
+    node.trash = trash = Trash(node.namespace_db, node.engine, clock, lambda wanted: writes.copies.confirmed(wanted))  # noqa: PLW0108 - `writes` is built below
+    node.policies = policies = PathPolicies(
+        namespace, node.engine, clock, node.config.node.copies, node.admin.require_feature
+    )
+    node.writes = writes = WritePath(
         storage=node.storage, index=node.dag, engine=node.engine, names=node.namespace_db, finder=finder,
         guard=node.gc_guard, trash=trash,
         destinations=Destinations(node.namespace_db, node.config.node.copies, policies.prepare),
         say=partial(node.say, "info"),
     )  # fmt: skip
-    file_index = FileIndex(node.data.path, node.data.monitor)
+    node.file_index = file_index = FileIndex(node.data.path, node.data.monitor)
     previous_adds = partial(PreviousAdds, file_index, node.namespace_db, namespace.copies.whole)
-    ingest = Ingest(writes, previous_adds)
-    staging = Staging(writes, namespace.reader, namespace.check_write)
+    node.ingest = ingest = Ingest(writes, previous_adds)
+    node.staging = staging = Staging(writes, namespace.reader, namespace.check_write)
     browser = Browser(namespace, policies, node.engine, finder, node.status)
-    tree = NodeTree(namespace, staging, writes, browser, policies, clock)
-    verify_job = VerifyJob(
+    node.tree = NodeTree(namespace, staging, writes, browser, policies, clock)
+    node.verify_job = verify_job = VerifyJob(
         lambda: node.storage, check_names=names_guard.check, missed=partial(missed_blocks, node.engine)
     )
     stack.callback(file_index.close)
     stack.callback(ingest.close)
     stack.callback(staging.close)
     _on_close(stack, "the verification", verify_job.close, limits.TASKS_STOP_SECONDS)
-    return FileParts(
-        folders, names_guard, finder, namespace, program_keys, trash, policies, writes, file_index, ingest, staging,
-        tree, verify_job,
-    )  # fmt: skip
 
 
-async def _start_engine(node: Node, namespace: NamespaceParts, cluster: ClusterParts) -> bool:
+async def _start_engine(node: Node, names: NamespaceStore, repairs: Sequence[str]) -> bool:
     """Start the engine from its saved state, mark the node as open, and load the extensions.
 
     Return whether the pool's contents are still to be loaded, which `_load_and_save_lists` does in the background.
     """
-    names = namespace.namespace_store
 
     def read_initial_names() -> tuple[NamesChanged, bool]:
-        if names.table.is_checked and not cluster.list_cache.exists():
+        if names.table.is_checked and not node.list_cache.exists():
             sources, following = names.sources_after(START, PART_CONTENTS_MAX)
             if following is None:
                 return replace(names.outline(), sources=tuple(sources)), False
@@ -441,13 +366,13 @@ async def _start_engine(node: Node, namespace: NamespaceParts, cluster: ClusterP
 
     saved = await node.storage.load_state(b"catalogue/")
     initial, is_loading = await asyncio.to_thread(read_initial_names)
-    cluster.effects.carry_out(node.engine.start(saved, initial, node.storage.usage(), clock(), is_loading=is_loading))
+    node.effects.carry_out(node.engine.start(saved, initial, node.storage.usage(), clock(), is_loading=is_loading))
     node.core_loop.turn([NodeChanged(least_copies=node.data.least_copies())])
     if PATH_POLICY not in node.engine.active_features and Policies(names.table).within(""):
         node.core_loop.turn([FeatureActivated(PATH_POLICY)])  # the saved activation was lost with the block index
     node.is_open = True
     node.extensions.load(node)
-    node.engine.events.extend(EventLine(clock().unix_ms, "error", text) for text in namespace.repairs)
+    node.engine.events.extend(EventLine(clock().unix_ms, "error", text) for text in repairs)
     if initial.is_incomplete and not initial.is_lost and names.table.is_checked:
         node.say(
             "warning",
@@ -463,13 +388,13 @@ async def _start_engine(node: Node, namespace: NamespaceParts, cluster: ClusterP
     return is_loading
 
 
-async def _stop_engine(cluster: ClusterParts) -> None:
+async def _stop_engine(node: Node) -> None:
     """Carry out the engine's last effects and make its state durable. A drained node leaves the cluster for good."""
-    cluster.effects.carry_out(cluster.engine.handle(Stopping(for_good=cluster.engine.is_drained), clock()))
-    await asyncio.shield(cluster.saver.flush())
+    node.effects.carry_out(node.engine.handle(Stopping(for_good=node.engine.is_drained), clock()))
+    await asyncio.shield(node.saver.flush())
 
 
-def _start_tasks(node: Node, store: StoreParts, cluster: ClusterParts, files: FileParts, *, is_loading: bool) -> None:
+def _start_tasks(node: Node, *, is_loading: bool) -> None:
     """Start the background tasks of all parts, in the order listed. If an essential task ends, the node fails."""
     essential = {
         "saving": node.saver.run(),
@@ -478,12 +403,12 @@ def _start_tasks(node: Node, store: StoreParts, cluster: ClusterParts, files: Fi
         "gossip socket": node.udp.wait(),
         "disk usage": node.usage.run(),
         "disk faults": node.usage.watch_faults(node.say),
-        "recovered blocks": store.recoveries.run(
-            node.storage, node.engine.table, node.inbox, cluster.inventory.finish_listings
+        "recovered blocks": node.recoveries.run(
+            node.storage, node.engine.table, node.inbox, node.inventory.finish_listings
         ),
-        "lost blocks": cluster.inventory.watch(node.lost_blocks),
+        "lost blocks": node.inventory.watch(node.lost_blocks),
         "data folder": node.data.monitor.run(),
-        "heap": store.heap.run(),
+        "heap": node.heap.run(),
         "rates": node.rates.run(),
         "check of all blocks": node.verify_job.run(),
         "addresses": node.admin.watch_addresses(limits.ADDRESS_SECONDS),
@@ -491,9 +416,9 @@ def _start_tasks(node: Node, store: StoreParts, cluster: ClusterParts, files: Fi
         "parts of adds": node.writes.spiller.run(),
         "abandoned writes": node.writes.run(lambda size: node.inbox.put(NodeChanged(upload_bytes=size))),
         "names": node.namespace_db.run(),
-        "block lists": _load_and_save_lists(node.namespace_db, cluster, is_loading=is_loading),
-        "repair of names": files.names_guard.repair_when_damaged(),
-        "comparison of names": files.names_guard.compare_after_starts(),
+        "block lists": _load_and_save_lists(node, is_loading=is_loading),
+        "repair of names": node.names_guard.repair_when_damaged(),
+        "comparison of names": node.names_guard.compare_after_starts(),
         "small files": node.writes.group_commit.run(),
         "trash": node.trash.run(),
     }
@@ -505,18 +430,18 @@ def _start_tasks(node: Node, store: StoreParts, cluster: ClusterParts, files: Fi
     node.core_tasks.spawn("status line", node.lifecycle.notifier.tell(lambda: node.status().sentence))
 
 
-async def _load_and_save_lists(namespace_db: NamespaceDb, cluster: ClusterParts, *, is_loading: bool) -> None:
+async def _load_and_save_lists(node: Node, *, is_loading: bool) -> None:
     """Load a large pool's contents while the node already serves requests, then keep the cache of block lists saved."""
     if is_loading:
-        await namespace_db.load()
-        await cluster.list_cache.recall(lambda event: cluster.core_loop.turn([event]))
-        await namespace_db.is_checked.wait()  # until then, what was loaded may be damaged
-        await namespace_db.between_changes(lambda: cluster.core_loop.turn([Loaded()]))
-    await cluster.list_cache.run()
+        await node.namespace_db.load()
+        await node.list_cache.recall(lambda event: node.core_loop.turn([event]))
+        await node.namespace_db.is_checked.wait()  # until then, what was loaded may be damaged
+        await node.namespace_db.between_changes(lambda: node.core_loop.turn([Loaded()]))
+    await node.list_cache.run()
 
 
 async def _start_services(node: Node, stack: AsyncExitStack) -> None:
-    """Start discovery, gateways, pages and services, then the process's extras, and last the extensions' tasks."""
+    """Start discovery, gateways, pages and background services, and announce where they listen."""
 
     def offer_hint(hint: Hint) -> None:
         node.inbox.offer(PeerHinted(hint.address, hint.origin))
@@ -529,8 +454,11 @@ async def _start_services(node: Node, stack: AsyncExitStack) -> None:
     if node.pages:
         node.core_loop.turn([NodeChanged(page_url=node.pages[0].service.url)])
     await node.admin.announce_gateway_port()
-    if node.extras is not None:
-        await node.extras(stack)
+    await node.extensions.check_watch(node)
+
+
+def _start_reporting(node: Node, stack: AsyncExitStack) -> None:
+    """Start the task that publishes this node's problems, and the extensions' tasks."""
     reporting = Tasks(node.lifecycle.fail)  # closed before the watchers, so that their last problems stay in the record
     _on_close(stack, "the report of problems", reporting.close, limits.TASKS_STOP_SECONDS)
     reporting.spawn("problems", node.problems.run(node.engine, node.inbox))

@@ -16,7 +16,7 @@ from ralnode.core.plugins.construction import check_certificate, check_options
 from ralnode.core.plugins.roles import MISSING_ROLE_EFFECT
 from ralnode.core.plugins.selection import check_tables, choose
 from ralnode.core.process.sd_notify import Notifier
-from ralnode.node.assembly import open_node
+from ralnode.node.assembly import OnOpen, open_node
 
 if TYPE_CHECKING:
     from ralnode.node.node import Node
@@ -34,7 +34,7 @@ class Lifecycle:
         self._log = log
         self._failure: BaseException | None = None
 
-    async def run(self, node: Node) -> None:
+    async def run(self, node: Node, on_open: OnOpen | None) -> None:
         """Run the node until it has stopped cleanly. Raise RalnodeError if it cannot start or an essential part fails."""
         for refused in node.plugins.refused:
             self._log.warning("plugin %s (%s) was refused: %s", refused.name, refused.origin, refused.reason)
@@ -47,7 +47,7 @@ class Lifecycle:
         for warning in (*node.config.warnings, *check_tables(node.plugins, node.config)):
             self._log.warning("%s", warning)
         async with AsyncExitStack() as stack:
-            await self._open_unless_stopped(open_node(node, stack))
+            await self._open_unless_stopped(open_node(node, stack, on_open))
             if not self.stopping.is_set():
                 self.notifier.ready()
             await self.stopping.wait()

@@ -15,7 +15,7 @@ import sys
 import threading
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -32,7 +32,7 @@ from ralnode.core.plugins.host import PluginSet
 from ralnode.core.process import logs
 from ralnode.core.process.memory import freeze_gc, keep_buffers
 from ralnode.identity.disk.stalls import StartWatch
-from ralnode.node.api import new_node
+from ralnode.node.assembly import OnOpen
 from ralnode.node.node import Node
 
 try:
@@ -44,38 +44,76 @@ FAULT_EXIT_CODE: Final = 1
 STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
 
-def run_process(
-    config: Config,
-    plugins: PluginSet,
-    environ: Mapping[str, str],
-    *,
-    socket_path: Path,
-    on_ready: Callable[[Node], Awaitable[None]] | None = None,
-    sources: Sequence[Path] = (),
-    no_sources: bool = False,
-) -> int:
-    """Run a node until it stops, and return the exit code.
+@dataclass
+class NodeProcess:
+    """The process of `ralnode run`, which runs one `Node` after another until a node ends without asking to be reopened."""
 
-    Call this only on the main thread of a dedicated process. It takes over signals and logging, and ends the process if
-    closing takes longer than STOP_SECONDS. `on_ready` is awaited once, when the control socket first listens. `sources`
-    and `no_sources` are passed to `NodeExtension.start`.
-    """
-    logs.set_up(config.node.log_level, environ)
-    faulthandler.enable()  # systemd's watchdog ends us with SIGABRT: say where we hung
-    keep_buffers()
-    freeze_gc()
-    log, deadline = logs.logger("node"), ShutdownDeadline()
-    try:
-        with asyncio.Runner(loop_factory=new_event_loop) as runner:
-            runner.run(_main(config, plugins, environ, socket_path, on_ready, sources, no_sources, deadline))
-    except (RalnodeError, OSError, sqlite3.DatabaseError) as error:
-        log.error("%s", _explain(error, config))
-        log.debug("where it came from", exc_info=error)
-        deadline.exit_code = error.exit_code if isinstance(error, RalnodeError) else LocalError.exit_code
-    except Exception:
-        log.exception("this is a bug in ralnode; please report it with these lines")
-        deadline.exit_code = FAULT_EXIT_CODE
-    return deadline.exit_code
+    config: Config
+    plugins: PluginSet
+    environ: Mapping[str, str]
+    socket_path: Path
+    on_ready: Callable[[Node], Awaitable[None]] | None = None
+    """A function that is awaited once, when the control socket first listens."""
+    sources: Sequence[Path] = ()
+    no_sources: bool = False
+    """The option `--no-sources`, which is passed to `NodeExtension.start` together with `sources`."""
+
+    def run(self) -> int:
+        """Run the node until it stops, and return the exit code.
+
+        Call this only on the main thread of a dedicated process. It takes over signals and logging, and ends the process
+        if closing takes longer than STOP_SECONDS.
+        """
+        logs.set_up(self.config.node.log_level, self.environ)
+        faulthandler.enable()  # systemd's watchdog ends us with SIGABRT: say where we hung
+        keep_buffers()
+        freeze_gc()
+        log, deadline = logs.logger("node"), ShutdownDeadline()
+        try:
+            with asyncio.Runner(loop_factory=new_event_loop) as runner:
+                runner.run(self._run_nodes(deadline))
+        except (RalnodeError, OSError, sqlite3.DatabaseError) as error:
+            log.error("%s", _explain(error, self.config))
+            log.debug("where it came from", exc_info=error)
+            deadline.exit_code = error.exit_code if isinstance(error, RalnodeError) else LocalError.exit_code
+        except Exception:
+            log.exception("this is a bug in ralnode; please report it with these lines")
+            deadline.exit_code = FAULT_EXIT_CODE
+        return deadline.exit_code
+
+    async def _run_nodes(self, deadline: ShutdownDeadline) -> None:
+        start = StartWatch(self.config.node.disk_timeout_seconds, partial(_report_stall, self.config))
+        try:
+            while True:
+                node = Node(self.config, self.plugins, self.environ)
+                await _run_once(node, partial(self._serve, node, start), deadline)
+                if not node.lifecycle.reopens:
+                    break
+                deadline.disarm()
+        finally:
+            start.end()
+            deadline.arm()
+            # A second signal must not end us with another exit code while the interpreter goes down.
+            signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
+
+    async def _serve(self, node: Node, start: StartWatch, stack: AsyncExitStack) -> None:
+        """Start the extensions and the control socket of an open node. Unwinding `stack` stops them."""
+        self.config = _with_ports_of(node)
+        if self.sources:
+            node.extensions.expect_watch()
+        for extension in node.extensions:
+            stack.push_async_callback(extension.close)
+            await extension.start(self.sources, no_sources=self.no_sources)
+        receiver = FdReceiver(self.socket_path)
+        app = control_app(node, logs.logger("control"), receiver.take)
+        await stack.enter_async_context(serve_control(app, self.socket_path))
+        await stack.enter_async_context(receiver)
+        start.end()
+        if self.on_ready is not None:
+            await self.on_ready(node)
+        self.on_ready = None
+        if "watch" in node.extensions.loaded and not self.no_sources:
+            self.sources = ()  # the watcher has saved them, so the next node finds them itself
 
 
 def _explain(error: Exception, config: Config) -> str:
@@ -120,46 +158,6 @@ class ShutdownDeadline:
         os._exit(self.exit_code)
 
 
-async def _main(
-    config: Config,
-    plugins: PluginSet,
-    environ: Mapping[str, str],
-    socket_path: Path,
-    on_ready: Callable[[Node], Awaitable[None]] | None,
-    sources: Sequence[Path],
-    no_sources: bool,
-    deadline: ShutdownDeadline,
-) -> None:
-    is_first, start = True, StartWatch(config.node.disk_timeout_seconds, partial(_report_stall, config))
-
-    async def extras(stack: AsyncExitStack) -> None:
-        nonlocal config, is_first
-        config = _with_ports_of(node)
-        await node.extensions.check_watch(node, has_sources=bool(sources))
-        for extension in node.extensions:
-            stack.push_async_callback(extension.close)
-            await extension.start(sources if is_first or no_sources else (), no_sources=no_sources)
-        receiver = FdReceiver(socket_path)
-        app = control_app(node, logs.logger("control"), receiver.take)
-        await stack.enter_async_context(serve_control(app, socket_path))
-        await stack.enter_async_context(receiver)
-        start.end()
-        if on_ready is not None and is_first:
-            await on_ready(node)
-        is_first = False
-
-    try:
-        node = new_node(config, plugins, environ, extras)
-        while await _run_once(node, deadline):
-            deadline.disarm()
-            node = new_node(config, plugins, environ, extras)
-    finally:
-        start.end()
-        deadline.arm()
-        # A second signal must not end us with another exit code while the interpreter goes down.
-        signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
-
-
 def _report_stall(config: Config) -> None:
     logs.logger("node").error(
         "the start has made no progress for %.0f s, probably because the disk of %s does not answer. Check that disk "
@@ -169,18 +167,17 @@ def _report_stall(config: Config) -> None:
     )
 
 
-async def _run_once(node: Node, deadline: ShutdownDeadline) -> bool:
-    """Run one `Node` with the stop signals connected to it, and return whether it asks to be reopened."""
+async def _run_once(node: Node, on_open: OnOpen, deadline: ShutdownDeadline) -> None:
+    """Run one `Node` with the stop signals connected to it."""
     loop = asyncio.get_running_loop()
     for each in STOP_SIGNALS:
         if signal.getsignal(each) is not signal.SIG_IGN:  # nohup has set SIGHUP so
             loop.add_signal_handler(each, node.request_stop)
     limit = asyncio.ensure_future(_arm_when_stopping(node, deadline))
     try:
-        await node.run()
+        await node.run(on_open)
     finally:
         limit.cancel()
-    return node.lifecycle.reopens
 
 
 def _with_ports_of(node: Node) -> Config:

@@ -1,8 +1,8 @@
 """Defines `Node`, the object through which the rest of the process reaches the parts of a running node.
 
 The work is done elsewhere in this package: assembly.py builds the parts, lifecycle.py starts and stops the node,
-status.py describes it, and admin.py changes its settings. Control commands receive the `Node`. Bundled plugins see it as
-a `NodeAccess`, and all other plugins through api.py.
+status.py describes it, and admin.py changes its settings. Only this package imports `Node`. Control commands see it as
+a `ControlAccess`, bundled plugins as a `NodeAccess`, and all other plugins through api.py.
 
 The store, the transport and the core loop are essential: if one fails, the node ends with its error. Discovery,
 gateways and pages are restarted instead.
@@ -10,10 +10,9 @@ gateways and pages are restarted instead.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import AsyncExitStack
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any
 
 from ralnode.api import (
     Address,
@@ -25,6 +24,7 @@ from ralnode.api import (
     Gossip,
     Metric,
     NodeApi,
+    NodeId,
     PeerService,
     Planner,
     Readers,
@@ -38,8 +38,12 @@ from ralnode.blocks.bandwidth import BandwidthLimit
 from ralnode.blocks.dag_index import DagIndex
 from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.gc_guard import GcGuard
-from ralnode.blocks.inventory import LostBlocks
+from ralnode.blocks.inventory import Inventory, LostBlocks
+from ralnode.blocks.list_cache import ListCache
+from ralnode.blocks.recoveries import Recoveries
 from ralnode.blocks.scrub import VerifyJob
+from ralnode.control.access import RequestAdapter
+from ralnode.control.commands.registry import COMMANDS
 from ralnode.core.clock import clock
 from ralnode.core.config.addresses import addresses_of, gateways_of
 from ralnode.core.config.effective import Config
@@ -54,6 +58,7 @@ from ralnode.core.plugins.construction import Named
 from ralnode.core.plugins.host import PluginSet
 from ralnode.core.plugins.selection import Chosen
 from ralnode.core.process.logs import logger
+from ralnode.core.process.memory import HeapTrimmer
 from ralnode.core.supervision.services import OptionalServices
 from ralnode.engine.cluster.fault_boundary import PeerFaultBoundary
 from ralnode.engine.engine import Engine
@@ -61,6 +66,7 @@ from ralnode.files.ingest.file_index import FileIndex
 from ralnode.files.ingest.ingest import Ingest
 from ralnode.files.ingest.model import Added
 from ralnode.files.ingest.publish import publish
+from ralnode.files.ingest.staging import Staging
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.keys import ProgramKeys
 from ralnode.files.tree.node_tree import NodeTree
@@ -70,37 +76,29 @@ from ralnode.files.write.trash import Trash
 from ralnode.identity.data_dir import DataDir
 from ralnode.identity.identity import NodeIdentity
 from ralnode.identity.rotation import Rotation
-from ralnode.internal.extension_loader import Extensions
+from ralnode.internal.extension_loader import BUNDLED_COMMANDS, Extensions
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.service.folder_dags import FolderDags
+from ralnode.namespace.service.integrity_guard import IntegrityGuard
 from ralnode.namespace.service.peer_sync import NamespaceSync
 from ralnode.namespace.write.add_rules import AddOutcome
 from ralnode.node.admin import Admin
-from ralnode.node.assembly import prepare_add
-from ralnode.node.effects import LEVELS
+from ralnode.node.api import Api, Peers
+from ralnode.node.assembly import OnOpen, prepare_add
+from ralnode.node.effects import LEVELS, Dispatcher
 from ralnode.node.lifecycle import Lifecycle
 from ralnode.node.metrics.meters import Meters
 from ralnode.node.metrics.rates import Rates
 from ralnode.node.problems import ProblemReporter
 from ralnode.node.status import build_status, collect_metrics
 
-if TYPE_CHECKING:
-    from ralnode.compat.format1.upgrade import Format1Upgrade
-    from ralnode.compat.node.adapter import ControlAdapter
-
-T = TypeVar("T")
-
 
 class Node:
     """The parts of one node. Call `run` once. Use the parts only on the event loop, and only once `is_open` is true."""
 
-    # Set by `api.new_node`: the interfaces for plugins and for peers.
-    api: NodeApi
-    peers: PeerService
-
     # Set one by one during the start.
     chosen: Chosen
-    compat: ControlAdapter
+    compat: RequestAdapter
     data: DataDir
     identity: NodeIdentity
     settings: Settings
@@ -124,16 +122,22 @@ class Node:
     meters: Meters
     dag: DagIndex
     usage: UsageWatch
+    recoveries: Recoveries
+    heap: HeapTrimmer
 
     # From `assembly.open_namespace`.
     namespace_db: NamespaceDb
-    format1: Format1Upgrade
+    upgrade_advice: Callable[[Iterable[NodeId]], str]
+    """A function that names, for the status, the members of a pool of data format 1 that are not among these nodes."""
 
     # From `assembly.open_cluster`.
     engine: Engine
     core_loop: CoreLoop
     saver: StateSaver
     namespace_sync: NamespaceSync
+    effects: Dispatcher
+    inventory: Inventory
+    list_cache: ListCache
     rates: Rates
 
     # From `assembly.open_files`.
@@ -145,19 +149,18 @@ class Node:
     tree: NodeTree
     program_keys: ProgramKeys
     ingest: Ingest
+    staging: Staging
+    names_guard: IntegrityGuard
     file_index: FileIndex
     finder: BlockFinder
     verify_job: VerifyJob
 
-    def __init__(
-        self,
-        config: Config,
-        plugins: PluginSet,
-        environ: Mapping[str, str],
-        extras: Callable[[AsyncExitStack], Awaitable[None]] | None = None,
-    ) -> None:
-        """Create a closed node. `extras` opens the process's own parts, such as the control socket, late in the start."""
-        self.config, self.plugins, self.environ, self.extras = config, plugins, environ, extras
+    def __init__(self, config: Config, plugins: PluginSet, environ: Mapping[str, str]) -> None:
+        """Create a closed node, and refuse the plugins' control commands whose names ralnode itself uses."""
+        plugins.reserve_node_commands({*COMMANDS, *BUNDLED_COMMANDS})
+        self.config, self.plugins, self.environ = config, plugins, environ
+        self.api: NodeApi = Api(self)
+        self.peers: PeerService = Peers(self)
         self.log = logger("node")
         self.lifecycle = Lifecycle(environ, self.log)
         self.admin = Admin(self)
@@ -175,14 +178,9 @@ class Node:
         self.udp = UdpEndpoint(self.inbox)
         self.bandwidth = BandwidthLimit(config.node.bandwidth_limit) if config.node.bandwidth_limit else None
 
-    def attach(self, parts: T) -> T:
-        """Make every field of a dataclass of assembly.py an attribute of this node, and return the dataclass."""
-        vars(self).update(vars(parts))
-        return parts
-
-    async def run(self) -> None:
+    async def run(self, on_open: OnOpen | None = None) -> None:
         """Run until the node has stopped cleanly. Raise RalnodeError if it cannot start or an essential part fails."""
-        await self.lifecycle.run(self)
+        await self.lifecycle.run(self, on_open)
 
     def request_stop(self) -> None:
         """Request a clean shutdown. This may be called repeatedly, and also during the start."""

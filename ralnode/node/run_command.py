@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from ralnode.api import NodeInfo
     from ralnode.core.config.effective import Config
     from ralnode.identity.join_code import JoinCode
+    from ralnode.node.main import NodeProcess
     from ralnode.node.node import Node
 
 Text = str | None
@@ -119,11 +120,10 @@ def _run(
     async def ready(node: Node) -> None:
         await _greet(ctx, node, socket_path, founded=is_first and not has_join_code)
 
-    run_process = load("ralnode.node.main", "run_process")
-    code: int = run_process(
-        config, plugins, os.environ, socket_path=socket_path, on_ready=ready, sources=sources, no_sources=no_sources
+    process: NodeProcess = load("ralnode.node.main", "NodeProcess")(
+        config, plugins, os.environ, socket_path, on_ready=ready, sources=sources, no_sources=no_sources
     )
-    return code
+    return process.run()
 
 
 async def _greet(ctx: typer.Context, node: Node, socket_path: Path, *, founded: bool) -> None:

@@ -29,7 +29,7 @@ def build_status(node: Node) -> ClusterStatus:
     me = next(each for each in status.nodes if each.is_me)
     warning = "; ".join(filter(None, (me.warning, warning, me.problem_warning)))
     advice = (
-        "" if status.stored_health in (Health.HEALTHY, Health.FULL) else node.format1.advice(node.engine.ever_met())
+        "" if status.stored_health in (Health.HEALTHY, Health.FULL) else node.upgrade_advice(node.engine.ever_met())
     )
     status = replace(
         status,

@@ -1,12 +1,17 @@
 """What a node reports when the extension of a bundled plugin is broken or missing."""
 
 import asyncio
+import logging
 from importlib.metadata import EntryPoint
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
+from home_nodes import Home
 
-from ralnode.api import UnavailableError
+from ralnode.api import Health, NotFoundError, UnavailableError
+from ralnode.control.app import control_app
+from ralnode.control.commands import registry
 from ralnode.internal import extension_loader
 from ralnode.internal.extension_loader import Extensions
 
@@ -39,7 +44,9 @@ def test_a_broken_extension_is_named_and_its_feature_is_refused(tmp_path, monkey
 async def test_missing_watching_is_a_problem_only_if_configured(tmp_path, saved, sources_dir, has_sources, count):
     (tmp_path / "watched.json").write_text(f'{{"folders": {saved}}}')
     found = Extensions()
-    await found.check_watch(node_in(tmp_path, sources_dir), has_sources=has_sources)
+    await found.check_watch(node_in(tmp_path, sources_dir))
+    if has_sources:
+        found.expect_watch()
     assert [each.text for each in found.problems()] == ["the plugin watch is missing"] * count
 
 
@@ -50,3 +57,54 @@ async def test_missing_offsite_is_a_problem_only_if_a_copy_is_expected(tmp_path,
     await asyncio.sleep(0)
     task.cancel()
     assert len(list(found.problems())) == count
+
+
+@pytest.fixture
+def home_without_extensions(tmp_path, monkeypatch):
+    monkeypatch.setattr(extension_loader, "entry_points", list)
+    monkeypatch.setattr(extension_loader, "_POLL_SECONDS", 0.01)
+    monkeypatch.setattr(registry, "extension_commands", list)
+    return Home(tmp_path)
+
+
+async def assert_status_names(node, plugin):
+    async with asyncio.timeout(30):
+        while f"the plugin {plugin} is missing" not in node.status().nodes[0].warning:
+            await asyncio.sleep(0.01)
+    assert node.status().health is Health.AT_RISK
+
+
+async def test_a_real_node_is_at_risk_if_a_configured_folder_lacks_its_plugin(home_without_extensions, tmp_path):
+    async with home_without_extensions.node("attic", **{"node.sources_dir": str(tmp_path / "photos")}) as node:
+        await assert_status_names(node, "watch")
+
+
+async def test_a_real_node_is_at_risk_if_a_recorded_feature_lacks_its_plugin(home_without_extensions):
+    async with home_without_extensions.node("attic") as node:
+        assert not node.problems.current()
+        await node.api.change_pool_settings("offsite", {"expect": "86400 5"})
+        await assert_status_names(node, "offsite")
+        await node.api.change_pool_settings("offsite", {"expect": None})
+        (node.data.path / "watched.json").write_text('{"folders": [{}]}')
+    async with home_without_extensions.node("attic") as node:
+        await assert_status_names(node, "watch")
+
+
+async def test_the_routes_and_commands_of_a_missing_plugin_name_it(home_without_extensions):
+    async with home_without_extensions.node("attic") as node:
+        with pytest.raises(NotFoundError, match="the plugin watch is missing"):
+            await node.api.command("left_out", {})
+        app = control_app(node, logging.getLogger("test"), lambda _token: None)
+        reasons = {"add-from": "plugin import", "folders/add": "plugin watch", "backup": "plugin backup", "x": "older"}
+        for path, reason in reasons.items():
+            send = AsyncMock()
+            await app({"type": "http", "method": "POST", "path": f"/v1/{path}", "headers": []}, AsyncMock(), send)
+            assert reason in send.call_args.args[0]["body"].decode()
+
+
+async def test_every_bundled_route_and_command_is_listed_with_its_plugin(tmp_path):
+    async with Home(tmp_path).node("attic") as node:
+        loaded = node.extensions.loaded.items()
+        routes = {route.path.split("/")[2]: name for name, each in loaded for route in each.routes()}
+        commands = {command.name: name for name, each in loaded for command in each.commands}
+    assert (routes, commands) == (extension_loader.BUNDLED_ROUTES, extension_loader.BUNDLED_COMMANDS)

@@ -15,7 +15,6 @@ from ralnode.core.config.effective import load as load_config
 from ralnode.core.plugins.finder import Where
 from ralnode.core.plugins.host import load
 from ralnode.files.ingest import AddOptions
-from ralnode.node.api import new_node
 from ralnode.node.node import Node
 
 
@@ -32,7 +31,7 @@ class Home:
     async def node(self, name: str, capacity: str = "100 MB", **flags: str) -> AsyncIterator[Node]:
         opened: asyncio.Future[Node] = asyncio.get_running_loop().create_future()
 
-        async def extras(_stack: AsyncExitStack) -> None:
+        async def on_open(_stack: AsyncExitStack) -> None:
             opened.set_result(node)
 
         given: Mapping[str, Any] = {
@@ -49,8 +48,8 @@ class Home:
             **flags,
         }
         config = load_config(self.environ, given)
-        node = new_node(config, load(Where(self.environ, self.plugin_dirs)), {}, extras)
-        task = asyncio.create_task(node.run())
+        node = Node(config, load(Where(self.environ, self.plugin_dirs)), {})
+        task = asyncio.create_task(node.run(on_open))
         await asyncio.wait([task, opened], timeout=100, return_when=asyncio.FIRST_COMPLETED)
         if task.done():
             task.result()

@@ -6,8 +6,11 @@ and answers. Importing this module also declares that release's control commands
 
 from __future__ import annotations
 
+from typing import Protocol
+
 from ralnode.compat.node import answers, commands, metrics, requests, roots  # noqa: F401 - metrics declares a command
 from ralnode.compat.node.census import CensusTaker
+from ralnode.control.access import ControlAccess
 
 
 class ControlAdapter:
@@ -22,3 +25,9 @@ class ControlAdapter:
         self.census = CensusTaker()
         self.folder_roots: dict[str, roots.FolderRoot] = {}
         self.leftovers = commands.Leftovers()
+
+
+class CompatAccess(ControlAccess, Protocol):
+    """A node as this package's handlers see it: the parts that any control command may use, and the adapter's caches."""
+
+    compat: ControlAdapter

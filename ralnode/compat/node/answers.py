@@ -18,10 +18,12 @@ from ralnode.control.protocol.params import HintParams, RemoveParams
 from ralnode.dag import cid
 
 if TYPE_CHECKING:
-    from ralnode.node.node import Node
+    from ralnode.compat.node.adapter import CompatAccess
 
 
-async def run_with_old_keys(node: Node, name: str, command: Callable[[Node, Any], Awaitable[Any]], params: Any) -> Json:
+async def run_with_old_keys(
+    node: CompatAccess, name: str, command: Callable[[CompatAccess, Any], Awaitable[Any]], params: Any
+) -> Json:
     """Run a command, and return its answer with the keys of both releases."""
     keys = await _request_keys(node, params)
     answer = await command(node, params)
@@ -30,7 +32,7 @@ async def run_with_old_keys(node: Node, name: str, command: Callable[[Node, Any]
     return {**to_jsonable(answer), **keys, **await _answer_keys(node, answer)}
 
 
-async def _request_keys(node: Node, params: Any) -> Json:
+async def _request_keys(node: CompatAccess, params: Any) -> Json:
     """Return the old keys that derive from the request. They are computed first, since `rm` removes what they
     describe.
     """
@@ -40,7 +42,7 @@ async def _request_keys(node: Node, params: Any) -> Json:
     return {"addresses": list(map(str, params.addresses))} if isinstance(params, HintParams) else {}
 
 
-async def _answer_keys(node: Node, answer: Any) -> Json:
+async def _answer_keys(node: CompatAccess, answer: Any) -> Json:
     """Return the old keys for this type of answer, or none if the type had no others."""
     keys: Json = {}
     match answer:
@@ -61,7 +63,7 @@ async def _answer_keys(node: Node, answer: Any) -> Json:
     return keys
 
 
-async def _plan_sources(node: Node, plan: answers.PlanAnswer) -> list[Json]:
+async def _plan_sources(node: CompatAccess, plan: answers.PlanAnswer) -> list[Json]:
     names = [line.name for line in plan.entries]
     roots = await find_roots(node, names, LISTING_FILES_MAX)
     census = await node.compat.census.take(node.engine, node.finder, names=names)
@@ -79,14 +81,14 @@ async def _plan_sources(node: Node, plan: answers.PlanAnswer) -> list[Json]:
     ]
 
 
-async def _linked_at(node: Node, why: answers.WhyAnswer) -> list[str]:
+async def _linked_at(node: CompatAccess, why: answers.WhyAnswer) -> list[str]:
     """Name the nodes that can serve the block without holding a replica."""
     source = node.engine.files.get(cid.parse(why.root))
     keys = [(await node.dag.leaf_keys(source))[why.index]] if source else []
     return [why.node, *why.there] if Held.LINKED in await node.storage.held(keys) else list(why.there)
 
 
-def _view_nodes(node: Node, view: answers.ViewAnswer) -> list[Json]:
+def _view_nodes(node: CompatAccess, view: answers.ViewAnswer) -> list[Json]:
     assert node.engine.made is not None, "the view is that of the plan in force"
     capacities = {info.id: info.capacity_bytes for info in node.engine.nodes()}
     return [
@@ -95,7 +97,7 @@ def _view_nodes(node: Node, view: answers.ViewAnswer) -> list[Json]:
     ]
 
 
-async def _sign_in_keys(node: Node, answer: answers.PageAnswer | answers.TokensAnswer) -> Json:
+async def _sign_in_keys(node: CompatAccess, answer: answers.PageAnswer | answers.TokensAnswer) -> Json:
     """Return the keys that an answer to `page` or `token` lacks, since release 5bd0c8b had one command for both."""
     page = page_of(node)
     shown = to_jsonable(await page.administer("show", {})) if page else {}

@@ -22,10 +22,79 @@ from ralnode.control.protocol.params import Nothing, PreviewParams
 from ralnode.core.clock import clock
 
 if TYPE_CHECKING:
-    from ralnode.node.node import Node
+    from ralnode.compat.node.adapter import CompatAccess
 
 _DANGEROUS: Final = frozenset({"rm", "capacity", "stop", "leftovers", "empty_trash", "forget", "replace", "rotate"})
 """The commands that can lose data or interrupt service when sent by mistake."""
+_RELEASED_ORDER: Final = [
+    "status",
+    "nodes",
+    "entries",
+    "list",
+    "find",
+    "walk",
+    "usage",
+    "show",
+    "copies",
+    "cid",
+    "log",
+    "trash",
+    "damaged",
+    "left_out",
+    "plugins",
+    "config",
+    "plan",
+    "plan_why",
+    "plan_view",
+    "rm",
+    "empty_trash",
+    "uploads",
+    "set",
+    "preview_set",
+    "undelete",
+    "mv",
+    "capacity",
+    "drain",
+    "stop",
+    "forget",
+    "share",
+    "link_add",
+    "link_list",
+    "link_remove",
+    "preview",
+    "verify",
+    "replace",
+    "clock",
+    "offsite",
+    "hint_peer",
+    "invite",
+    "rotate",
+    "keep_secret",
+    "page",
+    "token",
+    "help",
+    "sources",
+    "sources_page",
+    "source",
+    "events",
+    "metrics",
+    "foresee",
+    "leftovers",
+]
+"""The order in which `help` has always listed these commands. Any other command comes before them, and needs no entry."""
+_RELEASED_SUMMARIES: Final = {
+    "capacity": "Shows it, or changes it. What is too much then moves to other machines; until they have it, this one keeps it.",
+    "cid": "Of a folder it is made now, the same that `ipfs add` gives.",
+    "drain": "Begins, ends or shows it. The node serves on, and lets go of what others have.",
+    "forget": "Raises RefusedError for a node that lives.",
+    "keep_secret": "From the node that runs `rotate`.",
+    "offsite": "Show or change what the pool knows of its off-site copy.",
+    "page": "Who may sign in to this node's status page. Only over the socket, for the owners of the machine.",
+    "rotate": "Raises UnavailableError, nothing changed, when one of the named nodes is off or does not take the secret.",
+    "share": "Shows who may read files without a password, or changes it for the whole cluster.",
+    "verify": "Starts, stops or shows the one verification of this node.",
+}
+"""The summaries that `help` has always given, where they differ from the first line of the handler's docstring."""
 _READ_BLOCKS_MAX: Final = 16
 """The most blocks that are in memory at once while leftovers are measured."""
 
@@ -64,29 +133,32 @@ class Leftovers(NamedTuple):
 
 
 @command("help", from_page=True)
-async def describe_commands(node: Node, _params: Nothing) -> Json:
+async def describe_commands(node: CompatAccess, _params: Nothing) -> Json:
+    positions = {name: position for position, name in enumerate(_RELEASED_ORDER)}
     return {
         "commands": [
             {
                 "name": each.name,
-                "summary": (inspect.getdoc(each.run) or each.name).partition("\n")[0],
+                "summary": (_RELEASED_SUMMARIES.get(each.name) or inspect.getdoc(each.run) or each.name).partition(
+                    "\n"
+                )[0],
                 "params": {field.name: str(field.type) for field in fields(each.params)},
                 "from_peer": each.from_peer,
                 "from_page": each.from_page,
                 "is_dangerous": each.name in _DANGEROUS,
             }
-            for each in all_commands(node.plugins).values()
+            for each in sorted(all_commands(node.plugins).values(), key=lambda each: positions.get(each.name, -1))
         ]
     }
 
 
 @command("events", from_page=True)
-async def list_events(node: Node, params: EventsParams) -> Json:
+async def list_events(node: CompatAccess, params: EventsParams) -> Json:
     return {"events": node.status().events[-params.limit :]}
 
 
 @command("foresee", from_page=True)
-async def foresee(node: Node, params: ForeseeParams) -> Json:
+async def foresee(node: CompatAccess, params: ForeseeParams) -> Json:
     """Preview a change. `moved_bytes` is what must leave this node, a lower bound: no plans are made."""
     me, action = node.engine.me, params.action
     if action == "undrain":
@@ -110,7 +182,7 @@ async def foresee(node: Node, params: ForeseeParams) -> Json:
 
 
 @command("leftovers")
-async def report_leftovers(node: Node, params: LeftoversParams) -> Json:
+async def report_leftovers(node: CompatAccess, params: LeftoversParams) -> Json:
     """Count the copies that belong to no file. Unfinished adds leave only cache, so `works` has nothing to delete."""
     if params.action != "look":
         node.compat.leftovers = await _count_leftovers(node)
@@ -133,7 +205,7 @@ async def report_leftovers(node: Node, params: LeftoversParams) -> Json:
     }
 
 
-async def _count_leftovers(node: Node) -> Leftovers:
+async def _count_leftovers(node: CompatAccess) -> Leftovers:
     copies = await node.storage.copies()
     if not node.engine.is_listed() or node.engine.files.is_lost:
         raise UnavailableError("this node does not know the blocks of all files yet; try again in a moment")

@@ -16,18 +16,18 @@ from ralnode.dag import cid
 from ralnode.node.metrics.table import sample
 
 if TYPE_CHECKING:
-    from ralnode.node.node import Node
+    from ralnode.compat.node.adapter import CompatAccess
 
 
 @command("metrics", from_page=True)
-async def list_metrics(node: Node, _params: Nothing) -> Json:
+async def list_metrics(node: CompatAccess, _params: Nothing) -> Json:
     """Return every sample of /metrics."""
     census = await node.compat.census.take(node.engine, node.finder)
     current = node.metrics()
     return {"metrics": [each._asdict() for each in (*current, *_old_samples(node, census, current))]}
 
 
-def _old_samples(node: Node, census: Census, current: Sequence[Metric]) -> Iterator[Metric]:
+def _old_samples(node: CompatAccess, census: Census, current: Sequence[Metric]) -> Iterator[Metric]:
     by_health = {health.value: 0.0 for health in OLD_HEALTHS}
     infos = {cid.peer_id(info.id): info for info in node.engine.nodes()}
     for each in current:

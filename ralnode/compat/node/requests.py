@@ -17,10 +17,10 @@ from ralnode.namespace.model.rows import Kind
 from ralnode.namespace.query.queries import ReadTransaction
 
 if TYPE_CHECKING:
-    from ralnode.node.node import Node
+    from ralnode.compat.node.adapter import CompatAccess
 
 
-async def translate_request(node: Node, name: str, params: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:
+async def translate_request(node: CompatAccess, name: str, params: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:
     """Return the current name and parameters of a request. Malformed parameters pass through, for the command to
     refuse.
     """

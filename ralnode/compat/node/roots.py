@@ -14,7 +14,7 @@ from ralnode.api import Entry, RalnodeError, UsageError
 from ralnode.dag import cid
 
 if TYPE_CHECKING:
-    from ralnode.node.node import Node
+    from ralnode.compat.node.adapter import CompatAccess
 
 LISTING_FILES_MAX: Final = 10_000
 """The most files that a status or listing may go through to compute the CIDs of folders, which takes a fifth of a
@@ -37,7 +37,7 @@ class FolderRoot(NamedTuple):
     made_seconds: float
 
 
-async def find_roots(node: Node, names: Iterable[str], files_max: float = math.inf) -> dict[str, str]:
+async def find_roots(node: CompatAccess, names: Iterable[str], files_max: float = math.inf) -> dict[str, str]:
     """Map top-level names to their CIDs. Folders that would take more than `files_max` files in all are left out."""
     entries, known, found = node.engine.files.entries, node.compat.folder_roots, {}
     for name, root in list(known.items()):
@@ -60,7 +60,7 @@ async def find_roots(node: Node, names: Iterable[str], files_max: float = math.i
     return found
 
 
-async def resolve_source(node: Node, word: str) -> str:
+async def resolve_source(node: CompatAccess, word: str) -> str:
     """Return the top-level name whose CID is `word`. Return `word` unchanged if it is a name itself or matches nothing.
     Raise UsageError if several names have that CID.
     """

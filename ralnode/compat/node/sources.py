@@ -17,7 +17,7 @@ from ralnode.control.protocol.params import Nothing
 from ralnode.dag import cid
 
 if TYPE_CHECKING:
-    from ralnode.node.node import Node
+    from ralnode.compat.node.adapter import CompatAccess
 
 Json = dict[str, Any]
 
@@ -39,12 +39,12 @@ def old_health(health: Health) -> str:
 
 
 @command("sources", from_page=True)
-async def list_sources(node: Node, _params: Nothing) -> Json:
+async def list_sources(node: CompatAccess, _params: Nothing) -> Json:
     return {"sources": await describe_sources(node, node.status().entries)}
 
 
 @command("source", from_page=True)
-async def show_source(node: Node, params: SourceParams) -> Json:
+async def show_source(node: CompatAccess, params: SourceParams) -> Json:
     engine, name = node.engine, await resolve_source(node, params.source)
     described = await describe_sources(node, [each for each in node.status().entries if each.name == name])
     census = await node.compat.census.take(engine, node.finder, names=[name]) if described else None
@@ -74,7 +74,9 @@ async def show_source(node: Node, params: SourceParams) -> Json:
     return {"status": described[0], **sums, "priority": (await node.policies.at(name)).priority, "holders": holders}
 
 
-async def describe_sources(node: Node, entries: Sequence[EntryStatus], files_max: float = math.inf) -> list[Json]:
+async def describe_sources(
+    node: CompatAccess, entries: Sequence[EntryStatus], files_max: float = math.inf
+) -> list[Json]:
     """Describe each entry as 5bd0c8b did. `files_max` bounds the work for the CIDs of folders; see `find_roots`."""
     roots = await find_roots(node, [each.name for each in entries if not each.root], files_max)
     census = await node.compat.census.take(node.engine, node.finder, names=[each.name for each in entries])

@@ -21,7 +21,7 @@ from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode.dag import cid
 
 if TYPE_CHECKING:
-    from ralnode.node.node import Node
+    from ralnode.compat.node.adapter import CompatAccess
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +33,7 @@ class SourcesPageParams:
     health: str = ""
 
 
-async def status_keys(node: Node, status: ClusterStatus) -> Json:
+async def status_keys(node: CompatAccess, status: ClusterStatus) -> Json:
     """Return the keys that only release 5bd0c8b had, and the lists whose items had more keys in that release."""
     moves = node.engine.plan_moves  # before anything is awaited, so that they belong to this status
     sources = await describe_sources(node, status.entries, LISTING_FILES_MAX)
@@ -56,7 +56,7 @@ async def status_keys(node: Node, status: ClusterStatus) -> Json:
 
 
 @command("sources_page", from_page=True)
-async def page_sources(node: Node, params: SourcesPageParams) -> Json:
+async def page_sources(node: CompatAccess, params: SourcesPageParams) -> Json:
     """Return `status_keys` with one page of the sources, for /api/v1/status."""
     folders = [each.name for each in node.engine.files.entries.values() if not each.root] if params.words else []
     roots, status = await find_roots(node, folders, LISTING_FILES_MAX), node.status()
@@ -69,7 +69,7 @@ async def page_sources(node: Node, params: SourcesPageParams) -> Json:
     }
 
 
-async def describe_nodes(node: Node, nodes: Sequence[NodeStatus]) -> list[Json]:
+async def describe_nodes(node: CompatAccess, nodes: Sequence[NodeStatus]) -> list[Json]:
     """Return the nodes as JSON with the old counts of blocks. For a node that does not answer, use its last report."""
     census = await node.compat.census.take(node.engine, node.finder)
     totals, described = {cid.peer_id(holder): counts for holder, counts in census.totals.items()}, []

@@ -5,21 +5,18 @@ it.
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from ralnode.api import RefusedError
 from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
+from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.protocol.clock import ClockAnswer, ClockParams
 from ralnode.core.clock import clock
 from ralnode.namespace.write import date_repair
 
-if TYPE_CHECKING:
-    from ralnode.node.node import Node
-
 
 @command("clock")
-async def show_or_confirm(node: Node, params: ClockParams) -> ClockAnswer:
+async def show_or_confirm(node: ControlAccess, params: ClockParams) -> ClockAnswer:
     """Describe the clock, after confirming it if asked to. Raises RefusedError if the time cannot be right."""
     before = await _describe(node)
     if not params.confirm:
@@ -34,7 +31,7 @@ async def show_or_confirm(node: Node, params: ClockParams) -> ClockAnswer:
     return replace(await _describe(node), future_count=before.future_count, expiring_count=before.expiring_count)
 
 
-async def _describe(node: Node) -> ClockAnswer:
+async def _describe(node: ControlAccess) -> ClockAnswer:
     """Return the state of the clock, with the number of versions that confirming it would redate or let expire."""
     clocks, now = node.engine.clocks, clock()
     clocks.follow(now)

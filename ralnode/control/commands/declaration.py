@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from inspect import unwrap
+from typing import Any, Final, TypeVar
 
-if TYPE_CHECKING:
-    from ralnode.node.node import Node
+from ralnode.control.access import ControlAccess
 
 _Handler = TypeVar("_Handler", bound=Callable[..., Awaitable[Any]])
 
@@ -24,7 +24,7 @@ class Command:
     """
 
     name: str
-    run: Callable[[Node, Any], Awaitable[Any]]
+    run: Callable[[ControlAccess, Any], Awaitable[Any]]
     params: type
     from_peer: bool
     from_page: bool
@@ -37,14 +37,14 @@ COMMANDS: Final[dict[str, Command]] = {}
 def command(name: str, *, from_peer: bool = True, from_page: bool = False) -> Callable[[_Handler], _Handler]:
     """Declare the decorated function as the handler of the control command `name`, and leave the function unchanged.
 
-    The handler's second parameter must be annotated with the bare name of a dataclass that its module defines or
-    imports; a request's parameters are parsed into that class. The first line of the handler's docstring is the summary
-    that the command `help` gives.
+    The handler's signature is the rest of the declaration. Its second parameter is annotated with the dataclass into
+    which a request's parameters are parsed, and its result is the answer. Both classes are in control/protocol/, where
+    the command line can import them. The first line of the docstring is the summary that the command `help` gives.
     """
 
     def declare(handler: _Handler) -> _Handler:
-        # get_type_hints would fail on `Node`, which the handlers import only for the type checker.
-        params = handler.__globals__[list(handler.__annotations__.values())[1]]
+        # Only this annotation is evaluated, since a handler may import its node's type for the type checker alone.
+        params = unwrap(handler).__globals__[list(handler.__annotations__.values())[1]]
         COMMANDS[name] = Command(name, handler, params, from_peer, from_page)
         return handler
 

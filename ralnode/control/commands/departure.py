@@ -9,11 +9,12 @@ from __future__ import annotations
 import asyncio
 import time
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ralnode.api import Liveness, NodeId, NodeInfo, RefusedError, UnavailableError
 from ralnode.api.quantities import format_size
 from ralnode.blocks.capacity import refusal
+from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.lookup import find_node
 from ralnode.control.protocol import answers
@@ -24,16 +25,13 @@ from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.placement.space_offer import lacking_bytes
 from ralnode.engine.pool_view import PoolView
 
-if TYPE_CHECKING:
-    from ralnode.node.node import Node
-
 _PLAN_WAIT_SECONDS: Final = 10.0
 """How long `replace` waits for the old machine to plan with a new one that has only just joined."""
 _PLAN_POLL_SECONDS: Final = 0.25
 
 
 @command("capacity", from_page=True)
-async def capacity(node: Node, params: CapacityParams) -> answers.CapacityAnswer:
+async def capacity(node: ControlAccess, params: CapacityParams) -> answers.CapacityAnswer:
     """Show or change this node's capacity.
 
     Replicas that no longer fit stay here until other nodes have fetched them.
@@ -56,7 +54,7 @@ async def capacity(node: Node, params: CapacityParams) -> answers.CapacityAnswer
 
 
 @command("drain", from_page=True)
-async def drain(node: Node, params: DrainParams) -> answers.DrainAnswer:
+async def drain(node: ControlAccess, params: DrainParams) -> answers.DrainAnswer:
     """Start, cancel or show the draining of this node.
 
     The node keeps serving, and releases the replicas that others have fetched.
@@ -81,7 +79,7 @@ async def drain(node: Node, params: DrainParams) -> answers.DrainAnswer:
 
 
 @command("replace")
-async def replace(node: Node, params: ReplaceParams) -> answers.ReplacedAnswer:
+async def replace(node: ControlAccess, params: ReplaceParams) -> answers.ReplacedAnswer:
     """Give this node the share of another one, and drain that one if it is online. Raises RefusedError as `drain` does."""
     engine = node.engine
     old = find_node(engine.nodes(), params.node)
@@ -94,7 +92,7 @@ async def replace(node: Node, params: ReplaceParams) -> answers.ReplacedAnswer:
     return answers.ReplacedAnswer(engine.me.name, old.name, cid.peer_id(old.id), is_live)
 
 
-async def _drain_replaced(node: Node, old: NodeId, *, one_copy: bool) -> None:
+async def _drain_replaced(node: ControlAccess, old: NodeId, *, one_copy: bool) -> None:
     """Ask the old node to drain. That node checks the space itself, because a new node may not know the pool's files
     yet.
 
@@ -153,5 +151,5 @@ def lacking_room(engine: PoolView, room_bytes: int) -> tuple[str, bool]:
     return f"{format_size(lacking)} would be on one machine only: the others have no room for it", True
 
 
-def _capacity(node: Node, before_bytes: int | None) -> answers.CapacityAnswer:
+def _capacity(node: ControlAccess, before_bytes: int | None) -> answers.CapacityAnswer:
     return answers.CapacityAnswer(**asdict(node.storage.usage()), node=node.engine.me.name, before_bytes=before_bytes)

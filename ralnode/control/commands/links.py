@@ -5,10 +5,11 @@ shares one file or folder through the status page of any node. files/tree/shared
 from __future__ import annotations
 
 import ipaddress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from urllib.parse import urlsplit
 
 from ralnode.api import RefusedError
+from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.mutations import page_of
 from ralnode.control.protocol.links import (
@@ -23,9 +24,6 @@ from ralnode.control.protocol.params import Nothing
 from ralnode.core.clock import clock
 from ralnode.files.tree.shared_links import SharedLinks
 
-if TYPE_CHECKING:
-    from ralnode.node.node import Node
-
 _LOOPBACK: Final = (
     "This link works only on this machine, because the status page listens only there. To open the page to your network, "
     "run `ralnode password`, and check that no listen_host in the configuration names a loopback address. "
@@ -34,13 +32,13 @@ _LOOPBACK: Final = (
 """The warning that comes with a new link if the status page listens only on a loopback address."""
 
 
-def links_of(node: Node) -> SharedLinks:
+def links_of(node: ControlAccess) -> SharedLinks:
     """Return the object through which this node reads and changes the pool's links."""
     return SharedLinks(node.identity, node.namespace_db, node.namespace, clock)
 
 
 @command("link_add", from_page=True)
-async def add(node: Node, params: AddLinkParams) -> NewLinkAnswer:
+async def add(node: ControlAccess, params: AddLinkParams) -> NewLinkAnswer:
     page_url: str = getattr(page_of(node), "url", "")
     if not page_url:
         raise RefusedError(
@@ -55,7 +53,7 @@ async def add(node: Node, params: AddLinkParams) -> NewLinkAnswer:
 
 
 @command("link_list", from_page=True)
-async def list_links(node: Node, _params: Nothing) -> LinksAnswer:
+async def list_links(node: ControlAccess, _params: Nothing) -> LinksAnswer:
     return LinksAnswer(
         tuple(
             LinkLine(link.id, link.path, link.created_unix_ms, link.expires_unix_ms, is_there)
@@ -65,7 +63,7 @@ async def list_links(node: Node, _params: Nothing) -> LinksAnswer:
 
 
 @command("link_remove", from_page=True)
-async def remove(node: Node, params: RemoveLinkParams) -> RemovedLinkAnswer:
+async def remove(node: ControlAccess, params: RemoveLinkParams) -> RemovedLinkAnswer:
     link = await links_of(node).remove(params.link)
     node.say("info", f"the link {link.id} to {link.path} was revoked")
     return RemovedLinkAnswer(link.id, link.path)

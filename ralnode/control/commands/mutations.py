@@ -7,7 +7,7 @@ from __future__ import annotations
 import asyncio
 import os
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ralnode.api import (
     Address,
@@ -19,6 +19,7 @@ from ralnode.api import (
     UnavailableError,
     UsageError,
 )
+from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.lookup import find_dead_node, find_node
 from ralnode.control.protocol import answers
@@ -41,22 +42,19 @@ from ralnode.engine.pool_view import PoolView
 from ralnode.identity.identity import SECRET_BYTES
 from ralnode.identity.join_code import JoinCode
 
-if TYPE_CHECKING:
-    from ralnode.node.node import Node
-
 _HEARD_LOOKS: Final = 50
 """The number of times that `share` checks, at intervals of 0.1 s, whether all live nodes have learned of the change."""
 
 
 @command("stop", from_page=True)
-async def stop(node: Node, params: StopParams) -> answers.StopAnswer:
+async def stop(node: ControlAccess, params: StopParams) -> answers.StopAnswer:
     away_seconds = None if params.away_minutes is None else params.away_minutes * 60
     await node.admin.stop_soon(away_seconds)
     return answers.StopAnswer(node.engine.me.name, away_seconds, os.getpid())
 
 
 @command("forget", from_page=True)
-async def forget(node: Node, params: NodeParams) -> answers.ForgottenAnswer:
+async def forget(node: ControlAccess, params: NodeParams) -> answers.ForgottenAnswer:
     """Remove a dead node from the cluster. Raise RefusedError if it is online."""
     found = find_dead_node(node.engine, params.node)
     await node.admin.forget(found.id)
@@ -64,7 +62,7 @@ async def forget(node: Node, params: NodeParams) -> answers.ForgottenAnswer:
 
 
 @command("share", from_page=True)
-async def share(node: Node, params: ShareParams) -> answers.ShareAnswer:
+async def share(node: ControlAccess, params: ShareParams) -> answers.ShareAnswer:
     """Show who may read files without a password, or change it for the whole cluster."""
     if params.readers is not None:
         await node.admin.share(params.readers)
@@ -95,7 +93,7 @@ def _unheard(engine: PoolView) -> str:
 
 # The answer holds the pool's new secret, so only the machine's owners may ask.
 @command("rotate", from_peer=False)
-async def rotate(node: Node, params: RotateParams) -> answers.RotatedAnswer:
+async def rotate(node: ControlAccess, params: RotateParams) -> answers.RotatedAnswer:
     """Give this node and the named ones a new cluster secret.
 
     Raise UnavailableError, with nothing changed, if a named node is offline or does not accept the secret.
@@ -126,7 +124,7 @@ async def rotate(node: Node, params: RotateParams) -> answers.RotatedAnswer:
 
 
 @command("keep_secret")
-async def keep_secret(node: Node, params: SecretParams) -> answers.DoneAnswer:
+async def keep_secret(node: ControlAccess, params: SecretParams) -> answers.DoneAnswer:
     """Save the new cluster secret that the node running `rotate` has sent."""
     try:
         secret = bytes.fromhex(params.secret)
@@ -138,14 +136,14 @@ async def keep_secret(node: Node, params: SecretParams) -> answers.DoneAnswer:
     return answers.DoneAnswer(node.engine.me.name)
 
 
-def page_of(node: Node) -> ManagedUi | None:
+def page_of(node: ControlAccess) -> ManagedUi | None:
     """Return the node's status page if it supports sign-in, else None."""
     return next((each.service for each in node.pages if isinstance(each.service, ManagedUi)), None)
 
 
 # This gives access to the page, and through it to the pool's secret, so only the machine's owners may ask.
 @command("page", from_peer=False)
-async def page(node: Node, params: PageParams) -> answers.PageAnswer:
+async def page(node: ControlAccess, params: PageParams) -> answers.PageAnswer:
     """Show or change who may sign in to this node's status page. Only the control socket may send this."""
     page = page_of(node)
     if page is None:
@@ -156,24 +154,24 @@ async def page(node: Node, params: PageParams) -> answers.PageAnswer:
 
 
 @command("hint_peer")
-async def hint_peer(node: Node, params: HintParams) -> answers.DoneAnswer:
+async def hint_peer(node: ControlAccess, params: HintParams) -> answers.DoneAnswer:
     await node.admin.hint(params.addresses)
     return answers.DoneAnswer(node.engine.me.name)
 
 
-def join_code(node: Node) -> str:
+def join_code(node: ControlAccess) -> str:
     """Return the pool's join code, with the addresses on which this node's transport listens."""
     return JoinCode(node.identity.cluster_secret, node.engine.me.addresses).encode()
 
 
 # The answer holds the pool's secret, so only the machine's owners and the admins of its page may ask.
 @command("invite", from_peer=False, from_page=True)
-async def invite(node: Node, _params: Nothing) -> answers.InviteAnswer:
+async def invite(node: ControlAccess, _params: Nothing) -> answers.InviteAnswer:
     return answers.InviteAnswer(join_code(node), node.config.node.group)
 
 
 @command("verify", from_page=True)
-async def verify(node: Node, params: VerifyParams) -> answers.VerifyAnswer:
+async def verify(node: ControlAccess, params: VerifyParams) -> answers.VerifyAnswer:
     """Control or show this node's scrub, of which there is one at a time, or accept a loss."""
     job = node.verify_job
     if params.action == "start":

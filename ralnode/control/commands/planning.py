@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 import numpy as np
 
 from ralnode.api import Entry, ExplainingPlanner, UnavailableError, UsageError
 from ralnode.api.measures import host_rooms
+from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.protocol import answers
 from ralnode.control.protocol.params import Nothing, WhyParams
@@ -22,12 +22,9 @@ from ralnode.engine.blockmap.key_sets import distinct
 from ralnode.engine.placement.plan_scheduler import ActivePlan
 from ralnode.engine.pool_view import PoolView
 
-if TYPE_CHECKING:
-    from ralnode.node.node import Node
-
 
 @command("plan", from_page=True)
-async def plan(node: Node, _params: Nothing) -> answers.PlanAnswer:
+async def plan(node: ControlAccess, _params: Nothing) -> answers.PlanAnswer:
     engine, made = node.engine, _plan_in_force(node.engine)
     share, status = _share(made), node.status()
     return answers.PlanAnswer(
@@ -45,7 +42,7 @@ async def plan(node: Node, _params: Nothing) -> answers.PlanAnswer:
 
 
 @command("plan_why", from_page=True)
-async def plan_why(node: Node, params: WhyParams) -> answers.WhyAnswer:
+async def plan_why(node: ControlAccess, params: WhyParams) -> answers.WhyAnswer:
     engine, made = node.engine, _plan_in_force(node.engine)
     seen = await node.namespace.stat(params.path)
     source = engine.files.get(seen.row.content.root) if seen.row is not None else None
@@ -77,7 +74,7 @@ async def plan_why(node: Node, params: WhyParams) -> answers.WhyAnswer:
 
 
 @command("plan_view")
-async def plan_view(node: Node, _params: Nothing) -> answers.ViewAnswer:
+async def plan_view(node: ControlAccess, _params: Nothing) -> answers.ViewAnswer:
     engine, made = node.engine, _plan_in_force(node.engine)
     names = {info.id: info.name for info in engine.nodes()}
     held_by = tuple(names.get(holder, "") for holder in made.holders)
@@ -147,7 +144,7 @@ def _share(made: ActivePlan) -> float:
     return mine / total if total else 0.0
 
 
-async def _explain(node: Node, made: ActivePlan, rows: Rows) -> tuple[str, ...]:
+async def _explain(node: ControlAccess, made: ActivePlan, rows: Rows) -> tuple[str, ...]:
     """Return the planner's reasons for the placement of the block in `rows`, or nothing if it gives none. The planner
     runs in a thread, because explaining can take as long as planning.
     """

@@ -4,12 +4,11 @@ It changes nothing. Clients send it to the node that would be changed, since onl
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ralnode.api import RefusedError, Usage, UsageError
 from ralnode.api.policy_text import undo_sentence
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.blocks.capacity import refusal as capacity_refusal
+from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.departure import lacking_room, live_nodes
 from ralnode.control.commands.lookup import find_dead_node
@@ -18,12 +17,9 @@ from ralnode.control.protocol.params import PreviewParams
 from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.query import totals
 
-if TYPE_CHECKING:
-    from ralnode.node.node import Node
-
 
 @command("preview", from_page=True)
-async def preview(node: Node, params: PreviewParams) -> ChangePreview:
+async def preview(node: ControlAccess, params: PreviewParams) -> ChangePreview:
     match params.action:
         case "remove":
             return await _remove(node, params.path.strip("/"), now=params.now)
@@ -37,7 +33,7 @@ async def preview(node: Node, params: PreviewParams) -> ChangePreview:
             return _forget(node.engine, params.node)
 
 
-async def _remove(node: Node, path: str, *, now: bool) -> ChangePreview:
+async def _remove(node: ControlAccess, path: str, *, now: bool) -> ChangePreview:
     """Preview removing `path`: for good with all its versions if `now` is set, and otherwise to the trash."""
     path = await node.namespace.reader.resolve(path, with_trash=now)
     is_in_dag = await node.namespace.expander.is_within(path)

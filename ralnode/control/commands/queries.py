@@ -5,36 +5,32 @@ setting with its origin. registry.py runs the handlers.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ralnode.api import ClusterStatus
+from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.protocol import answers
 from ralnode.control.protocol.params import Nothing
 from ralnode.core.plugins.host import PluginsAnswer
 from ralnode.core.plugins.selection import effective
 
-if TYPE_CHECKING:
-    from ralnode.node.node import Node
-
 
 @command("status", from_page=True)
-async def status(node: Node, _params: Nothing) -> ClusterStatus:
+async def status(node: ControlAccess, _params: Nothing) -> ClusterStatus:
     return node.status()
 
 
 @command("nodes", from_page=True)
-async def nodes(node: Node, _params: Nothing) -> answers.NodesAnswer:
+async def nodes(node: ControlAccess, _params: Nothing) -> answers.NodesAnswer:
     return answers.NodesAnswer(node.status().nodes)
 
 
 @command("plugins", from_page=True)
-async def plugins(node: Node, _params: Nothing) -> PluginsAnswer:
+async def plugins(node: ControlAccess, _params: Nothing) -> PluginsAnswer:
     return node.plugins.report(node.chosen.active)
 
 
 @command("config")
-async def config(node: Node, _params: Nothing) -> answers.ConfigAnswer:
+async def config(node: ControlAccess, _params: Nothing) -> answers.ConfigAnswer:
     found = node.config
     rows = tuple(
         answers.ConfigRow(key, answers.format_value(value), origin)

@@ -12,9 +12,10 @@ import json
 from collections.abc import Mapping
 from enum import StrEnum
 from functools import wraps
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ralnode.api import NodeCommand, NodeId, NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError
+from ralnode.control.access import ControlAccess
 from ralnode.control.commands import clock, departure, links, paths, planning, preview, queries, tokens  # noqa: F401
 from ralnode.control.commands.declaration import COMMANDS as COMMANDS
 from ralnode.control.commands.declaration import Command
@@ -24,10 +25,7 @@ from ralnode.control.protocol.wire import VERSION, decode, decode_answer, encode
 from ralnode.core.config.parsing import parse_request, suggest
 from ralnode.core.plugins.host import PluginSet
 from ralnode.core.supervision.background import plugin_errors
-from ralnode.internal.extension_loader import extension_commands
-
-if TYPE_CHECKING:
-    from ralnode.node.node import Node
+from ralnode.internal.extension_loader import BUNDLED_COMMANDS, extension_commands
 
 
 class Origin(StrEnum):
@@ -56,7 +54,7 @@ def _of_plugin(command: NodeCommand) -> Command:
     """
 
     @wraps(command.run)
-    async def guarded(node: Node, params: Any) -> Mapping[str, Any]:
+    async def guarded(node: ControlAccess, params: Any) -> Mapping[str, Any]:
         target = node.services.running(command.service) if command.service else node.api
         with plugin_errors(f"the plugin's command {command.name!r} failed: "):
             return {**to_jsonable(await command.run(target, params))}
@@ -65,7 +63,7 @@ def _of_plugin(command: NodeCommand) -> Command:
 
 
 async def run(
-    node: Node, name: str, params: Mapping[str, Any], origin: Origin = Origin.SOCKET, *, old_keys: bool = False
+    node: ControlAccess, name: str, params: Mapping[str, Any], origin: Origin = Origin.SOCKET, *, old_keys: bool = False
 ) -> Mapping[str, Any]:
     """Run a command on this node and return its answer as JSON values; `old_keys` adds the keys of release 5bd0c8b.
     Raise NotFoundError for an unknown command, UsageError for wrong parameters, and RefusedError if `origin` may not
@@ -74,7 +72,8 @@ async def run(
     commands = all_commands(node.plugins)
     command = commands.get(name)
     if command is None:
-        hint = f"; {broken}" if (broken := node.plugins.warning()) else suggest(name[:80], commands)
+        broken = node.extensions.absence(BUNDLED_COMMANDS.get(name)) or node.plugins.warning()
+        hint = f"; {broken}" if broken else suggest(name[:80], commands)
         raise NotFoundError(f"there is no command {name[:80]!r}{hint}")
     if not {Origin.SOCKET: True, Origin.PEER: command.from_peer, Origin.PAGE: command.from_page}[origin]:
         where = "another node of the pool" if origin is Origin.PEER else "the status page"
@@ -91,7 +90,7 @@ async def run(
 
 
 async def dispatch(
-    node: Node,
+    node: ControlAccess,
     name: str,
     params: Mapping[str, Any],
     to: str | None,
@@ -118,7 +117,7 @@ async def dispatch(
     return decode_answer(answer)
 
 
-async def answer(node: Node, _peer: NodeId, body: bytes) -> bytes:
+async def answer(node: ControlAccess, _peer: NodeId, body: bytes) -> bytes:
     """Run a peer's encoded command, and return the encoded answer or error for `PeerService.answer_command`."""
     try:
         name, params, old_keys = decode(body)

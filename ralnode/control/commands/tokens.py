@@ -5,24 +5,22 @@ only there.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from ralnode.api import Door, ManagedUi, NotFoundError, ProgramKey, UsageError
+from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.mutations import page_of
 from ralnode.control.protocol.answers import SignInLines, TokenLine, TokensAnswer
 from ralnode.control.protocol.params import TokenParams
 from ralnode.files.tree.keys import SCOPES
 
-if TYPE_CHECKING:
-    from ralnode.node.node import Node
-
 _NO_PAGE: Final = "this node has no status page with sign-in; see [use] ui in the configuration"
 
 
 # A key can give access to the pool's secret, so only the machine's owners and the admins of its page may ask.
 @command("token", from_peer=False, from_page=True)
-async def token(node: Node, params: TokenParams) -> TokensAnswer:
+async def token(node: ControlAccess, params: TokenParams) -> TokensAnswer:
     page = page_of(node)
     if params.action == "remove":
         await _remove(node, page, params.name)
@@ -33,7 +31,7 @@ async def token(node: Node, params: TokenParams) -> TokensAnswer:
     raise UsageError(f"there is a key {params.name!r} already. Nothing was changed. To replace it, remove it first")
 
 
-async def _add(node: Node, page: ManagedUi | None, params: TokenParams) -> TokensAnswer:
+async def _add(node: ControlAccess, page: ManagedUi | None, params: TokenParams) -> TokensAnswer:
     """Create a gateway key if the scopes are read or write, and otherwise a key of the status page."""
     if set(params.scopes).isdisjoint(SCOPES):
         if params.folder:
@@ -48,7 +46,7 @@ async def _add(node: Node, page: ManagedUi | None, params: TokenParams) -> Token
     return await _answer(node, page, key=key)
 
 
-async def _remove(node: Node, page: ManagedUi | None, name: str) -> None:
+async def _remove(node: ControlAccess, page: ManagedUi | None, name: str) -> None:
     if name in node.program_keys.all():
         await node.program_keys.remove(name)
     elif page is None:
@@ -64,7 +62,9 @@ async def _tell(page: ManagedUi | None, action: str, params: TokenParams) -> Any
     return await page.administer(action, {"name": params.name, "scopes": params.scopes, "days": params.days})
 
 
-async def _answer(node: Node, page: ManagedUi | None, table: Any = None, key: ProgramKey | None = None) -> TokensAnswer:
+async def _answer(
+    node: ControlAccess, page: ManagedUi | None, table: Any = None, key: ProgramKey | None = None
+) -> TokensAnswer:
     """List the keys of the page and of the gateways. After an add, `table` is the page's reply or `key` is the new
     gateway key, and the answer includes the new secret.
     """

@@ -6,23 +6,21 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import asdict, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ralnode.api import NodeInfo, NotFoundError, RalnodeError
+from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.protocol.jsonable import from_jsonable
 from ralnode.control.protocol.uploads import UploadsAnswer, UploadsParams
 from ralnode.control.protocol.wire import decode_answer, encode
-
-if TYPE_CHECKING:
-    from ralnode.node.node import Node
 
 _ANSWER_SECONDS: Final = 10.0
 """The longest that a peer which has just gone offline can delay `du` and `rm`."""
 
 
 @command("uploads")
-async def uploads(node: Node, params: UploadsParams, *, asks_all: bool = True) -> UploadsAnswer:
+async def uploads(node: ControlAccess, params: UploadsParams, *, asks_all: bool = True) -> UploadsAnswer:
     """List or end the uploads here and on the peers.
 
     Without `asks_all`, only the peers that have announced paused uploads are asked, so a slow peer without any costs no time.
@@ -39,7 +37,7 @@ async def uploads(node: Node, params: UploadsParams, *, asks_all: bool = True) -
     )
 
 
-async def _ask(node: Node, peer: NodeInfo, params: UploadsParams) -> UploadsAnswer:
+async def _ask(node: ControlAccess, peer: NodeInfo, params: UploadsParams) -> UploadsAnswer:
     """Send the command to one peer. A peer that fails or is too slow is named in the answer as unanswered."""
     try:
         async with asyncio.timeout(_ANSWER_SECONDS):

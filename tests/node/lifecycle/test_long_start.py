@@ -20,7 +20,7 @@ from ralnode.core.config.effective import load as load_config
 from ralnode.core.plugins.finder import Where
 from ralnode.core.plugins.host import load
 from ralnode.core.process import sd_notify
-from ralnode.node.api import new_node
+from ralnode.node.node import Node
 from ralnode_storage_sqlite import schema
 
 START_SECONDS = 1.0
@@ -77,9 +77,7 @@ async def start(tmp_path: Path, manager: Manager) -> None:
     }  # fmt: skip
     environ = {"NOTIFY_SOCKET": str(tmp_path / "notify")}
 
-    async def extras(_stack: Any) -> None: ...
-
-    node = new_node(load_config({"HOME": str(tmp_path)}, flags), load(Where({"HOME": str(tmp_path)})), environ, extras)
+    node = Node(load_config({"HOME": str(tmp_path)}, flags), load(Where({"HOME": str(tmp_path)})), environ)
     running = asyncio.create_task(node.run())
     await manager.watch()
     node.request_stop()

@@ -3,7 +3,7 @@
 import asyncio
 import shutil
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from itertools import pairwise
 from pathlib import Path
@@ -28,7 +28,6 @@ from ralnode.core.config.effective import load as load_config
 from ralnode.core.plugins.finder import Where
 from ralnode.core.plugins.host import PluginSet, load
 from ralnode.engine.events import Ticked
-from ralnode.node.api import new_node
 from ralnode.node.metrics.table import SPECS
 from ralnode.node.node import Node
 from ralnode.testing.memory_storage import MemoryStorage
@@ -51,7 +50,7 @@ class Lab:
     def load(self, only: str = "t_fakes") -> PluginSet:
         return load(Where({"HOME": str(self.path), "RALNODE_PLUGINS": only}, (self.plugins,)))
 
-    def node(self, text: str = "", extras: Callable[..., Awaitable[None]] | None = None, **flags: str) -> Node:
+    def node(self, text: str = "", **flags: str) -> Node:
         path = self.path / "ralnode.toml"
         path.write_text(USE + LISTS + text)
         given = {
@@ -63,17 +62,17 @@ class Lab:
             **flags,
         }
         config = load_config({}, {f"node.{name}": value for name, value in given.items()}, path)
-        return new_node(config, self.load(), {}, extras)
+        return Node(config, self.load(), {})
 
     @asynccontextmanager
     async def running(self, text: str = "", **flags: str) -> AsyncIterator[Node]:
         opened: asyncio.Future[Node] = asyncio.get_running_loop().create_future()
 
-        async def extras(_stack: AsyncExitStack) -> None:
+        async def on_open(_stack: AsyncExitStack) -> None:
             opened.set_result(node)
 
-        node = self.node(text, extras, **flags)
-        task = asyncio.create_task(node.run())
+        node = self.node(text, **flags)
+        task = asyncio.create_task(node.run(on_open))
         await asyncio.wait([task, opened], timeout=100, return_when=asyncio.FIRST_COMPLETED)
         if task.done():
             task.result()

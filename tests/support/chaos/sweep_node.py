@@ -25,7 +25,7 @@ limits.PROBE_SECONDS = limits.FAULT_SECONDS = 0.25
 from ralnode.cli.client import NodeClient, UnixConnection  # noqa: E402
 from ralnode.cli.context import load_plugins  # noqa: E402
 from ralnode.core.config import effective  # noqa: E402
-from ralnode.node.main import run_process  # noqa: E402
+from ralnode.node.main import NodeProcess  # noqa: E402
 from ralnode_command_demo.processes import free_ports  # noqa: E402
 
 _ANSWER_SECONDS = 5
@@ -88,7 +88,7 @@ class ForkedNode:
             os.dup2(log, descriptor)
         environ, known = {"HOME": str(self.folder)}, set(sys.modules)
         settings = effective.load(environ, None, self.folder / "ralnode.toml")
-        code = run_process(settings, self._plugins, environ, socket_path=self.folder / "sock")
+        code = NodeProcess(settings, self._plugins, environ, self.folder / "sock").run()
         (self.folder / "modules").write_text(" ".join(name for name in sys.modules if name not in known))
         return code
 

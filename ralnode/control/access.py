@@ -1,0 +1,80 @@
+"""Declares the parts of a node that the control socket's routes and commands may use.
+
+node/node.py's `Node` satisfies these protocols, so this package never imports the node, and tests can pass a smaller one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Any, Protocol
+
+from ralnode.api import Address, ClusterStatus, GatewayStatus, Metric, NodeId, Planner, Readers, Transport, Ui
+from ralnode.blocks.finder import BlockFinder
+from ralnode.blocks.scrub import VerifyJob
+from ralnode.core.plugins.construction import Named
+from ralnode.core.plugins.host import PluginSet
+from ralnode.core.plugins.selection import Chosen
+from ralnode.core.supervision.services import OptionalServices
+from ralnode.files.tree.keys import ProgramKeys
+from ralnode.files.tree.node_tree import NodeTree
+from ralnode.files.tree.policies import PathPolicies
+from ralnode.identity.rotation import Rotation
+from ralnode.internal.extension import NodeAccess
+from ralnode.internal.extension_loader import Extensions
+
+
+class AdminAccess(Protocol):
+    """The changes that a command may make to its node. node/admin.py implements and documents each."""
+
+    async def set_capacity(self, capacity_bytes: int) -> None: ...
+    async def set_draining(self, draining: bool) -> None: ...
+    async def accept_one_copy(self, one_copy: bool) -> None: ...
+    async def take_over(self, peer: NodeId) -> None: ...
+    async def forget(self, peer: NodeId) -> None: ...
+    async def share(self, readers: Readers) -> None: ...
+    async def confirm_time(self) -> None: ...
+    async def hint(self, addresses: Sequence[Address]) -> None: ...
+    async def stop_soon(self, away_seconds: float | None) -> None: ...
+    async def announce_page_url(self) -> None: ...
+
+
+class RequestAdapter(Protocol):
+    """The translation of requests and answers of release 5bd0c8b, which compat/node/adapter.py implements."""
+
+    async def translate_request(self, node: Any, name: str, params: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:
+        """Return the current name and parameters of a request."""
+
+    async def run_with_old_keys(
+        self, node: Any, name: str, command: Callable[..., Awaitable[Any]], params: Any
+    ) -> Mapping[str, Any]:
+        """Run a command, and return its answer with the keys of both releases."""
+
+
+class ControlAccess(NodeAccess, Protocol):
+    """The parts of an open node that a control command may use, in addition to those that an extension may use.
+
+    A command can only read the engine, and changes the node through `admin`. The event loop and the lifecycle are out of
+    its reach.
+    """
+
+    compat: RequestAdapter
+    plugins: PluginSet
+    chosen: Chosen
+    extensions: Extensions
+    services: OptionalServices
+    pages: Sequence[Named[Ui]]
+    transport: Transport
+    planner: Planner
+    rotation: Rotation
+    tree: NodeTree
+    policies: PathPolicies
+    program_keys: ProgramKeys
+    finder: BlockFinder
+    verify_job: VerifyJob
+
+    @property
+    def admin(self) -> AdminAccess: ...
+    def status(self) -> ClusterStatus: ...
+    def metrics(self) -> Sequence[Metric]: ...
+    def readers(self) -> Readers: ...
+    def open_gateways(self) -> tuple[GatewayStatus, ...]: ...
