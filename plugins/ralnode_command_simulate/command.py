@@ -9,7 +9,7 @@ import typer
 
 from ralnode.api import UsageError
 from ralnode.cliapi.terminal import global_options
-from ralnode_command_simulate.running import Asked, run
+from ralnode_command_simulate.running import Arguments, run
 
 
 def simulate(
@@ -65,7 +65,7 @@ def simulate(
         raise UsageError("a simulation runs on this machine, with the view of the node here; leave --node out")
     if files and sources:
         raise UsageError("--sources is the old name of --files; give one of them")
-    asked = Asked(
+    arguments = Arguments(
         tuple(planner or ()), tuple(plugins_dir or ()), nodes, files or sources, lose, grow, blocks, seed, rounds, out
     )
-    run(ctx, asked)
+    run(ctx, arguments)

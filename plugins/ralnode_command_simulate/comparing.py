@@ -77,7 +77,7 @@ def compare(planners: Mapping[str, Planner], scenes: Sequence[Scene], clock: Cal
 
 def _of_planner(name: str, planner: Planner, scenes: Sequence[Scene], clock: Callable[[], float]) -> list[Figures]:
     """Measure one planner in every scene. Movement and loss are relative to its plan for the first scene."""
-    made: list[Figures] = []
+    results: list[Figures] = []
     first: Shares = {}
     for scene in scenes:
         shares, seconds = _planned_everywhere(planner, scene, clock)
@@ -85,7 +85,7 @@ def _of_planner(name: str, planner: Planner, scenes: Sequence[Scene], clock: Cal
         blocks, copies = scene.blocks, copies_of(scene.blocks, shares)
         moved = Movement.of(blocks, first, shares)
         had = copies_of(blocks, {node: mine for node, mine in first.items() if node in shares})
-        made.append(
+        results.append(
             Figures(
                 planner=name,
                 situation=scene.title,
@@ -100,7 +100,7 @@ def _of_planner(name: str, planner: Planner, scenes: Sequence[Scene], clock: Cal
                 one_zone_count=_count_in_one_zone(scene, shares),
             )
         )
-    return made
+    return results
 
 
 def _planned_everywhere(planner: Planner, scene: Scene, clock: Callable[[], float]) -> tuple[Shares, list[float]]:

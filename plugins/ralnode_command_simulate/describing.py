@@ -48,21 +48,21 @@ def files(text: str) -> list[File]:
 def _parts(option: str, text: str, stem: str, without: str) -> list[Part]:
     """Parse and expand a list. `stem` begins default names, and `without` is the field that is not allowed in it."""
     found: list[Part] = []
-    for words in text.split(","):
-        match = _PART.fullmatch(words.strip())
-        if match is None or match[without] or not words.isprintable():
+    for item in text.split(","):
+        match = _PART.fullmatch(item.strip())
+        if match is None or match[without] or not item.isprintable():
             raise UsageError(
-                f"{option}: cannot understand {words.strip()!r}; write 4TB, attic=4TB, 500GB*3, for --nodes 4TB@cellar "
+                f"{option}: cannot understand {item.strip()!r}; write 4TB, attic=4TB, 500GB*3, for --nodes 4TB@cellar "
                 "(a zone), for --files 4TB:3 (copies)"
             )
         count, copies = int(match["count"] or 1), int(match["copies"] or 2)
         try:
             size = parse_size(match["size"])
         except ValueError as error:
-            raise UsageError(f"{option}: {words.strip()!r}: {error}") from error
+            raise UsageError(f"{option}: {item.strip()!r}: {error}") from error
         for name, value, most in (("size", size, _SIZE_BYTES_MAX), ("copies", copies, COPIES_MAX)):
             if not 1 <= value <= most:
-                raise UsageError(f"{option}: {words.strip()!r}: {name} must be from 1 to {most:,}, not {value:,}")
+                raise UsageError(f"{option}: {item.strip()!r}: {name} must be from 1 to {most:,}, not {value:,}")
         if not 1 <= count <= COUNT_MAX - len(found):
             raise UsageError(f"{option}: from 1 to {COUNT_MAX:,} can be simulated")
         for number in range(len(found) + 1, len(found) + 1 + count):

@@ -37,10 +37,10 @@ def whole(found: Comparison) -> RenderableType:
 
 def _copies(listed: list[Figures]) -> Table:
     columns = "0 COPIES", "1 COPY", "2 COPIES", "3+", "TOO FEW", "LOST", "MOVED", "THE LEAST", "CPU OF A PLAN"
-    made = grid("PLANNER", *columns, right=columns)
+    table = grid("PLANNER", *columns, right=columns)
     for figures in listed:
-        made.add_row(clean(figures.planner), *_row(figures))
-    return made
+        table.add_row(clean(figures.planner), *_row(figures))
+    return table
 
 
 def _row(figures: Figures) -> Iterator[str | Text]:
@@ -54,13 +54,13 @@ def _row(figures: Figures) -> Iterator[str | Text]:
 
 
 def _filling(situation: Situation, listed: list[Figures]) -> Table:
-    made = grid("NODE", "ROOM", *(f"FULL BY {clean(figures.planner)}" for figures in listed), right=("ROOM",))
+    table = grid("NODE", "ROOM", *(f"FULL BY {clean(figures.planner)}" for figures in listed), right=("ROOM",))
     for at, machine in enumerate(situation.machines[:MACHINES_SHOWN_MAX]):
         parts = [figures.kept_bytes[at] / max(1, machine.room_bytes) for figures in listed]
         name = f"{machine.name} @{machine.zone}" if machine.zone else machine.name
-        made.add_row(
+        table.add_row(
             clean(name), format_size(machine.room_bytes), *(f"{bar(part, 1, 10)} {part:4.0%}" for part in parts)
         )
     if len(situation.machines) > MACHINES_SHOWN_MAX:
-        made.add_row(f"… and {len(situation.machines) - MACHINES_SHOWN_MAX} more")
-    return made
+        table.add_row(f"… and {len(situation.machines) - MACHINES_SHOWN_MAX} more")
+    return table

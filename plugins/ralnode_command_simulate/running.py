@@ -29,7 +29,7 @@ USUAL_FILLING: Final = 0.6
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class Arguments:
     """The options as typed."""
 
     planners: tuple[str, ...]
@@ -44,34 +44,34 @@ class Asked:
     out: Path | None = None
 
 
-def run(ctx: typer.Context, asked: Asked) -> None:
+def run(ctx: typer.Context, arguments: Arguments) -> None:
     """Run the simulation and print it. Only the file of `--out` is written. Raises RalnodeError."""
-    planners = load_planners(ctx, tuple(dict.fromkeys(asked.planners)), asked.plugins_dirs, asked.seed)
-    check_options(planners, asked.rounds, asked.out)
-    scene, files = _scene(ctx, asked)
-    situations = _changes(scene, asked)
+    planners = load_planners(ctx, tuple(dict.fromkeys(arguments.planners)), arguments.plugins_dirs, arguments.seed)
+    check_options(planners, arguments.rounds, arguments.out)
+    scene, files = _scene(ctx, arguments)
+    situations = _changes(scene, arguments)
     found = compare(planners, situations, time.thread_time)
     if not found.figures:
         raise PluginError("no planner could be simulated: " + "; ".join(found.failures.values()))
-    if asked.out:
-        write_report(asked.out, render.whole(found))
-    show(ctx, with_old_keys(found, situations, files, asked.seed), lambda _: render.whole(found))
+    if arguments.out:
+        write_report(arguments.out, render.whole(found))
+    show(ctx, with_old_keys(found, situations, files, arguments.seed), lambda _: render.whole(found))
 
 
-def _scene(ctx: typer.Context, asked: Asked) -> tuple[Scene, list[File]]:
+def _scene(ctx: typer.Context, arguments: Arguments) -> tuple[Scene, list[File]]:
     """Return the first scene and its files, from the options, or from the running pool if `--nodes` is not given."""
-    if not asked.nodes:
+    if not arguments.nodes:
         machines, files = _present(ctx)
-    elif asked.nodes.endswith(pool_file.SUFFIXES):
-        machines, files = pool_file.read_pool(Path(asked.nodes), asked.seed)
+    elif arguments.nodes.endswith(pool_file.SUFFIXES):
+        machines, files = pool_file.read_pool(Path(arguments.nodes), arguments.seed)
     else:
-        machines, files = describing.machines(asked.nodes, asked.seed, set()), []
-    if asked.files:
-        files = describing.files(asked.files)
+        machines, files = describing.machines(arguments.nodes, arguments.seed, set()), []
+    if arguments.files:
+        files = describing.files(arguments.files)
     if not files:
         files = [File("data", int(sum(machine.room_bytes for machine in machines) * USUAL_FILLING / 2))]
     try:
-        return Scene("as it is", tuple(machines), scenes.blocks_of(files, asked.blocks)), files
+        return Scene("as it is", tuple(machines), scenes.blocks_of(files, arguments.blocks)), files
     except ValueError as error:
         raise UsageError(f"--blocks: {error}") from error
 
@@ -92,29 +92,29 @@ def _present(ctx: typer.Context) -> tuple[list[Machine], list[File]]:
     return machines, files
 
 
-def _changes(scene: Scene, asked: Asked) -> list[Scene]:
-    made = [scene]
-    if asked.lose:
-        made.append(scenes.without(scene, _lost(scene, asked.lose, asked.seed)))
-    if asked.grow:
-        made.append(scenes.with_more(scene, _grown(scene, asked.grow, asked.seed)))
-    return made
+def _changes(scene: Scene, arguments: Arguments) -> list[Scene]:
+    derived = [scene]
+    if arguments.lose:
+        derived.append(scenes.without(scene, _lost(scene, arguments.lose, arguments.seed)))
+    if arguments.grow:
+        derived.append(scenes.with_more(scene, _grown(scene, arguments.grow, arguments.seed)))
+    return derived
 
 
-def _lost(scene: Scene, words: str, seed: int) -> Sequence[str]:
+def _lost(scene: Scene, text: str, seed: int) -> Sequence[str]:
     names = [machine.name for machine in scene.machines]
-    count = int(words[:6]) if words.isdecimal() else 0
-    chosen = [word.strip() for word in words.split(",")] if not count else []
+    count = int(text[:6]) if text.isdecimal() else 0
+    chosen = [word.strip() for word in text.split(",")] if not count else []
     if unknown := sorted(set(chosen) - set(names)):
         raise UsageError(f"--lose: there is no node {unknown[0]!r}; there are: {', '.join(names[:20])}")
     if not 1 <= (count or len(set(chosen))) < len(names):
-        raise UsageError(f"--lose {words}: of {len(names)} nodes 1 to {len(names) - 1} can be lost")
+        raise UsageError(f"--lose {text}: of {len(names)} nodes 1 to {len(names) - 1} can be lost")
     return chosen or scenes.chosen_to_lose(scene.machines, count, seed)
 
 
-def _grown(scene: Scene, words: str, seed: int) -> Sequence[Machine]:
-    if not words.isdecimal():
-        return describing.machines(words, seed, {machine.name for machine in scene.machines}, "new")
-    if not 1 <= int(words[:6]) <= describing.COUNT_MAX:
-        raise UsageError(f"--grow {words}: 1 to {describing.COUNT_MAX:,} nodes can be added")
-    return scenes.usual_machines(scene, int(words), seed)
+def _grown(scene: Scene, text: str, seed: int) -> Sequence[Machine]:
+    if not text.isdecimal():
+        return describing.machines(text, seed, {machine.name for machine in scene.machines}, "new")
+    if not 1 <= int(text[:6]) <= describing.COUNT_MAX:
+        raise UsageError(f"--grow {text}: 1 to {describing.COUNT_MAX:,} nodes can be added")
+    return scenes.usual_machines(scene, int(text), seed)

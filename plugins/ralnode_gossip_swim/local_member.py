@@ -12,7 +12,7 @@ from ralnode_gossip_swim import packets
 from ralnode_gossip_swim.packet_builder import RumourQueue
 from ralnode_gossip_swim.packets import PREFIX_BYTES
 from ralnode_gossip_swim.records import RecordSigner, Signed, Stamp
-from ralnode_gossip_swim.roster import mark_of
+from ralnode_gossip_swim.roster import hash_of
 
 
 class LocalHealth:
@@ -41,7 +41,7 @@ class LocalMember:
     """
 
     def __init__(
-        self, node: NodeId, notary: RecordSigner, rumours: RumourQueue, health: LocalHealth, counters: Counter[str]
+        self, node: NodeId, signer: RecordSigner, rumours: RumourQueue, health: LocalHealth, counters: Counter[str]
     ) -> None:
         self.id = node
         self.prefix = node[:PREFIX_BYTES]
@@ -49,7 +49,7 @@ class LocalMember:
         self.signed = Signed(b"", b"")
         self.left: Signed | None = None
         """The signed record of departure, once this node has left for good."""
-        self._notary = notary
+        self._signer = signer
         self._rumours = rumours
         self._health = health
         self._counters = counters
@@ -69,7 +69,7 @@ class LocalMember:
 
     def leave(self) -> bytes:
         """Queue and return the rumour of this node's departure. Accusations are no longer refuted afterwards."""
-        self.left = self._notary.left(self.id, (self.stamp[0], self.stamp[1] + 1))
+        self.left = self._signer.left(self.id, (self.stamp[0], self.stamp[1] + 1))
         farewell = packets.left_rumour(self.left)
         self._rumours.put(self.id, farewell)
         return farewell
@@ -94,20 +94,20 @@ class LocalMember:
         self._announce((stamp[0], stamp[1] + 1))
         return None
 
-    def is_clone(self, stamp: Stamp, signed: Signed) -> bool:
+    def note_if_clone(self, stamp: Stamp, signed: Signed) -> bool:
         """Tell whether a record in this node's name was signed by another machine with the same key, and count it if
         so.
         """
-        if stamp < self.stamp or signed in (self.signed, self.left) or not self._notary.is_true(self.id, signed):
+        if stamp < self.stamp or signed in (self.signed, self.left) or not self._signer.verify(self.id, signed):
             return False
         self._counters["cloned_key"] += 1
         return True
 
     @property
-    def mark(self) -> int:
+    def own_hash(self) -> int:
         """Return this node's contribution to the fingerprint of the live nodes."""
-        return mark_of(self.id, self.stamp) if self.left is None else 0
+        return hash_of(self.id, self.stamp) if self.left is None else 0
 
     def _announce(self, stamp: Stamp) -> None:
-        self.stamp, self.signed = stamp, self._notary.alive(self._me, stamp)
+        self.stamp, self.signed = stamp, self._signer.alive(self._me, stamp)
         self._rumours.put(self.id, self.introduction())

@@ -2,7 +2,7 @@
 the datagrams to send and the changes of membership. Randomness comes only from `Context.random`.
 
 It routes packets, timers and exchanged tables to the parts that hold the rules: `Membership` (who is alive), `Prober`
-(failure detection), `Merger` (tables) and `VersionBook` (version hints). `PacketBuilder` and `Sealer` assemble and
+(failure detection), `Merger` (tables) and `VersionTable` (version hints). `PacketBuilder` and `Sealer` assemble and
 encrypt the packets.
 """
 
@@ -44,7 +44,7 @@ from ralnode_gossip_swim.records import RecordSigner
 from ralnode_gossip_swim.roster import Roster
 from ralnode_gossip_swim.sealing import AesGcm, CipherMaker, Opened, Sealer
 from ralnode_gossip_swim.timers import Key, Timer, Timers
-from ralnode_gossip_swim.versions import VersionBook
+from ralnode_gossip_swim.versions import VersionTable
 
 _LEAVE_DIRECT_MAX: Final = 64
 """The most nodes that are told directly of this node's departure. They tell the rest."""
@@ -100,15 +100,15 @@ class Swim:
         self._out: list[GossipOutput] = []
         self._timers = Timers()
         self._roster = Roster(context.random)
-        notary = RecordSigner(context.identity)
-        self._membership = Membership(self._id, notary, options, self._roster, self._timers, self._counters, self._out)
+        signer = RecordSigner(context.identity)
+        self._membership = Membership(self._id, signer, options, self._roster, self._timers, self._counters, self._out)
         self._myself = self._membership.myself
         self._merger = Merger(options, self._membership)
         self._sealer = Sealer(context.identity, options, make_cipher, self._counters)
         rumours = self._membership.rumours
         self._post = PacketBuilder(self._sealer, options, self._roster, rumours, self._counters, self._out)
         self._prober = Prober(self._id, options, self._membership, self._post, self._timers, context.random)
-        self._versions = VersionBook(self._id, self._roster, self._post, self._counters, self._out)
+        self._versions = VersionTable(self._id, self._roster, self._post, self._counters, self._out)
         self._now = 0.0
         self._gossiped_at = -inf
         self._renewed_at = -inf
@@ -139,7 +139,7 @@ class Swim:
     def tick(self, now: Instant) -> list[GossipOutput]:
         late = now.seconds - self.wake_at
         if late > self._options.late_tick_seconds:
-            self._excuse(late)
+            self._extend_deadlines(late)
         if self._sealer.needs_rekey:
             self._renew_boot(self._myself.stamp[0])
         while (key := self._timers.pop(now.seconds)) is not None:
@@ -184,7 +184,7 @@ class Swim:
         if rival_boot is not None and now.seconds >= self._renewed_at + self._options.renew_pause_seconds:
             self._renewed_at = now.seconds
             self._renew_boot(rival_boot)
-        self._tell_if_disputed(sender)
+        self._notify_if_held_dead(sender)
         self._differs = fingerprint != self._membership.fingerprint
         return self._drain(now.seconds)
 
@@ -215,7 +215,7 @@ class Swim:
 
     # --- packets
 
-    def _tell_if_disputed(self, node: NodeId) -> None:
+    def _notify_if_held_dead(self, node: NodeId) -> None:
         """Tell a node just met that others hold it dead, so that it can refute without waiting for a probe."""
         entry = self._roster.get(node)
         if entry is not None and entry.disputed:
@@ -242,7 +242,7 @@ class Swim:
     def _answer(self, packet: Packet, opened: Opened, source: Address, replies: list[bytes], now: float) -> None:
         match packet.kind:
             case Kind.PING:
-                self._prober.pinged(packet, opened.sender, source, [*self._first_words(opened), *replies])
+                self._prober.pinged(packet, opened.sender, source, [*self._leading_rumours(opened), *replies])
                 return
             case Kind.ACK:
                 self._prober.acked(packet, opened.sender)
@@ -253,7 +253,7 @@ class Swim:
         if replies:
             self._post.send(opened.sender, source, packets.gossip(), replies)
 
-    def _first_words(self, opened: Opened) -> list[bytes]:
+    def _leading_rumours(self, opened: Opened) -> list[bytes]:
         """Return the rumours that must lead an ack: that the sender is unknown here, or the accusations against it."""
         entry = self._roster.get(opened.sender)
         if entry is None or entry.claim.stamp[0] < opened.boot:
@@ -304,7 +304,7 @@ class Swim:
         self._sealer.forget(node)
         self._versions.forget(node)
 
-    def _excuse(self, late: float) -> None:
+    def _extend_deadlines(self, late: float) -> None:
         """Extend the deadlines after a late tick. This machine slept or was busy, so what seems to have timed out may
         have been answered.
         """

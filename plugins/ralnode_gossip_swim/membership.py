@@ -29,7 +29,7 @@ class Membership:
     def __init__(
         self,
         node: NodeId,
-        notary: RecordSigner,
+        signer: RecordSigner,
         options: SwimOptions,
         roster: Roster,
         timers: Timers,
@@ -40,8 +40,8 @@ class Membership:
         self.rumours = RumourQueue()
         self.health = LocalHealth(options.awareness_max)
         self.counters = counters
-        self.myself = LocalMember(node, notary, self.rumours, self.health, counters)
-        self._notary = notary
+        self.myself = LocalMember(node, signer, self.rumours, self.health, counters)
+        self._signer = signer
         self._options = options
         self._timers = timers
         self._out = out
@@ -49,7 +49,7 @@ class Membership:
     @property
     def fingerprint(self) -> int:
         """Return a hash of the live nodes and their stamps, including this node. It is equal on nodes that agree."""
-        return self.roster.fingerprint ^ self.myself.mark
+        return self.roster.fingerprint ^ self.myself.own_hash
 
     # --- what is heard
 
@@ -61,14 +61,14 @@ class Membership:
             return None
         claim = read_alive(signed.record)
         if claim.id == self.myself.id:
-            self.myself.is_clone(claim.stamp, signed)
+            self.myself.note_if_clone(claim.stamp, signed)
             return None
         entry = self.roster.get(claim.id)
         if entry is not None and claim.stamp <= entry.stamp:
             self._notice_equivocation(entry, claim, signed)
             return None
         host = _host(claim, hint, sender, source_host) or (entry.host if entry is not None else "")
-        if not host or not self._is_true(claim.id, signed):
+        if not host or not self._has_valid_signature(claim.id, signed):
             return None
         entry = self._renew(entry, signed, claim, host) if entry is not None else self._introduce(signed, claim, host)
         if entry is not None:
@@ -76,35 +76,35 @@ class Membership:
             self._spread_alive(entry)
         return entry
 
-    def hear_accusation(self, said: Accusation, now: float) -> bytes | None:
+    def hear_accusation(self, accusation: Accusation, now: float) -> bytes | None:
         """Apply a claim that a node is suspect or dead. If the claim is outdated, return the newer record to send back.
 
         A node that was heard from here a moment ago becomes only suspect, not dead: it may be slow, or cut off from its
         accusers.
         """
-        if said.subject == self.myself.prefix:
-            return self.myself.refute(said.stamp)
-        entry = self.roster.by_prefix(said.subject)
+        if accusation.subject == self.myself.prefix:
+            return self.myself.refute(accusation.stamp)
+        entry = self.roster.by_prefix(accusation.subject)
         if entry is None or not entry.is_live:
             return None
-        if said.stamp < entry.stamp:
+        if accusation.stamp < entry.stamp:
             return self._alive_rumour(entry)
-        if said.stamp > entry.stamp:
+        if accusation.stamp > entry.stamp:
             self.counters["claims_ahead"] += 1
-        elif said.is_dead and now - entry.heard_at > minimum_seconds(self._options, self.roster.live_count + 1):
-            self._die(entry, said.accuser, now)
+        elif accusation.is_dead and now - entry.heard_at > minimum_seconds(self._options, self.roster.live_count + 1):
+            self._declare_dead(entry, accusation.accuser, now)
         else:
-            self.suspect(entry, said.accuser, now)
+            self.suspect(entry, accusation.accuser, now)
         return None
 
     def hear_left(self, signed: Signed, now: float) -> None:
         """Apply a `left` record. Raise ValueError if the record is malformed."""
         claim = read_left(signed.record)
         if claim.id == self.myself.id:
-            self.myself.is_clone(claim.stamp, signed)
+            self.myself.note_if_clone(claim.stamp, signed)
             return
         entry = self.roster.get(claim.id)
-        if entry is None or claim.stamp <= entry.stamp or not self._is_true(claim.id, signed):
+        if entry is None or claim.stamp <= entry.stamp or not self._has_valid_signature(claim.id, signed):
             return
         self._end_suspicion(entry)
         entry.left, entry.stamp, entry.disputed = signed, claim.stamp, False
@@ -115,7 +115,7 @@ class Membership:
         """Remember, without spreading it, that a peer's table lists a node as dead since `since`. The node must be
         unknown or not live here.
         """
-        if not host or not self._is_true(claim.id, signed):
+        if not host or not self._has_valid_signature(claim.id, signed):
             return
         entry = self.roster.get(claim.id)
         entry = self._renew(entry, signed, claim, host) if entry is not None else self._introduce(signed, claim, host)
@@ -151,7 +151,7 @@ class Membership:
         if now < entry.suspicion.deadline(entry.heard_at):
             self._timers.arm((Timer.SUSPICION, node), entry.suspicion.deadline(entry.heard_at))
         else:
-            self._die(entry, self.myself.prefix, now)
+            self._declare_dead(entry, self.myself.prefix, now)
         return None
 
     def met(self, entry: Entry, host: str, now: float) -> None:
@@ -214,7 +214,7 @@ class Membership:
         self._end_suspicion(entry)
         return entry
 
-    def _die(self, entry: Entry, accuser: bytes, now: float) -> None:
+    def _declare_dead(self, entry: Entry, accuser: bytes, now: float) -> None:
         self._end_suspicion(entry)
         self.counters["deaths"] += 1
         self._set(entry, Liveness.DEAD, now)
@@ -271,15 +271,15 @@ class Membership:
         if old is None or _shown(old) != _shown(member):
             self._out.append(MemberChanged(member))
 
-    def _is_true(self, author: NodeId, signed: Signed) -> bool:
-        if self._notary.is_true(author, signed):
+    def _has_valid_signature(self, author: NodeId, signed: Signed) -> bool:
+        if self._signer.verify(author, signed):
             return True
         self.counters["bad_signatures"] += 1
         return False
 
     def _notice_equivocation(self, entry: Entry, claim: Alive, signed: Signed) -> None:
         """Count a second signed record with the same stamp, which shows that two machines run with one key."""
-        if claim.stamp == entry.claim.stamp and self._is_true(claim.id, signed):
+        if claim.stamp == entry.claim.stamp and self._has_valid_signature(claim.id, signed):
             self.counters["cloned_key"] += 1
 
 

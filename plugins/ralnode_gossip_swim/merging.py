@@ -42,9 +42,9 @@ class Merger:
     def _merge_mine(self, row: Row) -> int | None:
         """Handle the peer's row about this node: refute an accusation, or return the boot number of a clone."""
         mine = self._membership.myself
-        if row.left is not None and row.leaving is not None and mine.is_clone(row.leaving.stamp, row.left):
+        if row.left is not None and row.leaving is not None and mine.note_if_clone(row.leaving.stamp, row.left):
             return row.leaving.stamp[0]
-        if mine.is_clone(row.claim.stamp, row.signed):
+        if mine.note_if_clone(row.claim.stamp, row.signed):
             return row.claim.stamp[0]
         if row.state in (Liveness.SUSPECT, Liveness.DEAD):
             mine.refute(row.claim.stamp)

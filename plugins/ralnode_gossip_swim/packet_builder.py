@@ -16,7 +16,7 @@ from ralnode_gossip_swim.packets import PREFIX_BYTES, RUMOURS_HEAD_BYTES
 from ralnode_gossip_swim.roster import Roster
 from ralnode_gossip_swim.sealing import BODY_BYTES_MAX, Sealer
 
-_MISFITS_MAX: Final = 4
+_SKIPPED_MAX: Final = 4
 """The number of rumours that may be skipped as too long before a packet counts as full."""
 
 
@@ -49,13 +49,13 @@ class RumourQueue:
         if not self._sent:
             return []
         chosen: list[tuple[int, Hashable, bytes]] = []
-        misfits = 0
+        skipped_count = 0
         for sent, bucket in enumerate(self._buckets):
             for subject, data in bucket.items():
-                if len(chosen) >= count_max or misfits >= _MISFITS_MAX:
+                if len(chosen) >= count_max or skipped_count >= _SKIPPED_MAX:
                     break
                 if len(data) > room_bytes:
-                    misfits += 1
+                    skipped_count += 1
                     continue
                 room_bytes -= len(data)
                 chosen.append((sent, subject, data))

@@ -75,7 +75,7 @@ class Prober:
 
     def next_interval(self, now: float) -> None:
         """Judge the last probe and begin the next. Probing stops while no other node is live."""
-        self._judge(now)
+        self._end_probe(now)
         entry = self._roster.next_to_probe()
         if entry is None:
             return
@@ -103,7 +103,7 @@ class Prober:
         """
         self._ping(self._next_number(), suspect)
 
-    def _judge(self, now: float) -> None:
+    def _end_probe(self, now: float) -> None:
         probe, self._probe = self._probe, None
         if probe is None:
             return

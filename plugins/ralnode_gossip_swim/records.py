@@ -66,7 +66,7 @@ class RecordSigner:
     def left(self, me: NodeId, stamp: Stamp) -> Signed:
         return self._sign([_VERSION, _LEFT, me, *stamp])
 
-    def is_true(self, author: NodeId, signed: Signed) -> bool:
+    def verify(self, author: NodeId, signed: Signed) -> bool:
         """Tell whether `author` signed the record. This takes 0.12 ms, so make cheaper checks first."""
         return self._identity.verify(author, signed.signature, self._prefix + signed.record)
 

@@ -41,7 +41,7 @@ class Entry:
     """The member as last published to the engine."""
     live_at: int = -1
     """The entry's position in the list of live nodes, or -1."""
-    mark: int = 0
+    member_hash: int = 0
     """The entry's contribution to the fingerprint."""
 
     @property
@@ -104,9 +104,9 @@ class Roster:
 
     def update_fingerprint(self, entry: Entry) -> None:
         """Update the fingerprint after a change of the entry's stamp or liveness."""
-        self.fingerprint ^= entry.mark
-        entry.mark = mark_of(entry.id, entry.stamp) if entry.is_live else 0
-        self.fingerprint ^= entry.mark
+        self.fingerprint ^= entry.member_hash
+        entry.member_hash = hash_of(entry.id, entry.stamp) if entry.is_live else 0
+        self.fingerprint ^= entry.member_hash
 
     def remove(self, entry: Entry) -> None:
         """Remove an entry, which must not be live."""
@@ -175,7 +175,7 @@ class Roster:
         self._order[place], self._order[-1] = self._order[-1], self._order[place]
 
 
-def mark_of(node: NodeId, stamp: Stamp) -> int:
+def hash_of(node: NodeId, stamp: Stamp) -> int:
     """Hash a node's id and stamp to 64 bits. A collision only delays an exchange of tables."""
-    said = node + stamp[0].to_bytes(8, "big") + stamp[1].to_bytes(4, "big")
-    return int.from_bytes(blake2b(said, digest_size=8).digest(), "big")
+    data = node + stamp[0].to_bytes(8, "big") + stamp[1].to_bytes(4, "big")
+    return int.from_bytes(blake2b(data, digest_size=8).digest(), "big")

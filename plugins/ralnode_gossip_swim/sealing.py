@@ -154,7 +154,7 @@ class Sealer:
         header = data[: _HEADER.size]
         _, _, sender, boot, salt, count = _HEADER.unpack(header)
         body = session.cipher.open(_nonce(header), data[_HEADER.size :], header + self._identity.id)
-        reason = "dropped_forged" if body is None else self._doubt(session, sender, salt)
+        reason = "dropped_forged" if body is None else self._check_origin(session, sender, salt)
         if body is None or reason:
             self._counters[reason] += 1
             return None
@@ -185,7 +185,7 @@ class Sealer:
             return "dropped_flooding"
         return _Session(boot, salt, self._make_cipher(self._identity, sender, boot))
 
-    def _doubt(self, session: _Session, sender: NodeId, salt: bytes) -> str:
+    def _check_origin(self, session: _Session, sender: NodeId, salt: bytes) -> str:
         """Return the name of the counter for an authentic packet that is this node's own or a clone's, or "" to accept
         it.
         """

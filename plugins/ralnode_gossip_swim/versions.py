@@ -1,4 +1,4 @@
-"""`VersionBook` spreads version hints by gossip. A hint says up to which number an author (a node) has made records.
+"""`VersionTable` spreads version hints by gossip. A hint says up to which number an author (a node) has made records.
 The book keeps the highest number heard for each author, passes a higher one on, and tells the engine with
 `VersionHeard`, so that it can sync.
 """
@@ -14,7 +14,7 @@ from ralnode_gossip_swim.packets import VersionRumour
 from ralnode_gossip_swim.roster import Roster
 
 
-class VersionBook:
+class VersionTable:
     """The newest version of each author. Any member can claim any number, so these are only hints; the engine's sync
     checks signatures.
     """

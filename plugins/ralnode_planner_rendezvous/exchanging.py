@@ -70,7 +70,7 @@ class Exchange:
                 break
             chain = self._chain(block)
             for move in reversed(chain):
-                self._carry_out(move, copy)
+                self._apply(move, copy)
             largest_room = int(self._rooms.max())
             failures += not chain
             if failures == _FAILURES_MAX:
@@ -86,12 +86,12 @@ class Exchange:
         waiting = list(open_nodes)
         for node in waiting:
             chain = reached[node]
-            lacking = self._weights[chain[-1].block] - self._rooms[node]
-            if lacking <= 0:
+            needed_bytes = self._weights[chain[-1].block] - self._rooms[node]
+            if needed_bytes <= 0:
                 return chain
             if self.work_left < 0:
                 break
-            for onward, moved in self._ways_out(node, lacking):
+            for onward, moved in self._possible_moves(node, needed_bytes):
                 # Two moves of one block could end on two nodes of one machine.
                 is_repeated = self._has_shared_hosts and any(move.block == moved for move in chain)
                 if onward not in reached and not is_repeated:
@@ -99,11 +99,11 @@ class Exchange:
                     waiting.append(onward)
         return []
 
-    def _ways_out(self, node: int, lacking: int) -> Iterator[tuple[int, int]]:
-        """Yield each other node with the lightest block that could move there from `node` and would free `lacking`
+    def _possible_moves(self, node: int, needed_bytes: int) -> Iterator[tuple[int, int]]:
+        """Yield each other node with the lightest block that could move there from `node` and would free `needed_bytes`
         bytes.
         """
-        heavy = self._has[node] & (self._weights >= lacking)
+        heavy = self._has[node] & (self._weights >= needed_bytes)
         for onward in range(len(self._has)):
             self.work_left -= len(heavy)
             movable = np.flatnonzero(heavy & ~self._is_taken(node, onward) & ~self._crowds(node, onward))
@@ -127,7 +127,7 @@ class Exchange:
         crowds: npt.NDArray[np.bool_] = (self._in_zone[entered] > 0) & (self._in_zone[left] == 1)
         return crowds
 
-    def _carry_out(self, move: Move, copy: int) -> None:
+    def _apply(self, move: Move, copy: int) -> None:
         block, source, target = move
         at = copy if source == NOBODY else int(np.flatnonzero(self._owners[:, block] == source)[0])
         self._owners[at, block] = target

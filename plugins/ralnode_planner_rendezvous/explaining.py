@@ -25,10 +25,10 @@ def explanation(scheme: Scheme, view: View, block: int) -> list[str]:
     """
     if not 0 <= block < len(view.blocks):
         return [f"The plan has no block {block}: it has {len(view.blocks):,}."]
-    return _Why(scheme, view, block).lines()
+    return _Explainer(scheme, view, block).lines()
 
 
-class _Why:
+class _Explainer:
     """Builds the explanation for one block."""
 
     def __init__(self, scheme: Scheme, view: View, block: int) -> None:

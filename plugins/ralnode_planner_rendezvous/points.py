@@ -66,7 +66,7 @@ def sample(blocks: Blocks, kinds: Kinds, nodes: Nodes) -> Points:
         for start in range(0, len(blocks), BATCH_BLOCKS)
     ]
     found = chosen(blocks, kinds, np.concatenate(rows), nodes.rooms)
-    return _standing_for_more(found.keys, found.weights << shift, found.kinds, nodes)
+    return _sampled(found.keys, found.weights << shift, found.kinds, nodes)
 
 
 def synthetic(classes: Blocks, sizes: Sequence[int], kinds: Kinds, nodes: Nodes) -> Points:
@@ -77,10 +77,10 @@ def synthetic(classes: Blocks, sizes: Sequence[int], kinds: Kinds, nodes: Nodes)
     counts = [max(_CLASS_POINTS_MIN, count * size_bytes // total_bytes) for size_bytes in sizes]
     keys = [seed + np.arange(each, dtype=np.uint64) for seed, each in zip(classes.keys, counts, strict=True)]
     weights = np.array([-(-size_bytes // each) for size_bytes, each in zip(sizes, counts, strict=True)], np.int64)
-    return _standing_for_more(mixed(np.concatenate(keys)), np.repeat(weights, counts), np.repeat(kinds, counts), nodes)
+    return _sampled(mixed(np.concatenate(keys)), np.repeat(weights, counts), np.repeat(kinds, counts), nodes)
 
 
-def _standing_for_more(keys: Keys, weights: npt.NDArray[np.int64], kinds: Kinds, nodes: Nodes) -> Points:
+def _sampled(keys: Keys, weights: npt.NDArray[np.int64], kinds: Kinds, nodes: Nodes) -> Points:
     """Build inexact points. Each node holds back three standard deviations of its load, since the real blocks will fall
     differently.
     """

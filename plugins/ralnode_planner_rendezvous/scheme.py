@@ -54,12 +54,12 @@ class Scheme:
             steps = solve(nodes, phases, sample(blocks, kinds, nodes)).steps
             if len(nodes) >= MANY_NODES:
                 return cls(nodes, blocks, kinds, steps, None)
-        made = cls(nodes, blocks, kinds, steps, owners_everywhere(nodes, blocks, kinds, steps))
+        scheme = cls(nodes, blocks, kinds, steps, owners_everywhere(nodes, blocks, kinds, steps))
         if not is_exact:
-            made._mend(phases)
-        elif (made._rooms_left() < 0).any():  # else no node refuses anything
+            scheme._correct(phases)
+        elif (scheme._rooms_left() < 0).any():  # else no node refuses anything
             return cls(nodes, blocks, kinds, *solve(nodes, phases, chosen(blocks, kinds, slice(None), nodes.rooms)))
-        return made
+        return scheme
 
     def plan_for(self, view: View) -> Plan:
         """Return the plan of the node `view.me`."""
@@ -71,7 +71,7 @@ class Scheme:
         if self.owners is not None:
             return ranks_in(self.owners, me)
         ranks = ranks_of(self.nodes, me, self.blocks, self.kinds, self.steps)
-        ranks[self._too_many(ranks, me)] = 0
+        ranks[self._overflow(ranks, me)] = 0
         return ranks
 
     def owners_of_block(self, block: int) -> list[int]:
@@ -86,24 +86,24 @@ class Scheme:
         """Return the steps that place replicas of this block."""
         return [step for step in self.steps if step.phase.concerns(self.kinds[block : block + 1])[0]]
 
-    def _mend(self, phases: Sequence[Phase]) -> None:
+    def _correct(self, phases: Sequence[Phase]) -> None:
         """Correct `owners` where the sample was unlike the whole: take blocks from overfull nodes, and place missing
         replicas where there is room.
         """
         owners = self.owners
         assert owners is not None
         for node in np.flatnonzero(self._rooms_left() < 0).tolist():
-            rows = self._too_many(ranks_in(owners, node), node)
+            rows = self._overflow(ranks_in(owners, node), node)
             part = owners[:, rows]
             owners[:, rows] = np.where(part == node, NOBODY, part)
         rooms, mean_bytes = self._rooms_left(), int(self.blocks.sizes.sum(dtype=np.int64)) // len(self.blocks) + 1
-        lacking = _lacking(
+        incomplete = _incomplete(
             owners, self.kinds, phases, min(points_max(len(self.nodes)), 2 * int(rooms.sum()) // mean_bytes)
         )
-        points = chosen(self.blocks, self.kinds, lacking, rooms)
-        owners[:, lacking] = solve(self.nodes, phases, points, owners[:, lacking]).owners
+        points = chosen(self.blocks, self.kinds, incomplete, rooms)
+        owners[:, incomplete] = solve(self.nodes, phases, points, owners[:, incomplete]).owners
 
-    def _too_many(self, ranks: npt.NDArray[np.uint8], node: int) -> npt.NDArray[np.int64]:
+    def _overflow(self, ranks: npt.NDArray[np.uint8], node: int) -> npt.NDArray[np.int64]:
         """Return the positions of the blocks that do not fit on a node. Later phases give way first, and within a phase
         the farthest blocks.
         """
@@ -129,7 +129,7 @@ class Scheme:
         return self.nodes.rooms - loads[1:].astype(np.int64)
 
 
-def _lacking(owners: Owners, kinds: Kinds, phases: Sequence[Phase], count_max: int) -> npt.NDArray[np.int64]:
+def _incomplete(owners: Owners, kinds: Kinds, phases: Sequence[Phase], count_max: int) -> npt.NDArray[np.int64]:
     """Return the positions of up to `count_max` blocks that lack a replica, preferring those of the earliest phases."""
     found = np.empty(0, dtype=np.int64)
     for phase in phases:

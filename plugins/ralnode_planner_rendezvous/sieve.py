@@ -65,12 +65,12 @@ class Sieve:
                 part = slice(start, start + size)
                 found = self.nodes.distances(keys[rows[part]], stage)
                 for number, hurdle in enumerate(self.hurdles):
-                    self._look(stage, hurdle, found, mine[part], nearer[number, part])
+                    self._test_batch(stage, hurdle, found, mine[part], nearer[number, part])
             kept = self._kept(mine, nearer)
             rows, mine, nearer = rows[kept], mine[kept], nearer[:, kept]
         return rows
 
-    def _look(
+    def _test_batch(
         self,
         stage: npt.NDArray[np.int64],
         hurdle: Hurdle,
@@ -94,8 +94,8 @@ class Sieve:
     def _kept(self, mine: Distances, nearer: npt.NDArray[np.int32]) -> npt.NDArray[np.bool_]:
         kept = np.zeros(len(mine), dtype=bool)
         for hurdle, seen in zip(self.hurdles, nearer, strict=True):
-            i_take = mine * hurdle.terms.bias[self.me] < hurdle.terms.limits[self.me]
-            kept |= i_take & ((_BIT_COUNTS[seen] if self._counts_groups(hurdle) else seen) <= hurdle.copy)
+            is_taken_here = mine * hurdle.terms.bias[self.me] < hurdle.terms.limits[self.me]
+            kept |= is_taken_here & ((_BIT_COUNTS[seen] if self._counts_groups(hurdle) else seen) <= hurdle.copy)
         return kept
 
     def _counts_groups(self, hurdle: Hurdle) -> bool:

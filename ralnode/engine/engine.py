@@ -68,14 +68,14 @@ class Engine(PoolView):
         options: EngineOptions,
         rng: Random,
         gossip_address: Address,
-        border: PeerFaultBoundary | None = None,
+        fault_boundary: PeerFaultBoundary | None = None,
     ) -> None:
         self.options = options
-        self.border = border or PeerFaultBoundary()
+        self.fault_boundary = fault_boundary or PeerFaultBoundary()
         self._gossip_address = gossip_address
         self._absences: Mapping[NodeId, int] = {}
         """The waiting times for offline nodes, as they were last saved."""
-        state = EngineState(me, identity, gossip, options, rng, self.border)
+        state = EngineState(me, identity, gossip, options, rng, self.fault_boundary)
         self.events = state.log.lines
         self._replicator = Replicator(state)
         contents = ContentIndex(state)
@@ -225,7 +225,7 @@ class Engine(PoolView):
         state.changes = Change.NOTHING
         self._replicator.is_due |= bool(changes & _AFFECTS_REPLICATION)
         if Change.AVAILABILITY in changes or Change.CACHE in changes:
-            state.fetcher.look_again(for_nowhere=Change.AVAILABILITY in changes)
+            state.fetcher.retry_now(for_nowhere=Change.AVAILABILITY in changes)
         if Change.CONTENTS in changes:
             state.planning.soon(now)
         elif Change.PLAN_INPUTS in changes or Change.SPACE_OFFER in changes:
@@ -275,7 +275,7 @@ class Engine(PoolView):
         elif state.planning.made is not None and event.outcome is not None:
             counts, sizes = zip((0, 0), *(each.gained for each in event.outcome.placed), strict=True)
             entries, gained = dict(state.content_set.entries), (sum(counts), sum(sizes))
-            state.plan_changes.taken_over(state.planning.made, entries, state.table.figures(), now, gained)
+            state.plan_changes.record_adoption(state.planning.made, entries, state.table.figures(), now, gained)
             state.wake_releaser(now)
             state.losses.planned(now)
             self._cluster.compare_plans(now)

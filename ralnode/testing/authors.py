@@ -27,7 +27,7 @@ def make_source(number: int, name: str = "", leaf_count: int = 10) -> Source:
 
 
 class Author:
-    """One node's records (`catalogue`) and its saved state (`disk`)."""
+    """One node's records (`node_records`) and its saved state (`disk`)."""
 
     def __init__(self, name: str, unix_ms: int = START_UNIX_MS) -> None:
         self.name = name
@@ -35,7 +35,7 @@ class Author:
         self.id = self.identity.id
         self.disk: dict[bytes, bytes] = {}
         self.unix_ms = unix_ms
-        self.catalogue = NodeRecords(self.id, self.identity)
+        self.node_records = NodeRecords(self.id, self.identity)
         self.merges: list[MergeResult] = []
 
     @property
@@ -53,44 +53,44 @@ class Author:
         """Restart from the saved state, or with `lose_disk` from nothing."""
         if lose_disk:
             self.disk.clear()
-        self.catalogue = NodeRecords(self.id, self.identity)
-        self.catalogue.load(self.disk)
+        self.node_records = NodeRecords(self.id, self.identity)
+        self.node_records.load(self.disk)
 
-    def say(self, capacity_bytes: int = 1000) -> None:
+    def publish(self, capacity_bytes: int = 1000) -> None:
         """Publish a new record of this node."""
-        self.save(self.catalogue.put_node(NodeInfo(self.id, self.name, capacity_bytes), self.now))
+        self.save(self.node_records.put_node(NodeInfo(self.id, self.name, capacity_bytes), self.now))
 
     def forget(self, node: Author) -> None:
-        self.save(self.catalogue.forget_node(node.id, self.now))
+        self.save(self.node_records.forget_node(node.id, self.now))
 
     def share(self, *, members_only: bool) -> None:
-        self.save(self.catalogue.share(self.now, members_only=members_only))
+        self.save(self.node_records.share(self.now, members_only=members_only))
 
     def maintain(self) -> None:
-        self.save(self.catalogue.maintain(self.now).documents)
+        self.save(self.node_records.maintain(self.now).documents)
 
     def known(self) -> dict[str, int]:
         """Return the capacities of all nodes that this node counts as members, by name."""
-        return {info.name: info.capacity_bytes for info in self.catalogue.node_infos()}
+        return {info.name: info.capacity_bytes for info in self.node_records.node_infos()}
 
     def take(self, envelopes: Sequence[bytes]) -> MergeResult:
         """Merge signed records, and save the result."""
-        merged = self.catalogue.merge(envelopes, self.now)
+        merged = self.node_records.merge(envelopes, self.now)
         self.save(merged.documents)
         self.merges.append(merged)
         return merged
 
     def pull(self, peer: Author, limit_bytes: int = LIMIT_BYTES) -> MergeResult:
         """Merge the records that a peer has and this node lacks. The peer is unchanged."""
-        return self.take(peer.catalogue.delta(self.catalogue.digest(), limit_bytes))
+        return self.take(peer.node_records.delta(self.node_records.digest(), limit_bytes))
 
 
 def settle(authors: Sequence[Author], limit_bytes: int = LIMIT_BYTES) -> int:
     """Let every author pull from every other until nothing changes, and return the number of rounds."""
     for count in range(1000):
-        before = [dict(author.catalogue.digest()) for author in authors]
+        before = [dict(author.node_records.digest()) for author in authors]
         for one, other in permutations(authors, 2):
             one.pull(other, limit_bytes)
-        if before == [dict(author.catalogue.digest()) for author in authors]:
+        if before == [dict(author.node_records.digest()) for author in authors]:
             return count
     raise AssertionError("the catalogues never settle")

@@ -48,7 +48,7 @@ class ChaosSchedule:
             (3, self._partition),
             (3, self._heal),
             (1, self._cut),
-            (2, self._weather),
+            (2, self._change_network),
             (1, self._pause),
             (1, self._skew),
             (2, self._resize),
@@ -111,16 +111,16 @@ class ChaosSchedule:
 
     def _remove(self) -> str:
         node, path = self._somebodys_file()
-        return f"{node.name} removes {path}{_said(node.remove(path))}" if node else "nothing to remove"
+        return f"{node.name} removes {path}{_outcome(node.remove(path))}" if node else "nothing to remove"
 
     def _erase(self) -> str:
         node, path = self._somebodys_file()
-        return f"{node.name} deletes {path} for good{_said(node.erase(path))}" if node else "nothing to delete"
+        return f"{node.name} deletes {path} for good{_outcome(node.erase(path))}" if node else "nothing to delete"
 
     def _move(self) -> str:
         node, path = self._somebodys_file()
         new = f"{self._rng.choice(FOLDERS)}moved {self._rng.randrange(10)}"
-        return f"{node.name} moves {path} to {new}{_said(node.move(path, new))}" if node else "nothing to move"
+        return f"{node.name} moves {path} to {new}{_outcome(node.move(path, new))}" if node else "nothing to move"
 
     def _bring_back(self) -> str:
         node = self._someone_up()
@@ -128,14 +128,14 @@ class ChaosSchedule:
         if node is None or not gone:
             return "nothing to bring back"
         path = self._rng.choice(gone)
-        return f"{node.name} brings {path} back{_said(node.bring_back(path))}"
+        return f"{node.name} brings {path} back{_outcome(node.bring_back(path))}"
 
     def _empty_trash(self) -> str:
         """Run the trash's expiry as if 0, 2 or 20 days had passed."""
         node, days = self._someone_up(), self._rng.choice((0, 2, 20))
         if node is None:
             return "no node has a trash"
-        node.names.tend(node.now.unix_ms + days * DAY_MS)
+        node.names.expire_trash(node.now.unix_ms + days * DAY_MS)
         return f"{node.name} sets the clock of the trash {days} days ahead"
 
     def _add_again(self) -> str:
@@ -144,7 +144,7 @@ class ChaosSchedule:
             return "nothing to add again"
         source = self._rng.choice(self._sources)
         is_added = self.cluster.add_again(node.name, source, linked=self._rng.random() < 0.3)
-        return f"{node.name} adds {source.name} again{_said(is_added)}"
+        return f"{node.name} adds {source.name} again{_outcome(is_added)}"
 
     def _resize(self) -> str:
         node, capacity_bytes = self._someone_up(), self._rng.choice(CAPACITIES)
@@ -229,7 +229,7 @@ class ChaosSchedule:
         self.cluster.cut(one, other, both=False)
         return f"nothing gets from {one} to {other} any more"
 
-    def _weather(self) -> str:
+    def _change_network(self) -> str:
         """Change the network's loss, duplication, delay and rate of failing streams."""
         conditions = Conditions(
             loss=self._rng.choice((0.0, 0.01, 0.1, 0.3)),
@@ -309,5 +309,5 @@ class ChaosSchedule:
         return len(self.cluster.nodes) - len(self.cluster.up()) < DOWN_MAX and len(self.cluster.up()) > 2
 
 
-def _said(is_done: bool) -> str:
+def _outcome(is_done: bool) -> str:
     return "" if is_done else ", which is refused"

@@ -227,10 +227,10 @@ class MemoryStorage:
         """
         free = self.capacity_bytes - self.used_bytes - self.reserved_bytes
         above_floor = self._disk_free_bytes() - self.reserved_bytes - self.disk_floor_bytes
-        lacking = size_bytes - min(free, above_floor)
-        if 0 < lacking <= sum(len(self._blocks[key]) for key in self._evictable(spared)):
-            self._evict(lacking, spared)
-        elif size_bytes and lacking > 0:
+        shortfall_bytes = size_bytes - min(free, above_floor)
+        if 0 < shortfall_bytes <= sum(len(self._blocks[key]) for key in self._evictable(spared)):
+            self._evict(shortfall_bytes, spared)
+        elif size_bytes and shortfall_bytes > 0:
             raise StorageFullError(
                 f"no room for {size_bytes} B: {free} B are free under the capacity of {self.capacity_bytes} B, "
                 f"{above_floor} B above the disk floor. Nothing was stored. Raise the capacity or remove sources."

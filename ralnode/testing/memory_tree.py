@@ -59,7 +59,7 @@ class MemoryTree:
         if version:
             found = next((item for item in self._kept(path) if item.version == version), None)
         else:
-            found = self._look(path)
+            found = self._item_at(path)
         if found is None:
             raise NotFoundError(f"there is no file or folder {path!r}")
         return found
@@ -67,7 +67,7 @@ class MemoryTree:
     def _kept(self, path: str) -> Sequence[Item]:
         return [each.item for each in self._versions.get(path, ()) if not each.is_deletion]
 
-    def _look(self, path: str) -> Item | None:
+    def _item_at(self, path: str) -> Item | None:
         """Return the item at a path, including folders that exist only implicitly, or None."""
         if path in self._there:
             return self._there[path]
@@ -104,7 +104,7 @@ class MemoryTree:
     async def list(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[Item]:
         if not (await self.stat(folder)).is_folder:
             raise OccupiedError(f"{folder} is a file, no folder")
-        items = [item for name in self._names_in(folder) if (item := self._look(joined(folder, name)))]
+        items = [item for name in self._names_in(folder) if (item := self._item_at(joined(folder, name)))]
         keys = {(item.name + "/" * item.is_folder).encode(): item for item in items}
         return [keys[key] for key in islice((key for key in sorted(keys) if key >= start.encode()), limit)]
 
@@ -156,7 +156,7 @@ class MemoryTree:
 
     def _check(self, path: str, only_if: Condition, *, is_folder: bool) -> None:
         _check_name(path)
-        there = self._look(path)
+        there = self._item_at(path)
         if any((above := self._there.get(folder)) and not above.is_folder for folder in folders_above(path)):
             raise OccupiedError(f"a file is where a folder above {path} would be. Nothing was changed")
         if not only_if.allows(there):
@@ -226,7 +226,7 @@ class MemoryTree:
         is_deep: bool = True,
         replaces: bool = False,
     ) -> Item:
-        there = self._look(new)
+        there = self._item_at(new)
         if replaces and there is not None and (there.is_folder or source.is_folder) and new != source.path:
             before = dict(self._there), set(self._implied), dict(self._versions)
             try:
@@ -290,7 +290,7 @@ class MemoryTree:
 
     async def add_deletion(self, path: str, only_if: Condition = ANY) -> FileVersion:
         _check_name(path)
-        if not only_if.allows(there := self._look(path)):
+        if not only_if.allows(there := self._item_at(path)):
             raise ChangedError(f"something else is at {path} than expected. Nothing was changed")
         if there and not there.is_folder:
             await self.delete(path)

@@ -52,7 +52,7 @@ rejoin rounds of at most 36 s.
 
 TRUTH_SECONDS: Final = 15.0
 """The greatest age of the facts on which a status may rest (S10)."""
-LOOK_SECONDS: Final = 3.0
+CHECK_SECONDS: Final = 3.0
 """The interval between checks of the nodes' statuses."""
 
 
@@ -66,7 +66,7 @@ class Watched(Machine, Protocol):
     disk: SimulatedDisk
     life: int
     lost: set[BlockKey]
-    boasts: set[Root]
+    false_claims: set[Root]
 
     @property
     def is_up(self) -> bool: ...
@@ -96,9 +96,9 @@ class Unwatched:
 
     def deleted(self, node: Machine, keys: Sequence[BlockKey]) -> None: ...
 
-    def decided_to_let_go(self, node: Machine, keys: Sequence[BlockKey]) -> None: ...
+    def release_decided(self, node: Machine, keys: Sequence[BlockKey]) -> None: ...
 
-    def letting_go(self, node: Machine, keys: Sequence[BlockKey]) -> None: ...
+    def releasing(self, node: Machine, keys: Sequence[BlockKey]) -> None: ...
 
     def planned(self, node: Machine, planner: str, view: View, plan: Plan) -> None: ...
 
@@ -114,8 +114,8 @@ class Safety:
         """The most function calls that one event of any node has taken; see work.py."""
         self.trace = 0
         self._sweep_at = SWEEP_EVENTS
-        self._look_at = 0.0
-        self._lacking_since: dict[Root, float] = {}
+        self._check_at = 0.0
+        self._missing_since: dict[Root, float] = {}
         """For each content that lacks replicas, the time since which every check has found it so."""
         self._copy_seen_at: dict[tuple[NodeId, BlockKey], float] = {}
         """The replicas that a status may still count, because they were seen within TRUTH_SECONDS."""
@@ -149,8 +149,8 @@ class Safety:
         if self.event_count >= self._sweep_at:
             self._sweep_at = self.event_count + SWEEP_EVENTS * max(1, len(self.nodes) ** 2 // SMALL_NODES**2)
             self.sweep()
-        if self._now >= self._look_at:
-            self._look_at = self._now + LOOK_SECONDS
+        if self._now >= self._check_at:
+            self._check_at = self._now + CHECK_SECONDS
             self._status_is_true()
 
     def stopping(self) -> None:
@@ -199,13 +199,13 @@ class Safety:
                 ):
                     raise self._violation("S1", node, f"deletes the last copy of a block of {self._name_of(root)}")
 
-    def decided_to_let_go(self, machine: Machine, keys: Sequence[BlockKey]) -> None:
+    def release_decided(self, machine: Machine, keys: Sequence[BlockKey]) -> None:
         """Record how many replicas must stay by what the node knows now. It may learn more before its disk acts."""
         node = self._watched(machine)
         needed = {root: self._copies_to_leave(node, root) for root in self._wanted()}
         self._needed_when_decided.update(((node.id, key), needed) for key in keys)
 
-    def letting_go(self, machine: Machine, keys: Sequence[BlockKey]) -> None:
+    def releasing(self, machine: Machine, keys: Sequence[BlockKey]) -> None:
         """Check S2: a released block has enough replicas on other disks, whether their machines are on or off.
 
         The replicas are counted now. A raised replica count applies only if the node knew of it when it decided.
@@ -274,7 +274,7 @@ class Safety:
             for key in node.disk.stored():
                 if not node.disk.is_rotten(key) and node.disk.peek(key) != self.world.contents.data_of(key):
                     raise self._violation("S4", node, f"stores wrong bytes under {key.hex()[-8:]}")
-            if node.is_up and not node.boasts:
+            if node.is_up and not node.false_claims:
                 self._copies_are_on_disk(node)
         if self.world.clock.seconds - self.world.last_fault_at > PAIR_SECONDS and not self.world.is_stormy:
             self._no_live_node_stays_dead()
@@ -304,11 +304,11 @@ class Safety:
             awake_at = self.world.network.ready_at(node.gossip_address, self._now)
             if awake_at > self._now:
                 self._awake_since[node.id] = awake_at
-        self._lacking_since = {root: self._lacking_since.get(root, self._now) for root in lacking}
-        lacking = {root for root, since in self._lacking_since.items() if self._now >= since + TRUTH_SECONDS}
+        self._missing_since = {root: self._missing_since.get(root, self._now) for root in lacking}
+        lacking = {root for root, since in self._missing_since.items() if self._now >= since + TRUTH_SECONDS}
         recent = self._recent_copies(up)
         is_copied = any(other.is_up and self.nodes.get(other.id) is not other for other in self.world.machines.values())
-        if not lacking or is_copied or any(node.boasts for node in self.nodes.values()):
+        if not lacking or is_copied or any(node.false_claims for node in self.nodes.values()):
             return
         for node in up:
             if self._now < self._awake_since.get(node.id, 0.0) + TRUTH_SECONDS:
@@ -348,9 +348,9 @@ class Safety:
         assert self.world is not None
         node = self._watched(machine)
         now = self.world.clock.now()
-        machine.tell(ev.Ticked())
+        machine.send_event(ev.Ticked())
         before = _state(node.engine, now)
-        machine.tell(ev.DatagramReceived(data, sender))
+        machine.send_event(ev.DatagramReceived(data, sender))
         if _state(node.engine, now) != before:
             raise self._violation("S9", node, f"lets a foreign packet change its state ({data[:16].hex()}…)")
 

@@ -37,7 +37,7 @@ class SimulatedExchanges:
         world, node = self._node.world, self._node
         machine, reason, seconds = world.dial(node, effect.peer)
         if machine is None:
-            node.later(seconds, node.tell, ev.SyncFailed(effect.peer, reason, effect.question))
+            node.later(seconds, node.send_event, ev.SyncFailed(effect.peer, reason, effect.question))
             return
         number = world.number()
         self._asked[number] = (effect, machine.transport_address)
@@ -57,21 +57,21 @@ class SimulatedExchanges:
         effect, address = self._asked.pop(number)
         self._node.world.counters["exchange_bytes"] += len(body)
         if refusal:
-            self._node.tell(ev.SyncFailed(effect.peer, refusal, effect.question))
+            self._node.send_event(ev.SyncFailed(effect.peer, refusal, effect.question))
         else:
-            self._node.tell(ev.SyncAnswered(effect.peer, answerer.id, address, body, effect.question))
+            self._node.send_event(ev.SyncAnswered(effect.peer, answerer.id, address, body, effect.question))
 
     def _give_up(self, number: int) -> None:
         if number in self._asked:
             effect, _ = self._asked.pop(number)
-            self._node.tell(ev.SyncFailed(effect.peer, "no answer in time", effect.question))
+            self._node.send_event(ev.SyncFailed(effect.peer, "no answer in time", effect.question))
 
     # --- answering --------------------------------------------------------------------------------------------------
 
     def requested(self, number: int, asker: Machine, body: bytes) -> None:
         self._asking[number] = (asker, asker.run)
         seen_at = Address(asker.transport_address.host, CLIENT_PORT)
-        self._node.tell(ev.SyncRequested(number, asker.id, seen_at, body))
+        self._node.send_event(ev.SyncRequested(number, asker.id, seen_at, body))
 
     def reply(self, effect: ev.ReplySync) -> None:
         asker, run = self._asking.pop(effect.request)

@@ -62,8 +62,8 @@ class SimulatedFetches:
                 self._node.later(self._node.world.timings.list_seconds, self._find_evicted, effect)
             case ev.ReleaseBlocks():
                 self._leaving[effect.number] = self._node.world.contents.keys_of(effect.keys)
-                self._node.world.watch.decided_to_let_go(self._node, self._leaving[effect.number])
-                self._node.later(self._node.world.timings.save_seconds, self._let_go, effect)
+                self._node.world.watch.release_decided(self._node, self._leaving[effect.number])
+                self._node.later(self._node.world.timings.save_seconds, self._release, effect)
             case ev.DeleteBlocks():
                 self._leaving[effect.number] = self._node.world.contents.keys_of(effect.keys)
                 self._node.world.watch.deleting(self._node, self._leaving[effect.number])
@@ -81,14 +81,14 @@ class SimulatedFetches:
             (node, "", 0.0) if isinstance(effect, ev.CopyLinked) else world.dial(node, effect.peer)
         )
         if holder is None:
-            node.later(seconds, node.tell, ev.FetchEnded(effect.task, reason))
+            node.later(seconds, node.send_event, ev.FetchEnded(effect.task, reason))
             return
         keys = world.contents.keys_of(effect.keys)
         size_bytes = sum(map(world.contents.size_of, keys))
         try:
             node.disk.reserve(size_bytes)
         except StorageError as error:
-            node.later(0.0, node.tell, ev.FetchEnded(effect.task, str(error), full=True))
+            node.later(0.0, node.send_event, ev.FetchEnded(effect.task, str(error), full=True))
             return
         self._streams[effect.task] = _Stream(effect, holder, holder.run, keys, size_bytes)
         world.counters["fetches"] += 1
@@ -137,7 +137,9 @@ class SimulatedFetches:
         node.world.counters["blocks_copied" if stream.holder is node else "blocks_fetched"] += len(blocks)
         node.world.counters["bytes_fetched"] += 0 if stream.holder is node else size_bytes
         node.usage_changed()
-        node.tell(ev.BlocksStored(stream.effect.task, np.unique(cid.short_keys(b.key for b in blocks)), size_bytes))
+        node.send_event(
+            ev.BlocksStored(stream.effect.task, np.unique(cid.short_keys(b.key for b in blocks)), size_bytes)
+        )
         return size_bytes
 
     def _end(self, task: int, reason: str, *, peer_fault: bool = False, full: bool = False) -> None:
@@ -146,7 +148,7 @@ class SimulatedFetches:
             return
         self._node.disk.unreserve(stream.reserved_bytes)
         self._node.usage_changed()
-        self._node.tell(ev.FetchEnded(task, reason, peer_fault=peer_fault, full=full))
+        self._node.send_event(ev.FetchEnded(task, reason, peer_fault=peer_fault, full=full))
 
     def _cancel(self, task: int) -> None:
         self._node.later(0.0, self._end, task, "cancelled")
@@ -177,14 +179,16 @@ class SimulatedFetches:
         try:
             node.disk.put([Block(key, data) for found in served.values() for key, data in found])
         except StorageError as error:
-            node.tell(ev.InteriorFailed(roots, None, str(error), peer_fault=False))
+            node.send_event(ev.InteriorFailed(roots, None, str(error), peer_fault=False))
             return
         node.usage_changed()
         if served:
-            node.tell(ev.InteriorStored(tuple(served)))
-        if lacking := tuple(root for root in roots if root not in served):
+            node.send_event(ev.InteriorStored(tuple(served)))
+        if missing := tuple(root for root in roots if root not in served):
             assert effect.peer.id is not None
-            node.tell(ev.InteriorFailed(lacking, effect.peer.id, "the peer does not have all interior nodes", False))
+            node.send_event(
+                ev.InteriorFailed(missing, effect.peer.id, "the peer does not have all interior nodes", False)
+            )
 
     def _interior_failed(self, effect: ev.FetchInterior, reason: str, *, peer_fault: bool = False) -> None:
         if effect not in self._interiors:
@@ -192,7 +196,7 @@ class SimulatedFetches:
         self._interiors.remove(effect)
         assert effect.peer.id is not None
         roots = tuple(source.root for source in effect.sources)
-        self._node.tell(ev.InteriorFailed(roots, effect.peer.id, reason, peer_fault))
+        self._node.send_event(ev.InteriorFailed(roots, effect.peer.id, reason, peer_fault))
 
     # --- copies and cache -------------------------------------------------------------------------------------------
 
@@ -200,21 +204,21 @@ class SimulatedFetches:
         gone = self._node.disk.keep(self._node.world.contents.keys_of(effect.keys))
         lost = np.unique(cid.short_keys(gone))
         self._node.usage_changed()
-        self._node.tell(ev.BlocksKept(np.setdiff1d(effect.keys, lost), lost))
+        self._node.send_event(ev.BlocksKept(np.setdiff1d(effect.keys, lost), lost))
 
     def _find_evicted(self, effect: ev.FindEvicted) -> None:
         node = self._node
         gone = [key for key in node.world.contents.keys_of(effect.keys) if node.disk.held(key) is Held.NO]
-        node.tell(ev.EvictedFound(np.unique(cid.short_keys(gone))))
+        node.send_event(ev.EvictedFound(np.unique(cid.short_keys(gone))))
 
-    def _let_go(self, effect: ev.ReleaseBlocks) -> None:
+    def _release(self, effect: ev.ReleaseBlocks) -> None:
         node = self._node
         keys = [key for key in self._leaving.pop(effect.number) if node.disk.held(key) is Held.COPY]
-        node.world.watch.letting_go(node, keys)
+        node.world.watch.releasing(node, keys)
         node.disk.release(keys)
         node.world.counters["blocks_let_go"] += len(keys)
         node.usage_changed()
-        node.tell(ev.BlocksReleased(effect.number, np.unique(cid.short_keys(keys))))
+        node.send_event(ev.BlocksReleased(effect.number, np.unique(cid.short_keys(keys))))
 
     def rely_on(self, keys: Collection[BlockKey]) -> None:
         """Exempt blocks from pending releases and deletions, because a file that is being added has them."""
@@ -228,7 +232,7 @@ class SimulatedFetches:
         node.world.watch.deleted(node, keys)
         node.disk.delete(keys)
         node.usage_changed()
-        node.tell(ev.BlocksDeleted(effect.number, np.unique(cid.short_keys(keys))))
+        node.send_event(ev.BlocksDeleted(effect.number, np.unique(cid.short_keys(keys))))
 
     def _list_copies(self) -> None:
-        self._node.tell(ev.CopiesListed(np.unique(cid.short_keys(self._node.disk.copies()))))
+        self._node.send_event(ev.CopiesListed(np.unique(cid.short_keys(self._node.disk.copies()))))

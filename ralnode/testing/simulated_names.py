@@ -41,22 +41,22 @@ class SimulatedNames:
         self._changed(replace(changed, blocks=tuple(blocks)), by_user=True)
         return result
 
-    def tend_regularly(self) -> None:
+    def expire_regularly(self) -> None:
         """Run the expiry tasks that are due, and repeat that for as long as the node runs."""
         node, now = self._node, self._node.now
         if (dates := node.engine.clocks.trusted_dates(now)) is not None:
             for task in self._expiry.due(node.engine.files, dates, now):
                 self._changed(task(self.names), by_user=False)
             self._expiry.done(node.engine.files, dates)
-        node.later(node.world.timings.tend_seconds, self.tend_regularly)
+        node.later(node.world.timings.expiry_seconds, self.expire_regularly)
 
-    def tend(self, until_ms: int) -> None:
+    def expire_trash(self, until_ms: int) -> None:
         """Expire the trash up to a time."""
         self._changed(self.names.expire_trash(until_ms, self._node.now.unix_ms), by_user=False)
 
     def _changed(self, changed: ev.NamesChanged, *, by_user: bool) -> None:
         self._node.world.watch.named(self._node, by_user=by_user)
-        self._node.tell(changed)
+        self._node.send_event(changed)
 
     # --- changes from peers
 
@@ -75,13 +75,13 @@ class SimulatedNames:
         if holder.run != run or not node.world.can_talk(node, holder):
             node.later(node.world.timings.timeout_seconds, self._pulled, effect, "the connection was lost")
             return
-        news = holder.serve_names(seen)
-        node.world.counters["names_bytes"] += len(news)
-        node.later(node.world.latency_seconds(), self._merge, effect, news)
+        delta = holder.serve_names(seen)
+        node.world.counters["names_bytes"] += len(delta)
+        node.later(node.world.latency_seconds(), self._merge, effect, delta)
 
-    def _merge(self, effect: ev.PullNames, news: bytes) -> None:
+    def _merge(self, effect: ev.PullNames, delta: bytes) -> None:
         try:
-            self._changed(self.names.merge(news, self._node.now.unix_ms), by_user=False)
+            self._changed(self.names.merge(delta, self._node.now.unix_ms), by_user=False)
         except PeerError as error:
             self._pulled(effect, str(error))
         else:
@@ -89,4 +89,4 @@ class SimulatedNames:
 
     def _pulled(self, effect: ev.PullNames, reason: str) -> None:
         assert effect.peer.id is not None
-        self._node.tell(ev.NamesPulled(effect.peer.id, reason))
+        self._node.send_event(ev.NamesPulled(effect.peer.id, reason))

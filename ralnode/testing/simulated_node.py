@@ -104,7 +104,7 @@ class SimulatedNode:
         """The number of times that the disk was lost. After a loss, record numbers may be used again."""
         self.skew_ms = 0
         self.lie = Lie.NONE
-        self.boasts: set[Root] = set()
+        self.false_claims: set[Root] = set()
         """The contents for which the node claims all blocks, whether it has them or not."""
         self.lost: set[BlockKey] = set()
         """The blocks that were found corrupt and have not been reported to the engine yet."""
@@ -170,7 +170,7 @@ class SimulatedNode:
         self._arm()
         self._hint()
         self._measure_regularly()
-        self.later(self.world.timings.tend_seconds, self.names.tend_regularly)
+        self.later(self.world.timings.expiry_seconds, self.names.expire_regularly)
 
     def _rng(self, what: str) -> Random:
         """Return a reproducible random generator for one part of the node during this run."""
@@ -190,7 +190,7 @@ class SimulatedNode:
 
     def leave(self) -> None:
         """Announce that this node leaves for good, and stop."""
-        self.tell(ev.Stopping(for_good=True))
+        self.send_event(ev.Stopping(for_good=True))
         self.stop()
 
     def _context(self) -> Context:
@@ -211,7 +211,7 @@ class SimulatedNode:
 
     # --- events in --------------------------------------------------------------------------------------------------
 
-    def tell(self, event: Event) -> None:
+    def send_event(self, event: Event) -> None:
         """Pass an event to the engine, carry out its effects and check the invariants. A node that is down
         ignores it.
         """
@@ -237,7 +237,7 @@ class SimulatedNode:
             action(*args)
 
     def _datagram_received(self, data: bytes, sender: Address, _now: Instant) -> None:
-        self.tell(ev.DatagramReceived(data, sender))
+        self.send_event(ev.DatagramReceived(data, sender))
         self.world.received.append((data, sender, self, self.run))
 
     def _arm(self) -> None:
@@ -252,7 +252,7 @@ class SimulatedNode:
             return
         self._timer_at = float("inf")
         if self.engine.wake_at <= self.world.clock.seconds:
-            self.tell(ev.Ticked())
+            self.send_event(ev.Ticked())
         else:
             self._arm()
 
@@ -264,7 +264,7 @@ class SimulatedNode:
         met = {address for info in self.engine.nodes() for address in info.addresses}
         for address in self._known:
             if address not in met:
-                self.tell(ev.PeerHinted(address, "static"))
+                self.send_event(ev.PeerHinted(address, "static"))
         self.later(self.world.timings.hint_seconds * (0.9 + 0.2 * self.world.rng.random()), self._hint)
 
     def _measure_regularly(self) -> None:
@@ -279,7 +279,7 @@ class SimulatedNode:
 
     def _measure(self) -> None:
         self._usage_due = False
-        self.tell(ev.UsageMeasured(self.disk.usage()))
+        self.send_event(ev.UsageMeasured(self.disk.usage()))
 
     # --- effects out ------------------------------------------------------------------------------------------------
 
@@ -317,29 +317,29 @@ class SimulatedNode:
         try:
             outcome = place(self._planner, effect.view, effect.task, call)
         except Exception as error:  # a planner may do anything
-            self.tell(ev.PlanComputed(effect.epoch, None, 0.0, str(error)))
+            self.send_event(ev.PlanComputed(effect.epoch, None, 0.0, str(error)))
             return
         for planner, view, plan in plans[:1]:
             if planner is self._planner:
                 self.world.watch.planned(self, f"{planner.name}/{planner.version}", view, plan)
-        self.tell(ev.PlanComputed(effect.epoch, outcome, self.world.timings.plan_seconds))
+        self.send_event(ev.PlanComputed(effect.epoch, outcome, self.world.timings.plan_seconds))
 
     # --- what is here -----------------------------------------------------------------------------------------------
 
     def listed(self, source: Source) -> ev.Listed:
         """Return a content's leaves and how each is held. They are unknown while the disk lacks its interior nodes."""
         content = self.world.contents.of(source.root)
-        if not self.disk.has_all(content.interior) and source.root not in self.boasts:
+        if not self.disk.has_all(content.interior) and source.root not in self.false_claims:
             return ev.Listed(source.root, None, np.empty(0, np.uint8))
         sizes = np.fromiter(map(self.world.contents.size_of, content.leaves), np.uint32)
         leaves, states = cid.short_keys(content.leaves), [_STATES[self.disk.held(key)] for key in content.leaves]
-        held = np.full(len(states), COPY) if source.root in self.boasts else np.array(states)
+        held = np.full(len(states), COPY) if source.root in self.false_claims else np.array(states)
         found = Leaves.of(leaves, sizes)
         held = held[np.unique(leaves, return_index=True)[1]].astype(np.uint8)
         return ev.Listed(source.root, found, held, np.unique(cid.short_keys(content.interior)))
 
     def list_blocks(self, sources: Sequence[Source]) -> None:
-        self.tell(ev.BlocksListed(tuple(map(self.listed, sources))))
+        self.send_event(ev.BlocksListed(tuple(map(self.listed, sources))))
 
     def serve(self, key: BlockKey) -> bytes | None:
         """Return the bytes that a peer gets when it asks for a block, or None."""
@@ -369,7 +369,7 @@ class SimulatedNode:
     def _count_afresh(self) -> None:
         keys = np.unique(cid.short_keys(self.lost))
         self.lost.clear()
-        self.tell(ev.BlocksGone(keys))
+        self.send_event(ev.BlocksGone(keys))
 
     # --- what its owner does ----------------------------------------------------------------------------------------
 
@@ -431,28 +431,28 @@ class SimulatedNode:
         return {path: row.content.root for path, row in self.names.names.txn.everything() if not is_implied(row)}
 
     def forget(self, node: SimulatedNode) -> None:
-        self.tell(ev.NodeForgotten(node.id))
+        self.send_event(ev.NodeForgotten(node.id))
 
     def resize(self, capacity_bytes: int) -> None:
         self.disk.set_capacity(capacity_bytes)
         self.world.fault()
-        self.tell(ev.UsageMeasured(self.disk.usage()))
-        self.tell(ev.NodeChanged(capacity_bytes=capacity_bytes))
+        self.send_event(ev.UsageMeasured(self.disk.usage()))
+        self.send_event(ev.NodeChanged(capacity_bytes=capacity_bytes))
 
     def drain(self, *, one_copy: bool = False) -> None:
-        self.tell(ev.NodeChanged(draining=True, least_copies=1 if one_copy else 2))
+        self.send_event(ev.NodeChanged(draining=True, least_copies=1 if one_copy else 2))
 
     def stay(self) -> None:
         """Cancel draining."""
-        self.tell(ev.NodeChanged(draining=False, least_copies=2))
+        self.send_event(ev.NodeChanged(draining=False, least_copies=2))
 
     def replace(self, node: SimulatedNode) -> None:
         """Take over another node's share."""
-        self.tell(ev.NodeChanged(replaces=node.id))
+        self.send_event(ev.NodeChanged(replaces=node.id))
 
-    def boast(self, root: Root) -> None:
+    def claim_falsely(self, root: Root) -> None:
         """Claim every block of this content from now on."""
-        self.boasts.add(root)
+        self.false_claims.add(root)
         source = self.engine.files.get(root)
         if source is not None:
             self.list_blocks([source])

@@ -92,7 +92,7 @@ class Cluster:
 
     def honest(self) -> list[SimulatedNode]:
         """Return the nodes that are up and neither lie nor claim blocks that they lack."""
-        return [node for node in self.up() if node.lie is Lie.NONE and not node.boasts]
+        return [node for node in self.up() if node.lie is Lie.NONE and not node.false_claims]
 
     def join(self, spec: NodeSpec = NodeSpec(), planner: Callable[[Context], Planner] | None = None) -> SimulatedNode:
         """Create and start a node that knows the addresses of the nodes that joined last."""

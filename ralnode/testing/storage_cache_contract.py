@@ -184,13 +184,13 @@ class StorageCacheContract(StoreUnderTest):
     async def test_the_room_that_is_told_is_there(self, store: Storage) -> None:
         """Compare `room_bytes` of an empty, a partly filled and a full store with what really fits."""
         for size_bytes in (BLOCK_BYTES, 64 * KIB):
-            told = [store.usage().room_bytes] if size_bytes == BLOCK_BYTES else []
+            reported = [store.usage().room_bytes] if size_bytes == BLOCK_BYTES else []
             taken = make_blocks(8, size_bytes, first_seed=size_bytes)
             await store.put(taken)
-            told.append(store.usage().room_bytes)
+            reported.append(store.usage().room_bytes)
             taken += await self.fill(store, size_bytes)
             content_bytes = len(taken) * size_bytes
-            for room_bytes in (*told, store.usage().room_bytes):
+            for room_bytes in (*reported, store.usage().room_bytes):
                 assert room_bytes <= content_bytes <= room_bytes + size_bytes + CAPACITY_BYTES // 100
             await store.delete(keys_of(taken))
 

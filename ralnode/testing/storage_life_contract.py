@@ -25,14 +25,14 @@ class StorageLifeContract(StoreUnderTest):
     async def test_no_life_loses_a_copy_or_a_staged_block_or_takes_more_than_the_capacity(
         self, store: Storage, data_dir: Path, seed: int
     ) -> None:
-        dice, model = random.Random(seed), Model()
+        rng, model = random.Random(seed), Model()
         blocks = make_blocks(60, 400_000)
         reservation: Reservation | None = None
         for _ in range(_STEPS):
-            change = dice.choice(
+            change = rng.choice(
                 ["put", "stage", "keep", "release", "release", "delete", "wait", "reserve", "resize", "crash"]
             )
-            numbers = dice.sample(range(len(blocks)), dice.randint(1, 8))
+            numbers = rng.sample(range(len(blocks)), rng.randint(1, 8))
             if change == "wait":
                 self.seconds += 2 * 24 * 60 * 60
                 # The change stays uncertain: after a crash a store may keep staged blocks for longer.
@@ -40,9 +40,9 @@ class StorageLifeContract(StoreUnderTest):
             elif change == "reserve":
                 if reservation is not None:
                     await reservation.release()
-                reservation = await _reserved(store, dice.randint(1, 6) * MIB)
+                reservation = await _reserved(store, rng.randint(1, 6) * MIB)
             elif change == "resize":
-                await store.set_capacity(dice.choice((CAPACITY_BYTES // 2, CAPACITY_BYTES, CAPACITY_BYTES)))
+                await store.set_capacity(rng.choice((CAPACITY_BYTES // 2, CAPACITY_BYTES, CAPACITY_BYTES)))
                 assert _is_within(store.usage()) or not store.usage().cache_bytes, "cache goes at once"
             elif change == "crash":
                 store, reservation = await self.crash(store, data_dir), None

@@ -19,7 +19,7 @@ from ralnode.testing.memory_peer import MemoryPeer
 
 _SECRET: Final = bytes(range(32))
 _OTHER_SECRET: Final = bytes(32)
-_PATIENCE_SECONDS: Final = 20.0
+_TIMEOUT_SECONDS: Final = 20.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +107,7 @@ async def close(stream: AsyncIterator[Any]) -> None:
 
 async def until(condition: Callable[[], bool]) -> None:
     """Poll until another task or thread makes a condition true. Raises TimeoutError."""
-    async with asyncio.timeout(_PATIENCE_SECONDS):
+    async with asyncio.timeout(_TIMEOUT_SECONDS):
         while not condition():  # noqa: ASYNC110 - what is waited for has no event to await
             await asyncio.sleep(0.01)
 

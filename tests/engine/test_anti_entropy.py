@@ -35,14 +35,14 @@ class Side:
         self.id = self.identity.id
         self.asked = Peer(self.id, (Address("10.0.0.1", 10090),))
         self.others: list[Peer] = []
-        self.catalogue = NodeRecords(self.id, self.identity)
+        self.node_records = NodeRecords(self.id, self.identity)
         self.name = name
-        self.say(1000)
+        self.publish(1000)
         self.rounds = SyncScheduler(self.id, self, RoundOptions(1e9, 1e9), Random(1))
-        self.exchange = AntiEntropy(NoGossip(), self.catalogue, ContentSet(), self.rounds)  # type: ignore[arg-type]
+        self.exchange = AntiEntropy(NoGossip(), self.node_records, ContentSet(), self.rounds)  # type: ignore[arg-type]
 
-    def say(self, capacity_bytes: int) -> None:
-        self.catalogue.put_node(NodeInfo(self.id, self.name, capacity_bytes), NOW)
+    def publish(self, capacity_bytes: int) -> None:
+        self.node_records.put_node(NodeInfo(self.id, self.name, capacity_bytes), NOW)
 
     def live_others(self) -> Sequence[NodeId]:
         return [peer.id for peer in self.others if peer.id]
@@ -87,9 +87,9 @@ def talk(asker: Side, other: Side) -> list[int]:
 
 def test_both_know_everything_after_one_exchange_and_the_next_is_short(sides: tuple[Side, Side]) -> None:
     ann, bob = sides
-    assert ann.catalogue.digest() == bob.catalogue.digest()
-    assert {info.name for info in bob.catalogue.node_infos()} == {"ann", "bob"}
-    assert not ann.exchange.has_news(bob.id)
+    assert ann.node_records.digest() == bob.node_records.digest()
+    assert {info.name for info in bob.node_records.node_infos()} == {"ann", "bob"}
+    assert not ann.exchange.has_updates(bob.id)
     lengths = talk(bob, ann)
     assert len(lengths) == 2
     assert max(lengths) < 250
@@ -97,37 +97,37 @@ def test_both_know_everything_after_one_exchange_and_the_next_is_short(sides: tu
 
 def test_news_heard_of_a_node_before_it_is_known_to_live_are_kept(sides: tuple[Side, Side]) -> None:
     ann, bob = sides
-    bob.say(2000)
+    bob.publish(2000)
     ann.others = []
-    ann.exchange.heard(bob.id, bob.catalogue.version(bob.id), NOW)
-    assert ann.rounds.due(200.0, ann.exchange.has_news) == []
+    ann.exchange.heard(bob.id, bob.node_records.version(bob.id), NOW)
+    assert ann.rounds.due(200.0, ann.exchange.has_updates) == []
     ann.others = [bob.asked]
-    ann.rounds.news_at(bob.id, 200.0)
-    assert ann.rounds.due(200.0, ann.exchange.has_news) == [bob.asked]
+    ann.rounds.schedule_exchange(bob.id, 200.0)
+    assert ann.rounds.due(200.0, ann.exchange.has_updates) == [bob.asked]
 
 
 def test_a_message_has_no_more_records_than_can_be_verified_in_a_moment(sides: tuple[Side, Side]) -> None:
     ann, bob = sides
     for number in range(500):
         side = Side(f"node {number}")
-        ann.catalogue.merge(side.catalogue.delta({}, 1 << 20), NOW)
-    answer = ann.exchange.answer(SyncBody(digest=bob.catalogue.digest()), NOW)
+        ann.node_records.merge(side.node_records.delta({}, 1 << 20), NOW)
+    answer = ann.exchange.answer(SyncBody(digest=bob.node_records.digest()), NOW)
     records = decode_sync(answer).records
     assert 200 < len(records) < 450
     assert bob.take(answer, ann).merged.nodes, "also when they are as short as can be"
-    assert bob.exchange.has_news(ann.id), "the rest is asked for at once"
+    assert bob.exchange.has_updates(ann.id), "the rest is asked for at once"
     with pytest.raises(PeerError, match="records in one message"):
         bob.take(encode_sync(SyncBody(records=records * 3)), ann)
 
 
 def test_a_malformed_message_changes_nothing(sides: tuple[Side, Side]) -> None:
     ann, bob = sides
-    ann.say(2000)
-    answer = ann.exchange.answer(SyncBody(digest=bob.catalogue.digest()), NOW)
-    before = bob.catalogue.digest()
+    ann.publish(2000)
+    answer = ann.exchange.answer(SyncBody(digest=bob.node_records.digest()), NOW)
+    before = bob.node_records.digest()
     with pytest.raises(PeerError, match="malformed"):
         bob.take(answer[:-1], ann)
-    assert bob.catalogue.digest() is before
+    assert bob.node_records.digest() is before
 
 
 def test_versions_of_nodes_that_somebody_has_invented_are_not_kept(sides: tuple[Side, Side]) -> None:

@@ -96,7 +96,7 @@ class QuietGossip:
         return {}
 
 
-class Driven:
+class DrivenEngine:
     """An engine with a hand-turned clock; keeps every effect and the saved documents."""
 
     def __init__(self, *files: Source, saved: Mapping[bytes, bytes] | None = None) -> None:
@@ -124,16 +124,16 @@ class Driven:
 
     def add(self, source: Source = FILM, held: int = LINKED, first: int = 0) -> list[ev.Effect]:
         """A user adds it here."""
-        return self.tell(self.names(source, blocks=(listed(source, held, first),)))
+        return self.send_event(self.names(source, blocks=(listed(source, held, first),)))
 
-    def tell(self, event: ev.Event) -> list[ev.Effect]:
+    def send_event(self, event: ev.Event) -> list[ev.Effect]:
         return self._keep(self.engine.handle(event, self.now))
 
     def wait(self, seconds: float) -> list[ev.Effect]:
         until, effects = self.seconds + seconds, []
         while self.engine.wake_at <= until:
             self.seconds = max(self.seconds, self.engine.wake_at)
-            effects += self.tell(ev.Ticked())
+            effects += self.send_event(ev.Ticked())
         self.seconds = until
         return effects
 
@@ -142,13 +142,13 @@ class Driven:
         (compute,) = self.of(ev.ComputePlan, self.wait(after))
         assert isinstance(compute, ev.ComputePlan)
         mine = np.isin(compute.view.blocks.keys, list(wanted)).astype(np.uint8)
-        self.tell(computed(compute, Plan(mine)))
+        self.send_event(computed(compute, Plan(mine)))
         return compute
 
     def ask(self, seen: Mapping[bytes, int] | None = None) -> HaveResponse:
         """Ann asks for the blocks of the film."""
         body = encode_request(HaveRequest(KEYS, seen))
-        (reply,) = self.of(ev.ReplySync, self.tell(ev.SyncRequested(1, ANN.id, Address("10.0.0.2", 5), body)))
+        (reply,) = self.of(ev.ReplySync, self.send_event(ev.SyncRequested(1, ANN.id, Address("10.0.0.2", 5), body)))
         return decode_response(reply.body, len(KEYS))
 
     def _keep(self, effects: list[ev.Effect]) -> list[ev.Effect]:
@@ -168,86 +168,88 @@ class Driven:
 
 
 def test_after_a_start_the_blocks_of_all_files_are_counted_and_copies_of_none_looked_for() -> None:
-    driven = Driven(FILM)
+    driven = DrivenEngine(FILM)
     assert [e.sources for e in driven.of(ev.ListBlocks)] == [(FILM,)]
     assert not driven.of(ev.ListCopies), "whose they are is not known yet"
-    effects = driven.tell(ev.BlocksListed((listed(),)))
+    effects = driven.send_event(ev.BlocksListed((listed(),)))
     assert driven.of(ev.ListCopies, effects)
     strays = np.array([5, 77, 78], np.uint64)
-    (let_go,) = driven.of(ev.ReleaseBlocks, driven.tell(ev.CopiesListed(strays)))
+    (let_go,) = driven.of(ev.ReleaseBlocks, driven.send_event(ev.CopiesListed(strays)))
     assert let_go.keys.tolist() == [77, 78]
 
 
 def test_a_start_offers_no_more_room_than_there_was_before() -> None:
     """Else every start would move blocks here and back."""
-    driven = Driven(another("book", interior_bytes=10**8))
+    driven = DrivenEngine(another("book", interior_bytes=10**8))
     (me,) = driven.plan().view.nodes
     assert 0 < me.room_bytes <= 9 * 10**8
 
 
 def test_who_has_lost_its_table_of_names_keeps_all_copies_until_it_has_it_again() -> None:
-    driven = Driven()
+    driven = DrivenEngine()
     driven.wait(1)
     strays = np.array([5, 77], np.uint64)
-    assert not driven.of(ev.ReleaseBlocks, driven.tell(ev.CopiesListed(strays)))
+    assert not driven.of(ev.ReleaseBlocks, driven.send_event(ev.CopiesListed(strays)))
     meet_ann(driven)
     body = encode_sync(SyncBody(run=1, names=b"m" * 16))
-    effects = driven.tell(ev.SyncRequested(1, ANN.id, Address("10.0.0.2", 5), body))
+    effects = driven.send_event(ev.SyncRequested(1, ANN.id, Address("10.0.0.2", 5), body))
     assert [pull.peer.id for pull in driven.of(ev.PullNames, effects)] == [ANN.id]
-    driven.tell(driven.names(FILM, blocks=(listed(),)))
-    assert not driven.of(ev.ReleaseBlocks, driven.tell(ev.CopiesListed(strays))), "ann knows more"
-    driven.tell(driven.names(mark=b"m" * 16))
-    driven.tell(ev.NamesPulled(ANN.id))
-    (let_go,) = driven.of(ev.ReleaseBlocks, driven.tell(ev.CopiesListed(strays)))
+    driven.send_event(driven.names(FILM, blocks=(listed(),)))
+    assert not driven.of(ev.ReleaseBlocks, driven.send_event(ev.CopiesListed(strays))), "ann knows more"
+    driven.send_event(driven.names(mark=b"m" * 16))
+    driven.send_event(ev.NamesPulled(ANN.id))
+    (let_go,) = driven.of(ev.ReleaseBlocks, driven.send_event(ev.CopiesListed(strays)))
     assert let_go.keys.tolist() == [77]
 
 
 def test_tables_that_differ_are_fetched_once_at_a_time_and_equal_ones_never() -> None:
-    driven = Driven()
+    driven = DrivenEngine()
     meet_ann(driven)
 
     def hear(mark: bytes) -> int:
         body = encode_sync(SyncBody(run=1, names=mark))
-        return len(driven.of(ev.PullNames, driven.tell(ev.SyncRequested(1, ANN.id, Address("10.0.0.2", 5), body))))
+        return len(
+            driven.of(ev.PullNames, driven.send_event(ev.SyncRequested(1, ANN.id, Address("10.0.0.2", 5), body)))
+        )
 
     assert hear(driven.engine.files.mark) == 0
     assert [hear(b"1" * 16), hear(b"1" * 16), hear(b"2" * 16)] == [1, 0, 0]
-    (again,) = driven.of(ev.PullNames, driven.tell(ev.NamesPulled(ANN.id)))
+    (again,) = driven.of(ev.PullNames, driven.send_event(ev.NamesPulled(ANN.id)))
     assert again.peer.id == ANN.id, "it has said something new meanwhile"
-    assert not driven.of(ev.PullNames, driven.tell(ev.NamesPulled(ANN.id, "the connection was lost")))
+    assert not driven.of(ev.PullNames, driven.send_event(ev.NamesPulled(ANN.id, "the connection was lost")))
     assert hear(b"2" * 16) == 1
     assert any("the connection was lost" in line.text for line in driven.engine.events)
 
 
 @pytest.mark.parametrize("for_good", [False, True])
 def test_blocks_of_files_that_are_gone_become_cache_or_are_deleted_when_a_user_says_so(for_good: bool) -> None:
-    driven = Driven()
+    driven = DrivenEngine()
     driven.add(held=COPY)
     assert driven.ask().copies.all()
     erased = frozenset([FILM.root]) if for_good else frozenset()
-    effects = driven.tell(driven.names(gone=[FILM], erased=erased))
+    effects = driven.send_event(driven.names(gone=[FILM], erased=erased))
     (effect,) = driven.of(ev.DeleteBlocks if for_good else ev.ReleaseBlocks, effects)
     assert effect.keys.tolist() == KEYS.tolist()
     assert not driven.of(ev.ReleaseBlocks if for_good else ev.DeleteBlocks)
     driven.add(another("book"), held=COPY)
     assert not driven.ask().copies.any(), "they are about to go"
-    driven.tell(ev.BlocksDeleted(effect.number, KEYS) if for_good else ev.BlocksReleased(effect.number, KEYS))
+    driven.send_event(ev.BlocksDeleted(effect.number, KEYS) if for_good else ev.BlocksReleased(effect.number, KEYS))
     assert driven.ask().there.any() is np.bool_(not for_good)
 
 
 def test_nothing_is_deleted_while_another_file_may_have_it() -> None:
     """Its interior nodes are not here yet."""
-    driven, book = Driven(), another("book")
+    driven, book = DrivenEngine(), another("book")
     driven.add(held=COPY)
-    driven.tell(driven.names(book))
-    driven.tell(ev.BlocksListed((ev.Listed(book.root, None, np.empty(0, np.uint8)),)))
-    assert not driven.of(ev.DeleteBlocks, driven.tell(driven.names(gone=[FILM], erased=frozenset([FILM.root]))))
-    (delete,) = driven.of(ev.DeleteBlocks, driven.tell(ev.BlocksListed((listed(book, first=5),))))
+    driven.send_event(driven.names(book))
+    driven.send_event(ev.BlocksListed((ev.Listed(book.root, None, np.empty(0, np.uint8)),)))
+    assert not driven.of(ev.DeleteBlocks, driven.send_event(driven.names(gone=[FILM], erased=frozenset([FILM.root]))))
+    (delete,) = driven.of(ev.DeleteBlocks, driven.send_event(ev.BlocksListed((listed(book, first=5),))))
     assert delete.keys.tolist() == [0, 1, 2, 3, 4]
 
 
 def test_who_asks_is_told_what_is_here() -> None:
-    driven = Driven()
+    driven = DrivenEngine()
     assert not driven.ask().there.any()
     driven.add()
     answer = driven.ask()
@@ -256,7 +258,7 @@ def test_who_asks_is_told_what_is_here() -> None:
 
 
 def test_a_node_that_does_not_know_all_that_the_asker_knows_vouches_for_nothing_and_catches_up() -> None:
-    driven = Driven()
+    driven = DrivenEngine()
     meet_ann(driven)
     driven.add(held=COPY)
     answer = driven.ask({ANN.id + b"0000": 7})
@@ -266,23 +268,23 @@ def test_a_node_that_does_not_know_all_that_the_asker_knows_vouches_for_nothing_
 
 
 def test_a_malformed_question_is_refused() -> None:
-    driven = Driven()
+    driven = DrivenEngine()
     body = encode_request(HaveRequest(KEYS))[:-3]
-    (reply,) = driven.of(ev.ReplySync, driven.tell(ev.SyncRequested(1, ANN.id, Address("10.0.0.2", 5), body)))
+    (reply,) = driven.of(ev.ReplySync, driven.send_event(ev.SyncRequested(1, ANN.id, Address("10.0.0.2", 5), body)))
     assert "malformed" in reply.refusal
 
 
 def test_a_view_is_planned_once_and_only_again_when_it_changes() -> None:
-    driven = Driven()
+    driven = DrivenEngine()
     driven.plan()
     assert not driven.of(ev.ComputePlan, driven.wait(60))
     driven.add()
     assert driven.plan().view.blocks.keys.tolist() == KEYS.tolist()
 
 
-def planned() -> Driven:
+def planned() -> DrivenEngine:
     """Past its first plan, and quiet since."""
-    driven = Driven()
+    driven = DrivenEngine()
     driven.plan()
     driven.wait(10)
     return driven
@@ -290,7 +292,7 @@ def planned() -> Driven:
 
 def test_a_new_source_is_planned_for_at_once_also_right_after_a_plan_made_for_nodes() -> None:
     driven = planned()
-    driven.tell(ev.UsageMeasured(Usage(50_000_000, 0, room_bytes=50_000_000)))
+    driven.send_event(ev.UsageMeasured(Usage(50_000_000, 0, room_bytes=50_000_000)))
     driven.plan(after=1.1)
     driven.add()
     assert len(driven.plan(after=0.2).view.blocks) == 10
@@ -303,72 +305,72 @@ def test_many_new_sources_are_planned_for_once_a_second() -> None:
         driven.add(another(f"film {number}"), COPY, 10 * number)
         for compute in driven.of(ev.ComputePlan, driven.wait(0.1)):
             counts.append(len(compute.view.blocks))
-            driven.tell(computed(compute, Plan(np.zeros(counts[-1], np.uint8))))
+            driven.send_event(computed(compute, Plan(np.zeros(counts[-1], np.uint8))))
     assert counts[:2] == [10, 120]
     assert len(counts) <= 5
 
 
 def test_before_the_first_plan_even_a_new_source_waits_for_the_others_to_be_met() -> None:
-    driven = Driven()
+    driven = DrivenEngine()
     driven.add()
     assert not driven.of(ev.ComputePlan, driven.wait(0.9))
     assert driven.of(ev.ComputePlan, driven.wait(0.2))
 
 
 def test_a_failing_planner_leaves_the_last_plan_in_force_and_is_asked_again() -> None:
-    driven = Driven()
+    driven = DrivenEngine()
     driven.plan()
     made = driven.engine.made
     driven.add()
     (second,) = driven.of(ev.ComputePlan, driven.wait(3))
-    driven.tell(ev.PlanComputed(second.epoch, None, 0.1, "it divided by zero"))
+    driven.send_event(ev.PlanComputed(second.epoch, None, 0.1, "it divided by zero"))
     assert driven.engine.made is made
     assert any("divided by zero" in line.text for line in driven.engine.events)
     assert driven.of(ev.ComputePlan, driven.wait(61))
 
 
 def test_wanted_blocks_of_the_own_file_are_copied_and_counted() -> None:
-    driven = Driven()
+    driven = DrivenEngine()
     driven.add()
     driven.plan([2, 3])
     (copy,) = driven.of(ev.CopyLinked)
     assert copy.keys.tolist() == [2, 3]
-    driven.tell(ev.BlocksStored(copy.task, copy.keys, 200))
-    driven.tell(ev.FetchEnded(copy.task))
+    driven.send_event(ev.BlocksStored(copy.task, copy.keys, 200))
+    driven.send_event(ev.FetchEnded(copy.task))
     assert np.flatnonzero(driven.ask().copies).tolist() == [2, 3]
     assert not driven.of(ev.CopyLinked, driven.wait(60))
 
 
 def test_a_hint_leads_to_an_exchange_and_my_own_address_does_not() -> None:
-    driven = Driven()
-    assert driven.of(ev.SyncWith, driven.tell(ev.PeerHinted(Address("10.0.0.2", 10090), "static")))
-    assert not driven.of(ev.SyncWith, driven.tell(ev.PeerHinted(Address("10.0.0.1", 10090), "mdns")))
+    driven = DrivenEngine()
+    assert driven.of(ev.SyncWith, driven.send_event(ev.PeerHinted(Address("10.0.0.2", 10090), "static")))
+    assert not driven.of(ev.SyncWith, driven.send_event(ev.PeerHinted(Address("10.0.0.1", 10090), "mdns")))
 
 
 def test_an_address_that_nobody_can_look_up_is_ignored_and_told() -> None:
     """Dialling it would raise UnicodeError, which is no OSError. An older ralnode may have remembered one."""
-    driven = Driven()
-    assert not driven.of(ev.SyncWith, driven.tell(ev.PeerHinted(Address("nas..lan", 10090), "remembered")))
+    driven = DrivenEngine()
+    assert not driven.of(ev.SyncWith, driven.send_event(ev.PeerHinted(Address("nas..lan", 10090), "remembered")))
     assert "'nas..lan' is not a host name" in driven.engine.events[-1].text
     assert not driven.of(ev.SyncWith, driven.wait(60))
 
 
 def test_a_stored_record_with_such_an_address_is_ignored_and_told() -> None:
     ann = Author("ann")
-    ann.say()
+    ann.publish()
     name = RECORD + ann.id
     payload = dagcbor.decode(dagcbor.decode(ann.disk[name])[0])
     payload[8] = [["nas..lan", 10090]]
-    driven = Driven(saved={name: dagcbor.encode([dagcbor.encode(payload), bytes(64)])})
+    driven = DrivenEngine(saved={name: dagcbor.encode([dagcbor.encode(payload), bytes(64)])})
     assert driven.engine.node(ann.id) is None
     assert any("'nas..lan' is not a host name" in line.text for line in driven.engine.events)
     assert not driven.of(ev.SyncWith, driven.wait(60))
 
 
 def test_a_malformed_exchange_is_refused_and_changes_nothing() -> None:
-    driven = Driven()
+    driven = DrivenEngine()
     driven.add()
-    effects = driven.tell(ev.SyncRequested(7, ANN.id, Address("10.0.0.2", 1), b"\xff\x00 rubbish"))
+    effects = driven.send_event(ev.SyncRequested(7, ANN.id, Address("10.0.0.2", 1), b"\xff\x00 rubbish"))
     (reply,) = driven.of(ev.ReplySync, effects)
     assert reply.request == 7
     assert reply.refusal
@@ -376,42 +378,42 @@ def test_a_malformed_exchange_is_refused_and_changes_nothing() -> None:
 
 
 def test_a_member_that_sends_bad_records_all_the_time_does_not_fill_the_log() -> None:
-    driven, eve = Driven(), Author("eve")
-    eve.say()
-    (record,) = eve.catalogue.delta({}, 1 << 20)
+    driven, eve = DrivenEngine(), Author("eve")
+    eve.publish()
+    (record,) = eve.node_records.delta({}, 1 << 20)
     body = encode_sync(SyncBody({}, (record[:-1] + b"?",), run=1))
     for _ in range(100):
-        driven.tell(ev.SyncRequested(1, ANN.id, Address("10.0.0.2", 10090), body))
+        driven.send_event(ev.SyncRequested(1, ANN.id, Address("10.0.0.2", 10090), body))
     told = [report.text for report in driven.of(ev.Report) if "refused a record: bad signature" in report.text]
     assert len(told) == 3
     driven.wait(600)
-    driven.tell(ev.SyncRequested(1, ANN.id, Address("10.0.0.2", 10090), body))
+    driven.send_event(ev.SyncRequested(1, ANN.id, Address("10.0.0.2", 10090), body))
     assert len([report for report in driven.of(ev.Report) if "refused a record" in report.text]) == 4
 
 
 def test_a_program_that_writes_all_the_time_does_not_fill_the_log() -> None:
-    driven = Driven()
+    driven = DrivenEngine()
     for size_bytes in range(10):
-        driven.tell(driven.names(replace(another("photos"), size_bytes=size_bytes)))
+        driven.send_event(driven.names(replace(another("photos"), size_bytes=size_bytes)))
     assert [line.text for line in driven.engine.events] == ["photos was added", "photos has changed"]
     driven.wait(600)
-    driven.tell(driven.names(another("photos")))
+    driven.send_event(driven.names(another("photos")))
     assert [line.text for line in driven.engine.events].count("photos has changed") == 2
 
 
 def test_members_that_die_and_return_are_told_in_the_event_log() -> None:
-    driven = Driven()
+    driven = DrivenEngine()
     where = Address("10.0.0.2", 9090)
     for state in ("alive", "suspect", "alive", "suspect", "dead", "alive"):
-        driven.tell(ev.DatagramReceived(state.encode(), where))
+        driven.send_event(ev.DatagramReceived(state.encode(), where))
     texts = [line.text for line in driven.engine.events]
     assert texts == ["ann is online", "ann is offline", "ann is online"]
     assert driven.engine.peer(ANN.id).addresses == (Address("10.0.0.2", 10090),)
 
 
 def test_a_machine_that_is_online_is_listed_though_its_record_does_not_count() -> None:
-    driven = Driven()
-    driven.tell(ev.DatagramReceived(b"alive", Address("10.0.0.2", 9090)))
+    driven = DrivenEngine()
+    driven.send_event(ev.DatagramReceived(b"alive", Address("10.0.0.2", 9090)))
     assert [(node.name, node.liveness) for node in driven.engine.status(driven.now).nodes] == [
         ("ann", Liveness.ALIVE),
         ("me", Liveness.ALIVE),
@@ -419,45 +421,45 @@ def test_a_machine_that_is_online_is_listed_though_its_record_does_not_count() -
 
 
 def test_who_has_met_others_no_longer_says_that_it_looks_for_them() -> None:
-    driven = Driven()
+    driven = DrivenEngine()
     driven.wait(10)
     assert driven.engine.me.activity == "looking for others"
-    driven.tell(ev.DatagramReceived(b"alive", Address("10.0.0.2", 9090)))
+    driven.send_event(ev.DatagramReceived(b"alive", Address("10.0.0.2", 9090)))
     assert driven.engine.status(driven.now).nodes[1].activity != "looking for others"
     driven.wait(2)
     assert driven.engine.me.activity != "looking for others", "the others are told"
 
 
 def test_idle_means_no_busy_loop() -> None:
-    driven = Driven()
+    driven = DrivenEngine()
     driven.plan()
     driven.wait(30)
     ticks, seconds = 0, driven.seconds
     while driven.engine.wake_at < seconds + 600:
         driven.seconds = max(driven.seconds, driven.engine.wake_at)
-        driven.tell(ev.Ticked())
+        driven.send_event(ev.Ticked())
         ticks += 1
         assert ticks < 600, "the engine wakes more than once a second with nothing to do"
 
 
 def test_a_node_known_only_from_its_record_is_planned_with_for_the_grace_and_no_longer() -> None:
-    driven, bob = Driven(), Author("bob")
+    driven, bob = DrivenEngine(), Author("bob")
     bob.unix_ms = driven.now.unix_ms
-    bob.say()
-    records = bob.catalogue.delta({}, 10_000)
-    driven.tell(ev.SyncRequested(1, ANN.id, Address("10.0.0.2", 5), encode_sync(SyncBody(records=records))))
+    bob.publish()
+    records = bob.node_records.delta({}, 10_000)
+    driven.send_event(ev.SyncRequested(1, ANN.id, Address("10.0.0.2", 5), encode_sync(SyncBody(records=records))))
     assert bob.id in [node.id for node in driven.plan().view.nodes]
     driven.wait(590)
     assert bob.id not in [node.id for node in driven.plan(after=20).view.nodes]
 
 
-def spoken_to_with_own_key(driven: Driven, run: int, run_seconds: int) -> list[ev.Effect]:
+def spoken_to_with_own_key(driven: DrivenEngine, run: int, run_seconds: int) -> list[ev.Effect]:
     body = encode_sync(SyncBody(run=run, run_seconds=run_seconds))
-    return driven.tell(ev.SyncRequested(1, driven.identity.id, Address("10.0.0.7", 5), body))
+    return driven.send_event(ev.SyncRequested(1, driven.identity.id, Address("10.0.0.7", 5), body))
 
 
 def test_of_two_machines_with_one_key_the_one_that_has_run_for_longer_goes_on_and_tells_everybody() -> None:
-    driven = Driven()
+    driven = DrivenEngine()
     driven.wait(1000)
     (reply,) = driven.of(ev.ReplySync, spoken_to_with_own_key(driven, 7, 5))
     assert decode_sync(reply.body).run_seconds == 1000
@@ -471,19 +473,19 @@ def test_of_two_machines_with_one_key_the_one_that_has_run_for_longer_goes_on_an
 
 
 def test_a_node_that_reaches_itself_is_no_copy() -> None:
-    driven = Driven()
+    driven = DrivenEngine()
     (reply,) = driven.of(ev.ReplySync, spoken_to_with_own_key(driven, 7, 0))
     mine = decode_sync(reply.body).run
-    driven = Driven()
+    driven = DrivenEngine()
     assert not driven.of(ev.GiveUp, spoken_to_with_own_key(driven, mine, 5000))
     assert not driven.engine.me.copied_unix_ms
 
 
-def meet_ann(driven: Driven) -> None:
-    driven.tell(ev.DatagramReceived(b"alive", Address("10.0.0.2", 9090)))
+def meet_ann(driven: DrivenEngine) -> None:
+    driven.send_event(ev.DatagramReceived(b"alive", Address("10.0.0.2", 9090)))
 
 
-def fetching(driven: Driven) -> ev.FetchBlocks:
+def fetching(driven: DrivenEngine) -> ev.FetchBlocks:
     """Ann has what the plan wants here, and says so."""
     meet_ann(driven)
     driven.add(held=ABSENT)
@@ -491,92 +493,92 @@ def fetching(driven: Driven) -> ev.FetchBlocks:
     (asked,) = [each for each in driven.of(ev.SyncWith) if each.question]
     question = decode_request(asked.body)
     answer = encode_response(HaveResponse(np.ones(len(question.keys), bool), np.ones(len(question.keys), bool)))
-    effects = driven.tell(ev.SyncAnswered(asked.peer, ANN.id, Address("10.0.0.2", 5), answer, asked.question))
+    effects = driven.send_event(ev.SyncAnswered(asked.peer, ANN.id, Address("10.0.0.2", 5), answer, asked.question))
     (fetch,) = driven.of(ev.FetchBlocks, effects)
     assert isinstance(fetch, ev.FetchBlocks)
     return fetch
 
 
 def test_what_the_plan_wants_is_asked_for_and_fetched() -> None:
-    driven = Driven()
+    driven = DrivenEngine()
     fetch = fetching(driven)
     assert fetch.peer.id == ANN.id
     assert fetch.keys.tolist() == KEYS.tolist()
-    driven.tell(ev.BlocksStored(fetch.task, KEYS, 1000))
-    driven.tell(ev.FetchEnded(fetch.task))
+    driven.send_event(ev.BlocksStored(fetch.task, KEYS, 1000))
+    driven.send_event(ev.FetchEnded(fetch.task))
     assert driven.ask().copies.all()
 
 
 def test_what_was_asked_of_a_node_that_died_is_given_up_at_once() -> None:
-    driven = Driven()
+    driven = DrivenEngine()
     fetch = fetching(driven)
     book = another("book")
-    driven.tell(driven.names(book))
-    driven.tell(ev.BlocksListed((ev.Listed(book.root, None, np.empty(0, np.uint8)),)))
+    driven.send_event(driven.names(book))
+    driven.send_event(ev.BlocksListed((ev.Listed(book.root, None, np.empty(0, np.uint8)),)))
     assert driven.of(ev.FetchInterior)
-    effects = driven.tell(ev.DatagramReceived(b"dead", Address("10.0.0.2", 9090)))
+    effects = driven.send_event(ev.DatagramReceived(b"dead", Address("10.0.0.2", 9090)))
     assert driven.of(ev.CancelFetch, effects) == [ev.CancelFetch(fetch.task)]
     assert driven.of(ev.CancelInterior, effects) == [ev.CancelInterior(ANN.id)]
 
 
 def test_a_node_that_left_for_good_is_tried_all_the_same() -> None:
     """It may have been started again and know nobody that is still there."""
-    driven = Driven()
+    driven = DrivenEngine()
     meet_ann(driven)
-    driven.tell(ev.DatagramReceived(b"left", Address("10.0.0.2", 9090)))
+    driven.send_event(ev.DatagramReceived(b"left", Address("10.0.0.2", 9090)))
     for effect in driven.of(ev.SyncWith):
-        driven.tell(ev.SyncFailed(effect.peer, "it has left"))
+        driven.send_event(ev.SyncFailed(effect.peer, "it has left"))
     assert ANN.id in {effect.peer.id for effect in driven.of(ev.SyncWith, driven.wait(80))}
 
 
 def test_a_live_peer_that_cannot_be_reached_for_long_is_a_problem_until_it_answers() -> None:
-    driven, address = Driven(), Address("10.0.0.2", 9090)
-    driven.tell(ev.DatagramReceived(b"alive", address))
+    driven, address = DrivenEngine(), Address("10.0.0.2", 9090)
+    driven.send_event(ev.DatagramReceived(b"alive", address))
     ann = driven.engine.peer(ANN.id)
     for _ in range(5):
         assert not list(driven.engine.problems())
-        effects = driven.tell(ev.SyncFailed(ann, "timed out"))
-        effects += driven.tell(ev.NamesPulled(ANN.id, "timed out")) + driven.wait(4.5)
+        effects = driven.send_event(ev.SyncFailed(ann, "timed out"))
+        effects += driven.send_event(ev.NamesPulled(ANN.id, "timed out")) + driven.wait(4.5)
         assert any(each.peer.id == ANN.id for each in driven.of(ev.SyncWith, effects)), "it is tried again"
     assert [(each.kind, each.text) for each in driven.engine.problems()] == [("peer unreachable", "ann")]
-    driven.tell(ev.SyncAnswered(ann, ANN.id, address, encode_sync(SyncBody(names=b"other"))))
+    driven.send_event(ev.SyncAnswered(ann, ANN.id, address, encode_sync(SyncBody(names=b"other"))))
     assert [(each.kind, each.text) for each in driven.engine.problems()] == [("names not merging", "ann: timed out")]
-    driven.tell(ev.NamesPulled(ANN.id, ""))
+    driven.send_event(ev.NamesPulled(ANN.id, ""))
     assert not list(driven.engine.problems())
 
 
 @pytest.mark.parametrize("fault", ["read_only_reason", "unreadable_reason"])
 def test_a_failed_disk_offers_no_room_and_vouches_for_nothing_until_it_works(fault: str) -> None:
-    driven, usage = Driven(), Usage(10**9, 0, room_bytes=10**9)
+    driven, usage = DrivenEngine(), Usage(10**9, 0, room_bytes=10**9)
     driven.add(held=COPY)
-    driven.tell(ev.UsageMeasured(replace(usage, **{fault: "Input/output error"})))
+    driven.send_event(ev.UsageMeasured(replace(usage, **{fault: "Input/output error"})))
     assert (driven.engine.me.room_bytes, driven.ask({}).copies.any()) == (0, False)
     assert [each.text for each in driven.engine.problems()] == ["Input/output error"]
-    driven.tell(ev.UsageMeasured(usage))
+    driven.send_event(ev.UsageMeasured(usage))
     assert driven.engine.me.room_bytes > 0 and driven.ask({}).copies.all()
 
 
 def test_lost_copies_are_reported_until_they_are_back() -> None:
-    driven = Driven()
-    driven.tell(ev.DatagramReceived(b"alive", Address("10.0.0.2", 9090)))
+    driven = DrivenEngine()
+    driven.send_event(ev.DatagramReceived(b"alive", Address("10.0.0.2", 9090)))
     driven.add(held=COPY)
     driven.plan(range(10))
-    driven.tell(ev.BlocksGone(KEYS[:3]))
+    driven.send_event(ev.BlocksGone(KEYS[:3]))
     assert [(each.kind, each.count) for each in driven.engine.problems()] == [("copies lost", 3)]
-    driven.tell(ev.BlocksStored(1, KEYS[:3], 300))
+    driven.send_event(ev.BlocksStored(1, KEYS[:3], 300))
     assert not list(driven.engine.problems())
 
 
 @pytest.mark.parametrize("is_urgent", [False, True])
 def test_a_waiting_write_makes_a_node_pull_and_plan_without_pauses(is_urgent: bool) -> None:
-    driven, address = Driven(FILM), Address("10.0.0.2", 5)
-    driven.tell(ev.DatagramReceived(b"alive", address))
-    driven.tell(ev.BlocksListed([listed()]))
+    driven, address = DrivenEngine(FILM), Address("10.0.0.2", 5)
+    driven.send_event(ev.DatagramReceived(b"alive", address))
+    driven.send_event(ev.BlocksListed([listed()]))
     driven.plan()
     question = ev.SyncRequested(1, ANN.id, address, encode_request(HaveRequest(KEYS, {b"w" * 36: 7}, is_urgent)))
-    assert len(driven.of(ev.PullNames, driven.tell(question) + driven.tell(question))) == is_urgent
+    assert len(driven.of(ev.PullNames, driven.send_event(question) + driven.send_event(question))) == is_urgent
     other = another("other")
-    effects = driven.tell(driven.names(other, blocks=(listed(other, first=100),))) + driven.wait(0.05)
+    effects = driven.send_event(driven.names(other, blocks=(listed(other, first=100),))) + driven.wait(0.05)
     assert bool(driven.of(ev.ComputePlan, effects)) == is_urgent
-    failed = driven.tell(ev.NamesPulled(ANN.id, "a feature of the pool is not active here yet"))
+    failed = driven.send_event(ev.NamesPulled(ANN.id, "a feature of the pool is not active here yet"))
     assert bool(driven.of(ev.Report, failed)) != is_urgent

@@ -25,7 +25,7 @@ def peer(node: NodeId) -> Peer:
     return Peer(node, (Address("10.0.0.1", 1),))
 
 
-class Setting:
+class Scenario:
     """A fetcher whose plan wants `wanted` of 100 blocks of 1 MiB, with peers that answer every question at once."""
 
     def __init__(
@@ -47,7 +47,7 @@ class Setting:
         take_plan(self.table, Plan(rank))
         self.fetcher = FetchScheduler(self.table, Random(1))
         self.use(room_mib, 0)
-        self.fetcher.look_again()
+        self.fetcher.retry_now()
 
     def _put(self, name: str, keys: Collection[int], held: int, priority: int = 0) -> None:
         source = Source(name.encode(), name, 1, 1, 1, 1, 1, priority=priority)
@@ -102,7 +102,7 @@ def only(effects: list[Effect]) -> FetchBlocks:
 
 
 def test_the_work_is_shared_and_no_block_is_asked_for_twice() -> None:
-    setting = Setting({ANN: ALL, BOB: ALL})
+    setting = Scenario({ANN: ALL, BOB: ALL})
     tasks = [effect for _ in range(5) for effect in setting.schedule() if isinstance(effect, FetchBlocks)]
     asked = [key for task in tasks for key in task.keys.tolist()]
     assert len(asked) == len(set(asked)) > 80
@@ -111,31 +111,31 @@ def test_the_work_is_shared_and_no_block_is_asked_for_twice() -> None:
 
 def test_of_many_blocks_the_rarest_go_first() -> None:
     rare = {3, 50, 99, *range(60, 80)}
-    got = fetched(Setting({ANN: ALL, BOB: set(ALL) - rare}).schedule())
+    got = fetched(Scenario({ANN: ALL, BOB: set(ALL) - rare}).schedule())
     assert rare <= got[ANN]
 
 
 @pytest.mark.parametrize("which", ["important", "second"])
 def test_the_important_and_first_copies_go_before_the_rest(which: str) -> None:
     chosen = set(range(10, 20))
-    setting = Setting({ANN: ALL}, **{which: chosen if which == "important" else set(ALL) - chosen})  # type: ignore[arg-type]
+    setting = Scenario({ANN: ALL}, **{which: chosen if which == "important" else set(ALL) - chosen})  # type: ignore[arg-type]
     assert fetched(setting.schedule())[ANN] == chosen
 
 
 def test_cache_becomes_copies_without_a_transfer() -> None:
-    (keep,) = Setting({ANN: ALL}, range(5), held=CACHED).schedule()
+    (keep,) = Scenario({ANN: ALL}, range(5), held=CACHED).schedule()
     assert isinstance(keep, KeepBlocks)
     assert set(keep.keys.tolist()) == set(range(5))
 
 
 def test_blocks_of_a_linked_file_are_copied_here() -> None:
-    (copy,) = Setting({ANN: ALL}, range(5), held=LINKED).schedule()
+    (copy,) = Scenario({ANN: ALL}, range(5), held=LINKED).schedule()
     assert isinstance(copy, CopyLinked)
     assert set(copy.keys.tolist()) == set(range(5))
 
 
 def test_what_nobody_has_is_told_and_looked_for_again_later() -> None:
-    setting = Setting({ANN: [1]}, [1, 98, 99])
+    setting = Scenario({ANN: [1]}, [1, 98, 99])
     setting.end(only(setting.schedule()).task, [1])
     assert not setting.schedule()
     assert setting.fetcher.nowhere.tolist() == [98, 99]
@@ -148,7 +148,7 @@ def test_what_nobody_has_is_told_and_looked_for_again_later() -> None:
 
 def test_what_a_peer_claims_and_does_not_send_is_asked_for_less_and_less_often_and_keeps_nothing_else_waiting() -> None:
     """It may be cache that has just gone there."""
-    setting, now, waits = Setting({ANN: range(10)}, [1]), 0.0, list[float]()
+    setting, now, waits = Scenario({ANN: range(10)}, [1]), 0.0, list[float]()
     for _ in range(4):
         tasks = setting.schedule(began := now)
         while not tasks:
@@ -158,12 +158,12 @@ def test_what_a_peer_claims_and_does_not_send_is_asked_for_less_and_less_often_a
         setting.end(only(tasks).task, now=now)
     assert all(0.8 * usual <= wait <= 1.2 * usual for wait, usual in zip(waits, (0, 5, 10, 20), strict=True))
     take_plan(setting.table, Plan(np.array([key in (1, 2, 3) for key in ALL], np.uint8)))
-    setting.fetcher.look_again(for_nowhere=False)
+    setting.fetcher.retry_now(for_nowhere=False)
     assert fetched(setting.schedule(now)) == {ANN: {2, 3}}
 
 
 def test_what_nobody_has_stays_told_while_it_is_looked_for_less_and_less_often() -> None:
-    setting, now, waits = Setting({ANN: []}, [1]), 0.0, list[float]()
+    setting, now, waits = Scenario({ANN: []}, [1]), 0.0, list[float]()
     for _ in range(6):
         assert not setting.schedule(now)
         assert setting.fetcher.nowhere.tolist() == [1]
@@ -173,18 +173,18 @@ def test_what_nobody_has_stays_told_while_it_is_looked_for_less_and_less_often()
 
 
 def test_a_peer_that_never_answers_holds_nobody_up_for_longer_than_a_second() -> None:
-    setting = Setting({ANN: ALL, BOB: ALL})
+    setting = Scenario({ANN: ALL, BOB: ALL})
     assert not setting.schedule(0.0, silent=[BOB])
     assert set(fetched(setting.schedule(1.0, silent=[BOB]))) == {ANN}
 
 
 def test_an_answer_to_an_earlier_question_is_passed_over() -> None:
-    setting = Setting({ANN: ALL}, range(5))
+    setting = Scenario({ANN: ALL}, range(5))
     ((_, first),) = setting.fetcher.schedule([peer(ANN)], [ME, ANN], (), 0.0)[1]
     setting.fetcher.unanswered(ANN, first)
     setting.fetcher.schedule([peer(ANN)], [ME, ANN], (), 0.0)
     take_plan(setting.table, Plan(np.ones(100, np.uint8)))
-    setting.fetcher.look_again()
+    setting.fetcher.retry_now()
     ((_, second),) = setting.fetcher.schedule([peer(ANN)], [ME, ANN], (), 0.0)[1]
     assert len(second.keys) > len(first.keys)
     setting.fetcher.answered(ANN, first, setting.answer(ANN, first))
@@ -192,7 +192,7 @@ def test_an_answer_to_an_earlier_question_is_passed_over() -> None:
 
 
 def test_in_a_large_cluster_some_are_asked_and_at_most_so_many_send() -> None:
-    setting = Setting({bytes([number]) * 32: ALL for number in range(1, 60)})
+    setting = Scenario({bytes([number]) * 32: ALL for number in range(1, 60)})
     asked = setting.fetcher.schedule([peer(node) for node in setting.there], [], (), 0.0)[1]
     assert len(asked) == PEERS_ASKED_MAX
     for whom, question in asked:
@@ -201,13 +201,13 @@ def test_in_a_large_cluster_some_are_asked_and_at_most_so_many_send() -> None:
 
 
 def test_never_more_is_asked_for_than_there_is_room_for() -> None:
-    setting = Setting({ANN: ALL, BOB: ALL}, room_mib=20)
+    setting = Scenario({ANN: ALL, BOB: ALL}, room_mib=20)
     assert sum(map(len, fetched(setting.schedule()).values())) == 20
     assert setting.fetcher.room_bytes == 0
 
 
 def test_fetching_goes_on_when_room_is_no_longer_reserved() -> None:
-    setting = Setting({ANN: ALL}, room_mib=20)
+    setting = Scenario({ANN: ALL}, room_mib=20)
     setting.fetcher.usage_measured(Usage(20 * limits.MIB, 0, reserved_bytes=20 * limits.MIB))
     assert not setting.schedule()
     setting.fetcher.usage_measured(Usage(20 * limits.MIB, 0))
@@ -216,7 +216,7 @@ def test_fetching_goes_on_when_room_is_no_longer_reserved() -> None:
 
 def test_a_full_store_ends_fetching_until_there_is_room() -> None:
     """The room was thought to be larger than it was: a user's own file came between."""
-    setting = Setting({ANN: ALL}, room_mib=40)
+    setting = Scenario({ANN: ALL}, room_mib=40)
     setting.end(only(setting.schedule()).task, reason="no room", full=True)
     assert not setting.schedule(50)
     assert setting.fetcher.full_reason == "no room"
@@ -231,7 +231,7 @@ def test_a_full_store_ends_fetching_until_there_is_room() -> None:
 
 
 def test_a_disk_that_others_had_filled_is_used_again_once_they_make_room() -> None:
-    setting = Setting({ANN: ALL})
+    setting = Scenario({ANN: ALL})
     setting.end(only(setting.schedule()).task, reason="the disk has 0 B free", full=True)
     setting.use(1000, 0, 0)
     assert not setting.schedule()
@@ -246,14 +246,14 @@ def test_a_disk_that_others_had_filled_is_used_again_once_they_make_room() -> No
     ("used_mib", "disk_free_bytes", "reason"), [(0, 10**6, "other data"), (1000, 10**11, "capacity of 1.0 GB")]
 )
 def test_what_is_full_is_named(used_mib: int, disk_free_bytes: int, reason: str) -> None:
-    setting = Setting({ANN: ALL})
+    setting = Scenario({ANN: ALL})
     setting.use(1000, used_mib, disk_free_bytes)
     assert not setting.schedule()
     assert reason in setting.fetcher.full_reason
 
 
 def test_a_failing_peer_is_left_alone_for_longer_each_time_and_one_that_lies_for_minutes() -> None:
-    setting, now = Setting({ANN: ALL}), 0.0
+    setting, now = Scenario({ANN: ALL}), 0.0
     for wait in (1, 2, 4, 8):
         setting.end(only(setting.schedule(now)).task, reason="it broke", now=now)
         assert not setting.schedule(now + 0.9 * wait)
@@ -264,13 +264,13 @@ def test_a_failing_peer_is_left_alone_for_longer_each_time_and_one_that_lies_for
 
 
 def test_a_cancelled_fetch_is_nobodys_fault() -> None:
-    setting = Setting({ANN: ALL})
+    setting = Scenario({ANN: ALL})
     setting.end(only(setting.schedule()).task, reason="cancelled")
     assert setting.schedule()
 
 
 def test_a_holder_that_is_nearly_done_gets_its_next_task() -> None:
-    setting = Setting({ANN: ALL})
+    setting = Scenario({ANN: ALL})
     first = only(setting.schedule())
     assert not setting.schedule()
     most = first.keys[:-10].tolist()
@@ -281,7 +281,7 @@ def test_a_holder_that_is_nearly_done_gets_its_next_task() -> None:
 
 
 def test_a_block_that_was_not_sent_does_not_wait_long_while_others_arrive() -> None:
-    setting, now = Setting({ANN: ALL}, range(6)), 0.0
+    setting, now = Scenario({ANN: ALL}, range(6)), 0.0
     for key in range(5):
         setting.end(only(setting.schedule(now)).task, [key], now=now)
         assert not setting.schedule(now)

@@ -21,7 +21,7 @@ def three() -> list[Author]:
     """They know each other."""
     authors = [Author("ann"), Author("bob"), Author("eve")]
     for author in authors:
-        author.say()
+        author.publish()
     settle(authors)
     return authors
 
@@ -41,7 +41,7 @@ def sent(author: Author, change: Any) -> bytes:
 # --- merging --------------------------------------------------------------------------------------------------------
 
 KINDS = (
-    "say", "say", "forget", "share", "sync", "sync", "crash", "lose disk", "back up", "restore", "clock", "maintain",
+    "publish", "publish", "forget", "share", "sync", "sync", "crash", "lose disk", "back up", "restore", "clock", "maintain",
 )  # fmt: skip
 ACTS = st.lists(st.tuples(st.integers(0, 2), st.sampled_from(KINDS), st.integers(0, 9)), max_size=40)
 WRONG_MS = (0, -DAY_MS, 300 * DAY_MS, 60_000)
@@ -56,13 +56,13 @@ def test_whatever_happens_all_end_with_what_each_says_of_itself(
     backups: dict[str, dict[bytes, bytes]] = {}
     clocks, heard, now = [0, 0, 0], list[bytes](), authors[0].unix_ms
     for author in authors:
-        author.say()
+        author.publish()
     for at, (who, what, number) in enumerate(acts):
         author, other = authors[who], authors[number % 3]
         now += 1000
         author.unix_ms = now + clocks[who]
-        if what == "say":
-            author.say(1000 + at)
+        if what == "publish":
+            author.publish(1000 + at)
         elif what == "forget" and other is not author:
             author.forget(other)
         elif what == "share":
@@ -71,13 +71,13 @@ def test_whatever_happens_all_end_with_what_each_says_of_itself(
             author.pull(other)
         elif what in ("crash", "lose disk"):
             author.crash(lose_disk=what == "lose disk")
-            author.say(1000 + at)  # every start does
+            author.publish(1000 + at)  # every start does
         elif what == "back up":
             backups[author.name] = dict(author.disk)
         elif what == "restore" and author.name in backups:
             author.disk = dict(backups[author.name])
             author.crash()
-            author.say(1000 + at)
+            author.publish(1000 + at)
         elif what == "clock":
             clocks[who] = WRONG_MS[number % len(WRONG_MS)]
         elif what == "maintain" and not clocks[who]:
@@ -90,14 +90,14 @@ def test_whatever_happens_all_end_with_what_each_says_of_itself(
     settle(authors)
     for author in authors:
         author.unix_ms += 1000
-        author.say(5000)
+        author.publish(5000)
     settle(authors)
     for author in authors:
-        assert author.catalogue.members_only == authors[0].catalogue.members_only
+        assert author.node_records.members_only == authors[0].node_records.members_only
         assert author.known() == {"ann": 5000, "bob": 5000, "eve": 5000}
-        assert author.catalogue.digest() == authors[0].catalogue.digest()
+        assert author.node_records.digest() == authors[0].node_records.digest()
         author.crash()
-        assert author.catalogue.digest() == authors[0].catalogue.digest()
+        assert author.node_records.digest() == authors[0].node_records.digest()
     heard += [record_of(author) for author in authors]
     observers = [Author(f"observer {number}", now) for number in range(2)]
     for observer in observers:
@@ -106,26 +106,26 @@ def test_whatever_happens_all_end_with_what_each_says_of_itself(
             observer.take(heard[start : start + 3])
     assert observers[0].known() == observers[1].known() == authors[0].known()
     for observer in observers:
-        observer.say()
-        assert observer.catalogue.members_only == authors[0].catalogue.members_only
+        observer.publish()
+        assert observer.node_records.members_only == authors[0].node_records.members_only
 
 
 def test_nothing_travels_between_equal_catalogues_and_nothing_is_looked_at(three: list[Author]) -> None:
     ann, bob, _ = three
-    assert ann.catalogue.delta(bob.catalogue.digest(), LIMIT_BYTES) == ()
-    assert ann.catalogue.digest() is ann.catalogue.digest()
+    assert ann.node_records.delta(bob.node_records.digest(), LIMIT_BYTES) == ()
+    assert ann.node_records.digest() is ann.node_records.digest()
     assert not bob.pull(ann).documents
 
 
 def test_what_has_not_changed_makes_no_record(three: list[Author]) -> None:
     ann = three[0]
-    number = ann.catalogue.version(ann.id)
+    number = ann.node_records.version(ann.id)
     ann.unix_ms += 1000
-    ann.say()
-    assert ann.catalogue.version(ann.id) == number
+    ann.publish()
+    assert ann.node_records.version(ann.id) == number
     with pytest.raises(ValueError, match="name"):
-        ann.catalogue.put_node(NodeInfo(ann.id, "a\nb", 1), ann.now)
-    assert ann.catalogue.version(ann.id) == number
+        ann.node_records.put_node(NodeInfo(ann.id, "a\nb", 1), ann.now)
+    assert ann.node_records.version(ann.id) == number
 
 
 def test_many_records_come_in_pieces_the_oldest_first() -> None:
@@ -133,7 +133,7 @@ def test_many_records_come_in_pieces_the_oldest_first() -> None:
     for number in range(50):
         other = Author(f"node {number}")
         other.unix_ms += number
-        other.say()
+        other.publish()
         ann.pull(other)
     assert bob.pull(ann, 2000).nodes
     assert 0 < len(bob.known()) < 20
@@ -151,7 +151,7 @@ def test_a_forgotten_node_is_gone_everywhere_and_after_a_restart(three: list[Aut
     bob.pull(ann)
     bob.crash()
     assert ann.known().keys() == bob.known().keys() == {"ann", "bob"}
-    assert bob.catalogue.is_forgotten(eve.id)
+    assert bob.node_records.is_forgotten(eve.id)
 
 
 @pytest.mark.parametrize("lag_ms", [0, 9 * 60_000], ids=["right clock", "slow clock"])
@@ -166,7 +166,7 @@ def test_a_forgotten_node_that_comes_back_is_a_member_again(lag_ms: int, three: 
 
 def test_a_late_record_of_a_forgotten_node_does_not_bring_it_back(three: list[Author]) -> None:
     ann, bob, eve = three
-    eve.say(2000)
+    eve.publish(2000)
     bob.pull(eve)
     ann.unix_ms += 1
     ann.forget(eve)
@@ -187,7 +187,7 @@ def test_what_was_said_last_counts_everywhere_however_it_travels(
 ) -> None:
     authors = [Author(name) for name in ("ann", "bob", "eve")]
     for author in authors:
-        author.say()
+        author.publish()
     last = "members"
     for who, other, what in acts:
         for author in authors:
@@ -199,10 +199,10 @@ def test_what_was_said_last_counts_everywhere_however_it_travels(
         else:
             last = what
             authors[who].share(members_only=what == "members")
-            assert authors[who].catalogue.members_only is (what == "members")
+            assert authors[who].node_records.members_only is (what == "members")
     order.shuffle(authors)
     settle(authors)
-    assert [author.catalogue.members_only for author in authors] == 3 * [last == "members"]
+    assert [author.node_records.members_only for author in authors] == 3 * [last == "members"]
 
 
 def test_what_was_said_on_a_node_that_is_gone_still_counts(three: list[Author]) -> None:
@@ -213,11 +213,11 @@ def test_what_was_said_on_a_node_that_is_gone_still_counts(three: list[Author]) 
     bob.unix_ms += 1
     bob.forget(ann)
     eve.pull(bob)
-    assert not eve.catalogue.members_only
+    assert not eve.node_records.members_only
     ann.unix_ms += 2
-    ann.say()
+    ann.publish()
     settle(three)
-    assert not any(author.catalogue.members_only for author in three)
+    assert not any(author.node_records.members_only for author in three)
 
 
 def test_what_was_said_by_a_clock_that_ran_ahead_counts_less_than_all_else(three: list[Author]) -> None:
@@ -226,12 +226,12 @@ def test_what_was_said_by_a_clock_that_ran_ahead_counts_less_than_all_else(three
     ann.share(members_only=False)
     bob.share(members_only=True)
     settle(three)
-    assert bob.catalogue.members_only and eve.catalogue.members_only
+    assert bob.node_records.members_only and eve.node_records.members_only
     ann.unix_ms = bob.unix_ms
     ann.maintain()
-    assert ann.catalogue.members_only
+    assert ann.node_records.members_only
     settle(three)
-    assert all(author.catalogue.members_only for author in three)
+    assert all(author.node_records.members_only for author in three)
 
 
 # --- refusals -------------------------------------------------------------------------------------------------------
@@ -239,8 +239,8 @@ def test_what_was_said_by_a_clock_that_ran_ahead_counts_less_than_all_else(three
 
 def test_a_bad_signature_stops_no_other_record() -> None:
     ann, bob, eve = Author("ann"), Author("bob"), Author("eve")
-    ann.say()
-    bob.say()
+    ann.publish()
+    bob.publish()
     good, other = record_of(ann), record_of(bob)
     merged = eve.take([good[:-1] + bytes([good[-1] ^ 1]), other])
     assert [refusal.reason for refusal in merged.refused] == ["bad signature"]
@@ -251,7 +251,7 @@ def test_a_bad_signature_stops_no_other_record() -> None:
 def test_records_from_the_future_are_refused_until_the_time_comes() -> None:
     ann, bob = Author("ann"), Author("bob")
     ann.unix_ms += 11 * 60_000
-    ann.say()
+    ann.publish()
     assert [refusal.reason for refusal in bob.pull(ann).refused] == ["clock too far ahead"]
     bob.unix_ms += 2 * 60_000
     assert not bob.pull(ann).refused
@@ -261,12 +261,12 @@ def test_records_from_the_future_are_refused_until_the_time_comes() -> None:
 def test_a_node_whose_clock_had_run_ahead_is_heard_again_once_it_is_right() -> None:
     ann, bob = Author("ann"), Author("bob")
     ann.unix_ms += 365 * DAY_MS
-    ann.say()
+    ann.publish()
     ann.unix_ms = bob.unix_ms
-    assert ann.catalogue.is_ahead(ann.now)
+    assert ann.node_records.is_ahead(ann.now)
     assert bob.pull(ann).refused
     ann.maintain()
-    assert not ann.catalogue.is_ahead(ann.now)
+    assert not ann.node_records.is_ahead(ann.now)
     assert not bob.pull(ann).refused
     assert bob.known() == {"ann": 1000}
 
@@ -275,49 +275,49 @@ def test_a_node_replaces_its_unsaved_future_record_that_a_peer_with_the_same_wro
     ann, bob, eve = three
     saved = dict(ann.disk)
     ann.unix_ms = bob.unix_ms = eve.unix_ms + DAY_MS
-    ann.say(2000)
+    ann.publish(2000)
     assert not bob.pull(ann).refused
     ann.unix_ms = bob.unix_ms = eve.unix_ms
     ann.save(saved)
     ann.crash()
-    ann.say(3000)
+    ann.publish(3000)
     bob.maintain()
     settle(three)
     assert [author.known()["ann"] for author in three] == [3000] * 3
-    assert not ann.catalogue.is_ahead(ann.now)
+    assert not ann.node_records.is_ahead(ann.now)
 
 
 def test_a_record_that_cannot_be_read_is_named_kept_and_passed_on_as_it_came() -> None:
     ann, bob, eve = Author("ann"), Author("bob"), Author("eve")
-    ann.say()
+    ann.publish()
     strange = sent(ann, lambda items: items.__setitem__(5, -1))
     (refusal,) = bob.take([strange]).refused
     assert (refusal.author, refusal.reason[:9]) == (ann.id, "malformed")
     bob.crash()
-    assert bob.catalogue.delta({}, LIMIT_BYTES) == (strange,)
+    assert bob.node_records.delta({}, LIMIT_BYTES) == (strange,)
     assert len(eve.pull(bob).refused) == 1
-    assert eve.catalogue.digest() == bob.catalogue.digest()
+    assert eve.node_records.digest() == bob.node_records.digest()
     assert eve.known() == {}
 
 
 def test_what_a_later_version_adds_travels_on() -> None:
     ann, bob = Author("ann"), Author("bob")
-    ann.say()
+    ann.publish()
     later = sent(ann, lambda items: items.append("later"))
     assert not bob.take([later]).refused
     assert bob.known() == {"ann": 1000}
-    assert bob.catalogue.delta({}, LIMIT_BYTES) == (later,)
+    assert bob.node_records.delta({}, LIMIT_BYTES) == (later,)
 
 
 def test_too_many_nodes_are_refused_and_those_that_are_known_still_heard(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ralnode.engine.cluster.node_records.AUTHORS_MAX", 2)
     ann, bob, eve = Author("ann"), Author("bob"), Author("eve")
     for author in (ann, bob, eve):
-        author.say()
+        author.publish()
     bob.pull(ann)
     assert bob.pull(eve).refused[0].reason.startswith("too many nodes")
     ann.unix_ms += 1
-    ann.say(7)
+    ann.publish(7)
     assert not bob.pull(ann).refused
     assert bob.known() == {"ann": 7, "bob": 1000}
 
@@ -327,13 +327,13 @@ def test_too_many_nodes_are_refused_and_those_that_are_known_still_heard(monkeyp
 
 def test_a_node_that_lost_its_disk_goes_on_above_the_numbers_that_others_know(three: list[Author]) -> None:
     ann = three[0]
-    number = ann.catalogue.version(ann.id)
+    number = ann.node_records.version(ann.id)
     ann.crash(lose_disk=True)
     ann.unix_ms -= 60_000  # and its clock starts a little late
-    ann.say(2000)
+    ann.publish(2000)
     settle(three)
     assert any(merged.own_came_back and merged.own_changed for merged in ann.merges)
-    assert ann.catalogue.version(ann.id) > number
+    assert ann.node_records.version(ann.id) > number
     assert all(author.known()["ann"] == 2000 for author in three)
 
 
@@ -350,7 +350,7 @@ def test_damaged_documents_are_left_out_and_come_again_from_peers(three: list[Au
 
 def test_foreign_documents_are_left_alone_and_none_make_an_empty_catalogue() -> None:
     ann = Author("ann")
-    ann.say()
+    ann.publish()
     ann.disk |= {b"node/x": b"?", b"catalogue/later/x": b"?", b"ingest/y": b"?"}
     ann.crash()
     assert ann.known() == {"ann": 1000}
@@ -368,9 +368,9 @@ def test_a_record_under_the_name_of_another_node_is_not_believed(three: list[Aut
 
 def test_two_machines_with_one_key_are_noticed_and_do_not_hang() -> None:
     ann, clone, bob = Author("ann"), Author("ann"), Author("bob")
-    ann.say(1)
+    ann.publish(1)
     clone.unix_ms += 1
-    clone.say(2)
+    clone.publish(2)
     for _ in range(20):
         for one, other in ((ann, bob), (bob, ann), (clone, bob), (bob, clone)):
             one.unix_ms += 1

@@ -24,7 +24,7 @@ class Changes:
         """The reasons of the last change."""
         entries = {name: Entry(name, 10_000, 1, 2, changed_at, is_folder=False) for name in files}
         view = View(ME, tuple(PlanNode(node, room) for node in nodes), NOTHING)
-        self.kept.taken_over(ActivePlan(view, nodes, digest), entries, FIGURES, Instant(1, 1000))
+        self.kept.record_adoption(ActivePlan(view, nodes, digest), entries, FIGURES, Instant(1, 1000))
         return self.kept.all()[-1].reasons
 
 

@@ -73,7 +73,7 @@ class Pool:
         offline = [(info, keys[(owners == at).any(axis=0)] if info.id in holders else None) for at, info in off.items()]
         return Damaged(self.table, keys[np.isin(owners, [-1, *off]).all(axis=0)], offline=offline)
 
-    def look(
+    def status(
         self,
         copies: ReplicaSummary = WHOLE,
         *,
@@ -83,7 +83,7 @@ class Pool:
         holders: Collection[NodeId] = NODES,
         repair_in: float = 500.0,
         known: Collection[NodeId] = NODES,
-        **facts: object,
+        **changes: object,
     ) -> ClusterStatus:
         nodes = []
         for node in known:
@@ -91,12 +91,12 @@ class Pool:
             info = NodeInfo(node, NAMES[node], 10**9, room_bytes=10**9, copy_bytes=10**6, report=REPORT)
             info = replace(info, **(records or {}).get(node, {}))  # type: ignore[arg-type]
             nodes.append(NodeInputs(info, liveness, 30.0, repair_in if node in off else None))
-        made = HealthInputs(
+        inputs = HealthInputs(
             me=ME, group="home", version="1", now=Instant(0, 0), nodes=nodes, unlisted=frozenset(), holders=list(holders), digest=b"plan", copies=copies, usage=Usage(10**9, 0),
             events=(), node_text=lambda node: NAMES[node], root_text=lambda root: root.decode(),
             machines=Machines([node.info for node in nodes]), damaged=self.damaged(nodes, holders),
         )  # fmt: skip
-        return self.maker.make(replace(made, **facts))  # type: ignore[arg-type]
+        return self.maker.make(replace(inputs, **changes))  # type: ignore[arg-type]
 
 
 MISSING = ReplicaSummary(missing_bytes=3_000_000, missing_files=frozenset([b"film"]))
@@ -112,7 +112,7 @@ LACK = "There is no room for 5.0 MB of further copies"
 
 
 @pytest.mark.parametrize(
-    ("pool", "look", "health", "sentence"),
+    ("pool", "inputs", "health", "sentence"),
     [
         ({}, {}, Health.HEALTHY, "Your file is stored on 2 machines."),
         ({}, {"records": FULL}, Health.FULL, "Your file is stored on 2 machines. There is no room for more."),
@@ -167,64 +167,64 @@ LACK = "There is no room for 5.0 MB of further copies"
     ],
 )  # fmt: skip
 def test_the_sentence_says_what_is_known_and_what_is_waited_for(
-    pool: dict[str, object], look: dict[str, object], health: Health, sentence: str
+    pool: dict[str, object], inputs: dict[str, object], health: Health, sentence: str
 ) -> None:
     source = pool.pop("source", FILM)
     whole = Pool(source, **pool)  # type: ignore[arg-type]
     if health is Health.NO_ROOM:
-        assert whole.look(**look).health is not health, "rooms may just be changing"  # type: ignore[arg-type]
-    made = whole.look(**look, now=Instant(20, 0))  # type: ignore[arg-type]
-    assert (made.sentence, made.health) == (sentence, health)
+        assert whole.status(**inputs).health is not health, "rooms may just be changing"  # type: ignore[arg-type]
+    status = whole.status(**inputs, now=Instant(20, 0))  # type: ignore[arg-type]
+    assert (status.sentence, status.health) == (sentence, health)
 
 
 def test_what_a_machine_that_went_had_is_copied_again_and_not_for_the_first_time() -> None:
     pool = Pool()
-    assert pool.look().health is Health.HEALTHY
-    made = pool.look(MISSING, off=[BOB], holders=[ME, ANN])
-    assert (made.health, made.sentence) == (Health.REPAIRING, "Copying film again: 3.0 MB to copy.")
+    assert pool.status().health is Health.HEALTHY
+    status = pool.status(MISSING, off=[BOB], holders=[ME, ANN])
+    assert (status.health, status.sentence) == (Health.REPAIRING, "Copying film again: 3.0 MB to copy.")
 
 
 def test_a_file_that_has_its_copies_is_well_whatever_the_others_lack() -> None:
     pool = Pool(FILM, BOOK)
-    pool.look()
-    made = pool.look(replace(MISSING, disagreeing=(BOB,), missing_files=frozenset([b"book"])))
-    assert {entry.name: entry.health for entry in made.entries} == {"book": Health.REPAIRING, "film": Health.HEALTHY}
+    pool.status()
+    status = pool.status(replace(MISSING, disagreeing=(BOB,), missing_files=frozenset([b"book"])))
+    assert {entry.name: entry.health for entry in status.entries} == {"book": Health.REPAIRING, "film": Health.HEALTHY}
 
 
 def test_a_file_that_was_whole_on_one_machine_is_not_on_two_because_others_have_come() -> None:
     pool = Pool()
-    assert pool.look(holders=[ME]).health is Health.TOO_FEW_MACHINES
-    assert pool.look(ReplicaSummary((ANN, BOB))).health is Health.UNCOPIED
+    assert pool.status(holders=[ME]).health is Health.TOO_FEW_MACHINES
+    assert pool.status(ReplicaSummary((ANN, BOB))).health is Health.UNCOPIED
 
 
 def test_folders_are_called_folders() -> None:
     album = replace(BOOK, is_directory=True)
-    assert Pool(album).look().sentence == "Your folder is stored on 2 machines."
-    assert Pool(album, FILM).look().sentence == "All your files are stored on 2 machines."
+    assert Pool(album).status().sentence == "Your folder is stored on 2 machines."
+    assert Pool(album, FILM).status().sentence == "All your files are stored on 2 machines."
     once = replace(FILM, copies=1)
-    assert Pool(album, once).look().sentence == "All your files are stored on as many machines as you chose."
+    assert Pool(album, once).status().sentence == "All your files are stored on as many machines as you chose."
 
 
 def test_who_is_waited_for_is_named_for_programs_too() -> None:
     pool = Pool()
-    assert pool.look().awaited == ()
-    assert pool.look(suspect=[BOB]).awaited == ("bob",)
-    made = pool.look(ReplicaSummary((BOB,)), records=SILENT)
-    assert (made.awaited, made.sentence) == (("bob",), "Waiting to hear from bob which files it has.")
+    assert pool.status().awaited == ()
+    assert pool.status(suspect=[BOB]).awaited == ("bob",)
+    status = pool.status(ReplicaSummary((BOB,)), records=SILENT)
+    assert (status.awaited, status.sentence) == (("bob",), "Waiting to hear from bob which files it has.")
 
 
 def test_no_files_tells_how_to_begin() -> None:
     pool = Pool()
     pool.files.take(NamesChanged(gone=(FILM.root,), entries={"film": None}))
-    assert "ralnode add" in pool.look().sentence
-    assert pool.look(alarm="The clock is wrong.").sentence == "The clock is wrong."
+    assert "ralnode add" in pool.status().sentence
+    assert pool.status(alarm="The clock is wrong.").sentence == "The clock is wrong."
 
 
 def test_what_is_only_in_the_trash_worries_nobody() -> None:
     pool = Pool(FILM, BOOK)
     pool.files.take(NamesChanged((replace(FILM, entries=()),), entries={"film": None}))
-    made = pool.look(replace(NOWHERE, missing_bytes=0))
-    assert [(entry.name, entry.health) for entry in made.entries] == [("book", Health.HEALTHY)]
+    status = pool.status(replace(NOWHERE, missing_bytes=0))
+    assert [(entry.name, entry.health) for entry in status.entries] == [("book", Health.HEALTHY)]
 
 
 def test_of_many_files_and_machines_a_few_are_named() -> None:
@@ -235,55 +235,55 @@ def test_of_many_files_and_machines_a_few_are_named() -> None:
 
 
 def test_what_can_be_stored_reckons_with_copies_on_different_nodes_and_with_those_still_to_be_made() -> None:
-    assert Pool().look().storable_bytes == 1_500_000_000  # three free disks of 1 GB, two copies of each block
-    assert Pool().look(ReplicaSummary(unplaced_bytes=3_000_000)).storable_bytes == 1_497_000_000
-    assert Pool().look(off=[ANN]).storable_bytes == 10**9
-    assert Pool().look(off=[ANN, BOB]).storable_bytes == 0
+    assert Pool().status().storable_bytes == 1_500_000_000  # three free disks of 1 GB, two copies of each block
+    assert Pool().status(ReplicaSummary(unplaced_bytes=3_000_000)).storable_bytes == 1_497_000_000
+    assert Pool().status(off=[ANN]).storable_bytes == 10**9
+    assert Pool().status(off=[ANN, BOB]).storable_bytes == 0
     small = {ANN: {"room_bytes": 10**8}, BOB: {"draining": True}}
-    assert Pool().look(records=small).storable_bytes == 10**8
+    assert Pool().status(records=small).storable_bytes == 10**8
 
 
 def test_the_time_left_is_told_once_copying_has_begun_and_not_before() -> None:
     rates = {ME: (2_000.0, 298_000.0)}
-    before = Pool().look(MISSING, rates=rates)
+    before = Pool().status(MISSING, rates=rates)
     assert before.seconds_left is None
-    made = Pool().look(MISSING, rates=rates, records={ANN: {"activity": "downloading"}})
-    assert made.seconds_left == 10
-    assert made.sentence == "Copying film to a second machine: 3.0 MB to copy, about 10 s left."
+    status = Pool().status(MISSING, rates=rates, records={ANN: {"activity": "downloading"}})
+    assert status.seconds_left == 10
+    assert status.sentence == "Copying film to a second machine: 3.0 MB to copy, about 10 s left."
 
 
 def test_copies_of_a_machine_that_was_forgotten_are_missed_at_once() -> None:
     pool = Pool()
-    assert pool.look().health is Health.HEALTHY
-    assert pool.look(ReplicaSummary((ANN,)), known=[ME, ANN], holders=[ME, ANN]).health is Health.REPAIRING
+    assert pool.status().health is Health.HEALTHY
+    assert pool.status(ReplicaSummary((ANN,)), known=[ME, ANN], holders=[ME, ANN]).health is Health.REPAIRING
 
 
 def test_files_that_were_whole_stay_so_while_a_new_plan_moves_them() -> None:
     pool = Pool()
-    assert pool.look().health is Health.HEALTHY
-    made = pool.look(
+    assert pool.status().health is Health.HEALTHY
+    status = pool.status(
         MISSING, digest=b"another plan", records={ANN: {"report": replace(REPORT, missing_bytes=3_000_000)}}
     )
-    assert made.health is Health.MOVING
-    assert made.sentence == "Moving files to ann: 3.0 MB to copy. All of them keep their copies meanwhile."
-    assert pool.look(MISSING).health is Health.REPAIRING, "a block was damaged: no plan has taken it away"
+    assert status.health is Health.MOVING
+    assert status.sentence == "Moving files to ann: 3.0 MB to copy. All of them keep their copies meanwhile."
+    assert pool.status(MISSING).health is Health.REPAIRING, "a block was damaged: no plan has taken it away"
 
 
 def test_a_file_whose_blocks_are_not_known_yet_is_not_called_safe() -> None:
     """As on a machine whose disk is too full to learn them."""
-    (film,) = Pool().look(unlisted=frozenset({"film"})).entries
+    (film,) = Pool().status(unlisted=frozenset({"film"})).entries
     assert film.health is Health.UNCOPIED
 
 
 def test_a_machine_that_has_long_had_another_plan_is_no_evidence() -> None:
     pool = Pool()
-    pool.look()
-    assert pool.look(ReplicaSummary((BOB,)), disagreeing_seconds=2.0).health is Health.HEALTHY
-    made = pool.look(ReplicaSummary((BOB,)), disagreeing_seconds=12.0)
-    assert made.health is Health.CHECKING and "bob" in made.sentence
+    pool.status()
+    assert pool.status(ReplicaSummary((BOB,)), disagreeing_seconds=2.0).health is Health.HEALTHY
+    status = pool.status(ReplicaSummary((BOB,)), disagreeing_seconds=12.0)
+    assert status.health is Health.CHECKING and "bob" in status.sentence
 
 
 def test_what_a_machine_lacks_after_a_restart_is_not_taken_for_a_move() -> None:
     pool, lacking = Pool(), {"report": replace(REPORT, missing_count=3), "started_unix_ms": 9}
-    pool.look()
-    assert pool.look(MISSING, digest=b"another plan", records={ANN: lacking}).health is Health.REPAIRING
+    pool.status()
+    assert pool.status(MISSING, digest=b"another plan", records={ANN: lacking}).health is Health.REPAIRING

@@ -19,10 +19,10 @@ WAITS = (Problem(WAITING, is_transient=True),)
 def test_texts_are_cut_so_that_every_count_fits_the_record() -> None:
     found = problem_records.bounded(tuple(Problem(f"kind {n}", n, "\x1b\udcff" + "ö" * 900 + "why") for n in range(16)))
     signed = sign(ANN, 1, Record(NodeInfo(ANN.id, "n" * 1000, 1, problems=found), 1))
-    told = verify(ANN, signed.envelope).record.info.problems
-    assert [each.count for each in told] == list(range(16))
-    assert told[0].text.endswith("why")
-    assert (told[-1].text, told[-1].summary) == ("", "15 problems (kind 15)")
+    published = verify(ANN, signed.envelope).record.info.problems
+    assert [each.count for each in published] == list(range(16))
+    assert published[0].text.endswith("why")
+    assert (published[-1].text, published[-1].summary) == ("", "15 problems (kind 15)")
 
 
 @pytest.mark.parametrize("value", [7, [[]] * 999, [["a", -1, "", False, False]], [["a", 1, "\x1b", False, True]]])

@@ -25,5 +25,5 @@ def test_what_a_user_did_is_told_at_once_however_large_the_cluster_is() -> None:
 
 @pytest.mark.parametrize(("used_bytes", "is_told"), [(2_200_000, False), (48_000_000, True)])
 def test_the_bytes_used_are_told_when_they_are_many_more_than_was_said(used_bytes: int, is_told: bool) -> None:
-    announcing, told = RecordSchedule(5.0, 1.0, lambda: 4), NodeInfo(b"n" * 32, "nas", 10**11, 2_100_000)
-    assert announcing.is_worth_publishing(told, Usage(10**11, used_bytes)) is is_told
+    announcing, published = RecordSchedule(5.0, 1.0, lambda: 4), NodeInfo(b"n" * 32, "nas", 10**11, 2_100_000)
+    assert announcing.is_worth_publishing(published, Usage(10**11, used_bytes)) is is_told

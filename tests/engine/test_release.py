@@ -22,7 +22,7 @@ ANN, BOB, ME, ZOE = (name * 32 for name in (b"a", b"b", b"m", b"z"))
 SEEN = {ANN: 7}
 
 
-class Setting:
+class Scenario:
     """A node that has blocks 0, 1, 2 … which the plan gives to `owners`; it knows the other nodes, which are all live."""
 
     def __init__(
@@ -37,28 +37,28 @@ class Setting:
         places = [place for place, node in enumerate(self.nodes) if node != ME]
         rows = [[places[(at + rank) % len(places)] for at in range(count)] for rank in range(copies)]
         take_plan(self.table, Plan(np.zeros(count, np.uint8), np.array(rows, np.int16) if owners else None))
-        self.letting_go = ReplicaReleaser(ME, self.table, Random(1))
+        self.releaser = ReplicaReleaser(ME, self.table, Random(1))
 
     def begin(self, now: float = 0.0) -> list[tuple[Peer, HaveRequest]]:
-        return self.letting_go.begin(self.peers, self.nodes, SEEN, now)
+        return self.releaser.begin(self.peers, self.nodes, SEEN, now)
 
     def answer(self, asked: list[tuple[Peer, HaveRequest]], *have: Collection[int]) -> None:
         """In the order in which they were asked."""
         for (peer, question), keys in zip(asked, have, strict=False):
             has = np.isin(question.keys, list(keys))
-            self.letting_go.answered(peer.id or b"", question, HaveResponse(has, has))
+            self.releaser.answered(peer.id or b"", question, HaveResponse(has, has))
 
     def commit(self, now: float = 0.0) -> list[int]:
         """The blocks that become cache."""
-        return [key for effect in self.letting_go.commit(now) for key in effect.keys.tolist()]
+        return [key for effect in self.releaser.commit(now) for key in effect.keys.tolist()]
 
     def vouches(self, asker: NodeId, seen: dict[NodeId, int] | None = None, *, is_behind: bool = False) -> list[bool]:
         question = HaveRequest(np.arange(4, dtype=np.uint64), seen)
-        return self.letting_go.answer(question, asker, is_behind=is_behind).copies.tolist()
+        return self.releaser.answer(question, asker, is_behind=is_behind).copies.tolist()
 
 
 def test_only_what_enough_others_have_becomes_cache() -> None:
-    s = Setting()
+    s = Scenario()
     asked = s.begin()
     assert [peer.id for peer, _ in asked] == [ANN, BOB, ZOE]
     assert all(question.seen == SEEN for _, question in asked)
@@ -68,38 +68,38 @@ def test_only_what_enough_others_have_becomes_cache() -> None:
 
 
 def test_whoever_is_silent_is_waited_for_a_few_seconds() -> None:
-    s = Setting()
+    s = Scenario()
     s.answer(s.begin(), [0], [0])
     assert s.commit(4) == []
-    assert s.letting_go.wake_at(4) == 5
+    assert s.releaser.wake_at(4) == 5
     assert s.commit(5) == [0]
 
 
 def test_after_a_batch_in_vain_it_is_tried_again_later_and_later_but_soon_after_something_has_changed() -> None:
-    s, now, pauses = Setting(), 0.0, []
+    s, now, pauses = Scenario(), 0.0, []
     for _ in range(6):
         s.answer(s.begin(now), [], [], [])
         assert not s.commit(now)
         assert not s.begin(now)
-        pauses.append(s.letting_go.wake_at(now) - now)
+        pauses.append(s.releaser.wake_at(now) - now)
         now += pauses[-1]
     assert all(usual / 2 <= pause <= usual * 1.5 for pause, usual in zip(pauses, (2, 5, 15, 30, 60, 60), strict=True))
     s.answer(s.begin(now), [], [], [])
     s.commit(now)
-    s.letting_go.soon(now)
+    s.releaser.soon(now)
     assert s.begin(now + 1)
 
 
 def test_the_next_batch_follows_when_one_has_gone() -> None:
-    s = Setting(count=BATCH_KEYS + 5)
+    s = Scenario(count=BATCH_KEYS + 5)
     everything = range(BATCH_KEYS + 5)
     asked = s.begin()
     assert len(asked[0][1].keys) == BATCH_KEYS
     s.answer(asked, everything, everything, everything)
-    (effect,) = s.letting_go.commit(0)
+    (effect,) = s.releaser.commit(0)
     assert isinstance(effect, ReleaseBlocks)
     s.table.set_held(effect.keys, 1)
-    s.letting_go.ended(effect.number, len(effect.keys), 0)
+    s.releaser.ended(effect.number, len(effect.keys), 0)
     assert len(s.begin(2)[0][1].keys) == 5
 
 
@@ -116,15 +116,15 @@ def test_the_next_batch_follows_when_one_has_gone() -> None:
 def test_never_fewer_than_two_copies_are_left_unless_the_owner_says_so(
     others: Collection[NodeId], copies: int, least: int, may_go: bool
 ) -> None:
-    s = Setting(others, copies=copies) if others else Setting([ANN], copies=copies)
+    s = Scenario(others, copies=copies) if others else Scenario([ANN], copies=copies)
     s.peers = [Peer(node, ()) for node in others]
-    s.letting_go.least_copies = least
+    s.releaser.least_copies = least
     assert bool(s.begin()) is may_go
 
 
 def test_a_withdrawn_copy_is_vouched_for_to_nobody_and_one_of_two_gives_way() -> None:
     """The one with the smaller id, and only to one that wants to let go."""
-    s = Setting()
+    s = Scenario()
     assert s.vouches(ANN, SEEN) == [True] * 3 + [False]
     asked = s.begin()
     assert s.vouches(ZOE) == s.vouches(ANN, SEEN) == [False] * 4
@@ -134,18 +134,18 @@ def test_a_withdrawn_copy_is_vouched_for_to_nobody_and_one_of_two_gives_way() ->
 
 
 def test_once_the_store_was_told_nothing_is_taken_back() -> None:
-    s = Setting()
+    s = Scenario()
     s.answer(s.begin(), range(3), range(3), range(3))
     assert s.commit() == [0, 1, 2]
     assert s.vouches(ZOE, SEEN) == [False] * 4
 
 
 def test_who_does_not_know_all_records_of_the_asker_vouches_for_nothing() -> None:
-    assert Setting().vouches(ZOE, SEEN, is_behind=True) == [False] * 4
+    assert Scenario().vouches(ZOE, SEEN, is_behind=True) == [False] * 4
 
 
 def test_what_another_file_wants_more_copies_of_by_now_stays() -> None:
-    s = Setting(copies=1)
+    s = Scenario(copies=1)
     asked = s.begin()
     leaves = Leaves.of(np.array([1], np.uint64), np.ones(1, np.uint32))
     s.table.put(Source(b"book", "book", 1, 1, 1, 1, 1, copies=2), leaves, np.array([COPY], np.uint8))
@@ -154,32 +154,32 @@ def test_what_another_file_wants_more_copies_of_by_now_stays() -> None:
 
 
 def test_what_an_add_relies_on_stays() -> None:
-    s = Setting()
+    s = Scenario()
     asked = s.begin()
-    s.letting_go.keeps(np.array([1, 9], np.uint64))
+    s.releaser.keeps(np.array([1, 9], np.uint64))
     s.answer(asked, range(3), range(3), range(3))
     assert s.commit() == [0, 2]
 
 
 def test_blocks_of_a_removed_file_go_without_being_asked_for_and_are_not_vouched_for_meanwhile() -> None:
-    s = Setting()
-    effect = s.letting_go.of_no_file(np.array([1, 9], np.uint64))
+    s = Scenario()
+    effect = s.releaser.release_unused(np.array([1, 9], np.uint64))
     assert s.vouches(ZOE) == [True, False, True, False]
-    s.letting_go.ended(effect.number, 2, 0)
+    s.releaser.ended(effect.number, 2, 0)
     assert s.vouches(ZOE) == [True] * 3 + [False]
 
 
 def test_a_dead_node_is_not_waited_for() -> None:
-    s = Setting()
+    s = Scenario()
     asked = s.begin()
     s.answer(asked, [0], [0])
-    s.letting_go.unanswered(ZOE, asked[2][1])
+    s.releaser.unanswered(ZOE, asked[2][1])
     assert s.commit() == [0]
 
 
 def test_in_a_large_cluster_those_are_asked_that_should_have_the_blocks() -> None:
     others = [bytes([number]) * 32 for number in range(60)]
-    s = Setting(others, count=600, owners=True)
+    s = Scenario(others, count=600, owners=True)
     asked = s.begin()
     assert len(asked) == PEERS_ASKED_MAX
     rows, _ = s.table.lookup(asked[0][1].keys)
@@ -189,25 +189,25 @@ def test_in_a_large_cluster_those_are_asked_that_should_have_the_blocks() -> Non
 
 
 def test_nothing_is_asked_while_nothing_is_too_much() -> None:
-    s = Setting()
+    s = Scenario()
     take_plan(s.table, Plan(np.ones(3, np.uint8)))
     assert not s.begin()
-    assert s.letting_go.wake_at(0) == float("inf")
+    assert s.releaser.wake_at(0) == float("inf")
     take_plan(s.table, Plan(np.zeros(3, np.uint8)))
     assert not s.begin(1), "nothing has happened"
-    s.letting_go.stored(1)
+    s.releaser.stored(1)
     assert s.begin(1)
 
 
 def test_who_accepts_one_copy_waits_only_for_those_that_have_a_place() -> None:
     """Three machines, and the others have room for one copy only."""
-    s = Setting(copies=2, owners=True)
+    s = Scenario(copies=2, owners=True)
     owners = s.table.all_rows().owner_table()
     owners[1] = -1
     take_plan(s.table, Plan(np.zeros(3, np.uint8), owners))
     s.answer(s.begin(), [0, 1, 2], [], [])
     assert s.commit() == []
-    s.letting_go.least_copies = 1
-    s.letting_go.soon(100)
+    s.releaser.least_copies = 1
+    s.releaser.soon(100)
     s.answer(s.begin(200), [0, 1, 2], [], [])
     assert s.commit() == [0, 1, 2]

@@ -123,49 +123,49 @@ class Cluster:
 
     def _answer(self, me: int, node: Node, asker: int) -> tuple[bool, Node]:
         """Whether it vouches for its copy to one that wants to let go, and what it is then."""
-        letting_go = self._load(me, node)
-        has_copy = bool(letting_go.answer(HaveRequest(KEY, {}), self.ids[asker], is_behind=False).copies[0])
+        releaser = self._load(me, node)
+        has_copy = bool(releaser.answer(HaveRequest(KEY, {}), self.ids[asker], is_behind=False).copies[0])
         has_copy |= self.broken == "a cached block vouches" and node.held == CACHED
         has_copy |= self.broken == "a withdrawn copy vouches" and node.held == COPY
-        return has_copy, self._save(me, letting_go, node.held)
+        return has_copy, self._save(me, releaser, node.held)
 
     def _hear(self, me: int, node: Node, peer: int, *, is_late: bool) -> Node:
         """`is_late`: the peer was asked before the copy was withdrawn this time, and had one then."""
-        letting_go = self._load(me, node)
-        assert letting_go._batch is not None
-        asked = letting_go._batch.question
+        releaser = self._load(me, node)
+        assert releaser._batch is not None
+        asked = releaser._batch.question
         if is_late and self.broken != "older answers count":
             asked = replace(asked)
-        letting_go.answered(self.ids[peer], asked, HaveResponse(np.ones(1, bool), np.ones(1, bool)))
-        return self._save(me, letting_go, node.held)
+        releaser.answered(self.ids[peer], asked, HaveResponse(np.ones(1, bool), np.ones(1, bool)))
+        return self._save(me, releaser, node.held)
 
     def _decide(self, me: int, node: Node) -> Node:
-        letting_go = self._load(me, node)
-        letting_go.commit(1000.0)
-        return self._save(me, letting_go, node.held)
+        releaser = self._load(me, node)
+        releaser.commit(1000.0)
+        return self._save(me, releaser, node.held)
 
     def _load(self, me: int, node: Node) -> ReplicaReleaser:
         """A real one in this state, whose block the plan gives to others."""
         table, film = BlockTable(), Source(b"film", "film", 1, 1, 1, 1, 1, copies=self.copies)
         table.put(film, Leaves.of(KEY, np.ones(1, np.uint32)), np.array([node.held], np.uint8))
         take_plan(table, Plan(np.zeros(1, np.uint8)))
-        letting_go = ReplicaReleaser(self.ids[me], table, Random(1))
+        releaser = ReplicaReleaser(self.ids[me], table, Random(1))
         if node.batch is not None:
-            letting_go.begin([Peer(other, ()) for other in self.ids if other != self.ids[me]], self.ids, {}, 0.0)
-            batch = letting_go._batch
+            releaser.begin([Peer(other, ()) for other in self.ids if other != self.ids[me]], self.ids, {}, 0.0)
+            batch = releaser._batch
             assert batch is not None
             batch.marked[:], batch.is_committing = node.batch.is_marked, node.batch.is_committing
-            batch.vouched = {self.ids[each]: np.ones(1, bool) for each in node.batch.vouchers}
+            batch.confirmations = {self.ids[each]: np.ones(1, bool) for each in node.batch.vouchers}
             batch.waiting -= {self.ids[voucher] for voucher in node.batch.vouchers}
-        return letting_go
+        return releaser
 
-    def _save(self, me: int, letting_go: ReplicaReleaser, held: int) -> Node:
+    def _save(self, me: int, releaser: ReplicaReleaser, held: int) -> Node:
         """Once enough others have copies, or the mark is gone, it does not matter who has answered."""
-        batch = letting_go._batch
+        batch = releaser._batch
         if batch is None:
             return Node(held)
         vouchers = [node for node, each in enumerate(self.ids) if node != me and each not in batch.waiting]
-        assert len(vouchers) == batch.machines.copies(batch.vouched, 1)[0]
+        assert len(vouchers) == batch.machines.copies(batch.confirmations, 1)[0]
         is_open = bool(batch.marked[0]) and not batch.is_committing
         counted = frozenset(vouchers[: int(batch.needed[0])] if is_open else ())
         if len(counted) == batch.needed[0]:

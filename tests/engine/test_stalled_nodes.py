@@ -13,7 +13,7 @@ from ralnode.testing.fake_identity import FakeIdentity
 ME, ANN, BOB = (FakeIdentity(name).id for name in ("me", "ann", "bob"))
 
 
-class Setting:
+class Scenario:
     """Ann and bob are there; a dead node would be waited for 5 s."""
 
     def __init__(self) -> None:
@@ -34,7 +34,7 @@ class Setting:
 
 
 def test_who_takes_nothing_is_left_out_after_the_patience_and_given_something_again_later() -> None:
-    s, now = Setting(), 0.0
+    s, now = Scenario(), 0.0
     for _ in range(2):
         assert not s.left_out(now, busy=[BOB])
         assert s.look_at == now + 5
@@ -45,14 +45,14 @@ def test_who_takes_nothing_is_left_out_after_the_patience_and_given_something_ag
 
 
 def test_the_first_block_counts_at_once() -> None:
-    s = Setting()
+    s = Scenario()
     s.left_out(0)
     assert s.left_out(5) == {ANN, BOB}
     assert s.left_out(6, busy=[ANN]) == {BOB}
 
 
 def test_many_that_fill_from_one_node_get_their_first_blocks_in_turn() -> None:
-    s = Setting()
+    s = Scenario()
     s.left_out(0)
     assert not s.left_out(4, busy=[ANN])
     assert not s.left_out(8, busy=[ANN])
@@ -61,34 +61,34 @@ def test_many_that_fill_from_one_node_get_their_first_blocks_in_turn() -> None:
 
 def test_who_is_given_nothing_is_waited_for_by_nobody() -> None:
     """Two small nodes in a pool of a few blocks: should each leave the other out, all would plan otherwise for ever."""
-    s = Setting()
+    s = Scenario()
     for now in (0, 5, 100):
         assert not s.left_out(now, given=[ME])
 
 
 @pytest.mark.parametrize(("liveness", "is_out"), [(Liveness.DEAD, True), (Liveness.SUSPECT, False)])
 def test_a_dead_node_that_had_nothing_is_left_out_at_once(liveness: Liveness, is_out: bool) -> None:
-    s = Setting()
+    s = Scenario()
     s.hear(ANN, liveness)
     assert s.left_out(0, busy=[BOB]) == ({ANN} if is_out else set())
 
 
 def test_without_files_nobody_is_left_out() -> None:
-    s = Setting()
+    s = Scenario()
     s.left_out(0)
     assert s.left_out(5) == {ANN, BOB}
     assert not s.left_out(6, given=[])
 
 
 def test_who_is_given_only_blocks_that_nobody_has_is_not_idle() -> None:
-    s = Setting()
+    s = Scenario()
     infos = [NodeInfo(ANN, "ann", 1, report=Report(missing_count=2, nowhere_count=2))]
     for now in (0, 5, 10):
         assert not s.idlers.among(infos, {ANN}, Instant(now, 0))[0]
 
 
 def test_a_node_whose_whole_share_is_trash_that_nobody_has_stays_in_the_plan() -> None:
-    s = Setting()
+    s = Scenario()
     infos = [NodeInfo(ANN, "n", 1, report=Report(planned_count=9)), NodeInfo(BOB, "n", 1)]
     s.idlers.among(infos, {ANN, BOB}, Instant(0, 0))
     assert s.idlers.among(infos, {ANN, BOB}, Instant(5, 0))[0] == {BOB}

@@ -13,7 +13,7 @@ PEER = Peer(ANN, (THERE,))
 
 
 @dataclass
-class People:
+class FakePeers:
     """Who is there."""
 
     live: list[Peer] = field(default_factory=list)
@@ -36,7 +36,7 @@ class People:
 
 
 def rounds(live: Sequence[Peer] = (), lost: Sequence[Peer] = ()) -> SyncScheduler:
-    made = SyncScheduler(ME, People(list(live), list(lost)), RoundOptions(10, 30), Random(7))
+    made = SyncScheduler(ME, FakePeers(list(live), list(lost)), RoundOptions(10, 30), Random(7))
     made.start(0)
     return made
 
@@ -45,8 +45,8 @@ def others(count: int) -> list[Peer]:
     return [Peer(bytes([number + 1]) * 32, (Address("h", number + 1),)) for number in range(count)]
 
 
-def asked_at(r: SyncScheduler, now: float, has_news: Callable[[NodeId], bool] = lambda _node: True) -> list[Peer]:
-    return r.due(now, has_news)
+def asked_at(r: SyncScheduler, now: float, has_updates: Callable[[NodeId], bool] = lambda _node: True) -> list[Peer]:
+    return r.due(now, has_updates)
 
 
 def test_a_new_hint_is_tried_at_once_and_again_after_it_failed() -> None:
@@ -79,10 +79,10 @@ def test_my_own_address_is_not_dialled_twice() -> None:
 
 def test_news_are_fetched_soon_but_not_in_a_burst() -> None:
     r = rounds([PEER])
-    r.news_at(ANN, 0.0)
+    r.schedule_exchange(ANN, 0.0)
     assert asked_at(r, 0.0) == [PEER]
     r.answered(PEER, ANN, 0.01)
-    r.news_at(ANN, 0.02)
+    r.schedule_exchange(ANN, 0.02)
     assert not asked_at(r, 0.02)
     assert asked_at(r, 0.3) == [PEER]
 
@@ -122,7 +122,7 @@ def test_hints_are_bounded() -> None:
 
 def test_news_that_have_come_otherwise_are_not_asked_for() -> None:
     r = rounds([PEER])
-    r.news_at(ANN, 0.0)
+    r.schedule_exchange(ANN, 0.0)
     assert not asked_at(r, 1.0, lambda _node: False)
     assert not asked_at(r, 2.0)
 
@@ -132,7 +132,7 @@ def test_in_a_large_cluster_news_are_spread_and_one_exchange_brings_those_of_man
     r, now, times = rounds(peers), 0.0, list[float]()
     news = {peer.id for peer in peers}
     for peer in peers:
-        r.news_at(peer.id or b"", now)
+        r.schedule_exchange(peer.id or b"", now)
     while (now := max(now + 0.001, r.wake_at)) < 16:
         for peer in asked_at(r, now, news.__contains__):
             news.discard(peer.id)
@@ -143,9 +143,9 @@ def test_in_a_large_cluster_news_are_spread_and_one_exchange_brings_those_of_man
 
 def test_news_of_a_node_that_is_being_asked_are_asked_for_afterwards() -> None:
     r = rounds([PEER])
-    r.news_at(ANN, 0.0)
+    r.schedule_exchange(ANN, 0.0)
     assert asked_at(r, 0.0) == [PEER]
-    r.news_at(ANN, 0.1)
+    r.schedule_exchange(ANN, 0.1)
     assert not asked_at(r, 1.0)
     r.answered(PEER, ANN, 1.0)
     assert asked_at(r, 1.3) == [PEER]

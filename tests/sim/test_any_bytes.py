@@ -58,8 +58,8 @@ class Overheard(Safety):
 class Liar:
     """Changes messages. It has every member's key, so that nothing is refused for its signature alone."""
 
-    def __init__(self, c: Cluster, dice: Random) -> None:
-        self._dice = dice
+    def __init__(self, c: Cluster, rng: Random) -> None:
+        self._dice = rng
         self._keys: dict[NodeId, FakeIdentity] = {node.id: node.identity for node in c.nodes.values()}
         gossip = b"ralnode gossip record v1" + c["n0"].identity.derive("gossip-record-v1", length=16)
         self._prefixes = (SIGNED_PREFIX, gossip)
@@ -149,7 +149,7 @@ def talk(light_parts: Parts) -> tuple[Cluster, list[Event]]:
 def hear(c: Cluster, node: SimulatedNode, event: Event) -> list[ev.Effect]:
     """One turn, whose effects go nowhere."""
     effects = c.world.work.of(node.engine.handle, event, node.now)
-    assert node.engine.border.counts[UNFORESEEN] == 0, node.engine.events[-1].text
+    assert node.engine.fault_boundary.counts[UNFORESEEN] == 0, node.engine.events[-1].text
     assert c.world.work.calls < TURN_CALLS_MAX, f"{c.world.work.calls:,} function calls for {event!r:.300}"
     return effects
 
@@ -164,12 +164,12 @@ def of_kind(events: list[Event], kind: type) -> Iterator[Event]:
 @pytest.mark.parametrize("kind", [ev.SyncRequested, ev.SyncAnswered, ev.DatagramReceived])
 def test_no_changed_message_of_a_member_is_more_than_refused(talk: tuple[Cluster, list[Event]], kind: type) -> None:
     c, sent = talk
-    node, dice = c["n0"], Random(f"bytes/{kind.__name__}")
-    liar, good = Liar(c, dice), list(of_kind(sent, kind))
+    node, rng = c["n0"], Random(f"bytes/{kind.__name__}")
+    liar, good = Liar(c, rng), list(of_kind(sent, kind))
     refused = 0
     for _ in range(MESSAGES):
         known = node.engine.files.turn, node.engine.nodes()
-        effects = hear(c, node, liar.changed(dice.choice(good)))
+        effects = hear(c, node, liar.changed(rng.choice(good)))
         if any(isinstance(effect, ev.ReplySync) and effect.refusal for effect in effects):
             refused += 1
             assert known == (node.engine.files.turn, node.engine.nodes()), "a refused message has changed something"

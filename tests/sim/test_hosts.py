@@ -32,7 +32,7 @@ def least_hosts(c: Cluster, *sources, without: str = "") -> int:
     return min(counts[key] for source in sources for key in c.world.contents.of(source.root).leaves)
 
 
-def said(c: Cluster, without: str = "") -> set[tuple[Health, str]]:
+def statuses(c: Cluster, without: str = "") -> set[tuple[Health, str]]:
     found = [node.engine.status(node.now) for node in c.up() if node.name != without]
     return {(status.health, status.sentence) for status in found}
 
@@ -54,11 +54,11 @@ def test_two_disks_of_one_machine_never_have_both_copies(parts: Parts) -> None:
     c = pool(parts, "nas", "nas", "desk")
     film = c.add_source("n0", 60)
     c.run(90)
-    assert (least_hosts(c, film), said(c)) == (2, SAFE)
+    assert (least_hosts(c, film), statuses(c)) == (2, SAFE)
     assert c["n0"].engine.status(c["n0"].now).storable_bytes < 340 * MIB, "the small machine sets the limit"
     c.crash("n2")
     c.run(90)
-    assert {health for health, _ in said(c)} == {Health.TOO_FEW_MACHINES}
+    assert {health for health, _ in statuses(c)} == {Health.TOO_FEW_MACHINES}
     assert all(node.engine.table.figures().missing_count == 0 < len(node.disk.copies()) for node in c.up())
 
 
@@ -66,12 +66,12 @@ def test_a_pool_on_one_machine_says_so_and_is_not_safe_on_two_before_the_second_
     c = pool(parts, "nas", "nas")
     film = c.add_source("n0", 60)
     c.run(45)
-    assert said(c) == {(Health.HEALTHY, "Your file is stored twice, but on one machine only.")}
+    assert statuses(c) == {(Health.HEALTHY, "Your file is stored twice, but on one machine only.")}
     c.join(NodeSpec(400 * MIB, host="desk"))
     for _ in range(200):
         c.run(0.1)
-        assert not said(c) & SAFE or least_hosts(c, film) == 2
-    assert said(c) == SAFE
+        assert not statuses(c) & SAFE or least_hosts(c, film) == 2
+    assert statuses(c) == SAFE
 
 
 def test_a_disk_drains_to_its_sibling_but_the_only_other_machine_keeps_its_copies(parts: Parts) -> None:
@@ -93,13 +93,13 @@ def test_beside_an_old_release_disks_of_one_machine_are_not_called_safe(parts: P
     c.restart("n2")
     film = c.add_source("n0", 60)
     c.run(90)
-    ((health, sentence),) = said(c)
+    ((health, sentence),) = statuses(c)
     assert health is Health.CHECKING and "n0 and n1 are one machine" in sentence and "ralnode on n2" in sentence
     c.crash("n2")
     c["n2"].host = "desk"
     c.restart("n2")
     c.run(60)
-    assert (least_hosts(c, film), said(c)) == (2, SAFE)
+    assert (least_hosts(c, film), statuses(c)) == (2, SAFE)
 
 
 @pytest.mark.parametrize("rank", [255, 1])
@@ -107,11 +107,11 @@ def test_health_is_known_with_a_planner_that_does_not_rank_its_copies(rank: int,
     c = pool(replace(parts, planner=lambda _: Mirror(rank)), "a", "b", "c")
     film = c.add_source("n0", 20)
     c.run(40)
-    assert (least_hosts(c, film), said(c)) == (3, SAFE)
+    assert (least_hosts(c, film), statuses(c)) == (3, SAFE)
     c.crash("n1")
     c.crash("n2")
     c.run(60)
-    assert {health for health, _ in said(c)} == {Health.TOO_FEW_MACHINES}
+    assert {health for health, _ in statuses(c)} == {Health.TOO_FEW_MACHINES}
 
 
 def test_a_planner_that_ignores_hosts_is_not_trusted(parts: Parts) -> None:
@@ -123,7 +123,7 @@ def test_a_planner_that_ignores_hosts_is_not_trusted(parts: Parts) -> None:
     c.add_source("n0", 20)
     for _ in range(3):
         c.run(20)
-        found = said(c)
+        found = statuses(c)
     ((health, sentence),) = found
     assert health is Health.NO_ROOM and "disks of one machine" in sentence
 
@@ -133,12 +133,12 @@ def test_copies_that_died_with_a_machine_and_find_no_room_are_never_said_to_be_k
     c.run(15)
     c.add_source("n0", 30)
     c.run(40)
-    assert {health for health, _ in said(c)} == {Health.HEALTHY}
+    assert {health for health, _ in statuses(c)} == {Health.HEALTHY}
     c.crash("n1")
     seen = set()
     for _ in range(400):
         c.run(2)
-        seen |= {health for health, _ in said(c)}
+        seen |= {health for health, _ in statuses(c)}
         if Health.NO_ROOM in seen:
             break
     assert Health.NO_ROOM in seen
@@ -153,7 +153,7 @@ def test_another_planner_is_named(parts: Parts) -> None:
     c.restart(odd.name)
     c.add_source("n0", 5)
     c.run(40)
-    assert all(health is Health.CHECKING and "mirror/1" in sentence for health, sentence in said(c))
+    assert all(health is Health.CHECKING and "mirror/1" in sentence for health, sentence in statuses(c))
 
 
 def test_others_take_the_share_of_a_read_only_disk_and_every_status_names_it(parts: Parts) -> None:
@@ -165,11 +165,11 @@ def test_others_take_the_share_of_a_read_only_disk_and_every_status_names_it(par
     new = c.add_source("n0", 30)
     c.run(15)
     assert [problem.kind for problem in broken.engine.problems()] == [READ_ONLY]
-    broken.tell(ev.ProblemsChanged(tuple(broken.engine.problems())))
+    broken.send_event(ev.ProblemsChanged(tuple(broken.engine.problems())))
     c.run(30)
     assert least_hosts(c, old, new, without="n2") == 2
     named = "On n2, 1 disk refuses writes (Read-only file system). See `ralnode doctor`."
-    assert said(c, without="n2") == {(Health.AT_RISK, named)}
+    assert statuses(c, without="n2") == {(Health.AT_RISK, named)}
     assert broken.engine.status(broken.now).sentence.startswith(named)
 
 
@@ -180,7 +180,7 @@ def test_others_take_the_share_of_a_node_that_something_else_has_filled(parts: P
     c.run(15)
     film = c.add_source("n0", 30)
     c.run(45)
-    assert (least_hosts(c, film, without="n2"), said(c, without="n2")) == (2, SAFE)
+    assert (least_hosts(c, film, without="n2"), statuses(c, without="n2")) == (2, SAFE)
     disk.usage = usage
     c.run(60)
     assert len(disk.copies()) > 5, "it takes its share again"
@@ -216,7 +216,7 @@ def test_after_a_loss_every_node_knows_exactly_which_files_are_unreadable(node_c
         assert set(survivor.engine.names_of_absent(survivor.engine.table.leaves_of(root))) == {"n0", "n1"}
     assert all(not each.needs_all for each in survivor.engine.damage(survivor.now).values())
     for name in ("n0", "n1"):
-        survivor.tell(ev.NodeForgotten(c[name].id))
+        survivor.send_event(ev.NodeForgotten(c[name].id))
     c.join()
     check()
     c.crash("n2")
@@ -224,4 +224,4 @@ def test_after_a_loss_every_node_knows_exactly_which_files_are_unreadable(node_c
     check()
     c.restart("n0")
     c.run(90)
-    assert {health for health, _ in said(c)} == {Health.HEALTHY}
+    assert {health for health, _ in statuses(c)} == {Health.HEALTHY}

@@ -36,12 +36,12 @@ def await_second_copy(c: Cluster, film: Source | None, within_seconds: float) ->
     assert film is not None
     leaves = c.world.contents.of(film.root).leaves
 
-    def lacking() -> str:
+    def shortfall() -> str:
         copies = liveness.copies_of([c["n0"], c["n1"]])
         count = sum(copies[leaf] < 2 for leaf in leaves)
         return f"{count} blocks lack a copy" if count else ""
 
-    c.run_until(lacking, within_seconds, "L2")
+    c.run_until(shortfall, within_seconds, "L2")
 
 
 def test_live_ones_delay_the_second_copy_by_the_short_grace(two_among_many: Cluster) -> None:
@@ -72,8 +72,8 @@ def test_when_most_die_at_once_what_is_left_is_copied_within_minutes(parts: Part
     leaves = [leaf for leaf in c.world.contents.of(film.root).leaves if held[leaf]]
     assert min(held[leaf] for leaf in leaves) == 1
 
-    def lacking() -> str:
+    def shortfall() -> str:
         copies = liveness.copies_of(left)
         return "a last copy is left" if min(copies[leaf] for leaf in leaves) < 2 else ""
 
-    c.run_until(lacking, 240, "L2")
+    c.run_until(shortfall, 240, "L2")

@@ -161,9 +161,9 @@ def test_a_machine_that_replaces_another_takes_over_its_share_and_moves_nothing_
 class Silent(SimulatedNode):
     """Never answers a question about blocks."""
 
-    def tell(self, event: ev.Event) -> None:
+    def send_event(self, event: ev.Event) -> None:
         if not isinstance(event, ev.SyncRequested) or not have.is_request(event.body):
-            super().tell(event)
+            super().send_event(event)
 
 
 def test_one_that_claims_all_blocks_and_sends_none_keeps_no_copy_from_being_made(parts: Parts) -> None:
@@ -171,7 +171,7 @@ def test_one_that_claims_all_blocks_and_sends_none_keeps_no_copy_from_being_made
     film = c.add_source("n0", 60, name="film")
     assert film is not None
     c.run(1)
-    c["n3"].boast(film.root)
+    c["n3"].claim_falsely(film.root)
     c.run(60)
     c.add_source("n1", 60, name="book")
     c.run(120)

@@ -375,7 +375,7 @@ def test_a_peer_that_claims_what_it_lacks_does_not_stop_the_others(seed: int, pa
     film = c.add_source("n0", 60, name="film")
     assert film is not None
     c.run(1)
-    c["n1"].boast(film.root)
+    c["n1"].claim_falsely(film.root)
     c.settle(has_exact_plans=False)
 
 

@@ -49,15 +49,15 @@ def fresh_cases() -> list:
 def fresh_seed(position: int, is_drawn: bool) -> int:
     if is_drawn and (first := os.environ.get("RALNODE_SIM_FIRST_SEED")):
         return int(first) + position
-    dice = SystemRandom() if is_drawn else Random(f"{__version__}/{position}")
-    return dice.randrange(100_000, 1_000_000_000)
+    rng = SystemRandom() if is_drawn else Random(f"{__version__}/{position}")
+    return rng.randrange(100_000, 1_000_000_000)
 
 
 def play(seed: int, parts: Parts) -> None:
     """Up to twelve nodes, twenty acts, then all must be well."""
-    dice = Random(f"{seed}/play")
-    c = cluster(seed, dice.choice(SIZES), parts)
-    faults = ChaosSchedule(c, dice)
+    rng = Random(f"{seed}/play")
+    c = cluster(seed, rng.choice(SIZES), parts)
+    faults = ChaosSchedule(c, rng)
     try:
         faults.play(ACTS)
         faults.note("faults stop")

@@ -71,7 +71,7 @@ def test_l6_a_turn_that_takes_too_long_is_noticed(four: Cluster) -> None:
     four["n0"].engine._plan_if_due = slow  # type: ignore[method-assign]
     with broken("L6"):
         for _ in range(COUNTED_TURNS):
-            four["n0"].tell(ev.Ticked())
+            four["n0"].send_event(ev.Ticked())
 
 
 def test_s1_deleting_what_no_user_has_deleted_for_good_is_noticed(four: Cluster) -> None:
@@ -136,9 +136,9 @@ def test_s5_claiming_what_is_not_there_is_noticed(four: Cluster) -> None:
 def test_s2_letting_go_of_what_others_lack_is_noticed(four: Cluster) -> None:
     node = four["n1"]
     mine = [key for key in four.world.contents.of(film(four).root).leaves if node.disk.held(key) is Held.COPY]
-    four.safety.decided_to_let_go(node, mine)
+    four.safety.release_decided(node, mine)
     with broken("S2"):
-        four.safety.letting_go(node, mine)
+        four.safety.releasing(node, mine)
 
 
 def test_s10_calling_a_file_safe_that_lacks_copies_is_noticed(four: Cluster) -> None:
@@ -256,8 +256,8 @@ def test_s9_gossip_that_believes_strangers_is_noticed(parts: Parts) -> None:
 
 def test_l1_a_node_that_hears_nothing_is_noticed(four: Cluster) -> None:
     deaf = four["n2"]
-    hears = deaf.tell
-    deaf.tell = lambda event: hears(event) if isinstance(event, ev.Ticked) else None  # type: ignore[method-assign]
+    hears = deaf.send_event
+    deaf.send_event = lambda event: hears(event) if isinstance(event, ev.Ticked) else None  # type: ignore[method-assign]
     with broken("L1"):
         four.settle()
 
@@ -276,8 +276,8 @@ def test_l3_blocks_that_move_for_no_reason_are_noticed(four: Cluster) -> None:
 
     def want_everything() -> None:
         take_plan(table, Plan(np.ones(len(table), np.uint8)))
-        node.engine._state.fetcher.look_again()
-        node.tell(ev.UsageMeasured(node.disk.usage()))
+        node.engine._state.fetcher.retry_now()
+        node.send_event(ev.UsageMeasured(node.disk.usage()))
 
     assert (table.all_rows().held != COPY).any()
     node.later(50, want_everything)
@@ -327,6 +327,6 @@ def test_a_crashed_node_neither_speaks_nor_hears(four: Cluster) -> None:
     four.crash("n1")
     before = four.network.counters["sent"]
     run, events = four["n1"].run, four.safety.event_count
-    four["n1"].tell(ev.Ticked())
+    four["n1"].send_event(ev.Ticked())
     assert (four["n1"].run, four.safety.event_count) == (run, events)
     assert four.network.counters["sent"] == before

@@ -381,7 +381,7 @@ class BlockTable:
     def some_incomplete_files(self, limit: int, left_out: Keys = NO_KEYS) -> Numbers:
         """Return at most `limit` files with missing blocks other than those `left_out`; of a shared block, one of its files."""
         found = NO_NUMBERS
-        for shard in self._having(is_planned=True, held=NOT_COPIES):
+        for shard in self._shards_with(is_planned=True, held=NOT_COPIES):
             rows = shard.rows
             if len(left_out):
                 files = distinct(rows.files[rows.are_missing & ~within(rows.keys, left_out)])
@@ -495,7 +495,7 @@ class BlockTable:
 
         `turn`, from 0 to 1, says where in the table to begin.
         """
-        shards = self._having(is_planned=is_planned, held=[held])
+        shards = self._shards_with(is_planned=is_planned, held=[held])
         start = int(turn * len(shards))
         for shard in (*shards[start:], *shards[:start]):
             chosen = shard.rows.held == held
@@ -507,7 +507,7 @@ class BlockTable:
         """Yield, in parts, the rows that are planned here and absent. Parts with a higher priority, then a lower rank,
         come first.
         """
-        shards = self._having(is_planned=True, held=[ABSENT])
+        shards = self._shards_with(is_planned=True, held=[ABSENT])
         for shard in shards:
             if shard.urgency is None and len(shards) > 1:
                 rows = shard.rows
@@ -516,7 +516,7 @@ class BlockTable:
         for shard in sorted(shards, key=lambda each: -(each.urgency or 0)):
             yield shard.rows[np.flatnonzero((shard.rows.rank > 0) & (shard.rows.held == ABSENT))]
 
-    def _having(self, *, is_planned: bool | None, held: Collection[int]) -> list[Shard]:
+    def _shards_with(self, *, is_planned: bool | None, held: Collection[int]) -> list[Shard]:
         self._shards.tally()
         sides = (0, 1) if is_planned is None else (int(is_planned),)
         cells = [4 * side + state for side in sides for state in held]

@@ -30,7 +30,7 @@ _FREEING_PAUSED: Final = (
     "no machine that is online. Start the machines that are off, forget those that are gone (ralnode forget), or empty the "
     "trash (ralnode rm --trash)"
 )
-_FIRST_LOOK_SECONDS_PER_BLOCK: Final = 60e-6
+_FIRST_SCAN_SECONDS_PER_BLOCK: Final = 60e-6
 """The delay of the first scan for unused replicas after a start that has just read the whole store: a minute for every
 million blocks.
 """
@@ -128,7 +128,7 @@ class ContentIndex:
 
     def held_listed(self, event: ev.HeldListed, now: Instant) -> None:
         self._state.indexer.take_held(event)
-        self.orphan_scan_at = now.seconds + _FIRST_LOOK_SECONDS_PER_BLOCK * len(self._state.table)
+        self.orphan_scan_at = now.seconds + _FIRST_SCAN_SECONDS_PER_BLOCK * len(self._state.table)
 
     def blocks_listed(self, event: ev.BlocksListed, now: Instant) -> None:
         state = self._state
@@ -163,7 +163,7 @@ class ContentIndex:
             self.orphan_scan_at = now.seconds + _RETRY_SECONDS
             return []
         unused = state.table.of_no_file(event.keys)
-        return [state.releaser.of_no_file(unused)] if len(unused) else []
+        return [state.releaser.release_unused(unused)] if len(unused) else []
 
     def note_checked(self, *, was_checking: bool) -> None:
         """Note the end of the check after a start, if it was running before this event and is over now."""
@@ -187,7 +187,7 @@ class ContentIndex:
                 state.log.add(now, "warning", _FREEING_PAUSED)
             return []
         effects: list[Effect] = []
-        for is_erased, let_go in ((True, state.releaser.erase), (False, state.releaser.of_no_file)):
+        for is_erased, let_go in ((True, state.releaser.erase), (False, state.releaser.release_unused)):
             if state.table.has_unused(is_erased=is_erased) and state.releaser.leaving_count < UNUSED_KEYS_MAX:
                 effects += [let_go(keys)] if len(keys := state.table.take_unused(is_erased=is_erased)) else []
             if state.table.has_unused(is_erased=is_erased):  # the rest follows in later turns

@@ -93,8 +93,8 @@ class DagIndexer:
         if whole := [(each.root, each.leaves, each.interior) for each in files if each.leaves is not None]:
             held = np.concatenate([each.held for each in files if each.leaves is not None])
             self._put(BlockLists.of(whole), held, is_certain=is_certain)
-        if lacking := [each.root for each in files if each.leaves is None]:  # also when they were here, and are lost
-            numbers = self._files.roots.numbers_of(lacking)
+        if incomplete := [each.root for each in files if each.leaves is None]:  # also when they were here, and are lost
+            numbers = self._files.roots.numbers_of(incomplete)
             self._interiors.want(self._files.at(numbers))
             self._table.drop(numbers)
             self._end(numbers)

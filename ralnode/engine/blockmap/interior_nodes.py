@@ -74,16 +74,16 @@ class InteriorScheduler:
             added = self.wanted.add(np.array(numbers, np.uint32))
             for start in range(0, len(added), _TOGETHER_MAX):
                 self._add(_Wanted(added[start : start + _TOGETHER_MAX], author, is_small=not large))
-        for _, wanted in self._apart(np.array(again, np.uint32)):
+        for _, wanted in self._split_off(np.array(again, np.uint32)):
             if wanted.retry_at == _NEVER:
                 wanted.retry_at = 0.0
 
     def has(self, numbers: Numbers) -> None:
-        for name, _ in self._apart(numbers):
+        for name, _ in self._split_off(numbers):
             del self._groups[name]
         self.wanted.discard(numbers)
 
-    def look_again(self) -> None:
+    def retry_now(self) -> None:
         """Retry all groups at once, because a peer has come online."""
         for wanted in self._groups.values():
             if wanted.retry_at < _NEVER:
@@ -104,12 +104,12 @@ class InteriorScheduler:
         return np.concatenate(found) if found else NO_NUMBERS
 
     def failed(self, roots: Iterable[Root]) -> None:
-        for _, wanted in self._apart(self._roots.numbers_of(roots)):
+        for _, wanted in self._split_off(self._roots.numbers_of(roots)):
             wanted.holder = None
 
     def refused(self, roots: Iterable[Root], now_seconds: float) -> None:
         """Retry later, because this node's disk is full or failing. That does not count against any peer."""
-        for _, wanted in self._apart(self._roots.numbers_of(roots)):
+        for _, wanted in self._split_off(self._roots.numbers_of(roots)):
             wanted.holder, wanted.retry_at = None, now_seconds + _REFUSED_SECONDS
             wanted.tried.clear()
             wanted.is_refused = True
@@ -118,7 +118,7 @@ class InteriorScheduler:
         """Stop requesting these contents. They count as missing until a listing of the store confirms them through
         `has`.
         """
-        for _, wanted in self._apart(numbers):
+        for _, wanted in self._split_off(numbers):
             wanted.holder, wanted.retry_at = None, _NEVER
 
     def is_asked(self, holder: NodeId) -> bool:
@@ -190,7 +190,7 @@ class InteriorScheduler:
         self._group_of[wanted.numbers] = self._group_count
         return self._group_count
 
-    def _apart(self, numbers: Numbers) -> Iterator[tuple[int, _Wanted]]:
+    def _split_off(self, numbers: Numbers) -> Iterator[tuple[int, _Wanted]]:
         """Yield groups that hold exactly the wanted contents among `numbers`, splitting them off from larger groups."""
         if not self._groups or not len(numbers):
             return

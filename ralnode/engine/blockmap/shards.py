@@ -91,7 +91,7 @@ class Shards:
         self.replace(self.recent, self.recent.rows.merged(rows))
         limit = _BULK_ROWS_MAX if spares_main else min(_BULK_ROWS_MAX, max(RECENT_ROWS_MAX, _BULK_FACTOR * len(rows)))
         if (excess := len(self.recent.rows) - limit) > 0:
-            self._move_on(min(excess, 2 * len(rows)), len(self.main) + 1)
+            self._flush_recent(min(excess, 2 * len(rows)), len(self.main) + 1)
 
     @property
     def is_tidy(self) -> bool:
@@ -104,7 +104,7 @@ class Shards:
 
     def tidy(self) -> None:
         """Move some of what a bulk of rows has left in the recent shard."""
-        self._move_on(len(self.recent.rows) - RECENT_ROWS_MAX // 2, _TIDIED_MAX)
+        self._flush_recent(len(self.recent.rows) - RECENT_ROWS_MAX // 2, _TIDIED_MAX)
 
     def replace(self, shard: Shard, rows: Rows, totals: Totals | None = None, tally: Tally | None = None) -> None:
         """Give a shard other rows, with their `totals` and `tally` if these are known."""
@@ -141,7 +141,7 @@ class Shards:
         if len(kept) < len(self.main):
             self._set_main(kept)
 
-    def _move_on(self, row_count: int, shard_count_max: int) -> None:
+    def _flush_recent(self, row_count: int, shard_count_max: int) -> None:
         """Move about so many recent rows, into those main shards for which there are the most."""
         recent, main = self.recent.rows, self.main or [Shard(self.recent.rows[np.empty(0, np.int64)])]
         ends = np.concatenate(([0], recent.keys.searchsorted(self._bounds), [len(recent)]))

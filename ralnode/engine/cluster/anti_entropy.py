@@ -72,23 +72,23 @@ class AntiEntropy:
         """Note that gossip has announced this version of a node, and schedule an exchange."""
         if self._node_records.version(node):  # others are asked for everything anyway, and anybody can invent some
             self._heard[node] = max(version, self._heard.get(node, 0))
-        self._sync_scheduler.news_at(node, now.seconds)
+        self._sync_scheduler.schedule_exchange(node, now.seconds)
 
     def has_more(self, node: NodeId, now: Instant, *, at_once: bool = False) -> None:
         """Schedule an exchange with this node. `at_once` skips the random delay, for an exchange that is being
         continued.
         """
         self._has_more.add(node)
-        self._sync_scheduler.news_at(node, now.seconds, at_once=at_once)
+        self._sync_scheduler.schedule_exchange(node, now.seconds, at_once=at_once)
 
-    def has_news(self, node: NodeId) -> bool:
+    def has_updates(self, node: NodeId) -> bool:
         return node in self._has_more or self._heard.get(node, 1) > self.version(node)
 
     # --- messages out -----------------------------------------------------------------------------------------------
 
     def begin(self, now: Instant) -> list[SyncWith]:
         """Return the requests to the peers whose turn has come."""
-        return [self._request(now, peer) for peer in self._sync_scheduler.due(now.seconds, self.has_news)]
+        return [self._request(now, peer) for peer in self._sync_scheduler.due(now.seconds, self.has_updates)]
 
     def _request(self, now: Instant, peer: Peer, push: Sequence[bytes] = ()) -> SyncWith:
         if peer.id is not None:
@@ -107,13 +107,13 @@ class AntiEntropy:
         if peer in self._pushing:
             self._pushing.discard(peer)
             return []
-        lacking = self._node_records.delta(body.digest, _DELTA_BYTES)
-        if not lacking:
+        missing = self._node_records.delta(body.digest, _DELTA_BYTES)
+        if not missing:
             return []
         self._pushing.add(peer)
         again = replace(asked, id=peer)
         self._sync_scheduler.repeat(again)
-        return [self._request(now, again, push=lacking)]
+        return [self._request(now, again, push=missing)]
 
     def failed(self, asked: Peer, now: Instant) -> None:
         self._sync_scheduler.failed(asked, now.seconds)

@@ -38,7 +38,7 @@ _TRASH_AHEAD_MS_MAX: Final = 24 * _DAY_MS
 _JUMP_MS: Final = 20 * _HOUR_MS
 """A shorter gap is a night in which the machine was off, and is not mentioned."""
 _INITIAL_JUMP_MS: Final = 366 * _DAY_MS
-_SET_IT: Final = "right (timedatectl set-ntp true)"
+_SET_CLOCK_ADVICE: Final = "right (timedatectl set-ntp true)"
 _MEANWHILE: Final = "Until then nothing can be added or removed here."
 
 
@@ -132,13 +132,13 @@ class ClockGuard:
         if info is None or self._peers.ahead_ms(peer, now) or now.unix_ms < EARLIEST_MS:
             return
         is_settled = self._time.is_confirmed and not self._time.gaps and self._later_peer is None
-        if is_settled or self._dispute(now) is not None:
+        if is_settled or self._vote(now) is not None:
             return
         if is_other:
             self._note_misdated(now)
             self.confirm(now)
         elif abs(body.unix_ms - body.run_seconds * 1000 - info.started_unix_ms) <= STEP_MS:
-            self._change(self._time.witnessed(now, info.started_unix_ms - STEP_MS))
+            self._change(self._time.without_gaps_after(now, info.started_unix_ms - STEP_MS))
 
     def confirm(self, now: Instant) -> None:
         """Accept the wall clock as correct, and close all gaps. The caller has made sure that `why_unconfirmable` is empty."""
@@ -185,22 +185,24 @@ class ClockGuard:
         if behind_ms:
             return (
                 f"This machine's clock says {_date(now.unix_ms)}, which is {_duration(behind_ms)} behind dates that it "
-                f"has seen. Set it {_SET_IT}, or run `ralnode clock --confirm` if it is right. {_MEANWHILE}"
+                f"has seen. Set it {_SET_CLOCK_ADVICE}, or run `ralnode clock --confirm` if it is right. {_MEANWHILE}"
             )
         return ""
 
     def why_unconfirmable(self, now: Instant) -> str:
         """Say why the time may not be confirmed: other machines disagree, or the date is impossible. Empty if it may."""
-        fault = self._dispute(now)
+        fault = self._vote(now)
         if fault is None:
             is_impossible = now.unix_ms < EARLIEST_MS
-            return f"This machine's clock says {_date(now.unix_ms)}. Set it {_SET_IT}." if is_impossible else ""
+            return (
+                f"This machine's clock says {_date(now.unix_ms)}. Set it {_SET_CLOCK_ADVICE}." if is_impossible else ""
+            )
         if fault.rival is None or now.unix_ms < EARLIEST_MS:
             how = f"{_duration(fault.ahead_ms)} {'ahead of' if fault.ahead_ms > 0 else 'behind'}"
-            return f"This machine's clock is {how} the other machines' clocks. Set it {_SET_IT}."
+            return f"This machine's clock is {how} the other machines' clocks. Set it {_SET_CLOCK_ADVICE}."
         return (
             f"The clocks of {self._me.name} and {self._name(fault.rival)} differ by {_duration(fault.ahead_ms)}. "
-            f"Set the wrong one {_SET_IT}."
+            f"Set the wrong one {_SET_CLOCK_ADVICE}."
         )
 
     def describe_jump(self, now: Instant) -> str:
@@ -254,7 +256,7 @@ class ClockGuard:
 
     def warning_of(self, node: NodeId, now: Instant) -> str:
         """Say what is wrong with a node's clock, for its line in the status."""
-        fault = self._dispute(now)
+        fault = self._vote(now)
         if node != self._me.id:
             return "" if fault else _offset(self._peers.ahead_ms(node, now))  # a wrong clock cannot measure others
         if fault is not None and fault.rival is not None:
@@ -281,7 +283,7 @@ class ClockGuard:
     def _has_written(self) -> bool:
         return self._files.number_of(self._me.id) > 0
 
-    def _dispute(self, now: Instant) -> ClockFault | None:
+    def _vote(self, now: Instant) -> ClockFault | None:
         """Let the live machines vote on this one's clock."""
         others = self._membership.live_others()
         if not any(self._peers.ahead_ms(node, now) for node in others):

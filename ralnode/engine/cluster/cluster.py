@@ -123,18 +123,18 @@ class Cluster:
         elif before not in LIVE:
             state.losses.came_online(member.id, now)
         if member.liveness is Liveness.ALIVE:
-            state.sync_scheduler.news_at(member.id, now.seconds)
+            state.sync_scheduler.schedule_exchange(member.id, now.seconds)
             if state.me.activity == LOOKING_FOR_PEERS:
                 state.record_schedule.record_soon(now, 1.0)
             if before is not Liveness.SUSPECT:
                 state.changes |= Change.AVAILABILITY
-                state.interiors.look_again()
+                state.interiors.retry_now()
                 state.wake_releaser(now)
                 state.log.add(now, "info", f"{member.name} is online")
         elif member.liveness is not Liveness.SUSPECT:
-            word = "left the pool" if member.liveness is Liveness.LEFT else "is offline"
-            word = "is turned away until its ralnode is upgraded" if member.id in self.turned_away else word
-            state.log.add(now, "warning", f"{member.name} {word}")
+            outcome = "left the pool" if member.liveness is Liveness.LEFT else "is offline"
+            outcome = "is turned away until its ralnode is upgraded" if member.id in self.turned_away else outcome
+            state.log.add(now, "warning", f"{member.name} {outcome}")
         self._review_reachability(now)
         state.changes |= Change.PLAN_INPUTS | Change.REPLICATION
 
@@ -185,9 +185,9 @@ class Cluster:
             with self._state.fault_boundary.around():
                 if have.is_request(event.body):
                     return self._answer_have_request(event, now)
-                news = self._state.anti_entropy.take(event.body, event.peer, event.seen_at, now)
-                effects += self.apply_gossip(news.gossip, now) + self._apply_sync_result(news, event.peer, now)
-                answer = self._state.anti_entropy.answer(news.body, now)
+                result = self._state.anti_entropy.take(event.body, event.peer, event.seen_at, now)
+                effects += self.apply_gossip(result.gossip, now) + self._apply_sync_result(result, event.peer, now)
+                answer = self._state.anti_entropy.answer(result.body, now)
         except PeerError as error:
             return [*effects, ev.ReplySync(event.request, b"", refusal=str(error))]
         return [*effects, ev.ReplySync(event.request, answer)]
@@ -205,9 +205,9 @@ class Cluster:
         effects: list[Effect] = []
         try:
             with state.fault_boundary.around():
-                news = state.anti_entropy.take(event.body, event.peer, event.seen_at, now)
-                effects += self.apply_gossip(news.gossip, now) + self._apply_sync_result(news, event.peer, now)
-                effects += state.anti_entropy.push(news.body, event.asked, event.peer, now)
+                result = state.anti_entropy.take(event.body, event.peer, event.seen_at, now)
+                effects += self.apply_gossip(result.gossip, now) + self._apply_sync_result(result, event.peer, now)
+                effects += state.anti_entropy.push(result.body, event.asked, event.peer, now)
         except PeerError as error:
             state.log.add(now, "warning", f"{event.seen_at}: {error}")
         return effects
@@ -268,7 +268,7 @@ class Cluster:
         if body.run == state.anti_entropy.run:
             return []
         what = f"({state.me.name}): one of the two disks is a copy of the other"
-        cure = (
+        remedy = (
             f"Start the machine that is not to be {state.me.name} with a new folder of its own (ralnode run --data FOLDER "
             "--join CODE), and keep its old folder: it may have the only copy of a file"
         )
@@ -276,12 +276,12 @@ class Cluster:
             return [
                 ev.GiveUp(
                     f"the machine at {seen_at.host} already runs as this same node {what}. This one was started later and "
-                    f"stops; nothing was deleted. {cure}"
+                    f"stops; nothing was deleted. {remedy}"
                 )
             ]
         if now.seconds >= self._clone_logged_at + _CLONE_LOG_INTERVAL_SECONDS:
             self._clone_logged_at = now.seconds
-            state.log.add(now, "error", f"the machine at {seen_at.host} also runs as this same node {what}. {cure}")
+            state.log.add(now, "error", f"the machine at {seen_at.host} also runs as this same node {what}. {remedy}")
             state.me = replace(state.me, copied_unix_ms=max(0, now.unix_ms))
             self._record.publish(now)
         return []
@@ -293,39 +293,39 @@ class Cluster:
         for address in sorted(set(addresses) - set(self._state.me.addresses)):
             self._state.sync_scheduler.hinted(address, now.seconds)
 
-    def _apply_sync_result(self, news: SyncResult, peer: NodeId, now: Instant) -> list[Effect]:
-        self.clones.heard(peer, news.body.run, now.seconds)
-        effects = self._records_changed(news.merged, now)
-        self._state.peer_digests[peer] = news.body.names
-        if news.body.names == self._state.content_set.mark:
+    def _apply_sync_result(self, result: SyncResult, peer: NodeId, now: Instant) -> list[Effect]:
+        self.clones.heard(peer, result.body.run, now.seconds)
+        effects = self._records_changed(result.merged, now)
+        self._state.peer_digests[peer] = result.body.names
+        if result.body.names == self._state.content_set.mark:
             self._state.failed_delta_pulls.clear(peer)
-        return effects + self._pull(peer) + self._clock_compared(peer, news.body, now)
+        return effects + self._pull(peer) + self._clock_compared(peer, result.body, now)
 
     def _pull(self, peer: NodeId) -> list[Effect]:
         """Pull from a peer whose vector digest differs. The digest does not show which side is behind, so both sides
         pull.
         """
         state = self._state
-        mark = state.peer_digests.get(peer, b"")
-        if peer in self._pulling or not mark or mark == state.content_set.mark or state.node_records.is_outdated(peer):
+        digest = state.peer_digests.get(peer, b"")
+        if peer in self._pulling or digest in (b"", state.content_set.mark) or state.node_records.is_outdated(peer):
             return []
-        self._pulling[peer] = mark
+        self._pulling[peer] = digest
         return [ev.PullNames(state.membership.peer(peer))]
 
     def names_pulled(self, event: ev.NamesPulled, now: Instant) -> list[Effect]:
         """Note the outcome of a namespace pull, and pull again if the peer's digest has changed meanwhile."""
         state = self._state
-        mark, was_hurried = self._pulling.pop(event.peer, b""), event.peer in self._hurried
+        digest, was_hurried = self._pulling.pop(event.peer, b""), event.peer in self._hurried
         self._hurried.discard(event.peer)
         if event.reason and was_hurried:  # it may have overtaken a record; an ordinary pull reports what lasts
-            return self._pull(event.peer) if state.peer_digests.get(event.peer, b"") != mark else []
+            return self._pull(event.peer) if state.peer_digests.get(event.peer, b"") != digest else []
         if event.reason:
             state.log.warn_about_peer(now, f"{state.name(event.peer)}: {event.reason}")
             if state.membership.is_live(event.peer):
                 state.failed_delta_pulls.failed(event.peer, event.reason, now.seconds)
             return []
         state.failed_delta_pulls.clear(event.peer)
-        return self._pull(event.peer) if state.peer_digests.get(event.peer) != mark else []
+        return self._pull(event.peer) if state.peer_digests.get(event.peer) != digest else []
 
     def _clock_compared(self, peer: NodeId, body: SyncBody, now: Instant) -> list[Effect]:
         """Compare clocks with a peer, and log a wrong clock once. Maintain the node records only while this node's
@@ -345,10 +345,12 @@ class Cluster:
     def report_clock(self, now: Instant) -> None:
         """Log when this machine's clock begins or ceases to be in doubt."""
         state = self._state
-        doubt, self.clock_reported_at = state.clocks.fault(now) or state.clocks.describe_jump(now), now.seconds
-        if bool(doubt) != self._is_clock_wrong:
-            self._is_clock_wrong = bool(doubt)
-            state.log.add(now, "warning" if doubt else "info", doubt or "this machine's clock is no longer in doubt")
+        complaint, self.clock_reported_at = state.clocks.fault(now) or state.clocks.describe_jump(now), now.seconds
+        if bool(complaint) != self._is_clock_wrong:
+            self._is_clock_wrong = bool(complaint)
+            state.log.add(
+                now, "warning" if complaint else "info", complaint or "this machine's clock is no longer in doubt"
+            )
 
     def time_confirmed(self, _event: ev.TimeConfirmed, now: Instant) -> list[Effect]:
         self._state.clocks.confirm(now)

@@ -18,8 +18,8 @@ from ralnode.engine.cluster.features import SUPPORTED, Features
 from ralnode.engine.cluster.hybrid_clock import HybridClock, clock_at, is_too_far_ahead, unix_ms_of
 from ralnode.engine.cluster.record_versions import Digest, PackedDigest
 from ralnode.engine.cluster.signed_records import (
+    DEFAULT_SHARING,
     FORGOTTEN_MAX,
-    NOTHING_SAID,
     Record,
     RecordRefusedError,
     Sharing,
@@ -144,8 +144,8 @@ class NodeRecords:
         """Return the latest choice of readers in these nodes' records, ignoring any that is dated ahead of this node's
         clock.
         """
-        said = (signed.record.sharing for node in nodes if (signed := self._records[node]).record is not None)
-        return max((sharing for sharing in said if sharing.clock <= self._clock.last), default=NOTHING_SAID)
+        choices = (signed.record.sharing for node in nodes if (signed := self._records[node]).record is not None)
+        return max((sharing for sharing in choices if sharing.clock <= self._clock.last), default=DEFAULT_SHARING)
 
     def maintain(self, now: Instant) -> MergeResult:
         """Re-date this node's record if a wrong clock dated it in the future, where no peer accepts it. Call this only
@@ -226,9 +226,11 @@ class NodeRecords:
             nodes.add(signed.author)
             refused += [Refusal(signed.author, signed.flaw)] if signed.flaw else []
         merged = MergeResult(documents, frozenset(nodes), tuple(refused))
-        said = self._own
-        is_news = said is not None and (self._latest_sharing(nodes) > said.sharing or said.features != self.features)
-        if own is None and not is_news and not (nodes and self.is_forgotten(self._me)):
+        published = self._own
+        has_changed = published is not None and (
+            self._latest_sharing(nodes) > published.sharing or published.features != self.features
+        )
+        if own is None and not has_changed and not (nodes and self.is_forgotten(self._me)):
             return merged
         return self._republish(own, merged, now)
 
@@ -240,7 +242,7 @@ class NodeRecords:
         record = self._own or before
         if record is None:
             return merged
-        sharing = max(record.sharing, before.sharing if before else NOTHING_SAID, self._latest_sharing(merged.nodes))
+        sharing = max(record.sharing, before.sharing if before else DEFAULT_SHARING, self._latest_sharing(merged.nodes))
         if former is not None:
             self._records[self._me] = replace(self._records.get(self._me, former), number=former.number)
         self._write(replace(record, clock=self._clock.tick(now.unix_ms), sharing=sharing), now)

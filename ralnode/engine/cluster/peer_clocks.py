@@ -28,7 +28,7 @@ _APART_SECONDS: Final = 2.0
 """A message that was under way while the clock was set shows a difference too, but not for so long."""
 
 
-class _Seen(NamedTuple):
+class _Comparison(NamedTuple):
     ahead_ms: int
     """The amount by which the peer's clock was ahead of this node's."""
     origin_ms: int
@@ -54,7 +54,7 @@ class PeerClocks:
     """The latest comparison with each peer. Call `heard` for every message, and ask only about live peers."""
 
     def __init__(self) -> None:
-        self._seen: dict[NodeId, _Seen] = {}
+        self._comparisons: dict[NodeId, _Comparison] = {}
 
     def heard(self, peer: NodeId, unix_ms: int, now: Instant, dated_unix_ms: int = 0) -> None:
         """Record the time that a peer has just sent. `dated_unix_ms` is the date of its latest record here."""
@@ -67,13 +67,13 @@ class PeerClocks:
             if before is not None:
                 was_right = abs(before.ahead_ms) <= WRONG_MS
                 is_wrong |= before.is_wrong or (was_right and abs(ahead_ms - before.ahead_ms) > STEP_MS)
-        if peer not in self._seen and len(self._seen) >= AUTHORS_MAX:
-            del self._seen[next(iter(self._seen))]
-        self._seen[peer] = _Seen(ahead_ms, origin_ms(now), is_wrong, differs_since, has_own_clock)
+        if peer not in self._comparisons and len(self._comparisons) >= AUTHORS_MAX:
+            del self._comparisons[next(iter(self._comparisons))]
+        self._comparisons[peer] = _Comparison(ahead_ms, origin_ms(now), is_wrong, differs_since, has_own_clock)
 
     def has_own_clock(self, peer: NodeId) -> bool:
         """Tell whether the peer's clock has ever differed from ours, which proves that they are not the same clock."""
-        return peer in self._seen and self._seen[peer].has_own_clock
+        return peer in self._comparisons and self._comparisons[peer].has_own_clock
 
     def is_compared(self, peers: Sequence[NodeId], now: Instant) -> bool:
         """Tell whether any of these peers has sent its time since this machine's clock was last set."""
@@ -81,27 +81,29 @@ class PeerClocks:
 
     def ahead_ms(self, peer: NodeId, now: Instant) -> int:
         """Return how far a peer's clock is ahead of this node's; 0 if that is unknown or within `WRONG_MS`."""
-        seen = self._current(peer, now)
-        return seen.ahead_ms if seen is not None and abs(seen.ahead_ms) > WRONG_MS else 0
+        comparison = self._current(peer, now)
+        return comparison.ahead_ms if comparison is not None and abs(comparison.ahead_ms) > WRONG_MS else 0
 
     def fault(self, peers: Sequence[NodeId], now: Instant) -> ClockFault | None:
         """Return what is wrong with this machine's clock by the vote of these peers, or None."""
-        seen = {peer: found for peer in peers if (found := self._current(peer, now))}
+        comparison = {peer: found for peer in peers if (found := self._current(peer, now))}
         if now.unix_ms >= EARLIEST_MS:  # machines that have lost their date do not outvote one that has it
-            seen = {peer: found for peer, found in seen.items() if now.unix_ms + found.ahead_ms >= EARLIEST_MS}
-        clocks = sorted([0, *(found.ahead_ms for found in seen.values())])
+            comparison = {
+                peer: found for peer, found in comparison.items() if now.unix_ms + found.ahead_ms >= EARLIEST_MS
+            }
+        clocks = sorted([0, *(found.ahead_ms for found in comparison.values())])
         middle = (clocks[(len(clocks) - 1) // 2], clocks[len(clocks) // 2])
         if min(map(abs, middle)) > WRONG_MS:
             return ClockFault(-min(middle, key=abs), None)
         if max(map(abs, middle)) > WRONG_MS:  # as many say so as do not
-            for peer, found in seen.items():
+            for peer, found in comparison.items():
                 if abs(found.ahead_ms) > WRONG_MS and not found.is_wrong:
                     return ClockFault(-found.ahead_ms, peer)
         return None
 
-    def _current(self, peer: NodeId, now: Instant) -> _Seen | None:
-        seen = self._seen.get(peer)
-        return seen if seen is not None and abs(seen.origin_ms - origin_ms(now)) <= STEP_MS else None
+    def _current(self, peer: NodeId, now: Instant) -> _Comparison | None:
+        comparison = self._comparisons.get(peer)
+        return comparison if comparison is not None and abs(comparison.origin_ms - origin_ms(now)) <= STEP_MS else None
 
 
 def origin_ms(now: Instant) -> int:

@@ -98,17 +98,17 @@ class Throttle:
         self._published_at = float("-inf")
         self._waiting_since: float | None = None
 
-    def due(self, found: Problems, told: Problems, now: float) -> Problems | None:
-        """Return what the record should say instead of `told`, or None to leave it."""
+    def due(self, found: Problems, published: Problems, now: float) -> Problems | None:
+        """Return what the record should say instead of `published`, or None to leave it."""
         if all(each.kind != WAITING for each in found):
             self._waiting_since = None
         elif self._waiting_since is None:
             self._waiting_since = now
-        if not told and self._waiting_since is not None and now - self._waiting_since < _SETTLING_SECONDS:
+        if not published and self._waiting_since is not None and now - self._waiting_since < _SETTLING_SECONDS:
             found = tuple(each for each in found if each.kind != WAITING)
         found = bounded(found)
-        has_same_kinds = {each.kind for each in found} == {each.kind for each in told}
-        if found == told or now - self._published_at < (_DETAILS_SECONDS if has_same_kinds else _KINDS_SECONDS):
+        has_same_kinds = {each.kind for each in found} == {each.kind for each in published}
+        if found == published or now - self._published_at < (_DETAILS_SECONDS if has_same_kinds else _KINDS_SECONDS):
             return None
         self._published_at = now
         return found

@@ -22,7 +22,7 @@ the time.
 """
 _FREE_STEPS: Final = 8
 """On a fuller disk the step is this fraction of the free bytes, but at least `_USED_HYSTERESIS_BYTES`."""
-_PATIENT_FROM_NODES: Final = 50
+_STRETCH_FROM_NODES: Final = 50
 """The size of cluster above which the intervals grow, since every node fetches every announced change."""
 
 
@@ -46,18 +46,18 @@ class RecordSchedule:
         return min(self.record_at, self._announce_at)
 
     @property
-    def _patience(self) -> float:
-        return max(1.0, self._count_nodes() / _PATIENT_FROM_NODES)
+    def _stretch_factor(self) -> float:
+        return max(1.0, self._count_nodes() / _STRETCH_FROM_NODES)
 
     def record_soon(self, now: Instant, delay_seconds: float | None = None) -> None:
-        delay = self._record_interval_seconds * self._patience if delay_seconds is None else delay_seconds
+        delay = self._record_interval_seconds * self._stretch_factor if delay_seconds is None else delay_seconds
         self.record_at = min(self.record_at, now.seconds + delay)
 
     def record_done(self) -> None:
         self.record_at = _NEVER
 
     def announce_soon(self, now: Instant, delay_seconds: float | None = None) -> None:
-        delay = self._announce_interval_seconds * self._patience if delay_seconds is None else delay_seconds
+        delay = self._announce_interval_seconds * self._stretch_factor if delay_seconds is None else delay_seconds
         self._announce_at = min(self._announce_at, now.seconds + delay)
 
     def is_due(self, version: int, now: Instant) -> bool:
@@ -65,21 +65,23 @@ class RecordSchedule:
         if now.seconds < self._announce_at:
             return False
         self._announce_at = _NEVER
-        news = version != self._announced
+        is_new = version != self._announced
         self._announced = version
-        return news
+        return is_new
 
-    def is_worth_publishing(self, told: NodeInfo, usage: Usage) -> bool:
-        moved = abs(usage.used_bytes - told.used_bytes)
-        fine = max(_USED_STEP_BYTES_MIN, told.used_bytes // 8)
+    def is_worth_publishing(self, published: NodeInfo, usage: Usage) -> bool:
+        moved = abs(usage.used_bytes - published.used_bytes)
+        fine = max(_USED_STEP_BYTES_MIN, published.used_bytes // 8)
         step = min(_USED_HYSTERESIS_BYTES, usage.capacity_bytes // 64, fine)
-        return moved > step or published_free_bytes(told, usage) != told.disk_free_bytes
+        return moved > step or published_free_bytes(published, usage) != published.disk_free_bytes
 
 
-def published_free_bytes(told: NodeInfo, usage: Usage) -> int:
+def published_free_bytes(published: NodeInfo, usage: Usage) -> int:
     """Return the disk's free bytes for the record. The published figure stays until the real one has moved by a
     step.
     """
-    moved = abs(usage.disk_free_bytes - told.disk_free_bytes)
+    moved = abs(usage.disk_free_bytes - published.disk_free_bytes)
     fine = max(_USED_HYSTERESIS_BYTES, usage.disk_free_bytes // _FREE_STEPS)
-    return usage.disk_free_bytes if moved > min(usage.disk_total_bytes // _DISK_STEPS, fine) else told.disk_free_bytes
+    return (
+        usage.disk_free_bytes if moved > min(usage.disk_total_bytes // _DISK_STEPS, fine) else published.disk_free_bytes
+    )

@@ -51,7 +51,7 @@ class Sharing(NamedTuple):
     """Whether only members may read. Otherwise every machine on the LAN may."""
 
 
-NOTHING_SAID: Final = Sharing()
+DEFAULT_SHARING: Final = Sharing()
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ class Record:
     info: NodeInfo
     clock: int
     forgotten: tuple[tuple[NodeId, int], ...] = ()
-    sharing: Sharing = NOTHING_SAID
+    sharing: Sharing = DEFAULT_SHARING
     features: Features = NO_FEATURES
 
 

@@ -84,7 +84,7 @@ class SyncScheduler:
     def wake_at(self) -> float:
         if len(self._in_flight) >= _IN_FLIGHT_MAX:
             return _NEVER
-        return min(self._round_at, self._rejoin_at, self._next_news_at(), self._hints.next_at)
+        return min(self._round_at, self._rejoin_at, self._next_update_at(), self._hints.next_at)
 
     # --- what happened ----------------------------------------------------------------------------------------------
 
@@ -92,7 +92,7 @@ class SyncScheduler:
         """Note an address at which a node may listen."""
         self._hints.hinted(address, now_seconds)
 
-    def news_at(self, node: NodeId, now_seconds: float, *, at_once: bool = False) -> None:
+    def schedule_exchange(self, node: NodeId, now_seconds: float, *, at_once: bool = False) -> None:
         """Schedule an exchange with a node that has state which this node lacks. `at_once` skips the random delay."""
         if node == self.me:
             return
@@ -101,13 +101,13 @@ class SyncScheduler:
         self._schedule(node, max(now_seconds, earliest) + spread * self._rng.random())
 
     def answered(self, asked: Peer, peer: NodeId, now_seconds: float) -> None:
-        self._landed(_key(asked))
+        self._end_exchange(_key(asked))
         self._last[peer] = now_seconds
         for address in asked.addresses if asked.id is None else ():
             self._hints.answered(address, now_seconds, is_me=peer == self.me)
 
     def failed(self, asked: Peer, now_seconds: float) -> None:
-        self._landed(_key(asked))
+        self._end_exchange(_key(asked))
         for address in asked.addresses if asked.id is None else ():
             self._hints.failed(address, now_seconds)
 
@@ -117,11 +117,11 @@ class SyncScheduler:
 
     # --- whose turn it is -------------------------------------------------------------------------------------------
 
-    def due(self, now_seconds: float, has_news: Callable[[NodeId], bool]) -> list[Peer]:
-        """Return the peers to call now, and mark them as under way. `has_news` tells whether a node still has state
+    def due(self, now_seconds: float, has_updates: Callable[[NodeId], bool]) -> list[Peer]:
+        """Return the peers to call now, and mark them as under way. `has_updates` tells whether a node still has state
         that this node lacks.
         """
-        peers = self._news(now_seconds, has_news)
+        peers = self._peers_with_updates(now_seconds, has_updates)
         if now_seconds >= self._hints.next_at:
             peers += self._untried_hints(now_seconds)
         if now_seconds >= self._round_at:
@@ -142,12 +142,12 @@ class SyncScheduler:
             self._last[peer.id] = now_seconds
         return True
 
-    def _news(self, now_seconds: float, has_news: Callable[[NodeId], bool]) -> list[Peer]:
+    def _peers_with_updates(self, now_seconds: float, has_updates: Callable[[NodeId], bool]) -> list[Peer]:
         peers: list[Peer] = []
-        while len(peers) + len(self._in_flight) < _IN_FLIGHT_MAX and self._next_news_at() <= now_seconds:
+        while len(peers) + len(self._in_flight) < _IN_FLIGHT_MAX and self._next_update_at() <= now_seconds:
             node = heappop(self._queue)[1]
             del self._soon[node]
-            if not self._roster.is_live(node) or not has_news(node):
+            if not self._roster.is_live(node) or not has_updates(node):
                 continue
             if now_seconds < self._records_at:
                 self._schedule(node, self._records_at)
@@ -176,7 +176,7 @@ class SyncScheduler:
             self._soon[node] = at
             heappush(self._queue, (at, node))
 
-    def _next_news_at(self) -> float:
+    def _next_update_at(self) -> float:
         while self._queue:
             at, node = self._queue[0]
             if self._soon.get(node) == at and node not in self._in_flight:
@@ -184,7 +184,7 @@ class SyncScheduler:
             heappop(self._queue)
         return _NEVER
 
-    def _landed(self, key: Key) -> None:
+    def _end_exchange(self, key: Key) -> None:
         self._in_flight.discard(key)
         if isinstance(key, bytes) and key in self._soon:
             heappush(self._queue, (self._soon[key], key))

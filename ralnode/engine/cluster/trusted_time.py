@@ -142,7 +142,7 @@ class TrustedTime:
             followed, origin_ms=origin_ms(now), gaps=gaps, has_initial_gap=self.has_initial_gap and bool(gaps)
         )
 
-    def witnessed(self, now: Instant, since_ms: int) -> TrustedTime:
+    def without_gaps_after(self, now: Instant, since_ms: int) -> TrustedTime:
         """Close the gaps that begin after `since_ms`. Another node on this machine has seen no step of the clock since then."""
         kept = tuple(
             gap

@@ -44,7 +44,7 @@ class _Run:
     """The peers still to be asked about the current part. The last in the list is being asked."""
     open: Keys | None = None
     """The keys still to be sent to the current peer, ascending. None between two parts."""
-    lacking: list[Keys] = field(default_factory=list)
+    not_found: list[Keys] = field(default_factory=list)
     """The keys that the current peer does not have."""
     question: HaveRequest | None = None
 
@@ -60,7 +60,7 @@ class BlockCensus:
         self._run: _Run | None = None
         self._due_at = _NEVER
         self._rested_at = 0.0
-        self._has_news = False
+        self._is_outdated = False
         """True if a possible loss was reported after the last census began."""
 
     def wake_at(self, now_seconds: float) -> float:
@@ -72,7 +72,7 @@ class BlockCensus:
         """Schedule a census. `may_be_worse` marks the present result as inexact until that census ends."""
         self._due_at = min(self._due_at, max(now_seconds, self._rested_at))
         if may_be_worse:
-            self.is_exact, self._has_news = False, True
+            self.is_exact, self._is_outdated = False, True
 
     def restart(self, now_seconds: float) -> None:
         """Forget all answers, since a node has come back."""
@@ -89,13 +89,13 @@ class BlockCensus:
             return
         run.question = None
         if answer is None:
-            run.lacking += [question.keys, run.open]
+            run.not_found += [question.keys, run.open]
             run.open = NO_KEYS
             run.silent.add(run.peers[-1].id)
         elif answer.is_behind:
             self._run, self._due_at = None, now_seconds + _REST_FACTOR * _GAP_SECONDS
         else:
-            run.lacking.append(question.keys[~answer.there])
+            run.not_found.append(question.keys[~answer.there])
 
     def schedule(
         self, suspects: Callable[[], Iterator[tuple[Keys, bool]]], live: Sequence[Peer], now_seconds: float
@@ -105,18 +105,18 @@ class BlockCensus:
         """
         if self._run is None and now_seconds >= self._due_at:
             self._run, self._due_at = _Run(now_seconds, suspects()), _NEVER
-            self._has_news = False
+            self._is_outdated = False
         run = self._run
         if run is None or run.question is not None:
             return []
         if run.open is None:
             run.peers = [peer for peer in live if peer.id not in run.silent]
             run.open, run.is_last = next(run.parts)
-        while run.peers and (len(run.open) or run.lacking):
+        while run.peers and (len(run.open) or run.not_found):
             if len(run.open) and any(peer.id == run.peers[-1].id for peer in live):
                 run.question, run.open = HaveRequest(run.open[: limits.KEYS_MAX]), run.open[limits.KEYS_MAX :]
                 return [(run.peers[-1], run.question)]
-            run.open, run.lacking = np.concatenate([*run.lacking, run.open]), []
+            run.open, run.not_found = np.concatenate([*run.not_found, run.open]), []
             run.peers.pop()
         run.lost.append(run.open)
         run.open = None
@@ -128,7 +128,7 @@ class BlockCensus:
         self._run = None
         if not np.array_equal(self.lost, lost := np.concatenate(run.lost)):
             self.lost = lost
-        self.is_exact = not self._has_news
+        self.is_exact = not self._is_outdated
         self._rested_at = now_seconds + max(_GAP_SECONDS, _REST_FACTOR * (now_seconds - run.began))
         if len(self.lost):
             self._due_at = min(self._due_at, now_seconds + _REPEAT_SECONDS)

@@ -70,7 +70,7 @@ def sentence(inputs: HeadlineInputs, awaited: Sequence[str] = (), unanswered: Se
     if health is Health.NO_ROOM:
         return _no_room(inputs)
     if health is Health.MOVING:
-        return f"Moving files{_way(inputs)}{_amount(inputs)} All of them keep their copies meanwhile."
+        return f"Moving files{_describe_route(inputs)}{_amount(inputs)} All of them keep their copies meanwhile."
     if health in (Health.REPAIRING, Health.UNCOPIED):
         return _copying(inputs, _named(concerned), max(entry.most_copies for entry in concerned))
     if inputs.drained:
@@ -96,14 +96,14 @@ def _unreadable(inputs: HeadlineInputs) -> str:
         f"{'' if inputs.is_count_exact else 'At least '}{count:,} {'file' if count == 1 else 'files'} cannot be opened"
     )
     if not damage.machines:
-        told = f"{what}: no known machine has the missing parts."
+        text = f"{what}: no known machine has the missing parts."
     elif damage.is_certain:
         are = "are" if damage.needs_all and len(damage.machines) > 1 else "is"
-        told = f"{what} until {listed(damage.machines, 'and' if damage.needs_all else 'or')} {are} back online."
+        text = f"{what} until {listed(damage.machines, 'and' if damage.needs_all else 'or')} {are} back online."
     else:
         they = "it" if len(damage.machines) == 1 else "they"
-        told = f"{what}. Switch on {listed(damage.machines, 'and')}: {they} may have the missing parts."
-    return f"{told} See `ralnode ls --damaged`."
+        text = f"{what}. Switch on {listed(damage.machines, 'and')}: {they} may have the missing parts."
+    return f"{text} See `ralnode ls --damaged`."
 
 
 def _no_room(inputs: HeadlineInputs) -> str:
@@ -170,7 +170,7 @@ def _amount(inputs: HeadlineInputs) -> str:
     return f": {format_size(inputs.missing_bytes)} to copy{left}." if inputs.missing_bytes else "."
 
 
-def _way(inputs: HeadlineInputs) -> str:
+def _describe_route(inputs: HeadlineInputs) -> str:
     start = f" from {listed(inputs.leaving, 'and')}" if inputs.leaving else ""
     return start + (f" to {listed(inputs.taking, 'and')}" if inputs.taking else " to other machines")
 

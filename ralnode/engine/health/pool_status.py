@@ -160,83 +160,84 @@ class HealthAssessor:
         self._damaged: tuple[Damaged, _Unreadable] | None = None
         self._lacks_room_since: float | None = None
 
-    def make(self, facts: HealthInputs) -> ClusterStatus:
+    def make(self, inputs: HealthInputs) -> ClusterStatus:
         """Build the status, and remember the present state if the pool is whole."""
-        planned = [node.info for node in facts.nodes if node.info.id in facts.holders and node.liveness in LIVE]
-        if facts.machines.count(self._whole_holders) < self._whole_machine_count:  # disks were counted as machines
+        planned = [node.info for node in inputs.nodes if node.info.id in inputs.holders and node.liveness in LIVE]
+        if inputs.machines.count(self._whole_holders) < self._whole_machine_count:  # disks were counted as machines
             self._whole_holders, self._whole_machine_count = (), 0
-        if facts.copies.is_whole and facts.digest and self._table.is_planned and not facts.unlisted:
+        if inputs.copies.is_whole and inputs.digest and self._table.is_planned and not inputs.unlisted:
             self._whole_turn = self._files.turn
-            self._whole_digest = facts.digest
-            self._whole_holders = facts.holders
+            self._whole_digest = inputs.digest
+            self._whole_holders = inputs.holders
             self._whole_starts = {info.id: info.started_unix_ms for info in planned}
             is_by_machine = all(info.host for info in planned)  # else the plan counts nodes
-            self._whole_machine_count = facts.machines.count(facts.holders) if is_by_machine else len(facts.holders)
-        if not facts.copies.unplaced_bytes:
+            self._whole_machine_count = inputs.machines.count(inputs.holders) if is_by_machine else len(inputs.holders)
+        if not inputs.copies.unplaced_bytes:
             self._lacks_room_since = None
         elif self._lacks_room_since is None:
-            self._lacks_room_since = facts.now.seconds
-        awaited = _awaited(facts)
-        is_unsure = bool(awaited) or not facts.copies.is_counted
-        away = self._look_at_absent(facts)
-        is_lossy = self._has_lost_nodes(facts)
-        missing, unreadable = self._files.entries_with(facts.copies.missing_files), self._unreadable(facts)
+            self._lacks_room_since = inputs.now.seconds
+        awaited = _awaited(inputs)
+        is_unsure = bool(awaited) or not inputs.copies.is_counted
+        away = self._offline_impact(inputs)
+        is_lossy = self._has_lost_nodes(inputs)
+        missing, unreadable = self._files.entries_with(inputs.copies.missing_files), self._unreadable(inputs)
         is_after_restart = any(
             info.report.missing_count and self._whole_starts.get(info.id, info.started_unix_ms) != info.started_unix_ms
             for info in planned
         )
-        lacking = _Shortfall(missing, unreadable.entries, is_unsure, is_lossy, is_after_restart)
+        shortfall = _Shortfall(missing, unreadable.entries, is_unsure, is_lossy, is_after_restart)
         entries = tuple(
-            self._entry(facts, entry, self._health(facts, away, entry, lacking))
+            self._entry(inputs, entry, self._health(inputs, away, entry, shortfall))
             for _, entry in sorted(self._files.entries.items())
         )
-        health = _overall(entries, facts)
+        health = _overall(entries, inputs)
         unanswered = [
-            node.info.name for node in facts.nodes if node.liveness is Liveness.SUSPECT and node.info.copy_bytes
+            node.info.name for node in inputs.nodes if node.liveness is Liveness.SUSPECT and node.info.copy_bytes
         ]
         health = Health.CHECKING if unanswered and health in (Health.HEALTHY, Health.FULL) else health
-        deficit_bytes = facts.copies.missing_bytes + facts.copies.unplaced_bytes
-        addresses = shown_addresses([node.info for node in facts.nodes])
-        nodes = tuple(self._node(facts, node, addresses[node.info.id]) for node in facts.nodes)
-        seconds_left = _seconds_left(facts.copies.missing_bytes, nodes, sum(facts.rates.get(facts.me, ())))
-        outlook = self._outlook(facts, away, health, entries, seconds_left)
+        deficit_bytes = inputs.copies.missing_bytes + inputs.copies.unplaced_bytes
+        addresses = shown_addresses([node.info for node in inputs.nodes])
+        nodes = tuple(self._node(inputs, node, addresses[node.info.id]) for node in inputs.nodes)
+        seconds_left = _seconds_left(inputs.copies.missing_bytes, nodes, sum(inputs.rates.get(inputs.me, ())))
+        outlook = self._headline_inputs(inputs, away, health, entries, seconds_left)
         outlook = replace(outlook, unreadable_count=unreadable.file_count, has_trash=self._files.trash_bytes > 0)
-        told = sentence(outlook, awaited=awaited, unanswered=unanswered)
-        me = next(node.info for node in facts.nodes if node.info.id == facts.me)
-        if not facts.checking and (why := find_caveat(health, me, planned, facts.copies, facts.disagreeing_seconds)):
-            health, told = Health.CHECKING, why
+        headline = sentence(outlook, awaited=awaited, unanswered=unanswered)
+        me = next(node.info for node in inputs.nodes if node.info.id == inputs.me)
+        if not inputs.checking and (why := find_caveat(health, me, planned, inputs.copies, inputs.disagreeing_seconds)):
+            health, headline = Health.CHECKING, why
             entries = tuple(replace(entry, health=health) for entry in entries)
-        if facts.names_from:
-            health, told = Health.CHECKING, f"Waiting for the list of files from {listed(facts.names_from, 'and')}."
-        if facts.alarm:
+        if inputs.names_from:
+            health = Health.CHECKING
+            headline = f"Waiting for the list of files from {listed(inputs.names_from, 'and')}."
+        if inputs.alarm:
             health = health if health is Health.UNAVAILABLE else Health.AT_RISK
-            told = f"{facts.alarm} {told}" if entries else facts.alarm
+            headline = f"{inputs.alarm} {headline}" if entries else inputs.alarm
         return ClusterStatus(
-            sentence=told,
+            sentence=headline,
             health=health,
-            me=facts.node_text(facts.me),
-            group=facts.group,
+            me=inputs.node_text(inputs.me),
+            group=inputs.group,
             planner=me.planner,
-            plan_digest=facts.digest.hex(),
-            plan_agreement=not facts.copies.disagreeing,
+            plan_digest=inputs.digest.hex(),
+            plan_agreement=not inputs.copies.disagreeing,
             nodes=nodes,
             entries=entries,
             deficit_bytes=deficit_bytes,
-            storable_bytes=_storable(facts, nodes),
+            storable_bytes=_storable(inputs, nodes),
             seconds_left=seconds_left,
-            events=tuple(facts.events),
-            unix_ms=facts.now.unix_ms,
-            version=facts.version,
-            default_copies=facts.default_copies,
-            plan_changes=facts.plan_changes,
-            activities=(facts.checking,) if facts.checking else (),
+            events=tuple(inputs.events),
+            unix_ms=inputs.now.unix_ms,
+            version=inputs.version,
+            default_copies=inputs.default_copies,
+            plan_changes=inputs.plan_changes,
+            activities=(inputs.checking,) if inputs.checking else (),
             trash_bytes=self._files.trash_bytes,
             awaited=tuple(unanswered or awaited) if health is Health.CHECKING else (),
-            unreadable_count=0 if facts.is_settling else unreadable.file_count,
-            is_unreadable_count_exact=facts.is_damage_exact and not (facts.is_settling and unreadable.file_count),
+            unreadable_count=0 if inputs.is_settling else unreadable.file_count,
+            is_unreadable_count_exact=inputs.is_damage_exact and not (inputs.is_settling and unreadable.file_count),
         )
 
-    def _entry(self, facts: HealthInputs, entry: Entry, health: Health) -> EntryStatus:
+    def _entry(self, inputs: HealthInputs, entry: Entry, health: Health) -> EntryStatus:
         return EntryStatus(
             name=entry.name,
             size_bytes=entry.size_bytes,
@@ -245,105 +246,105 @@ class HealthAssessor:
             health=health,
             is_folder=entry.is_folder,
             changed_unix_ms=entry.changed_unix_ms,
-            root=facts.root_text(entry.root) if entry.root else "",
+            root=inputs.root_text(entry.root) if entry.root else "",
             other_copies=entry.other_copies,
         )
 
-    def _health(self, facts: HealthInputs, away: _OfflineImpact, entry: Entry, lacking: _Shortfall) -> Health:
+    def _health(self, inputs: HealthInputs, away: _OfflineImpact, entry: Entry, shortfall: _Shortfall) -> Health:
         """Judge one top-level entry."""
-        name, copies, wanted = entry.name, facts.copies, max((entry.copies, *entry.other_copies))
+        name, copies, wanted = entry.name, inputs.copies, max((entry.copies, *entry.other_copies))
         was_whole = self._files.changed_at(name) <= self._whole_turn and wanted <= self._whole_machine_count
-        if name in lacking.nowhere:
-            return Health.CHECKING if facts.is_settling else Health.UNAVAILABLE
-        if facts.checking or (lacking.is_unsure and (was_whole or not copies.is_counted)):
+        if name in shortfall.nowhere:
+            return Health.CHECKING if inputs.is_settling else Health.UNAVAILABLE
+        if inputs.checking or (shortfall.is_unsure and (was_whole or not copies.is_counted)):
             return Health.CHECKING
         if name in away.thinned or (
-            lacking.is_lossy and was_whole and (copies.disagreeing or not copies.are_all_named)
+            shortfall.is_lossy and was_whole and (copies.disagreeing or not copies.are_all_named)
         ):
             return Health.REPAIRING
-        if was_whole and not copies.are_all_named and facts.digest == self._whole_digest:
+        if was_whole and not copies.are_all_named and inputs.digest == self._whole_digest:
             return Health.REPAIRING
-        if name in lacking.missing:
+        if name in shortfall.missing:
             if not was_whole:
                 return Health.UNCOPIED
-            is_loss = lacking.is_lossy or lacking.is_after_restart or facts.digest == self._whole_digest
+            is_loss = shortfall.is_lossy or shortfall.is_after_restart or inputs.digest == self._whole_digest
             return Health.REPAIRING if is_loss else Health.MOVING
-        is_planned = self._table.is_planned and name not in facts.unlisted
+        is_planned = self._table.is_planned and name not in inputs.unlisted
         if not was_whole and (copies.missing_bytes or copies.disagreeing or not is_planned):
             return Health.UNCOPIED
         if copies.unplaced_bytes:
-            is_certain = facts.now.seconds >= (self._lacks_room_since or 0.0) + _CERTAIN_SECONDS
+            is_certain = inputs.now.seconds >= (self._lacks_room_since or 0.0) + _CERTAIN_SECONDS
             if is_certain or not was_whole:
                 return Health.NO_ROOM if is_certain else Health.UNCOPIED
-            return Health.REPAIRING if lacking.is_lossy else Health.MOVING
-        return Health.TOO_FEW_MACHINES if wanted > facts.machines.count(facts.holders) else Health.HEALTHY
+            return Health.REPAIRING if shortfall.is_lossy else Health.MOVING
+        return Health.TOO_FEW_MACHINES if wanted > inputs.machines.count(inputs.holders) else Health.HEALTHY
 
-    def _has_lost_nodes(self, facts: HealthInputs) -> bool:
+    def _has_lost_nodes(self, inputs: HealthInputs) -> bool:
         """Tell whether a node of the last whole plan has since died or been forgotten."""
-        if facts.copies.is_whole:
+        if inputs.copies.is_whole:
             return False
-        staying = {node.info.id for node in facts.nodes if node.liveness is not Liveness.DEAD or node.info.draining}
+        staying = {node.info.id for node in inputs.nodes if node.liveness is not Liveness.DEAD or node.info.draining}
         return not staying.issuperset(self._whole_holders)
 
     # --- machines that are off --------------------------------------------------------------------------------------
 
-    def _look_at_absent(self, facts: HealthInputs) -> _OfflineImpact:
+    def _offline_impact(self, inputs: HealthInputs) -> _OfflineImpact:
         """Return the impact of offline nodes. It is cached until those nodes, the plan or the number of blocks
         change.
         """
-        infos = {node.info.id: node for node in facts.nodes}
-        off = tuple(infos[node].info for node in facts.holders if node in infos and infos[node].liveness not in LIVE)
-        stamp = (tuple(info.id for info in off), facts.digest, len(self._table))
+        infos = {node.info.id: node for node in inputs.nodes}
+        off = tuple(infos[node].info for node in inputs.holders if node in infos and infos[node].liveness not in LIVE)
+        stamp = (tuple(info.id for info in off), inputs.digest, len(self._table))
         if self._away[0] != stamp:
-            self._away = (stamp, self._away_of(facts, off) if off else _OfflineImpact())
+            self._away = (stamp, self._compute_offline_impact(inputs, off) if off else _OfflineImpact())
         return self._away[1]
 
-    def _away_of(self, facts: HealthInputs, off: tuple[NodeInfo, ...]) -> _OfflineImpact:
-        places = [facts.holders.index(info.id) for info in off]
+    def _compute_offline_impact(self, inputs: HealthInputs, off: tuple[NodeInfo, ...]) -> _OfflineImpact:
+        places = [inputs.holders.index(info.id) for info in off]
         parts = self._table.parts()
         if not parts[0].owners or len(self._table) > TRACED_BLOCKS_MAX:  # it is not known who has what
             return _OfflineImpact(off, self._files.entries.keys())
         thinned = self._table.files_with(rows[rows.count_owners(places) > 0] for rows in parts)
         return _OfflineImpact(off, self._files.entries_at(thinned))
 
-    def _unreadable(self, facts: HealthInputs) -> _Unreadable:
+    def _unreadable(self, inputs: HealthInputs) -> _Unreadable:
         """Return the unreadable entries. Until the block census is exact, the few files that reports name count too."""
-        if self._damaged is None or self._damaged[0] is not facts.damaged:
-            self._damaged = (facts.damaged, self._count(facts.damaged.numbers))
+        if self._damaged is None or self._damaged[0] is not inputs.damaged:
+            self._damaged = (inputs.damaged, self._count(inputs.damaged.numbers))
         known = self._damaged[1]
-        if facts.is_damage_exact:
+        if inputs.is_damage_exact:
             return known
         more = self._count(
-            self._files.roots.numbers_of(root for root in facts.copies.nowhere_files if root not in facts.damaged)
+            self._files.roots.numbers_of(root for root in inputs.copies.nowhere_files if root not in inputs.damaged)
         )
         return _Unreadable({*known.entries, *more.entries}, known.file_count + more.file_count)
 
     def _count(self, numbers: Numbers) -> _Unreadable:
         return _Unreadable(self._files.entries_at(numbers), self._files.file_count_at(numbers))
 
-    def _outlook(
+    def _headline_inputs(
         self,
-        facts: HealthInputs,
+        inputs: HealthInputs,
         away: _OfflineImpact,
         health: Health,
         entries: Sequence[EntryStatus],
         seconds_left: float | None,
     ) -> HeadlineInputs:
         """Gather the inputs of the headline."""
-        staying = [node for node in facts.nodes if node.liveness in LIVE and node.info.id in facts.holders]
-        gone = [node.info for node in facts.nodes if node.liveness is Liveness.DEAD]
-        repairs = [node.repair_in_seconds or 0.0 for node in facts.nodes if node.info in away.nodes]
-        leaving = [node.info for node in facts.nodes if node.info.draining and node.liveness in LIVE]
+        staying = [node for node in inputs.nodes if node.liveness in LIVE and node.info.id in inputs.holders]
+        gone = [node.info for node in inputs.nodes if node.liveness is Liveness.DEAD]
+        repairs = [node.repair_in_seconds or 0.0 for node in inputs.nodes if node.info in away.nodes]
+        leaving = [node.info for node in inputs.nodes if node.info.draining and node.liveness in LIVE]
         return HeadlineInputs(
             health=health,
             entries=entries,
-            missing_bytes=facts.copies.missing_bytes,
-            unplaced_bytes=facts.copies.unplaced_bytes,
+            missing_bytes=inputs.copies.missing_bytes,
+            unplaced_bytes=inputs.copies.unplaced_bytes,
             seconds_left=seconds_left,
-            machine_count=max(1, facts.machines.count(node.info.id for node in staying)),
-            checking=facts.checking,
-            damage=facts.damaged.overall(),
-            is_count_exact=facts.is_damage_exact,
+            machine_count=max(1, inputs.machines.count(node.info.id for node in staying)),
+            checking=inputs.checking,
+            damage=inputs.damaged.overall(),
+            is_count_exact=inputs.is_damage_exact,
             away=[info.name for info in away.nodes],
             repair_in_seconds=min(repairs, default=0.0),
             leaving=[info.name for info in leaving if info.activity != DRAINED],
@@ -351,23 +352,23 @@ class HealthAssessor:
             taking=[node.info.name for node in staying if node.info.report.missing_bytes],
             full_disks=[node.info.name for node in staying if node.info.activity == DISK_FULL],
             offline=[info.name for info in gone],
-            is_one_host=facts.machines.is_one_host,
-            is_crowded=facts.copies.is_crowded,
+            is_one_host=inputs.machines.is_one_host,
+            is_crowded=inputs.copies.is_crowded,
         )
 
-    def _node(self, facts: HealthInputs, node: NodeInputs, address: str) -> NodeStatus:
-        info, is_me, report = node.info, node.info.id == facts.me, node.info.report
-        rates = facts.rates.get(info.id, (0.0, 0.0))
+    def _node(self, inputs: HealthInputs, node: NodeInputs, address: str) -> NodeStatus:
+        info, is_me, report = node.info, node.info.id == inputs.me, node.info.report
+        rates = inputs.rates.get(info.id, (0.0, 0.0))
         return NodeStatus(
-            id=facts.node_text(info.id),
+            id=inputs.node_text(info.id),
             name=info.name,
             is_me=is_me,
             liveness=node.liveness,
             activity=info.activity,
-            capacity_bytes=facts.usage.capacity_bytes if is_me else info.capacity_bytes,
-            used_bytes=facts.usage.used_bytes if is_me else info.used_bytes,
+            capacity_bytes=inputs.usage.capacity_bytes if is_me else info.capacity_bytes,
+            used_bytes=inputs.usage.used_bytes if is_me else info.used_bytes,
             copy_bytes=info.copy_bytes,
-            cache_bytes=facts.usage.cache_bytes if is_me else info.cache_bytes,
+            cache_bytes=inputs.usage.cache_bytes if is_me else info.cache_bytes,
             planned_count=report.planned_count,
             planned_bytes=report.planned_bytes,
             missing_count=report.missing_count,
@@ -377,16 +378,16 @@ class HealthAssessor:
             address=address,
             page_url=info.page_url,
             last_seen_seconds=0.0 if is_me else node.last_seen_seconds,
-            repair_in_seconds=node.repair_in_seconds if info.id in facts.holders else None,
+            repair_in_seconds=node.repair_in_seconds if info.id in inputs.holders else None,
             receive_bytes_per_second=rates[0],
             send_bytes_per_second=rates[1],
             draining=info.draining,
-            disk_total_bytes=facts.usage.disk_total_bytes if is_me else info.disk_total_bytes,
-            disk_free_bytes=facts.usage.disk_free_bytes if is_me else info.disk_free_bytes,
+            disk_total_bytes=inputs.usage.disk_total_bytes if is_me else info.disk_total_bytes,
+            disk_free_bytes=inputs.usage.disk_free_bytes if is_me else info.disk_free_bytes,
             started_unix_ms=info.started_unix_ms,
             away_until_ms=info.away_until_ms,
             planner=info.planner,
-            read_only_reason=facts.usage.read_only_reason if is_me else "",
+            read_only_reason=inputs.usage.read_only_reason if is_me else "",
             warning=node.warning,
             problems=_problems(node),
             host=info.host,
@@ -413,31 +414,31 @@ def shown_addresses(infos: Sequence[NodeInfo]) -> dict[NodeId, str]:
     }
 
 
-def _awaited(facts: HealthInputs) -> list[str]:
+def _awaited(inputs: HealthInputs) -> list[str]:
     """Name the live nodes of the plan that have not reported on any plan yet."""
-    infos = {node.info.id: node for node in facts.nodes}
-    silent = [infos[node] for node in facts.copies.disagreeing if node in infos]
+    infos = {node.info.id: node for node in inputs.nodes}
+    silent = [infos[node] for node in inputs.copies.disagreeing if node in infos]
     return [node.info.name for node in silent if node.liveness in LIVE and not node.info.report.digest]
 
 
-def _overall(entries: Sequence[EntryStatus], facts: HealthInputs) -> Health:
+def _overall(entries: Sequence[EntryStatus], inputs: HealthInputs) -> Health:
     """Return the worst health of any entry. A healthy pool counts as full when every live node is over 95 % full."""
     worst = max((entry.health for entry in entries), key=list(Health).index, default=Health.HEALTHY)
     if worst is not Health.HEALTHY:
         return worst
-    live = [n.info for n in facts.nodes if n.liveness is Liveness.ALIVE]
+    live = [n.info for n in inputs.nodes if n.liveness is Liveness.ALIVE]
     is_full = live and all(n.used_bytes - n.cache_bytes > 0.95 * n.capacity_bytes for n in live)
     return Health.FULL if is_full else Health.HEALTHY
 
 
-def _storable(facts: HealthInputs, nodes: Sequence[NodeStatus]) -> int:
+def _storable(inputs: HealthInputs, nodes: Sequence[NodeStatus]) -> int:
     """Return how much more content fits. Copies without a place have the first claim on the free room."""
     free = {
         node.info.id: max(0, min(shown.free_bytes, node.info.room_bytes - node.info.report.planned_bytes))
-        for node, shown in zip(facts.nodes, nodes, strict=True)
+        for node, shown in zip(inputs.nodes, nodes, strict=True)
         if node.liveness in LIVE and not (node.info.draining or node.is_cut_off)
     }
-    return max(0, storable_bytes(facts.machines.rooms(free), facts.default_copies) - facts.copies.unplaced_bytes)
+    return max(0, storable_bytes(inputs.machines.rooms(free), inputs.default_copies) - inputs.copies.unplaced_bytes)
 
 
 def _seconds_left(missing_bytes: int, nodes: Sequence[NodeStatus], bytes_per_second: float) -> float | None:

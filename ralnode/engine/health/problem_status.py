@@ -23,17 +23,19 @@ def with_problems(status: ClusterStatus) -> ClusterStatus:
         return status
     found.sort(key=lambda pair: not _needs_help(*pair))
     needs_help = _needs_help(*found[0])
-    told = [_headline(*pair) for pair in found[:_HEADLINES_MAX]]
+    sentences = [_headline(*pair) for pair in found[:_HEADLINES_MAX]]
     if more := len(found[_HEADLINES_MAX:]):
-        told.append(f"There {'is 1 more problem' if more == 1 else f'are {more:,} more problems'}.")
+        sentences.append(f"There {'is 1 more problem' if more == 1 else f'are {more:,} more problems'}.")
     if needs_help:
-        told.append(f"See `ralnode {'watch left-out' if found[0][1].kind in WATCH_KINDS else 'doctor'}`.")
+        sentences.append(f"See `ralnode {'watch left-out' if found[0][1].kind in WATCH_KINDS else 'doctor'}`.")
     if status.health is Health.FULL:
-        told.append("There is no room for more.")
+        sentences.append("There is no room for more.")
     elif status.health is not Health.HEALTHY:
-        told.insert(0 if status.health in (Health.AT_RISK, Health.UNAVAILABLE) else len(told), status.sentence)
+        sentences.insert(
+            0 if status.health in (Health.AT_RISK, Health.UNAVAILABLE) else len(sentences), status.sentence
+        )
     health = max(status.health, Health.AT_RISK if needs_help else Health.UNCOPIED, key=list(Health).index)
-    return replace(status, health=health, health_without_problems=status.health, sentence=" ".join(told))
+    return replace(status, health=health, health_without_problems=status.health, sentence=" ".join(sentences))
 
 
 def _needs_help(node: NodeStatus, problem: Problem) -> bool:

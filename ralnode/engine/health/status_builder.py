@@ -58,7 +58,7 @@ class StatusBuilder:
             group=state.options.group,
             version=state.options.version,
             now=now,
-            nodes=[self._node_facts(info, now, twins, is_urgent=is_urgent) for info in infos],
+            nodes=[self._node_inputs(info, now, twins, is_urgent=is_urgent) for info in infos],
             unlisted=self._contents.unlisted_entries(),
             holders=state.planning.holders,
             digest=state.planning.digest,
@@ -113,7 +113,7 @@ class StatusBuilder:
             return f"it runs ralnode {info.version}: upgrade it to use everything in {self._state.options.version}"
         return ""
 
-    def _node_facts(self, info: NodeInfo, now: Instant, twins: Sequence[NodeInfo], *, is_urgent: bool) -> NodeInputs:
+    def _node_inputs(self, info: NodeInfo, now: Instant, twins: Sequence[NodeInfo], *, is_urgent: bool) -> NodeInputs:
         twin = _SAME_KERNEL if any(each.id == info.id for each in twins) else ""
         is_cut_off = info.id in self._state.cut_off
         warnings = (

@@ -43,7 +43,7 @@ class PlanChanges:
         """Return the changes, oldest first."""
         return tuple(self._kept)
 
-    def taken_over(
+    def record_adoption(
         self,
         made: ActivePlan,
         files: Mapping[str, Entry],

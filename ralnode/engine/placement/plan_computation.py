@@ -21,7 +21,7 @@ from ralnode.engine.blockmap.columns import plain
 from ralnode.engine.blockmap.snapshot import Placed, Snapshot
 from ralnode.engine.placement.plan_totals import Totals, add_totals, totals_of
 from ralnode.engine.placement.replica_ranks import ranked
-from ralnode.engine.placement.space_offer import lacking_bytes
+from ralnode.engine.placement.space_offer import shortfall_bytes
 
 _DEMAND_BITS: Final = 8
 """The precision of the sizes for which a rule is made: they are rounded up to about 1/256 of the pool's content."""
@@ -69,7 +69,7 @@ def place(planner: Planner, view: View, task: Task, call: Call) -> Outcome:
     """
     if task.may_use_rule and (rule := _rule_for(planner, view, task)) is not None:
         outcome = _by_rule(rule, view, task, call)
-        if _does_as_well(outcome.totals, view, task.snapshot.demand):
+        if _is_acceptable(outcome.totals, view, task.snapshot.demand):
             return outcome
         del outcome  # a plan for all blocks needs the memory
     if len(view.blocks) < task.snapshot.demand.block_count:
@@ -139,10 +139,10 @@ def _place_shard(rule: Rule, view: View, rows: Rows, call: Call, *, is_whole: bo
     return Placed.of(rows, rank, owners, totals._replace(loads=tuple(map(int, loads))))
 
 
-def _does_as_well(totals: Totals, view: View, demand: Demand) -> bool:
+def _is_acceptable(totals: Totals, view: View, demand: Demand) -> bool:
     """Tell whether no node gets too much, and every copy has a place unless no plan could give it one."""
     if any(load > max(0, node.room_bytes) for load, node in zip(totals.loads, view.nodes, strict=True)):
         return False
     rooms = [room for room in host_rooms(view.nodes) if room > 0]
     wanted_bytes = demand.wanted_bytes(len(rooms))
-    return sum(totals.loads) >= wanted_bytes or lacking_bytes(rooms, demand.wanted_bytes(1), wanted_bytes) > 0
+    return sum(totals.loads) >= wanted_bytes or shortfall_bytes(rooms, demand.wanted_bytes(1), wanted_bytes) > 0

@@ -91,7 +91,7 @@ class PlanScheduler:
         self._membership = membership
         self._stalls = stalls
         self._files = files
-        self._making: ActivePlan | None = None
+        self._pending_plan: ActivePlan | None = None
         self._given: frozenset[NodeId] = frozenset()
         """The nodes to which the active plan gives blocks."""
         self._due_at = _NEVER
@@ -102,7 +102,7 @@ class PlanScheduler:
         self._files_at = -_NEVER
         self._placement_changes_at = _NEVER
         self._put_off_until = self._rested_at = -_NEVER
-        self._hurried_until = self._breathed_at = -_NEVER
+        self._hurried_until = self._hurry_allowed_at = -_NEVER
 
     @property
     def wake_at(self) -> float:
@@ -141,7 +141,7 @@ class PlanScheduler:
             settled_at = self._files_at + self._options.debounce_seconds
             self._due_at = min(self._due_at, max(now.seconds + self._options.urgent_seconds, settled_at))
             if now.seconds < self._hurried_until:
-                self._due_at = min(self._due_at, max(now.seconds, self._breathed_at))
+                self._due_at = min(self._due_at, max(now.seconds, self._hurry_allowed_at))
 
     def hurry(self, now: Instant) -> None:
         """Plan for new files at once, now and for a moment. Planning still takes at most a quarter of the time."""
@@ -158,14 +158,14 @@ class PlanScheduler:
     def nodes(self, infos: Mapping[NodeId, NodeInfo], now: Instant) -> tuple[tuple[PlanNode, ...], tuple[NodeId, ...]]:
         """Return the nodes to plan with and the real id of each, and note when that selection must be checked again."""
         given = self._given if len(self._table) else ()
-        idle, look_again_at = self._stalls.among(infos.values(), given, now)
+        idle, recheck_at = self._stalls.among(infos.values(), given, now)
         nodes, holders, changes_at = self._eligibility.nodes(
             (info for info in infos.values() if info.id not in idle),
             lambda node: self._membership.liveness(node) is Liveness.LEFT,
             now,
             is_urgent=self.is_urgent(),
         )
-        changes_at = min(changes_at, look_again_at)
+        changes_at = min(changes_at, recheck_at)
         self._placement_changes_at = (
             min(changes_at, now.seconds + _ABSENCE_CHECK_SECONDS) if changes_at < _NEVER else _NEVER
         )
@@ -200,24 +200,26 @@ class PlanScheduler:
         view = View(
             planned_as.get(me, _NOT_PLANNED), nodes, NO_ROWS.blocks if self.is_large else snapshot.blocks(), files
         )
-        self._making = ActivePlan(view, holders, digest, snapshot.demand, snapshot.version)
+        self._pending_plan = ActivePlan(view, holders, digest, snapshot.demand, snapshot.version)
         return [ComputePlan(self.epoch, view, Task(snapshot, may_use_rule, made.rule if made else None))]
 
     def computed(self, event: PlanComputed, now: Instant) -> bool:
         """Put a computed plan into force. Return False if the planner failed; the previous plan then stays in force."""
         if event.epoch != self.epoch:
             return True
-        making, outcome, self._making, self.is_busy = self._making, event.outcome, None, False
+        pending_plan, outcome, self._pending_plan, self.is_busy = self._pending_plan, event.outcome, None, False
         self._table.is_lent = False
-        if outcome is None or making is None:
+        if outcome is None or pending_plan is None:
             self._due_at = min(self._due_at, now.seconds + _RETRY_SECONDS)
             return False
-        self._breathed_at = now.seconds + 3 * event.seconds
-        self.made = replace(making, rule=outcome.rule)
-        self._table.take_plan(making.version, outcome.placed, outcome.totals, is_whole=outcome.is_whole)
-        self._given = frozenset(making.holders[place] for place in outcome.given)
-        is_dear = outcome.rule is None and making.demand.block_count > SMALL_POOL_BLOCKS_MAX
-        self._rested_at = now.seconds + min(_REST_SECONDS_MAX, _REST_FACTOR * event.seconds) if is_dear else -_NEVER
+        self._hurry_allowed_at = now.seconds + 3 * event.seconds
+        self.made = replace(pending_plan, rule=outcome.rule)
+        self._table.take_plan(pending_plan.version, outcome.placed, outcome.totals, is_whole=outcome.is_whole)
+        self._given = frozenset(pending_plan.holders[place] for place in outcome.given)
+        is_expensive = outcome.rule is None and pending_plan.demand.block_count > SMALL_POOL_BLOCKS_MAX
+        self._rested_at = (
+            now.seconds + min(_REST_SECONDS_MAX, _REST_FACTOR * event.seconds) if is_expensive else -_NEVER
+        )
         return True
 
     def _view_files(self) -> tuple[tuple[Source, Keys], ...]:

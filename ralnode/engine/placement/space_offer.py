@@ -2,7 +2,7 @@
 beside planned blocks. The offer is published in the node record, and every change of it moves blocks, so it changes
 reluctantly.
 
-`lacking_bytes` and `storable_bytes` work out what fits into the offers of a whole pool.
+`shortfall_bytes` and `storable_bytes` work out what fits into the offers of a whole pool.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _KEPT_BITS: Final = 8
 """The significant bits to which an offer is rounded down (losing at most 0.8 %), so that small changes move no
 blocks.
 """
-_PATIENCE_SECONDS: Final = 600.0
+_DISK_SHORTAGE_SECONDS: Final = 600.0
 """The time for which other programs may fill the disk before the offer shrinks and blocks move away."""
 REFUSAL_SECONDS: Final = 10.0
 """The time for which the store may refuse planned blocks before the offer is withdrawn. It is short because new files
@@ -32,7 +32,7 @@ _CLOSED_SECONDS: Final = (20.0, 600.0)
 """The least and most time for which nothing is offered after the store refused blocks although it seemed to have room.
 The time doubles with each refusal.
 """
-_FORGIVEN_SECONDS: Final = 3600.0
+_BACKOFF_RESET_SECONDS: Final = 3600.0
 """The time without a refusal after which the least of `_CLOSED_SECONDS` applies again."""
 
 
@@ -80,8 +80,8 @@ class SpaceOffer:
         """
         room = _offer(usage.room_bytes, interior_bytes)
         if usage.disk_total_bytes:
-            beside_blocks = usage.capacity_bytes - usage.room_bytes
-            on_disk = _offer(usage.used_bytes + usage.disk_free_bytes - beside_blocks, interior_bytes)
+            overhead_bytes = usage.capacity_bytes - usage.room_bytes
+            on_disk = _offer(usage.used_bytes + usage.disk_free_bytes - overhead_bytes, interior_bytes)
             room = min(room, on_disk if self._counts(on_disk, now.seconds) else self._unlimited_bytes)
         self._unlimited_bytes = room
         if has_failed(usage):
@@ -106,7 +106,7 @@ class SpaceOffer:
             self._refusing = (now_seconds, intake.copy_bytes) if is_stuck else None
         if self._refusing is not None and now_seconds >= self._refusing[0] + REFUSAL_SECONDS and intake.can_be_spared():
             self._refusing, self._is_limited = None, True
-            if now_seconds > self._closed_last + _FORGIVEN_SECONDS:
+            if now_seconds > self._closed_last + _BACKOFF_RESET_SECONDS:
                 self._closed_seconds = _CLOSED_SECONDS[0]
             is_explained = intake.free_bytes < SWAP_BYTES_MIN  # then the figures also tell when it is over
             self._closed_until = now_seconds + (0.0 if is_explained else self._closed_seconds)
@@ -121,14 +121,14 @@ class SpaceOffer:
 
     def _counts(self, on_disk: int, now_seconds: float) -> bool:
         """Tell whether the room left on the disk should limit the offer. A decrease counts only after
-        `_PATIENCE_SECONDS`.
+        `_DISK_SHORTAGE_SECONDS`.
         """
         if on_disk >= quantised(self._unlimited_bytes):
             self._short_since = None
             return True
         if self._short_since is None:
             self._short_since = now_seconds
-        return now_seconds >= self._short_since + _PATIENCE_SECONDS
+        return now_seconds >= self._short_since + _DISK_SHORTAGE_SECONDS
 
 
 def has_failed(usage: Usage) -> bool:
@@ -140,7 +140,7 @@ def _offer(room_bytes: int, interior_bytes: int) -> int:
     return max(0, room_bytes - interior_bytes - max(SWAP_BYTES_MIN, room_bytes // SWAP_PARTS))
 
 
-def lacking_bytes(rooms: list[int], block_bytes: int, copy_bytes: int) -> int:
+def shortfall_bytes(rooms: list[int], block_bytes: int, copy_bytes: int) -> int:
     """Return how many bytes of replicas do not fit into machines with these rooms, given that no machine keeps a block
     twice.
 

@@ -16,13 +16,13 @@ from ralnode.engine.cluster.membership import Membership
 
 _NEVER: Final = float("inf")
 _REST_PARTS: Final = 8
-"""The multiple of `patience_seconds` for which a stalled node is left out before it is tried again."""
+"""The multiple of `timeout_seconds` for which a stalled node is left out before it is tried again."""
 
 
 class StallDetector:
-    def __init__(self, membership: Membership, patience_seconds: float) -> None:
+    def __init__(self, membership: Membership, timeout_seconds: float) -> None:
         self._membership = membership
-        self._patience_seconds = patience_seconds
+        self._timeout_seconds = timeout_seconds
         self._waited_for: dict[NodeId, float] = {}
         """The nodes that have nothing of their share, each with the time at which the wait began."""
         self._left_out: dict[NodeId, float] = {}
@@ -44,12 +44,12 @@ class StallDetector:
             self._waited_for.clear()
         self._waited_for = {node: self._waited_for.get(node, now.seconds) for node in idle}
         for node, since in self._waited_for.items():
-            if now.seconds >= since + self._patience_seconds:
-                self._left_out[node] = now.seconds + _REST_PARTS * self._patience_seconds
+            if now.seconds >= since + self._timeout_seconds:
+                self._left_out[node] = now.seconds + _REST_PARTS * self._timeout_seconds
         self._left_out = {
             node: at for node, at in self._left_out.items() if given and at > now.seconds and node in empty
         }
-        waits = [at + self._patience_seconds for node, at in self._waited_for.items() if node not in self._left_out]
+        waits = [at + self._timeout_seconds for node, at in self._waited_for.items() if node not in self._left_out]
         return dead | frozenset(self._left_out), min([*waits, *self._left_out.values()], default=_NEVER)
 
 

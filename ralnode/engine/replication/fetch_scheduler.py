@@ -92,7 +92,7 @@ class FetchScheduler:
         self.nowhere: Keys = np.empty(0, np.uint64)
         """The missing blocks that no reachable node has."""
         self._not_now: Keys = self.nowhere
-        """The missing blocks that are postponed until `_look_again_at`, because no peer has them, or only peers in
+        """The missing blocks that are postponed until `_retry_at`, because no peer has them, or only peers in
         backoff.
         """
         self._nowhere_checked_for: object = None
@@ -104,8 +104,8 @@ class FetchScheduler:
         self._is_new = False
         """Whether there may be more to fetch than when the last window was opened."""
         self._is_keeping = False
-        self._nowhere_looks = 0
-        self._look_again_at = float("inf")
+        self._postponed_count = 0
+        self._retry_at = float("inf")
         self._backoffs: dict[NodeId, _Backoff] = {}
         self._usage = Usage(0, 0)
         self._stored_since_usage_bytes = 0
@@ -119,13 +119,13 @@ class FetchScheduler:
 
     # --- what has happened ------------------------------------------------------------------------------------------
 
-    def look_again(self, *, for_nowhere: bool = True) -> None:
+    def retry_now(self, *, for_nowhere: bool = True) -> None:
         """Look for missing blocks again, because the plan or the store has changed. With `for_nowhere`, also retry the
         postponed blocks.
         """
         self._is_new = True
         if for_nowhere:
-            self._not_now, self._nowhere_looks, self._look_again_at = self.nowhere[:0], 0, float("inf")
+            self._not_now, self._postponed_count, self._retry_at = self.nowhere[:0], 0, float("inf")
 
     def usage_measured(self, usage: Usage) -> None:
         """Take a new measurement of the store. Forget its refusal if its usage has changed, its capacity has grown, or
@@ -159,7 +159,7 @@ class FetchScheduler:
     def blocks_stored(self, task: int, keys: Keys, size_bytes: int) -> None:
         self._stored_since_usage_bytes += size_bytes
         if len(keys) and not len(self.nowhere):  # copying goes on: single misses must not add up to long waits
-            self._nowhere_looks = 0
+            self._postponed_count = 0
         if task in self._tasks:
             found = self._tasks[task]
             found.keys = found.keys[~within(found.keys, np.sort(keys))]
@@ -214,10 +214,10 @@ class FetchScheduler:
     def wake_at(self, now_seconds: float) -> float:
         """Return the time at which to call `schedule` again even if no event arrives."""
         window = self._window
-        times = [trouble.until for trouble in self._backoffs.values()] if window is not None else []
+        times = [backoff.until for backoff in self._backoffs.values()] if window is not None else []
         if window is not None:
             times += [window.asked_at + (_ANSWER_SECONDS if window.waiting else _FRESH_SECONDS)]
-        times += [self._look_again_at, self._refused_until]
+        times += [self._retry_at, self._refused_until]
         return min((at for at in times if at > now_seconds), default=float("inf"))
 
     @property
@@ -247,7 +247,7 @@ class FetchScheduler:
         figures = self._table.figures()
         return figures.copy_bytes > figures.planned_bytes - figures.missing_bytes
 
-    def _lack(self, smallest_bytes: int) -> str:
+    def _describe_shortage(self, smallest_bytes: int) -> str:
         """Return why not even the smallest block fits, or an empty string if it fits or tasks are still running."""
         if self._tasks or smallest_bytes <= self.room_bytes:
             return ""
@@ -264,8 +264,8 @@ class FetchScheduler:
         """Return new tasks, and the have requests to send. `nodes` are those of the plan, in its order. `likely` are
         the nodes that added files lately, and so have their blocks.
         """
-        if now_seconds >= self._look_again_at:
-            self._is_new, self._not_now, self._look_again_at = True, self._not_now[:0], float("inf")
+        if now_seconds >= self._retry_at:
+            self._is_new, self._not_now, self._retry_at = True, self._not_now[:0], float("inf")
         if self._refusal and now_seconds >= self._refused_until:
             self._refusal, self._is_new = "", True
         self.full_reason = self._refusal or (self._shortage if self._shortage and not self._has_surplus() else "")
@@ -283,7 +283,7 @@ class FetchScheduler:
         if not window.open.any():
             self._window, self._is_new = None, True
             return effects, questions
-        self.full_reason = self._lack(int(window.sizes[window.open].min()))
+        self.full_reason = self._describe_shortage(int(window.sizes[window.open].min()))
         if not self.full_reason and not window.waiting:
             if not self._tasks and not self._claimed(window, live, now_seconds).any():
                 self._give_up_for_now(window, self._claimed(window, live), now_seconds)
@@ -310,7 +310,7 @@ class FetchScheduler:
         )
         if not peers or not len(missing := Rows.gathered(parts, WINDOW_KEYS)):
             return effects, []
-        self.full_reason = self._shortage = self._lack(int(missing.sizes.min()))
+        self.full_reason = self._shortage = self._describe_shortage(int(missing.sizes.min()))
         if self.full_reason:
             return effects, []
         rows = self._next(missing, len(live) > len(peers), [_place(nodes, peer) for peer in peers])
@@ -395,17 +395,17 @@ class FetchScheduler:
         self.nowhere = extended(self.nowhere, window.keys[window.open & ~claimed])
         self._postpone(window.keys[window.open], now_seconds)
         ends = (
-            [trouble.until for peer, trouble in self._backoffs.items() if peer in window.there] if claimed.any() else []
+            [backoff.until for peer, backoff in self._backoffs.items() if peer in window.there] if claimed.any() else []
         )
-        self._look_again_at = min([self._look_again_at, *(at for at in ends if at > now_seconds)])
+        self._retry_at = min([self._retry_at, *(at for at in ends if at > now_seconds)])
         self._window, self._is_new = None, True
 
     def _postpone(self, keys: Keys, now_seconds: float) -> None:
         if len(keys):
             self._not_now = extended(self._not_now, keys)
-            delay = _NOWHERE_SECONDS[min(self._nowhere_looks, len(_NOWHERE_SECONDS) - 1)]
-            self._nowhere_looks += 1
-            self._look_again_at = min(self._look_again_at, now_seconds + delay * (0.8 + 0.4 * self._rng.random()))
+            delay = _NOWHERE_SECONDS[min(self._postponed_count, len(_NOWHERE_SECONDS) - 1)]
+            self._postponed_count += 1
+            self._retry_at = min(self._retry_at, now_seconds + delay * (0.8 + 0.4 * self._rng.random()))
 
     def _idle(self, live: Sequence[Peer], now_seconds: float) -> list[Peer]:
         idle = [p for p in live if p.id and not self.is_occupied(p.id) and not self.is_backed_off(p.id, now_seconds)]

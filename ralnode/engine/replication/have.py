@@ -21,7 +21,7 @@ from ralnode.engine.encoding import dagcbor, fields
 VERSION: Final = 1
 TYPE_HAVE: Final = 3
 """The message type, which differs from those in engine/cluster/sync_messages.py."""
-_SEEN: Final = struct.Struct(">36sQ")
+_VECTOR_ENTRY: Final = struct.Struct(">36sQ")
 Flags = npt.NDArray[np.bool_]
 
 
@@ -57,7 +57,9 @@ def is_request(body: bytes) -> bool:
 
 
 def encode_request(question: HaveRequest) -> bytes:
-    seen = None if question.seen is None else b"".join(_SEEN.pack(*each) for each in sorted(question.seen.items()))
+    seen = (
+        None if question.seen is None else b"".join(_VECTOR_ENTRY.pack(*each) for each in sorted(question.seen.items()))
+    )
     urgent = [True] if question.is_urgent else []
     return dagcbor.encode([VERSION, TYPE_HAVE, question.keys.astype(">u8").tobytes(), seen, *urgent])
 
@@ -71,7 +73,7 @@ def decode_request(body: bytes) -> HaveRequest:
     keys = np.frombuffer(packed, ">u8").astype(np.uint64)
     if (keys[1:] <= keys[:-1]).any():
         raise ValueError("the keys are not in order")
-    return HaveRequest(keys, None if seen is None else _read_seen(seen), bool(more) and more[0] is True)
+    return HaveRequest(keys, None if seen is None else _read_version_vector(seen), bool(more) and more[0] is True)
 
 
 def encode_response(answer: HaveResponse) -> bytes:
@@ -94,11 +96,11 @@ def decode_response(body: bytes, count: int) -> HaveResponse:
     return HaveResponse(_flags(copies, count), _flags(there, count), fields.boolean(is_behind, "is_behind"))
 
 
-def _read_seen(value: object) -> Mapping[bytes, int]:
-    data = fields.binary(value, "the versions seen", 4 * limits.AUTHORS_MAX * _SEEN.size)
-    if len(data) % _SEEN.size:
+def _read_version_vector(value: object) -> Mapping[bytes, int]:
+    data = fields.binary(value, "the versions seen", 4 * limits.AUTHORS_MAX * _VECTOR_ENTRY.size)
+    if len(data) % _VECTOR_ENTRY.size:
         raise ValueError("the versions seen have a wrong length")
-    return dict(_SEEN.iter_unpack(data))
+    return dict(_VECTOR_ENTRY.iter_unpack(data))
 
 
 def _flags(value: object, count: int) -> Flags:

@@ -52,7 +52,7 @@ class _Batch:
     """A flag for each block that is still withdrawn."""
     machines: Machines
     asked_at: float
-    vouched: dict[NodeId, Flags] = field(default_factory=dict)
+    confirmations: dict[NodeId, Flags] = field(default_factory=dict)
     waiting: set[NodeId] = field(default_factory=set)
     is_committing: bool = False
 
@@ -74,7 +74,7 @@ class ReplicaReleaser:
         self._rng = rng
         self._batch: _Batch | None = None
         self._next_number = 1
-        self._of_no_file: dict[int, Keys] = {}
+        self._leaving: dict[int, Keys] = {}
         """The unused blocks that are being released or deleted, by the number of the effect."""
         self._failures = 0
         self._at = 0.0
@@ -94,7 +94,7 @@ class ReplicaReleaser:
         batch = self._batch
         if batch is not None and question is batch.question and peer in batch.waiting:
             batch.waiting.discard(peer)
-            batch.vouched[peer] = answer.copies
+            batch.confirmations[peer] = answer.copies
 
     def unanswered(self, peer: NodeId, question: HaveRequest) -> None:
         if self._batch is not None and question is self._batch.question:
@@ -107,31 +107,31 @@ class ReplicaReleaser:
 
     def ended(self, number: int, count: int, now_seconds: float) -> None:
         """Note that a `ReleaseBlocks` has ended, and has turned `count` replicas into cache."""
-        self._of_no_file.pop(number, None)
+        self._leaving.pop(number, None)
         if self._batch is not None and self._batch.number == number:
             self._pause(now_seconds, has_failed=count == 0)
 
-    def of_no_file(self, keys: Keys) -> ReleaseBlocks:
+    def release_unused(self, keys: Keys) -> ReleaseBlocks:
         """Release blocks that no content uses, without asking peers. Until that ends, this node does not confirm them,
         even if a new content uses them.
         """
         number, self._next_number = self._next_number, self._next_number + 1
-        self._of_no_file[number] = distinct(keys)
+        self._leaving[number] = distinct(keys)
         return ReleaseBlocks(number, keys)
 
     def erase(self, keys: Keys) -> DeleteBlocks:
         """Delete blocks that only erased contents used. Until that ends, this node does not confirm them."""
         number, self._next_number = self._next_number, self._next_number + 1
-        self._of_no_file[number] = keys
+        self._leaving[number] = keys
         return DeleteBlocks(number, keys)
 
     @property
     def leaving_count(self) -> int:
         """The number of unused blocks that the store is still releasing or deleting."""
-        return sum(map(len, self._of_no_file.values()))
+        return sum(map(len, self._leaving.values()))
 
     def erased(self, number: int) -> None:
-        self._of_no_file.pop(number, None)
+        self._leaving.pop(number, None)
 
     # --- questions --------------------------------------------------------------------------------------------------
 
@@ -145,7 +145,7 @@ class ReplicaReleaser:
 
     def _withdrawn(self, keys: Keys, *, is_yielding: bool) -> Flags:
         batch, leaving = self._batch, np.zeros(len(keys), bool)
-        for each in self._of_no_file.values():
+        for each in self._leaving.values():
             leaving |= within(keys, each)
         if batch is None:
             return leaving
@@ -185,7 +185,7 @@ class ReplicaReleaser:
             self._at = float("inf")  # until something changes
             return []
         if len(peers) > PEERS_ASKED_MAX:
-            peers, chosen = self._some(peers, rows, self._needed(rows, others), nodes)
+            peers, chosen = self._choose_peers(peers, rows, self._needed(rows, others), nodes)
             rows = rows[chosen]
         start = self._rng.randrange(max(0, len(rows) - BATCH_KEYS) + 1)
         rows = rows[start : start + BATCH_KEYS]
@@ -205,7 +205,7 @@ class ReplicaReleaser:
         if batch is None or batch.is_committing or (batch.waiting and now_seconds < batch.asked_at + _ANSWER_SECONDS):
             return []
         rows, found = self._table.lookup(batch.keys)
-        batch.marked &= found & (batch.machines.copies(batch.vouched, len(found)) >= batch.needed)
+        batch.marked &= found & (batch.machines.copies(batch.confirmations, len(found)) >= batch.needed)
         batch.marked[found] &= rows.copies <= batch.copies[found]  # a new file may want more of them
         if not is_certain or not batch.marked.any():
             self._pause(now_seconds, has_failed=True)
@@ -226,7 +226,7 @@ class ReplicaReleaser:
         pause = _PAUSE_SECONDS[min(self._failures, len(_PAUSE_SECONDS)) - 1] if has_failed else 0.0
         self._at = now_seconds + pause * (0.5 + self._rng.random())
 
-    def _some(
+    def _choose_peers(
         self, peers: Sequence[Peer], rows: Rows, needed: npt.NDArray[np.int64], nodes: Sequence[NodeId]
     ) -> tuple[list[Peer], Flags]:
         """Choose a few peers in a large cluster, preferring planned holders. Return them, and the blocks for which they

@@ -16,7 +16,7 @@ from ralnode.engine.blockmap.block_rows import ABSENT, CACHED, COPY
 from ralnode.engine.blockmap.key_sets import distinct
 from ralnode.engine.events import Effect
 from ralnode.engine.health.headline import listed
-from ralnode.engine.placement.space_offer import Intake, lacking_bytes
+from ralnode.engine.placement.space_offer import Intake, shortfall_bytes
 from ralnode.engine.replication import have
 from ralnode.engine.replication.eviction_poll import EvictionPoll
 from ralnode.engine.state import Change, EngineState
@@ -148,7 +148,7 @@ class Replicator:
         holder = self._state.fetcher.holder_of(event.task)
         self.is_due |= holder is not None and not self._state.fetcher.is_occupied(holder)
         unused = self._state.table.of_no_file(event.keys)
-        return [self._state.releaser.of_no_file(unused)] if len(unused) else []
+        return [self._state.releaser.release_unused(unused)] if len(unused) else []
 
     def blocks_kept(self, event: ev.BlocksKept, now: Instant) -> None:
         self._state.table.set_held(event.keys, COPY)
@@ -219,4 +219,4 @@ class Replicator:
             return False
         offers = zip(made.holders, made.view.nodes, strict=True)
         rooms = machines.rooms({node: each.room_bytes for node, each in offers if self._state.membership.is_live(node)})
-        return not lacking_bytes(rooms, demand.wanted_bytes(1), demand.wanted_bytes(machines.count(made.holders)))
+        return not shortfall_bytes(rooms, demand.wanted_bytes(1), demand.wanted_bytes(machines.count(made.holders)))

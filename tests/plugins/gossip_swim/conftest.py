@@ -35,7 +35,7 @@ class Insider:
         self.identity = FakeIdentity(name)
         self.id = self.identity.id
         self.address = Address("10.0.0.250", 9090)
-        self.notary = RecordSigner(self.identity)
+        self.signer = RecordSigner(self.identity)
         self.boot = boot
         self.sealer = Sealer(self.identity, SwimOptions(), cipher, Counter())
         self.sealer.begin(boot, random.Random(name).randbytes(4))
@@ -44,9 +44,9 @@ class Insider:
         return self.sealer.seal(packets.with_rumours(head or packets.gossip(), rumours), to)
 
     def alive(self, incarnation: int = 0, *, name: str = "mallory", host: str = "10.0.0.250") -> Signed:
-        return self.notary.alive(Member(self.id, name, Address(host, 9090), 10090), (self.boot, incarnation))
+        return self.signer.alive(Member(self.id, name, Address(host, 9090), 10090), (self.boot, incarnation))
 
-    def tell(self, lab: GossipLab, node: LabNode, *rumours: bytes, head: bytes | None = None) -> list[SendDatagram]:
+    def deliver(self, lab: GossipLab, node: LabNode, *rumours: bytes, head: bytes | None = None) -> list[SendDatagram]:
         """Delivers a packet at once; returns what the node sends in answer (and carries it out)."""
         outputs = node.running.datagram_received(self.packet(rumours, head, node.id), self.address, lab.clock.now())
         lab.carry_out(node, outputs)

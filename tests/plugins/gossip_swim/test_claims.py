@@ -31,7 +31,7 @@ def stamp_of(lab, node):
     return incarnation >> 32, incarnation & 0xFFFFFFFF
 
 
-def seen(lab, observer, subject):
+def member_seen_by(lab, observer, subject):
     return next((m for m in observer.running.members() if m.id == subject.id), None)
 
 
@@ -39,7 +39,7 @@ def seen(lab, observer, subject):
 def test_wrongly_accused_node_refutes_and_all_believe_it(lab, insider, is_dead):
     victim = lab.nodes[3]
     claim = accusation(is_dead, victim.id, stamp_of(lab, victim), insider.id)
-    insider.tell(lab, lab.nodes[0], claim)
+    insider.deliver(lab, lab.nodes[0], claim)
     assert lab.opinion(lab.nodes[0], victim) is Liveness.SUSPECT, "heard a moment ago, so not dead whatever he says"
     assert lab.clock.run_until_true(lab.everyone_agrees, 5)
     assert stamp_of(lab, victim)[1] == 1
@@ -49,7 +49,7 @@ def test_wrongly_accused_node_refutes_and_all_believe_it(lab, insider, is_dead):
 def test_accused_node_answers_the_accuser_with_a_later_record_at_once(lab, insider):
     victim = lab.nodes[3]
     claim = accusation(False, victim.id, stamp_of(lab, victim), insider.id)
-    sent = insider.tell(lab, victim, claim, head=packets.ping(7, victim.id))
+    sent = insider.deliver(lab, victim, claim, head=packets.ping(7, victim.id))
     [answer] = [one for one in sent if one.address == insider.address]
     packet = packets.read_packet(insider.sealer.open(answer.data, "h", 0.0).body)
     assert (packet.kind, packet.number) == (packets.Kind.ACK, 7)
@@ -60,10 +60,10 @@ def test_accused_node_answers_the_accuser_with_a_later_record_at_once(lab, insid
 def test_who_tells_old_news_hears_the_new_one(lab, insider):
     """Whoever missed a refutation would otherwise hold the node for dead until the next exchange."""
     victim = lab.nodes[3]
-    insider.tell(lab, lab.nodes[0], accusation(False, victim.id, (1, 0), insider.id))
+    insider.deliver(lab, lab.nodes[0], accusation(False, victim.id, (1, 0), insider.id))
     lab.clock.run_for(5)
     for teller in (lab.nodes[0], victim):
-        sent = insider.tell(lab, teller, accusation(False, victim.id, (1, 0), insider.id))
+        sent = insider.deliver(lab, teller, accusation(False, victim.id, (1, 0), insider.id))
         packet = packets.read_packet(insider.sealer.open(sent[-1].data, "h", 0.0).body)
         [rumour] = packet.rumours
         assert read_alive(rumour.signed.record).stamp == (1, 1)
@@ -71,19 +71,19 @@ def test_who_tells_old_news_hears_the_new_one(lab, insider):
 
 def test_replies_to_a_packet_full_of_old_news_stay_one_packet(lab, insider):
     for node in lab.nodes:
-        insider.tell(lab, lab.nodes[0], accusation(False, node.id, (1, 0), insider.id))
+        insider.deliver(lab, lab.nodes[0], accusation(False, node.id, (1, 0), insider.id))
     lab.clock.run_for(10)
     old = [accusation(False, node.id, (1, 0), insider.id) for node in lab.nodes * 6]
-    sent = insider.tell(lab, lab.nodes[0], *old)
+    sent = insider.deliver(lab, lab.nodes[0], *old)
     assert len(sent) == 1
 
 
 def test_claims_about_an_older_incarnation_are_old_news(lab, insider):
     victim = lab.nodes[3]
-    insider.tell(lab, lab.nodes[0], accusation(True, victim.id, (1, 0), insider.id))
+    insider.deliver(lab, lab.nodes[0], accusation(True, victim.id, (1, 0), insider.id))
     lab.clock.run_for(5)
     assert stamp_of(lab, victim) == (1, 1)
-    insider.tell(lab, lab.nodes[0], accusation(True, victim.id, (1, 0), insider.id))
+    insider.deliver(lab, lab.nodes[0], accusation(True, victim.id, (1, 0), insider.id))
     assert lab.everyone_agrees()
 
 
@@ -92,7 +92,7 @@ def test_claims_about_incarnations_that_never_were_change_nothing(lab, insider, 
     """Else one packet could push a node's incarnation to its end, where it can no longer refute."""
     victim = lab.nodes[3]
     for node in lab.nodes:
-        insider.tell(lab, node, accusation(True, victim.id, stamp, insider.id))
+        insider.deliver(lab, node, accusation(True, victim.id, stamp, insider.id))
     lab.clock.run_for(30)
     assert lab.everyone_agrees() and not lab.deaths(lab.nodes)
     assert stamp_of(lab, victim) == (1, 0)
@@ -101,7 +101,7 @@ def test_claims_about_incarnations_that_never_were_change_nothing(lab, insider, 
 
 def test_claims_about_unknown_nodes_change_nothing(lab, insider):
     before = lab.nodes[0].running.exchange()
-    insider.tell(lab, lab.nodes[0], accusation(True, b"x" * 32, (1, 0), insider.id))
+    insider.deliver(lab, lab.nodes[0], accusation(True, b"x" * 32, (1, 0), insider.id))
     assert lab.nodes[0].running.exchange() == before
 
 
@@ -109,7 +109,7 @@ def test_claims_about_unknown_nodes_change_nothing(lab, insider):
 def test_alive_record_with_a_wrong_signature_is_refused(lab, insider, how):
     victim = lab.nodes[3]
     moved = Member(victim.id, "stolen", Address("10.0.0.250", 9090), 10090)
-    forged = insider.notary.alive(moved, (1, 9))
+    forged = insider.signer.alive(moved, (1, 9))
     true = RecordSigner(victim.identity).alive(moved, (1, 9))
     foreign = RecordSigner(type(victim.identity)("node3", b"another secret")).alive(moved, (1, 9))
     signed = {
@@ -118,9 +118,9 @@ def test_alive_record_with_a_wrong_signature_is_refused(lab, insider, how):
         "other text": Signed(forged.record[:-1] + b"\0", true.signature),
         "other cluster": foreign,
     }[how]
-    insider.tell(lab, lab.nodes[0], alive_rumour(signed, ""))
+    insider.deliver(lab, lab.nodes[0], alive_rumour(signed, ""))
     lab.clock.run_for(10)
-    assert seen(lab, lab.nodes[0], victim).name == "node3"
+    assert member_seen_by(lab, lab.nodes[0], victim).name == "node3"
     assert stamp_of(lab, victim) == (1, 0)
     assert lab.nodes[0].running.counters()["bad_signatures"] == 1
     assert sum(node.running.counters()["bad_signatures"] for node in lab.nodes[1:]) == 0, "it must not be passed on"
@@ -130,28 +130,28 @@ def test_true_record_is_accepted_from_anybody(lab, insider):
     """The table above can fail: the same record with the right signature is believed."""
     victim = lab.nodes[3]
     moved = Member(victim.id, "renamed", victim.address, 10090)
-    insider.tell(lab, lab.nodes[0], alive_rumour(RecordSigner(victim.identity).alive(moved, (1, 9)), ""))
-    assert seen(lab, lab.nodes[0], victim).name == "renamed"
+    insider.deliver(lab, lab.nodes[0], alive_rumour(RecordSigner(victim.identity).alive(moved, (1, 9)), ""))
+    assert member_seen_by(lab, lab.nodes[0], victim).name == "renamed"
 
 
 def test_second_record_of_one_incarnation_is_a_clone_and_not_believed(lab, insider):
     """Else a clone could bring back a node that is dead in that incarnation, and take its address."""
     victim = lab.nodes[3]
     twin = RecordSigner(victim.identity).alive(Member(victim.id, "twin", Address("10.0.0.250", 1), 10090), (1, 0))
-    insider.tell(lab, lab.nodes[0], alive_rumour(twin, ""))
-    assert seen(lab, lab.nodes[0], victim).name == "node3"
+    insider.deliver(lab, lab.nodes[0], alive_rumour(twin, ""))
+    assert member_seen_by(lab, lab.nodes[0], victim).name == "node3"
     assert lab.nodes[0].running.counters()["cloned_key"] == 1
     lab.crash(victim)
     assert lab.clock.run_until_true(lambda: lab.opinion(lab.nodes[0], victim) is Liveness.DEAD, 30)
-    insider.tell(lab, lab.nodes[0], alive_rumour(twin, ""))
+    insider.deliver(lab, lab.nodes[0], alive_rumour(twin, ""))
     assert lab.opinion(lab.nodes[0], victim) is Liveness.DEAD
 
 
 def test_nobody_can_make_another_leave(lab, insider):
     victim = lab.nodes[3]
-    forged = insider.notary.left(victim.id, (1, 9))
+    forged = insider.signer.left(victim.id, (1, 9))
     for node in lab.nodes:
-        insider.tell(lab, node, left_rumour(forged))
+        insider.deliver(lab, node, left_rumour(forged))
     lab.clock.run_for(5)
     assert lab.everyone_agrees()
 
@@ -182,8 +182,8 @@ def test_those_dead_for_longer_than_a_day_are_not_learned_of(lab, insider, make_
     ]
     node = lab.nodes[0]
     node.running.exchange_received(table_of(rows), insider.id, insider.address, lab.clock.now())
-    assert seen(lab, node, old) is None
-    assert seen(lab, node, recent).liveness is Liveness.DEAD
+    assert member_seen_by(lab, node, old) is None
+    assert member_seen_by(lab, node, recent).liveness is Liveness.DEAD
 
 
 def test_sleep_does_not_count_towards_a_suspicion_that_is_confirmed_afterwards(lab, make_insider):
@@ -191,11 +191,11 @@ def test_sleep_does_not_count_towards_a_suspicion_that_is_confirmed_afterwards(l
     observer, suspect = lab.nodes[0], lab.nodes[3]
     one, two, three = (make_insider(name) for name in ("one", "two", "three"))
     lab.network.partition([observer.address])
-    one.tell(lab, observer, accusation(False, suspect.id, (1, 0), one.id))
+    one.deliver(lab, observer, accusation(False, suspect.id, (1, 0), one.id))
     lab.network.pause(observer.address, 3600)
     lab.clock.run_for(3600.01)
     for accuser in (two, three):
-        accuser.tell(lab, observer, accusation(False, suspect.id, (1, 0), accuser.id))
+        accuser.deliver(lab, observer, accusation(False, suspect.id, (1, 0), accuser.id))
     lab.clock.run_for(2.5)
     assert lab.opinion(observer, suspect) is Liveness.SUSPECT
     lab.clock.run_for(2.5)
@@ -231,15 +231,15 @@ def test_who_left_does_not_come_back_by_old_records(lab, insider):
     lab.leave(leaver)
     lab.clock.run_for(5)
     for node in lab.running:
-        insider.tell(lab, node, old)
-        insider.tell(lab, node, accusation(True, leaver.id, (1, 1), insider.id))
+        insider.deliver(lab, node, old)
+        insider.deliver(lab, node, accusation(True, leaver.id, (1, 1), insider.id))
     lab.clock.run_for(20)
     assert lab.all_see(lab.running, [leaver], Liveness.LEFT)
 
 
 def test_a_suspect_that_leaves_does_not_die_of_the_suspicion(lab, insider):
     leaver = lab.nodes[3]
-    insider.tell(lab, lab.nodes[0], accusation(False, leaver.id, (1, 0), insider.id))
+    insider.deliver(lab, lab.nodes[0], accusation(False, leaver.id, (1, 0), insider.id))
     assert lab.opinion(lab.nodes[0], leaver) is Liveness.SUSPECT
     lab.leave(leaver)
     lab.clock.run_for(60)
@@ -253,7 +253,7 @@ def test_bad_record_in_a_table_does_not_spoil_the_rest(lab, insider, swim):
     victim = lab.nodes[3]
     rows = [
         [*insider.alive(), "", 0, 0, None, None],
-        [*insider.notary.alive(Member(victim.id, "stolen", victim.address, 1), (1, 9)), "", 0, 0, None, None],
+        [*insider.signer.alive(Member(victim.id, "stolen", victim.address, 1), (1, 9)), "", 0, 0, None, None],
         [
             *RecordSigner(newcomer.identity).alive(Member(newcomer.id, "new", newcomer.address, 1), (1, 0)),
             "",
@@ -266,9 +266,9 @@ def test_bad_record_in_a_table_does_not_spoil_the_rest(lab, insider, swim):
     table = table_of(rows)
     node = lab.nodes[0]
     lab.carry_out(node, node.running.exchange_received(table, insider.id, insider.address, lab.clock.now()))
-    assert seen(lab, node, victim).name == "node3"
-    assert seen(lab, node, newcomer).name == "new"
-    assert seen(lab, node, insider).liveness is Liveness.ALIVE
+    assert member_seen_by(lab, node, victim).name == "node3"
+    assert member_seen_by(lab, node, newcomer).name == "new"
+    assert member_seen_by(lab, node, insider).liveness is Liveness.ALIVE
 
 
 @pytest.mark.parametrize(
@@ -316,7 +316,7 @@ def test_stranger_is_asked_to_introduce_itself(lab, swim):
     lab.start(stray)
     table = lab.nodes[0].running.exchange()
     lab.carry_out(stray, stray.running.exchange_received(table, lab.nodes[0].id, lab.nodes[0].address, lab.clock.now()))
-    assert seen(lab, lab.nodes[0], stray) is None
+    assert member_seen_by(lab, lab.nodes[0], stray) is None
     assert lab.clock.run_until_true(lab.everyone_agrees, 10)
 
 
@@ -355,12 +355,12 @@ def test_loopback_hint_is_not_believed_from_another_machine(lab, insider, make_i
     """A node that shares a machine with the subject knows it as 127.0.0.1; to others that is themselves."""
     subject = make_insider("subject")
     unplaced = subject.alive(host="0.0.0.0")
-    insider.tell(lab, lab.nodes[0], alive_rumour(unplaced, "127.0.0.1"))
-    assert seen(lab, lab.nodes[0], subject) is None
-    insider.tell(lab, lab.nodes[0], alive_rumour(unplaced, ""))
-    assert seen(lab, lab.nodes[0], subject) is None
-    insider.tell(lab, lab.nodes[0], alive_rumour(unplaced, "10.0.0.77"))
-    assert seen(lab, lab.nodes[0], subject).address == Address("10.0.0.77", 9090)
+    insider.deliver(lab, lab.nodes[0], alive_rumour(unplaced, "127.0.0.1"))
+    assert member_seen_by(lab, lab.nodes[0], subject) is None
+    insider.deliver(lab, lab.nodes[0], alive_rumour(unplaced, ""))
+    assert member_seen_by(lab, lab.nodes[0], subject) is None
+    insider.deliver(lab, lab.nodes[0], alive_rumour(unplaced, "10.0.0.77"))
+    assert member_seen_by(lab, lab.nodes[0], subject).address == Address("10.0.0.77", 9090)
 
 
 def test_packet_from_elsewhere_moves_only_a_node_that_does_not_answer(swim):
@@ -370,12 +370,12 @@ def test_packet_from_elsewhere_moves_only_a_node_that_does_not_answer(swim):
     observer, node = lab.nodes[0], lab.nodes[3]
     packet = _next_packet(lab, node, observer)
     observer.running.datagram_received(packet, Address("10.66.6.6", 1), lab.clock.now())
-    assert seen(lab, observer, node).address == node.address
+    assert member_seen_by(lab, observer, node).address == node.address
     lab.network.detach(node.address)
     lab.clock.run_until_true(lambda: lab.opinion(observer, node) is Liveness.SUSPECT, 30)
     packet = _next_packet(lab, node, observer)
     observer.running.datagram_received(packet, Address("10.0.0.99", 9090), lab.clock.now())
-    assert seen(lab, observer, node).address.host == "10.0.0.99"
+    assert member_seen_by(lab, observer, node).address.host == "10.0.0.99"
 
 
 def _next_packet(lab, source, destination):
@@ -398,7 +398,7 @@ def _next_packet(lab, source, destination):
 def test_absurd_versions_are_not_believed(lab, insider):
     author = lab.nodes[3].id
     rumour = packets.cbor2.dumps([5, author[:8], 2**60])
-    insider.tell(lab, lab.nodes[0], rumour)
+    insider.deliver(lab, lab.nodes[0], rumour)
     lab.announce(lab.nodes[3], author, 5)
     lab.clock.run_for(10)
     assert lab.nodes[0].heard[author] == 5
@@ -419,7 +419,7 @@ def test_unanswered_probe_says_nothing_of_an_incarnation_that_came_meanwhile(lab
     assert lab.clock.run_until_true(lambda: pinged[-1:] == [victim.id[:8]], 30, 0.01)
     assert lab.opinion(observer, victim) is Liveness.ALIVE, "it was a probe, no warning to a suspect"
     later = RecordSigner(victim.identity).alive(Member(victim.id, "node3", victim.address, 10090), (1, 1))
-    insider.tell(lab, observer, alive_rumour(later, ""))
+    insider.deliver(lab, observer, alive_rumour(later, ""))
     failed = observer.running.counters()["probes_failed"]
     assert lab.clock.run_until_true(lambda: observer.running.counters()["probes_failed"] > failed, 20, 0.01)
     assert lab.opinion(observer, victim) is Liveness.ALIVE
@@ -428,9 +428,9 @@ def test_unanswered_probe_says_nothing_of_an_incarnation_that_came_meanwhile(lab
 def test_ping_for_another_node_is_not_answered(lab, insider):
     """A machine that got a dead one's address must not keep it alive."""
     node, absent = lab.nodes[0], b"x" * 32
-    sent = insider.tell(lab, node, head=packets.ping(7, absent))
+    sent = insider.deliver(lab, node, head=packets.ping(7, absent))
     assert sent == [] and node.running.counters()["pings_misdirected"] == 1
-    assert insider.tell(lab, node, head=packets.ping(8, node.id)) != []
+    assert insider.deliver(lab, node, head=packets.ping(8, node.id)) != []
 
 
 def test_who_has_left_falls_silent(lab):
@@ -443,8 +443,8 @@ def test_who_has_left_falls_silent(lab):
 
 def test_nobody_is_told_of_its_own_versions(lab, insider):
     node = lab.nodes[0]
-    insider.tell(lab, node, packets.version_rumour(node.id, 99))
-    insider.tell(lab, node, packets.version_rumour(node.id[:8], 99))
+    insider.deliver(lab, node, packets.version_rumour(node.id, 99))
+    insider.deliver(lab, node, packets.version_rumour(node.id[:8], 99))
     assert node.heard == {}
 
 

@@ -304,14 +304,14 @@ def test_what_later_versions_add_is_skipped():
 
 def test_records_keep_what_the_node_said_and_foreign_hands_cannot_change_it():
     identity = FakeIdentity("x")
-    notary = RecordSigner(identity)
-    signed = notary.alive(Member(identity.id, "attic", Address("fd00::7", 9090), 10090), (5, 6))
+    signer = RecordSigner(identity)
+    signed = signer.alive(Member(identity.id, "attic", Address("fd00::7", 9090), 10090), (5, 6))
     claim = read_alive(signed.record)
     assert claim == (identity.id, (5, 6), "attic", "fd00::7", 9090, 10090)
-    assert notary.is_true(identity.id, signed)
-    assert not notary.is_true(identity.id, signed._replace(record=signed.record + b"\0"))
-    left = notary.left(identity.id, (5, 7))
-    assert read_left(left.record) == (identity.id, (5, 7)) and notary.is_true(identity.id, left)
+    assert signer.verify(identity.id, signed)
+    assert not signer.verify(identity.id, signed._replace(record=signed.record + b"\0"))
+    left = signer.left(identity.id, (5, 7))
+    assert read_left(left.record) == (identity.id, (5, 7)) and signer.verify(identity.id, left)
     with pytest.raises(ValueError):
         read_alive(left.record)
     with pytest.raises(ValueError):

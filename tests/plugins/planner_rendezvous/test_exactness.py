@@ -25,7 +25,7 @@ def histogram(view: View) -> list[int]:
 def one_by_one(view: View, seed: int) -> list[list[int]]:
     """Deferred acceptance with one block asking at a time, in a random order, in plain Python. One zone per node. Per block the
     position of the node with each copy, -1 for nobody."""
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     rooms, everybody = [node.room_bytes for node in view.nodes], range(len(view.nodes))
     sizes, copies, priorities = (
         part.tolist() for part in (view.blocks.sizes, view.blocks.copies, view.blocks.priority)
@@ -40,7 +40,7 @@ def one_by_one(view: View, seed: int) -> list[list[int]]:
         wishes = {at: sorted(set(everybody) - set(owners[at]), key=far[at].__getitem__, reverse=True) for at in asking}
         accepted, refused_from = defaultdict(list), defaultdict(lambda: float("inf"))
         while asking:
-            block = asking.pop(dice.randrange(len(asking)))
+            block = asking.pop(rng.randrange(len(asking)))
             if not wishes[block]:
                 continue
             node = wishes[block].pop()
@@ -78,11 +78,11 @@ def test_blocks_of_different_sizes_are_placed_by_the_same_rule(seed: int) -> Non
 def test_no_copy_is_missing_while_it_could_be_placed(seed: int) -> None:
     """Blocks of one size can be placed r times on distinct nodes exactly when the nodes' slots, none counted above the
     number of blocks, are enough (Gale and Ryser); the pool is filled to 90 to 100 % of that."""
-    dice = random.Random(seed)
-    copies = dice.choice([2, 2, 3])
-    count = dice.randrange(10, 150)
-    shares = [dice.lognormvariate(0, 0.8) for _ in range(dice.randrange(copies, 8))]
-    room = copies * dice.uniform(1.0, 1.3)
+    rng = random.Random(seed)
+    copies = rng.choice([2, 2, 3])
+    count = rng.randrange(10, 150)
+    shares = [rng.lognormvariate(0, 0.8) for _ in range(rng.randrange(copies, 8))]
+    room = copies * rng.uniform(1.0, 1.3)
     slots = [max(1, int(share / sum(shares) * room * count)) for share in shares]
     while sum(min(slot, count) for slot in slots) < copies * count:
         slots[slots.index(min(slots))] += 1

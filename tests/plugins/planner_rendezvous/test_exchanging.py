@@ -30,14 +30,14 @@ def copies_of(owners: np.ndarray) -> list[int]:
 @pytest.mark.parametrize("seed", range(40))
 def test_chains_never_break_a_rule(seed: int, zones: list[str]) -> None:
     """Starts from a random placement in which one large node has all the room and has most first copies."""
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     nodes = nodes_of(NODES, zones)
-    weights = np.array([dice.choice([1, 1, 2, 5]) for _ in range(60)], dtype=np.int64)
+    weights = np.array([rng.choice([1, 1, 2, 5]) for _ in range(60)], dtype=np.int64)
     owners = np.full((COPIES, 60), NOBODY, dtype=np.int16)
     for block in range(60):
-        first = 0 if dice.random() < 0.6 else dice.randrange(1, NODES)
-        owners[:, block] = [first, *dice.sample([node for node in range(NODES) if node != first], 2)]
-        if dice.random() < 0.5:
+        first = 0 if rng.random() < 0.6 else rng.randrange(1, NODES)
+        owners[:, block] = [first, *rng.sample([node for node in range(NODES) if node != first], 2)]
+        if rng.random() < 0.5:
             owners[1, block] = NOBODY
     rooms = np.array([60, 0, 0, 1, 0, 0], dtype=np.int64)
     left_over = np.flatnonzero(owners[1] == NOBODY)
