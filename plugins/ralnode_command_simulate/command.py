@@ -1,4 +1,4 @@
-"""Declares the options and help of `ralnode plan simulate`, and passes them to running.py, which does the work."""
+"""Declares the options and help of `ralnode plan simulate`, and passes them to runner.py, which does the work."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import typer
 
 from ralnode.api import UsageError
 from ralnode.cliapi.terminal import global_options
-from ralnode_command_simulate.running import Arguments, run
+from ralnode_command_simulate.runner import Arguments, run
 
 
 def simulate(

@@ -17,7 +17,7 @@ from ralnode.api.measures import wanted_bytes
 from ralnode.cliapi.planners import planning_rounds
 from ralnode.cliapi.process import owned_by_caller
 from ralnode.cliapi.terminal import TextConsole, to_jsonable
-from ralnode_command_simulate.comparing import Comparison
+from ralnode_command_simulate.comparison import Comparison
 from ralnode_command_simulate.scene import File, Scene
 
 _COLUMNS: Final = 160

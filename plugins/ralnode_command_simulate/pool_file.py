@@ -12,7 +12,7 @@ from typing import Final, TypeVar
 from ralnode.api import UsageError
 from ralnode.api.limits import COPIES_MAX, MIB
 from ralnode.cliapi.planners import parse_request
-from ralnode_command_simulate.describing import COUNT_MAX
+from ralnode_command_simulate.pool_spec import COUNT_MAX
 from ralnode_command_simulate.scene import File, Machine, free_name, invented_machine
 
 SUFFIXES: Final = (".toml", ".json")

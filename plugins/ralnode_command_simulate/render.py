@@ -14,7 +14,7 @@ from rich.text import Text
 
 from ralnode.api.quantities import format_size
 from ralnode.cliapi.terminal import bar, clean, count, grid
-from ralnode_command_simulate.comparing import Comparison, Figures, Situation
+from ralnode_command_simulate.comparison import Comparison, Figures, Situation
 
 MACHINES_SHOWN_MAX: Final = 24
 _EXPLAINED: Final = (

@@ -1,5 +1,5 @@
 """The encoding of the membership table for SWIM's push/pull exchange, which goes over the transport. `Swim` writes and
-reads tables here, and merging.py merges them.
+reads tables here, and merger.py merges them.
 
 A table is a version, a fingerprint, and length-prefixed rows, of which the first is the sender's own. A row is the CBOR
 array [alive record, signature, host hint, state, age in seconds, left record, signature]. Rows are decoded one by one,

@@ -26,7 +26,7 @@ from ralnode.api import (
 )
 from ralnode_gossip_swim import exchange, packets
 from ralnode_gossip_swim.membership import Membership
-from ralnode_gossip_swim.merging import Merger
+from ralnode_gossip_swim.merger import Merger
 from ralnode_gossip_swim.options import WHOLE_TABLE_MEMBERS, SwimOptions
 from ralnode_gossip_swim.packet_builder import PacketBuilder
 from ralnode_gossip_swim.packets import (
@@ -39,10 +39,10 @@ from ralnode_gossip_swim.packets import (
     StrangerRumour,
     VersionRumour,
 )
-from ralnode_gossip_swim.probing import Prober
+from ralnode_gossip_swim.prober import Prober
 from ralnode_gossip_swim.records import RecordSigner
 from ralnode_gossip_swim.roster import Roster
-from ralnode_gossip_swim.sealing import AesGcm, CipherMaker, Opened, Sealer
+from ralnode_gossip_swim.sealer import AesGcm, CipherMaker, Opened, Sealer
 from ralnode_gossip_swim.timers import Key, Timer, Timers
 from ralnode_gossip_swim.versions import VersionTable
 

@@ -14,7 +14,7 @@ from ralnode_gossip_swim import packets
 from ralnode_gossip_swim.options import RUMOURS_PER_PACKET_MAX, SwimOptions
 from ralnode_gossip_swim.packets import PREFIX_BYTES, RUMOURS_HEAD_BYTES
 from ralnode_gossip_swim.roster import Roster
-from ralnode_gossip_swim.sealing import BODY_BYTES_MAX, Sealer
+from ralnode_gossip_swim.sealer import BODY_BYTES_MAX, Sealer
 
 _SKIPPED_MAX: Final = 4
 """The number of rumours that may be skipped as too long before a packet counts as full."""

@@ -1,5 +1,5 @@
 """The encoding of a gossip packet's plain text, which is the CBOR array `[version, kind, fields…, rumours]`. A *rumour*
-is a small update that is piggybacked on any packet. sealing.py encrypts the result.
+is a small update that is piggybacked on any packet. sealer.py encrypts the result.
 
 Packets are written by joining parts that are already encoded. A packet is validated completely before any of it is
 used. A packet of unknown kind is rejected, while unknown rumours and trailing elements are skipped.

@@ -6,10 +6,10 @@ moves no more blocks than it must. When space is short, no block gets a second r
 
 - planner.py implements the role, and scheme.py works out a view for all nodes.
 - nodes.py, phases.py and points.py prepare the nodes, the order of replicas, and the blocks or a sample of them.
-- choosing.py picks a block's nodes, solving.py finds the terms on which nodes accept blocks, and exchanging.py places
+- node_choice.py picks a block's nodes, solver.py finds the terms on which nodes accept blocks, and augmenting_paths.py places
   the leftovers.
 - lookup.py and sieve.py apply those terms to all blocks, and rule.py derives terms for a large pool from its demand.
-- explaining.py says why a block is where it is.
+- explainer.py says why a block is where it is.
 """
 
 from ralnode.api import Context, NoOptions, Planner, Provider, hookimpl

@@ -11,7 +11,7 @@ import numpy.typing as npt
 
 from ralnode.api import Blocks
 from ralnode.api.planning import BATCH_BLOCKS
-from ralnode_planner_rendezvous.choosing import NOBODY, Owners, Step, owners_of, rows_at_once
+from ralnode_planner_rendezvous.node_choice import NOBODY, Owners, Step, owners_of, rows_at_once
 from ralnode_planner_rendezvous.nodes import Nodes
 from ralnode_planner_rendezvous.phases import Kinds
 from ralnode_planner_rendezvous.sieve import Sieve

@@ -1,5 +1,5 @@
 """`RendezvousPlanner` implements the planner role: it turns a view of the nodes and blocks into this node's plan. It
-delegates to `Scheme` for a whole plan, to `Rule` for incremental plans of a large pool, and to explaining.py for
+delegates to `Scheme` for a whole plan, to `Rule` for incremental plans of a large pool, and to explainer.py for
 explanations.
 """
 
@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from ralnode.api import Demand, Plan, PlanNode, View
-from ralnode_planner_rendezvous.explaining import explanation
+from ralnode_planner_rendezvous.explainer import explanation
 from ralnode_planner_rendezvous.rule import Rule
 from ralnode_planner_rendezvous.scheme import MANY_NODES, Scheme
 

@@ -1,4 +1,4 @@
-"""`Points` are the weighted items on which solving.py works out a plan.
+"""`Points` are the weighted items on which solver.py works out a plan.
 
 Few blocks are used as they are, and the result is exact to the byte. For many blocks the points are a sample, or
 invented blocks, of the same total weight, so that solving costs the same for any size of pool.

@@ -12,14 +12,14 @@ from typing import Final
 import numpy as np
 
 from ralnode.api import Blocks, Demand, Plan, PlanNode, View
-from ralnode_planner_rendezvous.choosing import Step, Terms
-from ralnode_planner_rendezvous.explaining import explanation
+from ralnode_planner_rendezvous.explainer import explanation
 from ralnode_planner_rendezvous.lookup import owners_everywhere
+from ralnode_planner_rendezvous.node_choice import Step, Terms
 from ralnode_planner_rendezvous.nodes import Nodes
 from ralnode_planner_rendezvous.phases import kinds_of, phases_of
 from ralnode_planner_rendezvous.points import points_max, synthetic
 from ralnode_planner_rendezvous.scheme import Scheme
-from ralnode_planner_rendezvous.solving import solve
+from ralnode_planner_rendezvous.solver import solve
 
 _SEED_SHIFT: Final = 32
 

@@ -1,7 +1,7 @@
 """`Scheme` is the rendezvous planner's solution of a view for all nodes at once. It is the same on every node, and
 `plan_for` extracts one node's plan.
 
-Few blocks are placed by plain rendezvous hashing, and solved exactly (solving.py) only if that overfills a node. For
+Few blocks are placed by plain rendezvous hashing, and solved exactly (solver.py) only if that overfills a node. For
 many blocks, the terms are solved on a sample and applied to all blocks (lookup.py), and the errors of the sample are
 then corrected.
 """
@@ -18,12 +18,12 @@ import numpy.typing as npt
 from ralnode.api import Blocks, Plan, View
 from ralnode.api.mixing import draws
 from ralnode.api.planning import BATCH_BLOCKS, lowest
-from ralnode_planner_rendezvous.choosing import NOBODY, Owners, Step, Terms, owners_of
 from ralnode_planner_rendezvous.lookup import owners_everywhere, ranks_in, ranks_of
+from ralnode_planner_rendezvous.node_choice import NOBODY, Owners, Step, Terms, owners_of
 from ralnode_planner_rendezvous.nodes import Nodes
 from ralnode_planner_rendezvous.phases import Kinds, Phase, kinds_of, phases_of
 from ralnode_planner_rendezvous.points import chosen, points_max, sample
-from ralnode_planner_rendezvous.solving import solve
+from ralnode_planner_rendezvous.solver import solve
 
 MANY_NODES: Final = 24
 """The number of nodes from which each looks up only its own blocks, if there are too many blocks for an exact

@@ -18,7 +18,7 @@ import numpy.typing as npt
 
 from ralnode.api import Keys
 from ralnode.api.mixing import Distances
-from ralnode_planner_rendezvous.choosing import PAIRS_AT_ONCE, Step, Terms
+from ralnode_planner_rendezvous.node_choice import PAIRS_AT_ONCE, Step, Terms
 from ralnode_planner_rendezvous.nodes import Nodes
 
 _FIRST_STAGE_NODES: Final = 8

@@ -13,7 +13,7 @@ from ralnode.testing.fake_identity import FakeIdentity
 from ralnode.testing.gossip_lab import GossipLab, LabNode
 from ralnode_gossip_swim import AesGcm, NullCipher, Swim, SwimOptions, packets
 from ralnode_gossip_swim.records import RecordSigner, Signed
-from ralnode_gossip_swim.sealing import Sealer
+from ralnode_gossip_swim.sealer import Sealer
 
 Build = Callable[..., Callable[[Context], Gossip]]
 

@@ -16,7 +16,7 @@ from ralnode_gossip_swim.packet_builder import PacketBuilder, RumourQueue
 from ralnode_gossip_swim.packets import Kind, read_packet, with_rumours
 from ralnode_gossip_swim.records import RecordSigner, read_alive, read_left
 from ralnode_gossip_swim.roster import Entry, Roster
-from ralnode_gossip_swim.sealing import Sealer
+from ralnode_gossip_swim.sealer import Sealer
 from ralnode_gossip_swim.suspicion import begin
 from ralnode_gossip_swim.timers import Timer, Timers
 

@@ -9,7 +9,7 @@ import pytest
 from ralnode.api.limits import DATAGRAM_BYTES_MAX
 from ralnode.testing.fake_identity import FakeIdentity
 from ralnode_gossip_swim import AesGcm, NullCipher, SwimOptions
-from ralnode_gossip_swim.sealing import BODY_BYTES_MAX, Sealer
+from ralnode_gossip_swim.sealer import BODY_BYTES_MAX, Sealer
 
 ALICE, BOB = FakeIdentity("alice").id, FakeIdentity("bob").id
 

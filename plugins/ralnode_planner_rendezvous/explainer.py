@@ -12,7 +12,7 @@ import numpy as np
 from ralnode.api import View
 from ralnode.api.mixing import Distances
 from ralnode.dag import cid
-from ralnode_planner_rendezvous.choosing import NOBODY, Step
+from ralnode_planner_rendezvous.node_choice import NOBODY, Step
 from ralnode_planner_rendezvous.scheme import Scheme
 
 _LISTED_MAX: Final = 12

@@ -1,7 +1,7 @@
 """Carries out `ralnode plan simulate` with the options from command.py.
 
 It loads the planners, builds a scene from the options or from the running pool, and derives the scenes for `--lose` and
-`--grow`. Then it compares the planners (comparing.py) and prints the result.
+`--grow`. Then it compares the planners (comparison.py) and prints the result.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ from ralnode.api import PluginError, UnavailableError, UsageError
 from ralnode.cliapi.node import node_client
 from ralnode.cliapi.planners import ViewAnswer, load_planners
 from ralnode.cliapi.terminal import show
-from ralnode_command_simulate import describing, pool_file, render
+from ralnode_command_simulate import pool_file, pool_spec, render
 from ralnode_command_simulate import scene as scenes
-from ralnode_command_simulate.comparing import compare
+from ralnode_command_simulate.comparison import compare
 from ralnode_command_simulate.compat import check_options, with_old_keys, write_report
 from ralnode_command_simulate.scene import File, Machine, Scene
 
@@ -65,9 +65,9 @@ def _scene(ctx: typer.Context, arguments: Arguments) -> tuple[Scene, list[File]]
     elif arguments.nodes.endswith(pool_file.SUFFIXES):
         machines, files = pool_file.read_pool(Path(arguments.nodes), arguments.seed)
     else:
-        machines, files = describing.machines(arguments.nodes, arguments.seed, set()), []
+        machines, files = pool_spec.machines(arguments.nodes, arguments.seed, set()), []
     if arguments.files:
-        files = describing.files(arguments.files)
+        files = pool_spec.files(arguments.files)
     if not files:
         files = [File("data", int(sum(machine.room_bytes for machine in machines) * USUAL_FILLING / 2))]
     try:
@@ -114,7 +114,7 @@ def _lost(scene: Scene, text: str, seed: int) -> Sequence[str]:
 
 def _grown(scene: Scene, text: str, seed: int) -> Sequence[Machine]:
     if not text.isdecimal():
-        return describing.machines(text, seed, {machine.name for machine in scene.machines}, "new")
-    if not 1 <= int(text[:6]) <= describing.COUNT_MAX:
-        raise UsageError(f"--grow {text}: 1 to {describing.COUNT_MAX:,} nodes can be added")
+        return pool_spec.machines(text, seed, {machine.name for machine in scene.machines}, "new")
+    if not 1 <= int(text[:6]) <= pool_spec.COUNT_MAX:
+        raise UsageError(f"--grow {text}: 1 to {pool_spec.COUNT_MAX:,} nodes can be added")
     return scenes.usual_machines(scene, int(text), seed)

@@ -1,7 +1,7 @@
 """`Exchange` places the last blocks of a nearly full cluster, which found no node although some node has room. It
 searches for an augmenting path: the block displaces a second block, that one a third, and so on up to a node with room.
 
-solving.py calls it only for exact solutions. With room to spare no block is left over, so nothing is exchanged.
+solver.py calls it only for exact solutions. With room to spare no block is left over, so nothing is exchanged.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 import numpy as np
 import numpy.typing as npt
 
-from ralnode_planner_rendezvous.choosing import NOBODY
+from ralnode_planner_rendezvous.node_choice import NOBODY
 from ralnode_planner_rendezvous.nodes import Nodes
 
 WORK_MAX: Final = 1 << 26

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ralnode.api import UsageError
-from ralnode_command_simulate.describing import files, machines
+from ralnode_command_simulate.pool_spec import files, machines
 from ralnode_command_simulate.scene import File
 
 GB, TB = 10**9, 10**12

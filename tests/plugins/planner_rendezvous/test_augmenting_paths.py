@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 
 from ralnode.testing.planner_views import make_blocks, make_view, node_id
-from ralnode_planner_rendezvous.choosing import NOBODY
-from ralnode_planner_rendezvous.exchanging import WORK_MAX, Exchange
+from ralnode_planner_rendezvous.augmenting_paths import WORK_MAX, Exchange
+from ralnode_planner_rendezvous.node_choice import NOBODY
 from ralnode_planner_rendezvous.nodes import Nodes
 
 COPIES = 3

@@ -1,7 +1,7 @@
 """The rule by which a block finds its nodes. A *distance* is a weighted hash of a block and a node.
 
 Each replica in turn goes to the nearest node that accepts blocks from that distance, and whose machine has no earlier
-replica. In a phase that spreads, the node must also be in a new zone. solving.py uses the rule to find each node's
+replica. In a phase that spreads, the node must also be in a new zone. solver.py uses the rule to find each node's
 limit of distance, and lookup.py to apply those limits to all blocks.
 """
 

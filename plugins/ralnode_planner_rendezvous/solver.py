@@ -15,8 +15,8 @@ from typing import Final, NamedTuple, TypeAlias
 import numpy as np
 import numpy.typing as npt
 
-from ralnode_planner_rendezvous.choosing import NOBODY, Owners, Step, Terms, choose, exclude, rows_at_once
-from ralnode_planner_rendezvous.exchanging import WORK_MAX, Exchange
+from ralnode_planner_rendezvous.augmenting_paths import WORK_MAX, Exchange
+from ralnode_planner_rendezvous.node_choice import NOBODY, Owners, Step, Terms, choose, exclude, rows_at_once
 from ralnode_planner_rendezvous.nodes import Nodes
 from ralnode_planner_rendezvous.phases import Phase
 from ralnode_planner_rendezvous.points import Points

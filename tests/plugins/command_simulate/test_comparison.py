@@ -10,7 +10,7 @@ import pytest
 
 from ralnode.api import Plan, View
 from ralnode.api.measures import Movement, copies_of
-from ralnode_command_simulate.comparing import compare
+from ralnode_command_simulate.comparison import compare
 from ralnode_command_simulate.scene import (
     File,
     Scene,
