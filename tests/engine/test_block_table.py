@@ -303,7 +303,7 @@ def test_blocks_that_no_file_has_any_more_are_told_once_and_by_how_their_file_we
     assert table.take_unused(is_erased=True).tolist() == [1, 2, 3], "91 is a leaf of another file"
     assert table.take_unused(is_erased=False).tolist() == [3, 4, 92]
     assert not len(table.take_unused(is_erased=True)) + len(table.take_unused(is_erased=False))
-    assert table.of_no_file(np.array([5, 6, 7, 91, 93, 99], np.uint64)).tolist() == [7, 99]
+    assert table.unused_among(np.array([5, 6, 7, 91, 93, 99], np.uint64)).tolist() == [7, 99]
 
 
 def test_a_file_that_came_again_meanwhile_keeps_its_blocks() -> None:

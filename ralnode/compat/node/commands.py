@@ -209,7 +209,7 @@ async def _count_leftovers(node: CompatAccess) -> Leftovers:
     copies = await node.storage.copies()
     if not node.engine.is_listed() or node.engine.files.is_lost:
         raise UnavailableError("this node does not know the blocks of all files yet; try again in a moment")
-    keys, sizes = node.engine.table.of_no_file(copies), list[int]()
+    keys, sizes = node.engine.table.unused_among(copies), list[int]()
     for start in range(0, len(keys), _READ_BLOCKS_MAX):
         blocks = await node.storage.get_many(await node.storage.find(keys[start : start + _READ_BLOCKS_MAX]))
         sizes += [len(block) for block in blocks if block is not None]

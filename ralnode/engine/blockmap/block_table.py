@@ -327,7 +327,7 @@ class BlockTable:
         while queue and count < UNUSED_KEYS_MAX:
             parts.append(queue.popleft())
             count += len(parts[-1])
-        return self.of_no_file(distinct(np.concatenate(parts)))
+        return self.unused_among(distinct(np.concatenate(parts)))
 
     # --- from files to blocks, and back -----------------------------------------------------------------------------
 
@@ -414,7 +414,7 @@ class BlockTable:
         sizes = rows.sizes.astype(np.int64) * np.minimum(rows.copies, min(node_count, 255))
         return np.bincount(last, sizes * self.only_of(rows, lambda each: turns[each] > 0), len(roots)).astype(np.int64)
 
-    def of_no_file(self, keys: Keys) -> Keys:
+    def unused_among(self, keys: Keys) -> Keys:
         """Return the keys that no file uses as a leaf or as an interior node, in the given order."""
         keys = keys[~self.has(keys)]
         return keys[~self._interior.has(keys)] if len(keys) else keys

@@ -162,7 +162,7 @@ class ContentIndex:
         if state.indexer.is_busy or state.interiors.count or not is_whole:
             self.orphan_scan_at = now.seconds + _RETRY_SECONDS
             return []
-        unused = state.table.of_no_file(event.keys)
+        unused = state.table.unused_among(event.keys)
         return [state.releaser.release_unused(unused)] if len(unused) else []
 
     def note_checked(self, *, was_checking: bool) -> None:

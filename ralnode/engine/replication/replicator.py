@@ -147,7 +147,7 @@ class Replicator:
         self._state.fetcher.blocks_stored(event.task, event.keys, event.size_bytes)
         holder = self._state.fetcher.holder_of(event.task)
         self.is_due |= holder is not None and not self._state.fetcher.is_occupied(holder)
-        unused = self._state.table.of_no_file(event.keys)
+        unused = self._state.table.unused_among(event.keys)
         return [self._state.releaser.release_unused(unused)] if len(unused) else []
 
     def blocks_kept(self, event: ev.BlocksKept, now: Instant) -> None:

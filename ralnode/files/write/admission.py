@@ -605,7 +605,7 @@ class Admission:
             return self._engine.is_freeing
         if not self._engine.is_listed():
             return False
-        keys, now = self._engine.table.of_no_file(await self._storage.copies()), time.monotonic()
+        keys, now = self._engine.table.unused_among(await self._storage.copies()), time.monotonic()
         keys = keys[~self._committer.uncommitted.are_needed(keys)]  # a write must not wait for its own blocks to go
         if (checksum := int(keys.sum())) != self._unnamed[0]:
             self._unnamed = checksum, now

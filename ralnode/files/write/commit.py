@@ -102,7 +102,7 @@ class Committer:
             found = await self._storage.find(distinct(keys[start : start + DELETE_BLOCKS_MAX]))
             short = cids.short_keys(found)
             unneeded = short[self._guard.free(short) & ~self.uncommitted.are_needed(short)]
-            unused = engine.table.of_no_file(unneeded)
+            unused = engine.table.unused_among(unneeded)
             are_files_known = engine.is_listed() and not engine.files.is_lost
             chosen = set(unused.tolist())
             with self._guard.removing(unused):
