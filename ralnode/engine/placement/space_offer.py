@@ -2,7 +2,7 @@
 beside planned blocks. The offer is published in the node record, and every change of it moves blocks, so it changes
 reluctantly.
 
-`shortfall_bytes` and `storable_bytes` work out what fits into the offers of a whole pool.
+`lacking_bytes` and `storable_bytes` work out what fits into the offers of a whole pool.
 """
 
 from __future__ import annotations
@@ -140,7 +140,7 @@ def _offer(room_bytes: int, interior_bytes: int) -> int:
     return max(0, room_bytes - interior_bytes - max(SWAP_BYTES_MIN, room_bytes // SWAP_PARTS))
 
 
-def shortfall_bytes(rooms: list[int], block_bytes: int, copy_bytes: int) -> int:
+def lacking_bytes(rooms: list[int], block_bytes: int, copy_bytes: int) -> int:
     """Return how many bytes of replicas do not fit into machines with these rooms, given that no machine keeps a block
     twice.
 

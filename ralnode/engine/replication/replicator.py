@@ -16,7 +16,7 @@ from ralnode.engine.blockmap.block_rows import ABSENT, CACHED, COPY
 from ralnode.engine.blockmap.key_sets import distinct
 from ralnode.engine.events import Effect
 from ralnode.engine.health.headline import listed
-from ralnode.engine.placement.space_offer import Intake, shortfall_bytes
+from ralnode.engine.placement.space_offer import Intake, lacking_bytes
 from ralnode.engine.replication import have
 from ralnode.engine.replication.eviction_poll import EvictionPoll
 from ralnode.engine.state import Change, EngineState
@@ -219,4 +219,4 @@ class Replicator:
             return False
         offers = zip(made.holders, made.view.nodes, strict=True)
         rooms = machines.rooms({node: each.room_bytes for node, each in offers if self._state.membership.is_live(node)})
-        return not shortfall_bytes(rooms, demand.wanted_bytes(1), demand.wanted_bytes(machines.count(made.holders)))
+        return not lacking_bytes(rooms, demand.wanted_bytes(1), demand.wanted_bytes(machines.count(made.holders)))
