@@ -130,11 +130,11 @@ class NamesChanged:
     """The number of files in which the namespace differed from a peer's without a change, since the owner last accepted
     that.
     """
-    untold: Iterable[Root] = ()
+    streamed: Iterable[Root] = ()
     """The contents of a large change that are in neither `sources` nor `gone`. The engine gets them beforehand, in
     `ContentsChanged` events.
     """
-    untold_erased: Iterable[Root] = ()
+    streamed_erased: Iterable[Root] = ()
     """The erased contents of a large change that are not in `erased`."""
 
 

@@ -57,7 +57,7 @@ class NamespaceStore:
         self.rules = DEFAULT_RULES
         self.inline_contents_max: int | None = None
         """The most contents that one event describes. A larger change lists only their roots, in
-        `NamesChanged.untold`.
+        `NamesChanged.streamed`.
         """
         self.capacity_bytes: Callable[[], int] = lambda: 0
         """A function that returns the disk space that the node may use; 0 means no limit."""
@@ -399,7 +399,7 @@ class NamespaceStore:
         if self.inline_contents_max is not None and len(touched.roots) > self.inline_contents_max:
             changed = self._names_changed((), (), frozenset(), touched.entries)
             others = [root for root in touched.roots if root not in touched.erased]
-            changed = replace(changed, untold=others, untold_erased=touched.erased)
+            changed = replace(changed, streamed=others, streamed_erased=touched.erased)
         else:
             contents = self.describe_contents(set(touched.roots))
             changed = self._names_changed(

@@ -47,7 +47,7 @@ class ChangeFeed:
         """Send a committed change to the engine. Its version vector goes last, because peers take that as proof that
         this node knows the whole change.
         """
-        await self.emit_contents(changed.untold, changed.untold_erased)
+        await self.emit_contents(changed.streamed, changed.streamed_erased)
         blocks = changed.blocks
         if len(parts := list(_in_parts(blocks))) > 1:
             self._emit_event(ContentsChanged(changed.sources))
@@ -56,7 +56,7 @@ class ChangeFeed:
                 await self._in_writer(lambda: None)  # lets others use the event loop
             blocks = ()
         is_incomplete = changed.is_incomplete or self.has_failed
-        self._emit_event(replace(changed, blocks=blocks, untold=(), untold_erased=(), is_incomplete=is_incomplete))
+        self._emit_event(replace(changed, blocks=blocks, streamed=(), streamed_erased=(), is_incomplete=is_incomplete))
 
     async def emit_contents(self, roots: Iterable[Root], erased: Iterable[Root] = ()) -> None:
         """Send the current state of these contents. Those in `erased` that no row has are reported as erased."""

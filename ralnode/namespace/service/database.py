@@ -336,7 +336,7 @@ class NamespaceDb:
             async with self._lock:
                 changed = await work()
                 await self._feed.emit(changed)
-                return replace(changed, untold=(), untold_erased=())
+                return replace(changed, streamed=(), streamed_erased=())
 
         return await self._shielded(run())
 

@@ -40,10 +40,10 @@ class MergeOverflow:
             touched.roots.clear()
 
     def added_to(self, changed: NamesChanged, touched: ChangeSummary) -> NamesChanged:
-        """Return the event with the spooled roots added to `untold`, which can then be iterated only once."""
+        """Return the event with the spooled roots added to `streamed`, which can then be iterated only once."""
         if not self._spans:
             return changed
-        return replace(changed, untold=chain(self._roots(), changed.untold), untold_erased=touched.erased)
+        return replace(changed, streamed=chain(self._roots(), changed.streamed), streamed_erased=touched.erased)
 
     def _roots(self) -> Iterator[Root]:
         with closing(self._spool):
