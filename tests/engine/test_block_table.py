@@ -225,7 +225,7 @@ def test_what_files_free_is_counted_for_the_last_one_that_has_a_block() -> None:
     assert table.freed_by([b"b", b"a"], 1).tolist() == [300, 300]
 
 
-def test_of_a_block_known_before_only_certain_news_count() -> None:
+def test_of_a_block_known_before_only_certain_reports_count() -> None:
     """A listing was made a moment ago: the block may have become cache since."""
     table, there = BlockTable(), np.array([COPY], np.uint8)
     put(table, file("a"), [1], CACHED)
@@ -240,7 +240,7 @@ def test_leaves_are_sorted_and_counted_once_and_none_is_empty() -> None:
     assert (found.keys.tolist(), found.sizes.tolist()) == ([3, 5], [1, 50])
 
 
-def test_what_is_missing_and_what_is_too_much_is_told_with_its_bytes() -> None:
+def test_what_is_missing_and_what_is_too_much_is_reported_with_its_bytes() -> None:
     table = BlockTable()
     put(table, file("a"), [1, 2], COPY)
     put(table, file("b"), [3, 4], CACHED)
@@ -294,7 +294,7 @@ def test_tables_with_the_same_files_have_the_same_sum_in_whatever_order_they_cam
     assert one.files_sum == other.files_sum
 
 
-def test_blocks_that_no_file_has_any_more_are_told_once_and_by_how_their_file_went() -> None:
+def test_blocks_that_no_file_has_any_more_are_reported_once_and_by_how_their_file_went() -> None:
     table, held = BlockTable(), np.full(3, COPY, np.uint8)
     for name, some, interior in (("erased", [1, 2, 3], 91), ("expired", [3, 4, 5], 92), ("there", [5, 6, 91], 93)):
         table.put(file(name), leaves(some), held, np.array([interior], np.uint64))

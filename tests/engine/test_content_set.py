@@ -31,7 +31,7 @@ def test_what_only_deleted_files_have_is_counted() -> None:
     assert files.trash_bytes == 0
 
 
-def test_what_has_come_changed_and_gone_is_told_once() -> None:
+def test_what_has_come_changed_and_gone_is_reported_once() -> None:
     files = ContentSet()
     assert [files.roots.at(each) for each in files.take(NamesChanged((FILM, BOOK)))] == [[b"film", b"book"], [], [], []]
     (number,) = files.roots.numbers_of([FILM.root]).tolist()

@@ -54,7 +54,7 @@ def test_suspicion_is_not_absence(placement: Eligibility) -> None:
     assert chosen(placement, 10_000) == {ME, ANN, BOB}
 
 
-def test_repeated_bad_news_does_not_restart_the_clock(placement: Eligibility) -> None:
+def test_repeated_reports_of_death_does_not_restart_the_clock(placement: Eligibility) -> None:
     placement.observe(ANN, Liveness.DEAD, at(100))
     placement.observe(ANN, Liveness.DEAD, at(650))
     assert chosen(placement, 700) == {ME, BOB}
@@ -66,7 +66,7 @@ def test_draining_and_left_nodes_are_out_at_once(placement: Eligibility) -> None
     assert placement.nodes(draining, lambda n: False, at(0), is_urgent=False)[0] == ()
 
 
-def test_the_next_change_is_told(placement: Eligibility) -> None:
+def test_the_next_change_is_reported(placement: Eligibility) -> None:
     placement.observe(ANN, Liveness.DEAD, at(100))
     assert placement.nodes(INFOS, lambda n: False, at(101), is_urgent=False)[2] == 700
 

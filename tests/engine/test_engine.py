@@ -248,7 +248,7 @@ def test_nothing_is_deleted_while_another_file_may_have_it() -> None:
     assert delete.keys.tolist() == [0, 1, 2, 3, 4]
 
 
-def test_who_asks_is_told_what_is_here() -> None:
+def test_who_asks_learns_what_is_here() -> None:
     driven = DrivenEngine()
     assert not driven.ask().there.any()
     driven.add()
@@ -267,7 +267,7 @@ def test_a_node_that_does_not_know_all_that_the_asker_knows_vouches_for_nothing_
     assert driven.ask({driven.identity.id + b"0000": 1}).copies.all()
 
 
-def test_a_malformed_question_is_refused() -> None:
+def test_a_malformed_have_request_is_refused() -> None:
     driven = DrivenEngine()
     body = encode_request(HaveRequest(KEYS))[:-3]
     (reply,) = driven.of(ev.ReplySync, driven.send_event(ev.SyncRequested(1, ANN.id, Address("10.0.0.2", 5), body)))
@@ -347,7 +347,7 @@ def test_a_hint_leads_to_an_exchange_and_my_own_address_does_not() -> None:
     assert not driven.of(ev.SyncWith, driven.send_event(ev.PeerHinted(Address("10.0.0.1", 10090), "mdns")))
 
 
-def test_an_address_that_nobody_can_look_up_is_ignored_and_told() -> None:
+def test_an_address_that_nobody_can_look_up_is_ignored_and_reported() -> None:
     """Dialling it would raise UnicodeError, which is no OSError. An older ralnode may have remembered one."""
     driven = DrivenEngine()
     assert not driven.of(ev.SyncWith, driven.send_event(ev.PeerHinted(Address("nas..lan", 10090), "remembered")))
@@ -355,7 +355,7 @@ def test_an_address_that_nobody_can_look_up_is_ignored_and_told() -> None:
     assert not driven.of(ev.SyncWith, driven.wait(60))
 
 
-def test_a_stored_record_with_such_an_address_is_ignored_and_told() -> None:
+def test_a_stored_record_with_such_an_address_is_ignored_and_reported() -> None:
     ann = Author("ann")
     ann.publish()
     name = RECORD + ann.id
@@ -401,7 +401,7 @@ def test_a_program_that_writes_all_the_time_does_not_fill_the_log() -> None:
     assert [line.text for line in driven.engine.events].count("photos has changed") == 2
 
 
-def test_members_that_die_and_return_are_told_in_the_event_log() -> None:
+def test_members_that_die_and_return_are_logged() -> None:
     driven = DrivenEngine()
     where = Address("10.0.0.2", 9090)
     for state in ("alive", "suspect", "alive", "suspect", "dead", "alive"):

@@ -134,7 +134,7 @@ def test_blocks_of_a_linked_file_are_copied_here() -> None:
     assert set(copy.keys.tolist()) == set(range(5))
 
 
-def test_what_nobody_has_is_told_and_looked_for_again_later() -> None:
+def test_what_nobody_has_is_reported_and_looked_for_again_later() -> None:
     setting = Scenario({ANN: [1]}, [1, 98, 99])
     setting.end(only(setting.schedule()).task, [1])
     assert not setting.schedule()
@@ -162,7 +162,7 @@ def test_what_a_peer_claims_and_does_not_send_is_asked_for_less_and_less_often_a
     assert fetched(setting.schedule(now)) == {ANN: {2, 3}}
 
 
-def test_what_nobody_has_stays_told_while_it_is_looked_for_less_and_less_often() -> None:
+def test_what_nobody_has_stays_reported_while_it_is_looked_for_less_and_less_often() -> None:
     setting, now, waits = Scenario({ANN: []}, [1]), 0.0, list[float]()
     for _ in range(6):
         assert not setting.schedule(now)
@@ -178,7 +178,7 @@ def test_a_peer_that_never_answers_holds_nobody_up_for_longer_than_a_second() ->
     assert set(fetched(setting.schedule(1.0, silent=[BOB]))) == {ANN}
 
 
-def test_an_answer_to_an_earlier_question_is_passed_over() -> None:
+def test_an_answer_to_an_earlier_request_is_passed_over() -> None:
     setting = Scenario({ANN: ALL}, range(5))
     ((_, first),) = setting.fetcher.schedule([peer(ANN)], [ME, ANN], (), 0.0)[1]
     setting.fetcher.unanswered(ANN, first)

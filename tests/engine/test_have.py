@@ -27,7 +27,7 @@ ANSWER = dagcbor.decode(encode_response(HaveResponse(np.ones(9, bool), np.ones(9
 
 
 @given(st.sets(numbers), st.none() | st.dictionaries(st.binary(min_size=36, max_size=36), numbers, max_size=9))
-def test_a_question_survives(keys: set[int], seen: dict[bytes, int] | None) -> None:
+def test_a_have_request_survives_encoding(keys: set[int], seen: dict[bytes, int] | None) -> None:
     body = encode_request(HaveRequest(np.array(sorted(keys), np.uint64), seen))
     found = decode_request(body)
     assert is_request(body)
@@ -45,7 +45,7 @@ def test_an_answer_survives(flags: list[tuple[bool, bool]], is_behind: bool) -> 
     )
 
 
-def test_an_exchange_of_state_is_no_question() -> None:
+def test_an_exchange_of_state_is_no_have_request() -> None:
     assert not is_request(encode_sync(SyncBody()))
     assert not is_request(b"")
 
@@ -71,7 +71,7 @@ def test_the_most_that_may_be_asked_at_once_is_read_and_one_more_is_not() -> Non
         (3, bytes(44 * (4 * limits.AUTHORS_MAX + 1))),
     ],
 )
-def test_a_malformed_question_is_refused(at: int, value: object) -> None:
+def test_a_malformed_have_request_is_refused(at: int, value: object) -> None:
     with pytest.raises(ValueError, match=r".+"):
         decode_request(dagcbor.encode([*QUESTION[:at], value, *QUESTION[at + 1 :]]))
 

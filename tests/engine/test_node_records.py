@@ -110,7 +110,7 @@ def test_whatever_happens_all_end_with_what_each_says_of_itself(
         assert observer.node_records.members_only == authors[0].node_records.members_only
 
 
-def test_nothing_travels_between_equal_catalogues_and_nothing_is_looked_at(three: list[Author]) -> None:
+def test_nothing_travels_between_equal_record_sets_and_nothing_is_looked_at(three: list[Author]) -> None:
     ann, bob, _ = three
     assert ann.node_records.delta(bob.node_records.digest(), LIMIT_BYTES) == ()
     assert ann.node_records.digest() is ann.node_records.digest()
@@ -205,7 +205,7 @@ def test_what_was_said_last_counts_everywhere_however_it_travels(
     assert [author.node_records.members_only for author in authors] == 3 * [last == "members"]
 
 
-def test_what_was_said_on_a_node_that_is_gone_still_counts(three: list[Author]) -> None:
+def test_a_choice_made_on_a_node_that_is_gone_still_counts(three: list[Author]) -> None:
     ann, bob, eve = three
     ann.share(members_only=False)
     bob.pull(ann)
@@ -220,7 +220,7 @@ def test_what_was_said_on_a_node_that_is_gone_still_counts(three: list[Author]) 
     assert not any(author.node_records.members_only for author in three)
 
 
-def test_what_was_said_by_a_clock_that_ran_ahead_counts_less_than_all_else(three: list[Author]) -> None:
+def test_a_choice_made_by_a_clock_that_ran_ahead_counts_less_than_all_else(three: list[Author]) -> None:
     ann, bob, eve = three
     ann.unix_ms += 300 * DAY_MS
     ann.share(members_only=False)
@@ -348,7 +348,7 @@ def test_damaged_documents_are_left_out_and_come_again_from_peers(three: list[Au
         assert bob.known().keys() == {"ann", "bob", "eve"}
 
 
-def test_foreign_documents_are_left_alone_and_none_make_an_empty_catalogue() -> None:
+def test_foreign_documents_are_left_alone_and_none_make_an_empty_record_set() -> None:
     ann = Author("ann")
     ann.publish()
     ann.disk |= {b"node/x": b"?", b"catalogue/later/x": b"?", b"ingest/y": b"?"}

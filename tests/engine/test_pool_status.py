@@ -243,7 +243,7 @@ def test_what_can_be_stored_reckons_with_copies_on_different_nodes_and_with_thos
     assert Pool().status(records=small).storable_bytes == 10**8
 
 
-def test_the_time_left_is_told_once_copying_has_begun_and_not_before() -> None:
+def test_the_time_left_is_reported_once_copying_has_begun_and_not_before() -> None:
     rates = {ME: (2_000.0, 298_000.0)}
     before = Pool().status(MISSING, rates=rates)
     assert before.seconds_left is None

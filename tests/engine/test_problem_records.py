@@ -41,7 +41,7 @@ def test_there_is_no_healthy_gap_between_scanning_and_waiting() -> None:
     assert problem_records.Throttle().due(WAITS, (Problem(SCANNING, is_transient=True),), 0) == WAITS
 
 
-def test_counts_are_told_rarely_and_the_end_soon() -> None:
+def test_counts_are_published_rarely_and_the_end_soon() -> None:
     throttle, one, two = problem_records.Throttle(), (Problem(LEFT_OUT),), (Problem(LEFT_OUT, 2),)
     assert throttle.due(one, (), 0) == one
     assert throttle.due(two, one, 9) is None

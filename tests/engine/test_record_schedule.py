@@ -7,7 +7,7 @@ from ralnode.engine.cluster.record_schedule import RecordSchedule
 
 
 @pytest.mark.parametrize(("node_count", "factor"), [(1, 1.0), (50, 1.0), (200, 4.0), (1000, 20.0)])
-def test_in_a_large_cluster_news_are_rarer(node_count: int, factor: float) -> None:
+def test_in_a_large_cluster_updates_are_rarer(node_count: int, factor: float) -> None:
     announcing = RecordSchedule(5.0, 1.0, lambda: node_count)
     announcing.record_soon(Instant(100.0, 0))
     announcing.announce_soon(Instant(100.0, 0))
@@ -15,7 +15,7 @@ def test_in_a_large_cluster_news_are_rarer(node_count: int, factor: float) -> No
     assert announcing.wake_at == 100.0 + factor
 
 
-def test_what_a_user_did_is_told_at_once_however_large_the_cluster_is() -> None:
+def test_what_a_user_did_is_published_at_once_however_large_the_cluster_is() -> None:
     announcing = RecordSchedule(5.0, 1.0, lambda: 1000)
     announcing.announce_soon(Instant(100.0, 0))
     announcing.announce_soon(Instant(100.0, 0), 0.0)
@@ -24,6 +24,8 @@ def test_what_a_user_did_is_told_at_once_however_large_the_cluster_is() -> None:
 
 
 @pytest.mark.parametrize(("used_bytes", "is_told"), [(2_200_000, False), (48_000_000, True)])
-def test_the_bytes_used_are_told_when_they_are_many_more_than_was_said(used_bytes: int, is_told: bool) -> None:
+def test_the_bytes_used_are_published_when_they_are_many_more_than_was_published(
+    used_bytes: int, is_told: bool
+) -> None:
     announcing, published = RecordSchedule(5.0, 1.0, lambda: 4), NodeInfo(b"n" * 32, "nas", 10**11, 2_100_000)
     assert announcing.is_worth_publishing(published, Usage(10**11, used_bytes)) is is_told

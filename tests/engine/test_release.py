@@ -133,7 +133,7 @@ def test_a_withdrawn_copy_is_vouched_for_to_nobody_and_one_of_two_gives_way() ->
     assert s.commit() == [], "the marks are gone"
 
 
-def test_once_the_store_was_told_nothing_is_taken_back() -> None:
+def test_once_the_store_was_asked_nothing_is_taken_back() -> None:
     s = Scenario()
     s.answer(s.begin(), range(3), range(3), range(3))
     assert s.commit() == [0, 1, 2]

@@ -104,7 +104,7 @@ def test_a_full_node_that_cannot_even_plan_for_a_new_file_is_not_waited_for() ->
     assert copies.unplaced_bytes == 40
 
 
-def test_blocks_that_nobody_has_are_told_with_their_files_first() -> None:
+def test_blocks_that_nobody_has_are_reported_with_their_files_first() -> None:
     made = table(0, {ANN: set()})
     made.put(
         Source(b"book", "book", 1, 1, 1, 1, 1),

@@ -59,7 +59,7 @@ def test_the_usual_size_of_a_block_takes_no_memory(table):
     assert table.all_rows().size_bytes == 360 * 1000 + sum(range(1, 41))
 
 
-def test_a_survey_asks_each_peer_about_bounded_parts_and_finds_what_none_has(table):
+def test_a_census_asks_each_peer_about_bounded_parts_and_finds_what_none_has(table):
     has = {b"a": KEYS[::4], b"b": KEYS[::6]}
     census, live, now, asked = BlockCensus(), [Peer(name, ()) for name in (*has, b"silent")], 0.0, []
     census.again(now, may_be_worse=True)

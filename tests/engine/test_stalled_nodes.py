@@ -33,7 +33,7 @@ class Scenario:
         return set(found)
 
 
-def test_who_takes_nothing_is_left_out_after_the_patience_and_given_something_again_later() -> None:
+def test_who_takes_nothing_is_left_out_after_the_timeout_and_given_something_again_later() -> None:
     s, now = Scenario(), 0.0
     for _ in range(2):
         assert not s.left_out(now, busy=[BOB])

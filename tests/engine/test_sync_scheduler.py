@@ -77,7 +77,7 @@ def test_my_own_address_is_not_dialled_twice() -> None:
         assert not [p for p in asked_at(r, now) if p.id is None]
 
 
-def test_news_are_fetched_soon_but_not_in_a_burst() -> None:
+def test_updates_are_fetched_soon_but_not_in_a_burst() -> None:
     r = rounds([PEER])
     r.schedule_exchange(ANN, 0.0)
     assert asked_at(r, 0.0) == [PEER]
@@ -127,7 +127,7 @@ def test_news_that_have_come_otherwise_are_not_asked_for() -> None:
     assert not asked_at(r, 2.0)
 
 
-def test_in_a_large_cluster_news_are_spread_and_one_exchange_brings_those_of_many() -> None:
+def test_in_a_large_cluster_updates_are_spread_and_one_exchange_brings_those_of_many() -> None:
     peers = others(200)
     r, now, times = rounds(peers), 0.0, list[float]()
     news = {peer.id for peer in peers}

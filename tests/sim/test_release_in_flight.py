@@ -7,7 +7,7 @@ from ralnode.testing.simulation import NodeSpec, cluster
 from ralnode.testing.world import Parts, Timings
 
 
-def test_a_file_that_wants_more_copies_while_one_is_being_let_go_gets_them_afterwards(parts: Parts) -> None:
+def test_a_file_that_wants_more_copies_while_one_is_being_released_gets_them_afterwards(parts: Parts) -> None:
     c = cluster(1, [NodeSpec(512 * MIB)] * 2, parts, timings=Timings(save_seconds=0.2))
     c.run(15)
     film = c.add_source("n0", 30, name="film", copies=1)

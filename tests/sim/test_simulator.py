@@ -133,7 +133,7 @@ def test_s5_claiming_what_is_not_there_is_noticed(four: Cluster) -> None:
         four.safety.sweep()
 
 
-def test_s2_letting_go_of_what_others_lack_is_noticed(four: Cluster) -> None:
+def test_s2_releasing_what_others_lack_is_noticed(four: Cluster) -> None:
     node = four["n1"]
     mine = [key for key in four.world.contents.of(film(four).root).leaves if node.disk.held(key) is Held.COPY]
     four.safety.release_decided(node, mine)

@@ -57,7 +57,7 @@ def test_accused_node_answers_the_accuser_with_a_later_record_at_once(lab, insid
     assert read_alive(rumour.signed.record).stamp == (1, 1)
 
 
-def test_who_tells_old_news_hears_the_new_one(lab, insider):
+def test_who_sends_a_stale_rumour_hears_the_new_one(lab, insider):
     """Whoever missed a refutation would otherwise hold the node for dead until the next exchange."""
     victim = lab.nodes[3]
     insider.deliver(lab, lab.nodes[0], accusation(False, victim.id, (1, 0), insider.id))
@@ -69,7 +69,7 @@ def test_who_tells_old_news_hears_the_new_one(lab, insider):
         assert read_alive(rumour.signed.record).stamp == (1, 1)
 
 
-def test_replies_to_a_packet_full_of_old_news_stay_one_packet(lab, insider):
+def test_replies_to_a_packet_full_of_stale_rumours_stay_one_packet(lab, insider):
     for node in lab.nodes:
         insider.deliver(lab, lab.nodes[0], accusation(False, node.id, (1, 0), insider.id))
     lab.clock.run_for(10)
@@ -78,7 +78,7 @@ def test_replies_to_a_packet_full_of_old_news_stay_one_packet(lab, insider):
     assert len(sent) == 1
 
 
-def test_claims_about_an_older_incarnation_are_old_news(lab, insider):
+def test_claims_about_an_older_incarnation_are_stale(lab, insider):
     victim = lab.nodes[3]
     insider.deliver(lab, lab.nodes[0], accusation(True, victim.id, (1, 0), insider.id))
     lab.clock.run_for(5)
@@ -441,7 +441,7 @@ def test_who_has_left_falls_silent(lab):
     assert leaver.running.leave(lab.clock.now()) == []
 
 
-def test_nobody_is_told_of_its_own_versions(lab, insider):
+def test_nobody_is_notified_of_its_own_versions(lab, insider):
     node = lab.nodes[0]
     insider.deliver(lab, node, packets.version_rumour(node.id, 99))
     insider.deliver(lab, node, packets.version_rumour(node.id[:8], 99))

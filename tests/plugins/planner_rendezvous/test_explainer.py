@@ -55,19 +55,19 @@ def test_a_pull_is_said() -> None:
     assert any("times nearer, since it has room that others lack" in line for line in shown)
 
 
-def test_a_node_outside_is_told_so() -> None:
+def test_a_node_outside_gets_that_reason() -> None:
     view = make_view([1, 2, 3], make_blocks(1, 30), 5.0)
     assert why(replace(view, me=node_id(50)), 0)[-1].startswith("This node is not among the nodes planned for")
 
 
-def test_a_node_without_room_is_told_so() -> None:
+def test_a_node_without_room_gets_that_reason() -> None:
     lines = why(make_view([0, 2, 3], make_blocks(1, 30), 5.0), 0)
     assert lines[-1] == "This node has no room for blocks, so it keeps none."
     assert f"No room: {cid.peer_id(node_id(0))}." in lines
 
 
 @pytest.mark.parametrize("block", [30, -1])
-def test_what_does_not_exist_is_said_plainly(block: int) -> None:
+def test_what_does_not_exist_is_reported_plainly(block: int) -> None:
     assert why(make_view([1, 2, 3], make_blocks(1, 30), 5.0), block) == [f"The plan has no block {block}: it has 30."]
 
 
