@@ -133,7 +133,7 @@ class Cluster:
         """`is_late`: the peer was asked before the copy was withdrawn this time, and had one then."""
         releaser = self._load(me, node)
         assert releaser._batch is not None
-        asked = releaser._batch.question
+        asked = releaser._batch.request
         if is_late and self.broken != "older answers count":
             asked = replace(asked)
         releaser.answered(self.ids[peer], asked, HaveResponse(np.ones(1, bool), np.ones(1, bool)))

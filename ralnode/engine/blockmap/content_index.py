@@ -187,9 +187,9 @@ class ContentIndex:
                 state.log.add(now, "warning", _FREEING_PAUSED)
             return []
         effects: list[Effect] = []
-        for is_erased, let_go in ((True, state.releaser.erase), (False, state.releaser.release_unused)):
+        for is_erased, free in ((True, state.releaser.erase), (False, state.releaser.release_unused)):
             if state.table.has_unused(is_erased=is_erased) and state.releaser.leaving_count < UNUSED_KEYS_MAX:
-                effects += [let_go(keys)] if len(keys := state.table.take_unused(is_erased=is_erased)) else []
+                effects += [free(keys)] if len(keys := state.table.take_unused(is_erased=is_erased)) else []
             if state.table.has_unused(is_erased=is_erased):  # the rest follows in later turns
                 return effects
         self._has_dropped = False

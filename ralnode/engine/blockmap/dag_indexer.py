@@ -29,28 +29,28 @@ class DagIndexer:
     until the store has answered.
     """
 
-    def __init__(self, files: ContentSet, table: BlockTable, interiors: InteriorScheduler) -> None:
-        self.waiting = RootSet(files.roots)
-        self.unchecked = RootSet(files.roots)
+    def __init__(self, content_set: ContentSet, table: BlockTable, interiors: InteriorScheduler) -> None:
+        self.waiting = RootSet(content_set.roots)
+        self.unchecked = RootSet(content_set.roots)
         """The waiting contents that were known before the last start. While there are any, no leaves are fetched or
         released.
         """
         self.checked_count = 0
-        self._files = files
+        self._content_set = content_set
         self._table = table
         self._interiors = interiors
         self._queue: deque[Numbers] = deque()
-        self._asked = RootSet(files.roots)
+        self._asked = RootSet(content_set.roots)
 
     @property
     def is_checking(self) -> bool:
         """Whether this node has yet to find out what it had before its start."""
-        return self._files.is_loading or bool(self.unchecked)
+        return self._content_set.is_loading or bool(self.unchecked)
 
     @property
     def is_busy(self) -> bool:
         """Whether the table has yet to follow the names, apart from files whose interior nodes are missing."""
-        return self._files.is_partial or bool(self.waiting) or not self._table.is_swept
+        return self._content_set.is_partial or bool(self.waiting) or not self._table.is_swept
 
     def follow(self, taken: ContentChanges, known: Sequence[Listed]) -> None:
         """Apply a namespace change to the block table. `known` holds the block lists of the contents that were added on
@@ -59,7 +59,7 @@ class DagIndexer:
         self.ask(taken.new)
         self.take(known, is_certain=True)
         if len(taken.altered):
-            self._table.change(taken.altered, self._files.options_at(taken.altered))
+            self._table.change(taken.altered, self._content_set.options_at(taken.altered))
         for gone, is_erased in ((taken.expired, False), (taken.erased, True)):
             if len(gone):
                 self._table.drop(gone, is_erased=is_erased)
@@ -70,12 +70,12 @@ class DagIndexer:
         """Queue these contents for listing. `is_old` says that they were known before the start."""
         if len(new := self.waiting.add(numbers)):
             self._queue.append(new)
-        if is_old or self._files.is_loading:
+        if is_old or self._content_set.is_loading:
             self.unchecked.add(new)
 
     def next(self) -> list[ListBlocks]:
         """Return the requests to make now."""
-        effects, must_wait = [], self._files.is_partial or self._table.is_congested
+        effects, must_wait = [], self._content_set.is_partial or self._table.is_congested
         while self._queue and len(self._asked) < ASKED_FILES_MAX and not must_wait:
             parts, count = [], 0
             while self._queue and count < ASKED_FILES_MAX:
@@ -85,7 +85,7 @@ class DagIndexer:
                 parts.append(self._asked.add(part[:room][self.waiting.flags[part[:room]]]))
                 count += len(parts[-1])
             if count:
-                effects.append(ListBlocks(tuple(self._files.at(np.concatenate(parts)))))
+                effects.append(ListBlocks(tuple(self._content_set.at(np.concatenate(parts)))))
         return effects
 
     def take(self, files: Sequence[Listed], *, is_certain: bool = False) -> None:
@@ -94,8 +94,8 @@ class DagIndexer:
             held = np.concatenate([each.held for each in files if each.leaves is not None])
             self._put(BlockLists.of(whole), held, is_certain=is_certain)
         if incomplete := [each.root for each in files if each.leaves is None]:  # also when they were here, and are lost
-            numbers = self._files.roots.numbers_of(incomplete)
-            self._interiors.want(self._files.at(numbers))
+            numbers = self._content_set.roots.numbers_of(incomplete)
+            self._interiors.want(self._content_set.at(numbers))
             self._table.drop(numbers)
             self._end(numbers)
 
@@ -110,11 +110,11 @@ class DagIndexer:
         self.ask(interior.files[~within(interior.keys, event.keys)])
 
     def _put(self, lists: BlockLists, held: States, *, is_certain: bool) -> None:
-        numbers = self._files.roots.numbers_of(lists.roots)
-        if not (are_known := self._files.known.flags[numbers]).all():
+        numbers = self._content_set.roots.numbers_of(lists.roots)
+        if not (are_known := self._content_set.known.flags[numbers]).all():
             held = held[np.repeat(are_known, lists.leaf_counts)]
             lists, numbers = lists.only(are_known), numbers[are_known]
-        self._table.put_all(numbers, lists, self._files.options_at(numbers), held, is_certain=is_certain)
+        self._table.put_all(numbers, lists, self._content_set.options_at(numbers), held, is_certain=is_certain)
         self._interiors.has(numbers)
         self._end(numbers)
 

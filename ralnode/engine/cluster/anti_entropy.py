@@ -41,12 +41,14 @@ class AntiEntropy:
     under way.
     """
 
-    def __init__(self, gossip: Gossip, node_records: NodeRecords, files: ContentSet, rounds: SyncScheduler) -> None:
+    def __init__(
+        self, gossip: Gossip, node_records: NodeRecords, content_set: ContentSet, rounds: SyncScheduler
+    ) -> None:
         self.run = 0
         self._started_at = 0.0
         self._gossip = gossip
         self._node_records = node_records
-        self._files = files
+        self._content_set = content_set
         self._sync_scheduler = rounds
         self._pushing: set[NodeId] = set()
         self._heard: dict[NodeId, int] = {}
@@ -62,11 +64,11 @@ class AntiEntropy:
         """Return the seconds since this node started."""
         return int(now.seconds - self._started_at)
 
-    # --- who has news -----------------------------------------------------------------------------------------------
+    # --- who has updates --------------------------------------------------------------------------------------------
 
     def version(self, node: NodeId) -> int:
         """Return a number that grows with each of a node's records and namespace changes known here."""
-        return self._node_records.version(node) + self._files.number_of(node)
+        return self._node_records.version(node) + self._content_set.number_of(node)
 
     def heard(self, node: NodeId, version: int, now: Instant) -> None:
         """Note that gossip has announced this version of a node, and schedule an exchange."""
@@ -128,7 +130,7 @@ class AntiEntropy:
             unix_ms=max(0, now.unix_ms),
             run=self.run,
             run_seconds=self.run_seconds(now),
-            names=self._files.mark,
+            names=self._content_set.mark,
         )
 
     # --- messages in ------------------------------------------------------------------------------------------------

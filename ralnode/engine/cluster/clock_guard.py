@@ -67,13 +67,13 @@ class ClockGuard:
         me: NodeInfo,
         membership: Membership,
         node_records: NodeRecords,
-        files: ContentSet,
+        content_set: ContentSet,
         name: Callable[[NodeId], str],
     ) -> None:
         self._me = me
         self._membership = membership
         self._node_records = node_records
-        self._files = files
+        self._content_set = content_set
         self._name = name
         self._peers = PeerClocks()
         self._time = TrustedTime(0)
@@ -98,9 +98,9 @@ class ClockGuard:
         try:
             self._load(document, now)
         except ValueError:
-            expired_ms = self._files.expired_ms
+            expired_ms = self._content_set.expired_ms
             certain_date_ms = min(expired_ms, max(now.unix_ms, expired_ms - _TRASH_AHEAD_MS_MAX))
-            self._time = TrustedTime.begin(now, certain_date_ms, self._files.latest_ms)
+            self._time = TrustedTime.begin(now, certain_date_ms, self._content_set.latest_ms)
             dates = [self._node_records.dated_unix_ms(info.id) for info in self._other_machines()]
             self._shared_until_ms = max(dates) + CLOCK_AHEAD_MS_MAX if dates else 0
         self.follow(now)
@@ -110,7 +110,7 @@ class ClockGuard:
 
     def follow(self, now: Instant) -> None:
         """Record any step of the wall clock, and raise `shared_until_ms` over the rows that a peer would accept now."""
-        latest_ms = self._files.latest_ms
+        latest_ms = self._content_set.latest_ms
         if self._time.step_ms(now):
             self._change(self._time.follow(now, latest_ms, has_written=self._has_written))
         if latest_ms > self._shared_until_ms and self._peer_origin_ms is not None:
@@ -175,7 +175,7 @@ class ClockGuard:
         """Say why this machine must not date changes; empty if it may."""
         if objection := self.why_unconfirmable(now):
             return f"{objection} {_MEANWHILE}"
-        behind_ms = self._time.behind_ms(now, self._files.latest_ms, has_written=self._has_written)
+        behind_ms = self._time.behind_ms(now, self._content_set.latest_ms, has_written=self._has_written)
         others = self._membership.live_others()
         if (behind_ms or self._node_records.is_ahead(now)) and others and not self._peers.is_compared(others, now):
             return (
@@ -224,7 +224,7 @@ class ClockGuard:
         """Judge the ages of rows at this instant, or at the date `latest_ms` if that is earlier. Any thread may ask."""
         ages = self._time.ages(now)
         now_ms = ages.now_ms if latest_ms is None else min(ages.now_ms, latest_ms)
-        peer, has_written = self._later_peer, 0 < self._unconfirmed_since_ms < self._files.latest_ms
+        peer, has_written = self._later_peer, 0 < self._unconfirmed_since_ms < self._content_set.latest_ms
         return ages._replace(
             now_ms=now_ms,
             misdated=self._misdated,
@@ -281,7 +281,7 @@ class ClockGuard:
 
     @property
     def _has_written(self) -> bool:
-        return self._files.number_of(self._me.id) > 0
+        return self._content_set.number_of(self._me.id) > 0
 
     def _vote(self, now: Instant) -> ClockFault | None:
         """Let the live machines vote on this one's clock."""
@@ -320,12 +320,12 @@ class ClockGuard:
 
     def is_save_due(self, now: Instant) -> bool:
         age_seconds = now.seconds - self._saved_at
-        is_busy = self._files.latest_ms != self._saved_latest_ms and age_seconds * 1000 >= WRONG_MS
-        return self._is_unsaved or is_busy or (age_seconds >= _SAVE_SECONDS and self._files.trash_bytes > 0)
+        is_busy = self._content_set.latest_ms != self._saved_latest_ms and age_seconds * 1000 >= WRONG_MS
+        return self._is_unsaved or is_busy or (age_seconds >= _SAVE_SECONDS and self._content_set.trash_bytes > 0)
 
     def document(self, now: Instant) -> bytes:
         """Return the state, which the caller saves."""
-        self._is_unsaved, self._saved_at, self._saved_latest_ms = False, now.seconds, self._files.latest_ms
+        self._is_unsaved, self._saved_at, self._saved_latest_ms = False, now.seconds, self._content_set.latest_ms
         time = self._time
         gaps = [list(gap) for gap in time.gaps]
         return dagcbor.encode(

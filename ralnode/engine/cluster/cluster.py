@@ -228,21 +228,21 @@ class Cluster:
         if state.node_records.is_outdated(event.peer):
             raise PeerError(TURNED_AWAY)
         try:
-            question = have.decode_request(event.body)
+            request = have.decode_request(event.body)
         except ValueError as error:
             raise PeerError(f"the question about blocks is malformed: {error}") from error
-        seen = question.seen or {}
+        seen = request.seen or {}
         is_behind = any(number > state.content_set.seen.get(writer, 0) for writer, number in seen.items())
         if is_behind:
             state.anti_entropy.has_more(event.peer, now)
-        answer = state.releaser.answer(question, event.peer, is_behind=is_behind)
+        answer = state.releaser.answer(request, event.peer, is_behind=is_behind)
         if has_failed(state.usage):
             nothing = np.zeros_like(answer.copies)
             answer = replace(answer, copies=nothing, there=nothing if state.usage.unreadable_reason else answer.there)
-        if state.indexer.is_checking and question.seen is None:  # it may have more than it knows yet
+        if state.indexer.is_checking and request.seen is None:  # it may have more than it knows yet
             answer = replace(answer, is_behind=True)
         reply = ev.ReplySync(event.request, have.encode_response(answer))
-        return [reply, *self._hurry(event.peer, now, is_behind=is_behind)] if question.is_urgent else [reply]
+        return [reply, *self._hurry(event.peer, now, is_behind=is_behind)] if request.is_urgent else [reply]
 
     def _hurry(self, peer: NodeId, now: Instant, *, is_behind: bool) -> list[Effect]:
         """Skip the pauses that gather changes, since a write on that peer waits for this node."""

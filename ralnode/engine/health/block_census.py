@@ -46,7 +46,7 @@ class _Run:
     """The keys still to be sent to the current peer, ascending. None between two parts."""
     not_found: list[Keys] = field(default_factory=list)
     """The keys that the current peer does not have."""
-    question: HaveRequest | None = None
+    request: HaveRequest | None = None
 
 
 class BlockCensus:
@@ -80,22 +80,22 @@ class BlockCensus:
             self.lost, self._run, self._rested_at = NO_KEYS, None, 0.0
             self.again(now_seconds, may_be_worse=True)
 
-    def answered(self, question: HaveRequest, answer: HaveResponse | None, now_seconds: float) -> None:
+    def answered(self, request: HaveRequest, answer: HaveResponse | None, now_seconds: float) -> None:
         """Take a peer's response. A peer that gave none counts as having no blocks. If the peer is still starting, the
         census begins again later.
         """
         run = self._run
-        if run is None or run.open is None or question is not run.question:
+        if run is None or run.open is None or request is not run.request:
             return
-        run.question = None
+        run.request = None
         if answer is None:
-            run.not_found += [question.keys, run.open]
+            run.not_found += [request.keys, run.open]
             run.open = NO_KEYS
             run.silent.add(run.peers[-1].id)
         elif answer.is_behind:
             self._run, self._due_at = None, now_seconds + _REST_FACTOR * _GAP_SECONDS
         else:
-            run.not_found.append(question.keys[~answer.there])
+            run.not_found.append(request.keys[~answer.there])
 
     def schedule(
         self, suspects: Callable[[], Iterator[tuple[Keys, bool]]], live: Sequence[Peer], now_seconds: float
@@ -107,15 +107,15 @@ class BlockCensus:
             self._run, self._due_at = _Run(now_seconds, suspects()), _NEVER
             self._is_outdated = False
         run = self._run
-        if run is None or run.question is not None:
+        if run is None or run.request is not None:
             return []
         if run.open is None:
             run.peers = [peer for peer in live if peer.id not in run.silent]
             run.open, run.is_last = next(run.parts)
         while run.peers and (len(run.open) or run.not_found):
             if len(run.open) and any(peer.id == run.peers[-1].id for peer in live):
-                run.question, run.open = HaveRequest(run.open[: limits.KEYS_MAX]), run.open[limits.KEYS_MAX :]
-                return [(run.peers[-1], run.question)]
+                run.request, run.open = HaveRequest(run.open[: limits.KEYS_MAX]), run.open[limits.KEYS_MAX :]
+                return [(run.peers[-1], run.request)]
             run.open, run.not_found = np.concatenate([*run.not_found, run.open]), []
             run.peers.pop()
         run.lost.append(run.open)

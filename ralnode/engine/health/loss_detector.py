@@ -30,7 +30,7 @@ class LossDetector:
     def __init__(
         self,
         table: BlockTable,
-        files: ContentSet,
+        content_set: ContentSet,
         planning: PlanScheduler,
         membership: Membership,
         node_records: NodeRecords,
@@ -38,7 +38,7 @@ class LossDetector:
     ) -> None:
         self.census = BlockCensus()
         self._table = table
-        self._files = files
+        self._content_set = content_set
         self._planning = planning
         self._membership = membership
         self._node_records = node_records
@@ -104,7 +104,7 @@ class LossDetector:
             for info in self._node_records.node_infos()
             if info.id != self._membership.me and not self._membership.is_live(info.id) and is_member(info)
         ]
-        stamp = (self._files.turn, self._table.figures(), unlisted.tobytes(), offline)
+        stamp = (self._content_set.turn, self._table.figures(), unlisted.tobytes(), offline)
         if self._damaged is None or self._damaged[0] != stamp or self._damaged[1] is not lost:
             shares = [(info, self._shares.of(info.id)) for info in offline]
             self._damaged = (stamp, lost, Damaged(self._table, lost, unlisted, shares))

@@ -139,9 +139,9 @@ class HealthAssessor:
     yet.
     """
 
-    def __init__(self, table: BlockTable, files: ContentSet) -> None:
+    def __init__(self, table: BlockTable, content_set: ContentSet) -> None:
         self._table = table
-        self._files = files
+        self._content_set = content_set
         self._whole_turn = 0
         """The `ContentSet.turn` at which the pool was last whole. Entries unchanged since then once had all their
         replicas.
@@ -166,7 +166,7 @@ class HealthAssessor:
         if inputs.machines.count(self._whole_holders) < self._whole_machine_count:  # disks were counted as machines
             self._whole_holders, self._whole_machine_count = (), 0
         if inputs.copies.is_whole and inputs.digest and self._table.is_planned and not inputs.unlisted:
-            self._whole_turn = self._files.turn
+            self._whole_turn = self._content_set.turn
             self._whole_digest = inputs.digest
             self._whole_holders = inputs.holders
             self._whole_starts = {info.id: info.started_unix_ms for info in planned}
@@ -180,7 +180,7 @@ class HealthAssessor:
         is_unsure = bool(awaited) or not inputs.copies.is_counted
         away = self._offline_impact(inputs)
         is_lossy = self._has_lost_nodes(inputs)
-        missing, unreadable = self._files.entries_with(inputs.copies.missing_files), self._unreadable(inputs)
+        missing, unreadable = self._content_set.entries_with(inputs.copies.missing_files), self._unreadable(inputs)
         is_after_restart = any(
             info.report.missing_count and self._whole_starts.get(info.id, info.started_unix_ms) != info.started_unix_ms
             for info in planned
@@ -188,7 +188,7 @@ class HealthAssessor:
         shortfall = _Shortfall(missing, unreadable.entries, is_unsure, is_lossy, is_after_restart)
         entries = tuple(
             self._entry(inputs, entry, self._health(inputs, away, entry, shortfall))
-            for _, entry in sorted(self._files.entries.items())
+            for _, entry in sorted(self._content_set.entries.items())
         )
         health = _overall(entries, inputs)
         unanswered = [
@@ -200,7 +200,7 @@ class HealthAssessor:
         nodes = tuple(self._node(inputs, node, addresses[node.info.id]) for node in inputs.nodes)
         seconds_left = _seconds_left(inputs.copies.missing_bytes, nodes, sum(inputs.rates.get(inputs.me, ())))
         outlook = self._headline_inputs(inputs, away, health, entries, seconds_left)
-        outlook = replace(outlook, unreadable_count=unreadable.file_count, has_trash=self._files.trash_bytes > 0)
+        outlook = replace(outlook, unreadable_count=unreadable.file_count, has_trash=self._content_set.trash_bytes > 0)
         headline = sentence(outlook, awaited=awaited, unanswered=unanswered)
         me = next(node.info for node in inputs.nodes if node.info.id == inputs.me)
         if not inputs.checking and (why := find_caveat(health, me, planned, inputs.copies, inputs.disagreeing_seconds)):
@@ -231,7 +231,7 @@ class HealthAssessor:
             default_copies=inputs.default_copies,
             plan_changes=inputs.plan_changes,
             activities=(inputs.checking,) if inputs.checking else (),
-            trash_bytes=self._files.trash_bytes,
+            trash_bytes=self._content_set.trash_bytes,
             awaited=tuple(unanswered or awaited) if health is Health.CHECKING else (),
             unreadable_count=0 if inputs.is_settling else unreadable.file_count,
             is_unreadable_count_exact=inputs.is_damage_exact and not (inputs.is_settling and unreadable.file_count),
@@ -253,7 +253,7 @@ class HealthAssessor:
     def _health(self, inputs: HealthInputs, away: _OfflineImpact, entry: Entry, shortfall: _Shortfall) -> Health:
         """Judge one top-level entry."""
         name, copies, wanted = entry.name, inputs.copies, max((entry.copies, *entry.other_copies))
-        was_whole = self._files.changed_at(name) <= self._whole_turn and wanted <= self._whole_machine_count
+        was_whole = self._content_set.changed_at(name) <= self._whole_turn and wanted <= self._whole_machine_count
         if name in shortfall.nowhere:
             return Health.CHECKING if inputs.is_settling else Health.UNAVAILABLE
         if inputs.checking or (shortfall.is_unsure and (was_whole or not copies.is_counted)):
@@ -303,9 +303,9 @@ class HealthAssessor:
         places = [inputs.holders.index(info.id) for info in off]
         parts = self._table.parts()
         if not parts[0].owners or len(self._table) > TRACED_BLOCKS_MAX:  # it is not known who has what
-            return _OfflineImpact(off, self._files.entries.keys())
+            return _OfflineImpact(off, self._content_set.entries.keys())
         thinned = self._table.files_with(rows[rows.count_owners(places) > 0] for rows in parts)
-        return _OfflineImpact(off, self._files.entries_at(thinned))
+        return _OfflineImpact(off, self._content_set.entries_at(thinned))
 
     def _unreadable(self, inputs: HealthInputs) -> _Unreadable:
         """Return the unreadable entries. Until the block census is exact, the few files that reports name count too."""
@@ -315,12 +315,14 @@ class HealthAssessor:
         if inputs.is_damage_exact:
             return known
         more = self._count(
-            self._files.roots.numbers_of(root for root in inputs.copies.nowhere_files if root not in inputs.damaged)
+            self._content_set.roots.numbers_of(
+                root for root in inputs.copies.nowhere_files if root not in inputs.damaged
+            )
         )
         return _Unreadable({*known.entries, *more.entries}, known.file_count + more.file_count)
 
     def _count(self, numbers: Numbers) -> _Unreadable:
-        return _Unreadable(self._files.entries_at(numbers), self._files.file_count_at(numbers))
+        return _Unreadable(self._content_set.entries_at(numbers), self._content_set.file_count_at(numbers))
 
     def _headline_inputs(
         self,

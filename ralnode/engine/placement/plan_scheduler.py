@@ -78,7 +78,7 @@ class PlanScheduler:
         placement: Eligibility,
         membership: Membership,
         stalls: StallDetector,
-        files: ContentSet,
+        content_set: ContentSet,
     ) -> None:
         self.made: ActivePlan | None = None
         """The plan in force, or None before the first plan."""
@@ -90,7 +90,7 @@ class PlanScheduler:
         self._eligibility = placement
         self._membership = membership
         self._stalls = stalls
-        self._files = files
+        self._content_set = content_set
         self._pending_plan: ActivePlan | None = None
         self._given: frozenset[NodeId] = frozenset()
         """The nodes to which the active plan gives blocks."""
@@ -223,7 +223,7 @@ class PlanScheduler:
         return True
 
     def _view_files(self) -> tuple[tuple[Source, Keys], ...]:
-        sources = list(self._files.at(self._table.listed.numbers()))
+        sources = list(self._content_set.at(self._table.listed.numbers()))
         leaves = self._table.leaves_by_root(source.root for source in sources)
         return tuple((source, leaves[source.root]) for source in sources)
 

@@ -62,7 +62,7 @@ class _Task:
 class _Window:
     """Blocks that peers were asked about."""
 
-    question: HaveRequest
+    request: HaveRequest
     sizes: npt.NDArray[np.uint32]
     open: Flags
     """A flag for each block that is not yet part of a task."""
@@ -74,7 +74,7 @@ class _Window:
 
     @property
     def keys(self) -> Keys:
-        return self.question.keys
+        return self.request.keys
 
 
 @dataclass(slots=True)
@@ -140,16 +140,16 @@ class FetchScheduler:
             self._refusal = ""
             self._is_new = True
 
-    def answered(self, peer: NodeId, question: HaveRequest, answer: HaveResponse) -> None:
+    def answered(self, peer: NodeId, request: HaveRequest, answer: HaveResponse) -> None:
         """Record a peer's have response. Ignore responses to earlier requests."""
         window = self._window
-        if window is not None and question is window.question and peer in window.waiting:
+        if window is not None and request is window.request and peer in window.waiting:
             window.waiting.discard(peer)
             window.there[peer] = answer.there
             window.copies += answer.copies
 
-    def unanswered(self, peer: NodeId, question: HaveRequest) -> None:
-        if self._window is not None and question is self._window.question:
+    def unanswered(self, peer: NodeId, request: HaveRequest) -> None:
+        if self._window is not None and request is self._window.request:
             self._window.waiting.discard(peer)
 
     def kept(self) -> None:
@@ -200,7 +200,7 @@ class FetchScheduler:
         delay = _BACKOFF_SECONDS[min(failures, len(_BACKOFF_SECONDS)) - 1]
         self._backoffs[peer] = _Backoff(failures, now_seconds + (_BAD_BYTES_BACKOFF_SECONDS if peer_fault else delay))
 
-    # --- questions --------------------------------------------------------------------------------------------------
+    # --- queries ----------------------------------------------------------------------------------------------------
 
     def tasks_from(self, holder: NodeId) -> list[int]:
         return [number for number, task in self._tasks.items() if task.holder == holder]
@@ -272,24 +272,24 @@ class FetchScheduler:
         if self._refusal or self._usage.read_only_reason:
             return [], []
         effects: list[Effect] = []
-        questions: list[tuple[Peer, HaveRequest]] = []
+        requests: list[tuple[Peer, HaveRequest]] = []
         if self._window is None and self._is_new:
-            effects, questions = self._begin_window(live, nodes, likely, now_seconds)
+            effects, requests = self._begin_window(live, nodes, likely, now_seconds)
         window = self._window
         if window is None or (window.waiting and now_seconds < window.asked_at + _ANSWER_SECONDS):
-            return effects, questions
+            return effects, requests
         effects += self._assign(window, live, now_seconds)
         self.nowhere = self.nowhere[~within(self.nowhere, window.keys[~window.open])]
         if not window.open.any():
             self._window, self._is_new = None, True
-            return effects, questions
+            return effects, requests
         self.full_reason = self._describe_shortage(int(window.sizes[window.open].min()))
         if not self.full_reason and not window.waiting:
             if not self._tasks and not self._claimed(window, live, now_seconds).any():
                 self._give_up_for_now(window, self._claimed(window, live), now_seconds)
             elif now_seconds >= window.asked_at + _FRESH_SECONDS:
-                questions += self._ask(window, self._to_ask(live, likely), now_seconds)
-        return effects, questions
+                requests += self._ask(window, self._to_ask(live, likely), now_seconds)
+        return effects, requests
 
     def _begin_window(
         self, live: Sequence[Peer], nodes: Sequence[NodeId], likely: Collection[NodeId], now_seconds: float
@@ -360,9 +360,9 @@ class FetchScheduler:
 
     def _ask(self, window: _Window, peers: Sequence[Peer], now_seconds: float) -> list[tuple[Peer, HaveRequest]]:
         window.asked_at, window.waiting = now_seconds, {peer.id for peer in peers if peer.id is not None}
-        window.question = HaveRequest(window.keys)
+        window.request = HaveRequest(window.keys)
         window.copies[:] = 0
-        return [(peer, window.question) for peer in peers]
+        return [(peer, window.request) for peer in peers]
 
     def _assign(self, window: _Window, live: Sequence[Peer], now_seconds: float) -> list[Effect]:
         effects: list[Effect] = []

@@ -56,12 +56,12 @@ def is_request(body: bytes) -> bool:
     return body[1:3] == bytes([VERSION, TYPE_HAVE])
 
 
-def encode_request(question: HaveRequest) -> bytes:
+def encode_request(request: HaveRequest) -> bytes:
     seen = (
-        None if question.seen is None else b"".join(_VECTOR_ENTRY.pack(*each) for each in sorted(question.seen.items()))
+        None if request.seen is None else b"".join(_VECTOR_ENTRY.pack(*each) for each in sorted(request.seen.items()))
     )
-    urgent = [True] if question.is_urgent else []
-    return dagcbor.encode([VERSION, TYPE_HAVE, question.keys.astype(">u8").tobytes(), seen, *urgent])
+    urgent = [True] if request.is_urgent else []
+    return dagcbor.encode([VERSION, TYPE_HAVE, request.keys.astype(">u8").tobytes(), seen, *urgent])
 
 
 def decode_request(body: bytes) -> HaveRequest:

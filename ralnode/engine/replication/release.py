@@ -43,7 +43,7 @@ _PAUSE_SECONDS: Final = (2.0, 5.0, 15.0, 30.0, 60.0)
 @dataclass(slots=True)
 class _Batch:
     number: int
-    question: HaveRequest
+    request: HaveRequest
     copies: npt.NDArray[np.int64]
     """The number of replicas that each block asked for when the batch began."""
     needed: npt.NDArray[np.int64]
@@ -58,7 +58,7 @@ class _Batch:
 
     @property
     def keys(self) -> Keys:
-        return self.question.keys
+        return self.request.keys
 
 
 class ReplicaReleaser:
@@ -90,14 +90,14 @@ class ReplicaReleaser:
         if self._at == float("inf"):
             self._at = now_seconds
 
-    def answered(self, peer: NodeId, question: HaveRequest, answer: HaveResponse) -> None:
+    def answered(self, peer: NodeId, request: HaveRequest, answer: HaveResponse) -> None:
         batch = self._batch
-        if batch is not None and question is batch.question and peer in batch.waiting:
+        if batch is not None and request is batch.request and peer in batch.waiting:
             batch.waiting.discard(peer)
             batch.confirmations[peer] = answer.copies
 
-    def unanswered(self, peer: NodeId, question: HaveRequest) -> None:
-        if self._batch is not None and question is self._batch.question:
+    def unanswered(self, peer: NodeId, request: HaveRequest) -> None:
+        if self._batch is not None and request is self._batch.request:
             self._batch.waiting.discard(peer)
 
     def keeps(self, keys: Keys) -> None:
@@ -133,14 +133,14 @@ class ReplicaReleaser:
     def erased(self, number: int) -> None:
         self._leaving.pop(number, None)
 
-    # --- questions --------------------------------------------------------------------------------------------------
+    # --- queries ----------------------------------------------------------------------------------------------------
 
-    def answer(self, question: HaveRequest, asker: NodeId, *, is_behind: bool) -> HaveResponse:
+    def answer(self, request: HaveRequest, asker: NodeId, *, is_behind: bool) -> HaveResponse:
         """Answer a have request. If the asker is releasing too and has the larger id, remove this node's marks from
         those blocks. With `is_behind` this node lacks namespace changes that the asker has, and confirms no replica.
         """
-        held = self._table.held_of(question.keys)
-        withdrawn = self._withdrawn(question.keys, is_yielding=question.seen is not None and self.me < asker)
+        held = self._table.held_of(request.keys)
+        withdrawn = self._withdrawn(request.keys, is_yielding=request.seen is not None and self.me < asker)
         return HaveResponse((held == COPY) & ~withdrawn & (not is_behind), held != ABSENT, is_behind)
 
     def _withdrawn(self, keys: Keys, *, is_yielding: bool) -> Flags:
@@ -190,11 +190,11 @@ class ReplicaReleaser:
         start = self._rng.randrange(max(0, len(rows) - BATCH_KEYS) + 1)
         rows = rows[start : start + BATCH_KEYS]
         needed, copies = self._needed(rows, others), rows.copies.astype(np.int64)
-        question, number = HaveRequest(rows.keys, dict(seen)), self._next_number
+        request, number = HaveRequest(rows.keys, dict(seen)), self._next_number
         self._next_number += 1
-        self._batch = _Batch(number, question, copies, needed, np.ones(len(rows), bool), machines, now_seconds)
+        self._batch = _Batch(number, request, copies, needed, np.ones(len(rows), bool), machines, now_seconds)
         self._batch.waiting = {peer.id for peer in peers if peer.id is not None}
-        return [(peer, question) for peer in peers]
+        return [(peer, request) for peer in peers]
 
     def commit(self, now_seconds: float, *, is_certain: bool = True) -> list[ReleaseBlocks]:
         """Release the confirmed blocks once all peers have answered or timed out, and remove the other marks. Release

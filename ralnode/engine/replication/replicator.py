@@ -95,31 +95,31 @@ class Replicator:
 
     def _send_have_requests(self, asked: Iterable[tuple[Peer, have.HaveRequest]]) -> list[Effect]:
         effects: list[Effect] = []
-        for peer, question in asked:
+        for peer, request in asked:
             number, self._next_request_number = self._next_request_number, self._next_request_number + 1
-            self._have_requests[number] = (peer, question)
-            effects.append(ev.SyncWith(peer, have.encode_request(question), number))
+            self._have_requests[number] = (peer, request)
+            effects.append(ev.SyncWith(peer, have.encode_request(request), number))
         return effects
 
     def have_answered(self, event: ev.SyncAnswered, now: Instant) -> None:
-        peer, question = self._have_requests.get(event.question, (event.asked, None))
-        if question is None or peer.id is None:
+        peer, request = self._have_requests.get(event.question, (event.asked, None))
+        if request is None or peer.id is None:
             return
         try:
             with self._state.fault_boundary.around():
-                answer = have.decode_response(event.body, len(question.keys))
+                answer = have.decode_response(event.body, len(request.keys))
         except (PeerError, ValueError) as error:
             self._state.log.warn_about_peer(now, f"{event.seen_at}: {error}")
         else:
-            (self._state.fetcher if question.seen is None else self._state.releaser).answered(peer.id, question, answer)
-            self._state.losses.census.answered(question, answer, now.seconds)
+            (self._state.fetcher if request.seen is None else self._state.releaser).answered(peer.id, request, answer)
+            self._state.losses.census.answered(request, answer, now.seconds)
         self.have_ended(event.question, now)
 
     def have_ended(self, number: int, now: Instant) -> None:
-        peer, question = self._have_requests.pop(number, (None, None))
-        if peer is not None and peer.id is not None and question is not None:
-            (self._state.fetcher if question.seen is None else self._state.releaser).unanswered(peer.id, question)
-            self._state.losses.census.answered(question, None, now.seconds)
+        peer, request = self._have_requests.pop(number, (None, None))
+        if peer is not None and peer.id is not None and request is not None:
+            (self._state.fetcher if request.seen is None else self._state.releaser).unanswered(peer.id, request)
+            self._state.losses.census.answered(request, None, now.seconds)
         self.is_due = True
 
     def cancel_requests(self, peer: NodeId, now: Instant) -> list[Effect]:
