@@ -8,12 +8,7 @@ from collections import deque
 from collections.abc import Mapping
 from typing import Final
 
-from ralnode.api import (
-    Entry,
-    EventLine,
-    Instant,
-    limits,
-)
+from ralnode.api import Entry, EventLine, Instant, limits
 from ralnode.engine import events as ev
 from ralnode.engine.events import Effect
 

@@ -90,9 +90,8 @@ class ContentIndex:
         """Return the top-level names with files whose blocks are not known yet."""
         if self._state.content_set.is_partial:
             return self._state.content_set.entries.keys()
-        return self._state.content_set.entries_at(
-            np.append(self._state.indexer.waiting.numbers(), self._state.interiors.wanted.numbers())
-        )
+        unlisted = np.append(self._state.indexer.waiting.numbers(), self._state.interiors.wanted.numbers())
+        return self._state.content_set.entries_at(unlisted)
 
     def names_changed(self, event: ev.NamesChanged, now: Instant) -> None:
         state = self._state

@@ -38,7 +38,7 @@ _TRASH_AHEAD_MS_MAX: Final = 24 * _DAY_MS
 _JUMP_MS: Final = 20 * _HOUR_MS
 """A shorter gap is a night in which the machine was off, and is not mentioned."""
 _INITIAL_JUMP_MS: Final = 366 * _DAY_MS
-_SET_CLOCK_ADVICE: Final = "right (timedatectl set-ntp true)"
+_NTP_HINT: Final = "right (timedatectl set-ntp true)"
 _MEANWHILE: Final = "Until then nothing can be added or removed here."
 
 
@@ -185,7 +185,7 @@ class ClockGuard:
         if behind_ms:
             return (
                 f"This machine's clock says {_date(now.unix_ms)}, which is {_duration(behind_ms)} behind dates that it "
-                f"has seen. Set it {_SET_CLOCK_ADVICE}, or run `ralnode clock --confirm` if it is right. {_MEANWHILE}"
+                f"has seen. Set it {_NTP_HINT}, or run `ralnode clock --confirm` if it is right. {_MEANWHILE}"
             )
         return ""
 
@@ -194,15 +194,13 @@ class ClockGuard:
         fault = self._vote(now)
         if fault is None:
             is_impossible = now.unix_ms < EARLIEST_MS
-            return (
-                f"This machine's clock says {_date(now.unix_ms)}. Set it {_SET_CLOCK_ADVICE}." if is_impossible else ""
-            )
+            return f"This machine's clock says {_date(now.unix_ms)}. Set it {_NTP_HINT}." if is_impossible else ""
         if fault.rival is None or now.unix_ms < EARLIEST_MS:
             how = f"{_duration(fault.ahead_ms)} {'ahead of' if fault.ahead_ms > 0 else 'behind'}"
-            return f"This machine's clock is {how} the other machines' clocks. Set it {_SET_CLOCK_ADVICE}."
+            return f"This machine's clock is {how} the other machines' clocks. Set it {_NTP_HINT}."
         return (
             f"The clocks of {self._me.name} and {self._name(fault.rival)} differ by {_duration(fault.ahead_ms)}. "
-            f"Set the wrong one {_SET_CLOCK_ADVICE}."
+            f"Set the wrong one {_NTP_HINT}."
         )
 
     def describe_jump(self, now: Instant) -> str:

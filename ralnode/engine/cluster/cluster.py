@@ -47,6 +47,7 @@ _TOGETHER_SECONDS: Final = 60
 """Machines that start within this time were switched on together, after a power cut for instance."""
 _CLONE_LOG_INTERVAL_SECONDS: Final = 3600.0
 """The least time between two log lines about a clone of this node."""
+_STALE_RECORD: Final = "other machines know newer records of this node: its disk was lost, or its key is used twice"
 CUT_OFF_WARNING: Final = "no other machine can reach it, so the others store its copies too"
 
 
@@ -140,9 +141,8 @@ class Cluster:
 
     def _observe_presence(self, node: NodeId, now: Instant) -> None:
         """Tell `Eligibility` whether a node is present. A node that is cut off counts as dead."""
-        self._state.eligibility.observe(
-            node, Liveness.DEAD if node in self._state.cut_off else self._state.membership.liveness(node), now
-        )
+        liveness = Liveness.DEAD if node in self._state.cut_off else self._state.membership.liveness(node)
+        self._state.eligibility.observe(node, liveness, now)
 
     def _review_reachability(self, now: Instant) -> None:
         """Publish which peers this node cannot reach, and plan again if that changes which nodes are cut off."""
@@ -348,9 +348,8 @@ class Cluster:
         complaint, self.clock_reported_at = state.clocks.fault(now) or state.clocks.describe_jump(now), now.seconds
         if bool(complaint) != self._is_clock_wrong:
             self._is_clock_wrong = bool(complaint)
-            state.log.add(
-                now, "warning" if complaint else "info", complaint or "this machine's clock is no longer in doubt"
-            )
+            level = "warning" if complaint else "info"
+            state.log.add(now, level, complaint or "this machine's clock is no longer in doubt")
 
     def time_confirmed(self, _event: ev.TimeConfirmed, now: Instant) -> list[Effect]:
         self._state.clocks.confirm(now)
@@ -365,11 +364,7 @@ class Cluster:
         state.documents.update(merged.documents)
         if merged.own_came_back and now.seconds >= self._stale_record_logged_at + _CLONE_LOG_INTERVAL_SECONDS:
             self._stale_record_logged_at = now.seconds
-            state.log.add(
-                now,
-                "warning",
-                "other machines know newer records of this node: its disk was lost, or its key is used twice",
-            )
+            state.log.add(now, "warning", _STALE_RECORD)
         self.probe_for_clones(merged.own_addresses, now)
         for refusal in merged.refused:
             if refusal.reason != TOO_FAR_AHEAD:  # a wrong clock is logged once, by `_clock_compared`
@@ -393,9 +388,7 @@ class Cluster:
     def compare_plans(self, now: Instant) -> None:
         """Note since when some live node of the plan has reported a different plan."""
         state = self._state
-        infos = (
-            state.node_records.node_info(node) for node in state.planning.holders if state.membership.is_live(node)
-        )
+        infos = map(state.node_records.node_info, filter(state.membership.is_live, state.planning.holders))
         if all(info is None or info.report.digest == state.planning.digest for info in infos):
             self.disagreeing_since = None
         elif self.disagreeing_since is None:
@@ -418,9 +411,8 @@ class Cluster:
         self._state.log.add(
             now, "info", f"the pool now uses the feature {event.feature!r}: older releases can no longer join"
         )
-        return self._records_changed(
-            MergeResult(self._state.node_records.activate(event.feature, now), own_changed=True), now
-        )
+        documents = self._state.node_records.activate(event.feature, now)
+        return self._records_changed(MergeResult(documents, own_changed=True), now)
 
     def stopping(self, event: ev.Stopping, now: Instant) -> list[Effect]:
         self._state.documents[CLOCK_DOCUMENT] = self._state.clocks.document(now)

@@ -135,10 +135,8 @@ class LocalRecord:
         if event.least_copies is not None:
             self._state.releaser.least_copies = event.least_copies
             self._state.wake_releaser(now)
-        changes: dict[str, Any] = {name: getattr(event, name) for name in names}
-        self._state.me = replace(
-            self._state.me, **{name: value for name, value in changes.items() if value is not None}
-        )
+        changes: dict[str, Any] = {name: value for name in names if (value := getattr(event, name)) is not None}
+        self._state.me = replace(self._state.me, **changes)
         self.publish(now)
         self._state.changes |= Change.PLAN_INPUTS
 

@@ -82,6 +82,5 @@ def published_free_bytes(published: NodeInfo, usage: Usage) -> int:
     """
     moved = abs(usage.disk_free_bytes - published.disk_free_bytes)
     fine = max(_USED_HYSTERESIS_BYTES, usage.disk_free_bytes // _FREE_STEPS)
-    return (
-        usage.disk_free_bytes if moved > min(usage.disk_total_bytes // _DISK_STEPS, fine) else published.disk_free_bytes
-    )
+    step = min(usage.disk_total_bytes // _DISK_STEPS, fine)
+    return usage.disk_free_bytes if moved > step else published.disk_free_bytes

@@ -31,9 +31,8 @@ def with_problems(status: ClusterStatus) -> ClusterStatus:
     if status.health is Health.FULL:
         sentences.append("There is no room for more.")
     elif status.health is not Health.HEALTHY:
-        sentences.insert(
-            0 if status.health in (Health.AT_RISK, Health.UNAVAILABLE) else len(sentences), status.sentence
-        )
+        is_serious = status.health in (Health.AT_RISK, Health.UNAVAILABLE)
+        sentences.insert(0 if is_serious else len(sentences), status.sentence)
     health = max(status.health, Health.AT_RISK if needs_help else Health.UNCOPIED, key=list(Health).index)
     return replace(status, health=health, health_without_problems=status.health, sentence=" ".join(sentences))
 

@@ -53,6 +53,7 @@ class StatusBuilder:
         infos = [replace(info, problems=own) if info.id == state.me.id else info for info in self._record.all_nodes()]
         infos = [state.clocks.with_problem(info, now) for info in infos]
         is_urgent, twins = state.planning.is_urgent(), self._on_one_kernel()
+        disagreeing_since = self._cluster.disagreeing_since
         inputs = HealthInputs(
             me=state.me.id,
             group=state.options.group,
@@ -70,9 +71,7 @@ class StatusBuilder:
             machines=state.machines(),
             damaged=state.damage(now),
             is_damage_exact=state.losses.census.is_exact,
-            disagreeing_seconds=0.0
-            if self._cluster.disagreeing_since is None
-            else now.seconds - self._cluster.disagreeing_since,
+            disagreeing_seconds=0.0 if disagreeing_since is None else now.seconds - disagreeing_since,
             rates=rates or {},
             default_copies=state.options.default_copies,
             plan_changes=state.plan_changes.all(),
@@ -82,17 +81,12 @@ class StatusBuilder:
             alarm=self._alarm(now),
         )
         status = with_problems(self._assessor.make(inputs))
-        if jump := state.clocks.describe_jump(now):
-            status = replace(status, sentence=f"{status.sentence} {jump}")
-        if twins:
-            advice = (
-                f"{listed([info.name for info in twins], 'and')} run on one computer: give them the same `[node] host`."
-            )
-            status = replace(status, sentence=f"{status.sentence} {advice}")
+        advice = [jump] if (jump := state.clocks.describe_jump(now)) else []
+        if names := [info.name for info in twins]:
+            advice.append(f"{listed(names, 'and')} run on one computer: give them the same `[node] host`.")
         if names := sorted(map(state.name, self._cluster.turned_away)):
-            advice = f"Upgrade ralnode on {listed(names, 'and')}: an outdated machine counts as offline."
-            return replace(status, sentence=f"{status.sentence} {advice}")
-        return status
+            advice.append(f"Upgrade ralnode on {listed(names, 'and')}: an outdated machine counts as offline.")
+        return replace(status, sentence=" ".join([status.sentence, *advice])) if advice else status
 
     def _on_one_kernel(self) -> Sequence[NodeInfo]:
         """Return the live nodes that share a computer but count as separate machines."""
@@ -102,9 +96,8 @@ class StatusBuilder:
         """Give every reason why this node cannot take changes or judge the pool, as sentences."""
         state = self._state
         outdated = f"{TURNED_AWAY[0].upper()}{TURNED_AWAY[1:]}." if state.node_records.is_outdated(state.me.id) else ""
-        return " ".join(
-            filter(None, (outdated, state.clocks.fault(now), _LOST if state.content_set.is_all_lost else ""))
-        )
+        lost = _LOST if state.content_set.is_all_lost else ""
+        return " ".join(filter(None, (outdated, state.clocks.fault(now), lost)))
 
     def _upgrade_advice(self, info: NodeInfo) -> str:
         if self._state.node_records.is_outdated(info.id):
@@ -135,14 +128,12 @@ class StatusBuilder:
 
     def _names_awaited(self) -> list[str]:
         """Name the live peers that have a namespace, as long as this node has seen no change at all."""
-        if self._state.content_set.seen:
+        state = self._state
+        if state.content_set.seen:
             return []
-        others = self._state.membership.live_others()
-        return sorted(
-            self._state.name(each)
-            for each in others
-            if self._state.peer_digests.get(each) not in (None, b"", self._state.content_set.mark)
-        )
+        uninformative = (None, b"", state.content_set.mark)
+        others = state.membership.live_others()
+        return sorted(state.name(each) for each in others if state.peer_digests.get(each) not in uninformative)
 
     def _copied_disk_warning(self, info: NodeInfo, now: Instant) -> str:
         """Warn if a second machine runs, or has lately run, on a copy of this node's disk."""

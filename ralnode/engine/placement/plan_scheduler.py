@@ -217,9 +217,8 @@ class PlanScheduler:
         self._table.take_plan(pending_plan.version, outcome.placed, outcome.totals, is_whole=outcome.is_whole)
         self._given = frozenset(pending_plan.holders[place] for place in outcome.given)
         is_expensive = outcome.rule is None and pending_plan.demand.block_count > SMALL_POOL_BLOCKS_MAX
-        self._rested_at = (
-            now.seconds + min(_REST_SECONDS_MAX, _REST_FACTOR * event.seconds) if is_expensive else -_NEVER
-        )
+        rest_seconds = min(_REST_SECONDS_MAX, _REST_FACTOR * event.seconds)
+        self._rested_at = now.seconds + rest_seconds if is_expensive else -_NEVER
         return True
 
     def _view_files(self) -> tuple[tuple[Source, Keys], ...]:
