@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from ralnode.api import Root
+from ralnode.namespace.model.encodings import CONFLICT_COPY
 from ralnode.namespace.model.rows import NEVER, folders_above, joined, shown, split
 from ralnode.namespace.model.table import Table
 
@@ -43,7 +44,7 @@ def resolve_noted(table: Table) -> set[Root]:
     db = table.db
     several = (
         "SELECT t.parent, t.name FROM touched t CROSS JOIN rows r ON r.parent = t.parent AND r.name = t.name AND r.ended = :never "
-        "GROUP BY t.parent, t.name HAVING count(*) > 1 OR max(r.beside) OR max(r.shown IS NOT r.name)"
+        f"GROUP BY t.parent, t.name HAVING count(*) > 1 OR max({CONFLICT_COPY}) OR max(r.shown IS NOT r.name)"
     )
     conflicting = {(parent, name) for parent, name in db.execute(several, {"never": NEVER})}
     conflicting |= set(db.execute(_FILE_AND_FOLDER, {"never": NEVER}))

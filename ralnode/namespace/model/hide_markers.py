@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 
 from ralnode.api import Facts
 from ralnode.engine.encoding import dagcbor, fields
-from ralnode.namespace.model.encodings import MARKS
+from ralnode.namespace.model.encodings import HIDE_MARKER_ROW, MARKS
 from ralnode.namespace.model.rows import FACTS_BYTES_MAX, WRITER_BYTES, Dot, Row, clamp_time, encode_facts, split
 from ralnode.namespace.model.table import Table
 
@@ -101,6 +101,6 @@ def marked_row(table: Table, mark: Row) -> Row | None:
 
 def outliving(table: Table) -> Iterator[tuple[Row, int]]:
     """Yield the marks that would be kept longer than their rows, each with the stay in milliseconds that it needs."""
-    for mark in list(table.rows("r.parent > :first AND r.parent < :last", first=MARKS, last=f"{MARKS[:-1]}0")):
+    for mark in list(table.rows(HIDE_MARKER_ROW)):
         if (row := marked_row(table, mark)) and row.kept_until < mark.kept_until:
             yield mark, row.kept_until - mark.ended

@@ -16,7 +16,7 @@ from typing import Any, Final
 from ralnode.api import Facts
 from ralnode.api.policy import RANGES, Policy, PolicyChange
 from ralnode.namespace.integrity.checksums import INTACT
-from ralnode.namespace.model.encodings import POLICIES
+from ralnode.namespace.model.encodings import POLICIES, POLICY_ROW
 from ralnode.namespace.model.rows import decode_facts, encode_facts, entry_of, folders_above, is_within
 from ralnode.namespace.model.table import Table
 
@@ -86,8 +86,9 @@ class Policies:
         """Return the settings made on a path and below it, by path. "" is the whole pool."""
         names = [entry_of(path)]
         if not path:
-            query = "SELECT DISTINCT parent FROM rows WHERE shown IS NOT NULL AND parent > ? AND parent < ?"
-            found = self._table.db.execute(query, (POLICIES, f"{POLICIES[:-1]}0")).fetchall()
+            found = self._table.db.execute(
+                f"SELECT DISTINCT parent FROM rows r WHERE shown IS NOT NULL AND {POLICY_ROW}"
+            )
             names = [parent.removeprefix(POLICIES) for (parent,) in found]
         return {each: set_ for name in names for each, set_ in self.in_entry(name).items() if is_within(each, path)}
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from itertools import groupby
 from typing import Any, ClassVar
 
-from ralnode.namespace.model.encodings import HIDDEN
+from ralnode.namespace.model.encodings import HIDDEN, HIDDEN_NAME
 from ralnode.namespace.model.rows import Kind, joined, split
 from ralnode.namespace.query.patterns import Pattern
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
@@ -93,7 +93,7 @@ class View:
         """Return the number and total size of the files in a range."""
         where = f"{self._in_stretch} AND r.kind != {Kind.FOLDER}"
         if not stretch.folder:
-            where += f" AND substr(r.name, 1, {len(HIDDEN)}) != '{HIDDEN}'"
+            where += f" AND NOT {HIDDEN_NAME}"
         files = f"SELECT {self._ONCE} {self._NAME}, r.root, r.size FROM rows r WHERE {where}"
         query, values = f"SELECT count(*), total(size) FROM ({files})", {"time": self._time_ms, **stretch.values}
         count, size_bytes = self._txn.table.db.execute(query, values).fetchone()

@@ -294,8 +294,8 @@ class WriteBatch:
         for path in paths:
             parent, name = split(path)
             found = self.table.db.execute(
-                "SELECT writer, number FROM rows WHERE parent = ? AND name = ? AND shown IS NOT name AND ended = ? "
-                f"AND NOT beside AND kind != {Kind.FOLDER}",  # several rows of a folder are one folder
+                "SELECT writer, number FROM rows r WHERE parent = ? AND name = ? AND shown IS NOT name AND ended = ? "
+                f"AND NOT {encodings.CONFLICT_COPY} AND kind != {Kind.FOLDER}",  # several rows of a folder are one folder
                 (parent, name, NEVER),
             ).fetchall()
             self.table.db.executemany(
