@@ -60,7 +60,9 @@ class NamespaceStore:
         `NamesChanged.streamed`.
         """
         self.capacity_bytes: Callable[[], int] = lambda: 0
-        """A function that returns the disk space that the node may use; 0 means no limit."""
+        """A function that returns the disk space that the node may use, or 0 for no limit. Writes call it in their
+        thread, as they do `kept_bytes`.
+        """
         self.kept_bytes: Callable[[], int] = lambda: 0
         """A function that returns the used space that the node cannot free. It limits only this node's own writes."""
         self.size_bytes = 0

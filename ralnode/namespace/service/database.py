@@ -82,7 +82,8 @@ class NamespaceDb:
         """Set once the whole table has been verified or repaired since the start. Outgoing deltas wait for it."""
         if names.table.is_checked:
             self.is_checked.set()
-        self._store = names
+        self.store = names
+        """The synchronous store, for its size and capacity. Only the writer thread may call its methods."""
         self._folder = folder
         self._monitor = monitor.file(FILE) if monitor else FileMonitor(FILE)
         self._monitor.retry = self._rewrite_header
@@ -108,7 +109,7 @@ class NamespaceDb:
 
     def _open_readers(self) -> None:
         with ExitStack() as on_failure:
-            on_failure.callback(self._store.close)
+            on_failure.callback(self.store.close)
             reader = on_failure.enter_context(closing(Table(self._folder / FILE, is_reader=True)))
             self._delta_table = on_failure.enter_context(closing(Table(self._folder / FILE, is_reader=True)))
             self._txn, self._descriptor = ReadTransaction(reader), os.open(self._folder / FILE, os.O_RDONLY)
@@ -119,10 +120,10 @@ class NamespaceDb:
         """Set `Table.ages` for the writing and the querying connection, also after a repair. `ages` is called in their
         threads.
         """
-        self._ages = self._store.table.ages = self._txn.table.ages = ages
+        self._ages = self.store.table.ages = self._txn.table.ages = ages
 
     def _close_all(self) -> None:
-        self._store.close()
+        self.store.close()
         self._txn.table.close()
         self._delta_table.close()
         if self._descriptor is not None:
@@ -154,7 +155,7 @@ class NamespaceDb:
             return
         try:
             async with self._lock:
-                write = partial(self._store.write, [work.run for work in works], self._clock().unix_ms)
+                write = partial(self.store.write, [work.run for work in works], self._clock().unix_ms)
                 results, changed = await self._changing(write)
                 good = [work for work, result in zip(works, results, strict=True) if not isinstance(result, Exception)]
                 await self._feed.emit(replace(changed, blocks=tuple(listed for work in good for listed in work.blocks)))
@@ -184,7 +185,7 @@ class NamespaceDb:
         """Merge a peer's delta, also on a full disk; see `NamespaceStore.merge`. If it raises PeerError, nothing is
         changed.
         """
-        merge = partial(self._change_and_emit, partial(self._store.merge, data, self._clock().unix_ms, asked))
+        merge = partial(self._change_and_emit, partial(self.store.merge, data, self._clock().unix_ms, asked))
         # The delta may be a removal that frees this disk. Other deltas must not use up all the reserve files.
         return await self._ballast.retry_when_full(merge, kept_count=len(BALLAST_FILES) // 2)
 
@@ -205,7 +206,7 @@ class NamespaceDb:
     async def _rewrite_header(self) -> None:
         def work() -> None:
             require_readable(self._folder / FILE, self._descriptor)
-            rewrite_header(self._store.table.db)
+            rewrite_header(self.store.table.db)
 
         async with self._lock:
             await self._in(self._writer, work)
@@ -217,7 +218,7 @@ class NamespaceDb:
 
     async def run_expiry_task(self, task: ExpiryTask) -> None:
         """Carry out a task of `TrashExpiry`."""
-        await self._change_and_emit(partial(task, self._store))
+        await self._change_and_emit(partial(task, self.store))
 
     async def compact(self) -> None:
         """Shrink `names.db` if enough of it is unused and it is not damaged. Changes wait meanwhile."""
@@ -225,31 +226,21 @@ class NamespaceDb:
         async def run() -> None:
             async with self._lock:
                 if not self.is_damaged.is_set():
-                    await self._in(self._writer, self._store.compact)
+                    await self._in(self._writer, self.store.compact)
 
         await self._shielded(run())
 
     async def accept_loss(self) -> None:
         """Stop waiting for lost rows and clear the warnings about them, at the owner's request."""
-        await self._change_and_emit(partial(self._store.accept_loss, self._clock().unix_ms))
-
-    def limit_to(self, capacity_bytes: Callable[[], int], kept_bytes: Callable[[], int]) -> None:
-        """Refuse new files with which the table would exceed this capacity; see `NamespaceQuota`. Both functions are
-        called in the writer thread.
-        """
-        self._store.capacity_bytes, self._store.kept_bytes = capacity_bytes, kept_bytes
-
-    @property
-    def capacity_bytes(self) -> int:
-        return self._store.capacity_bytes()
+        await self._change_and_emit(partial(self.store.accept_loss, self._clock().unix_ms))
 
     @property
     def size_bytes(self) -> int:
-        return self._store.size_bytes
+        return self.store.size_bytes
 
     def check_room(self) -> None:
         """Raise RefusedError if the table takes no more rows, so that a write is refused before its content is read."""
-        if self._store.is_full:
+        if self.store.is_full:
             raise too_many_rows()
 
     async def finish_check(self) -> None:
@@ -259,7 +250,7 @@ class NamespaceDb:
         try:
             await self.check()
             if not self.is_damaged.is_set():
-                await self._change_and_emit(self._store.note_checked)
+                await self._change_and_emit(self.store.note_checked)
                 self.is_checked.set()
         except asyncio.CancelledError:
             self._remove_marker()  # an ordinary stop
@@ -290,7 +281,7 @@ class NamespaceDb:
 
         Raises LocalError. The table may then be closed, and refuses all access until a later repair succeeds.
         """
-        names, lines = self._store, list[tuple[str, str]]()
+        names, lines = self.store, list[tuple[str, str]]()
 
         def reopen() -> NamesChanged:
             self._monitor.check_folder()
@@ -375,23 +366,23 @@ class NamespaceDb:
             async with self._lock:
                 if self.is_damaged.is_set():
                     raise PeerError("its list of files is damaged, and is being repaired")
-                if changed := await self._changing(partial(self._store.compare, seen)):
+                if changed := await self._changing(partial(self.store.compare, seen)):
                     await self._feed.emit(changed)
 
         await self._shielded(compare())
-        await self._reading(self._delta_sender, lambda: self._store.write_delta(seen, self._delta_table, write))
+        await self._reading(self._delta_sender, lambda: self.store.write_delta(seen, self._delta_table, write))
 
     async def agrees_with(self, data: bytes | DeltaSpool) -> bool | None:
         """Tell whether the sender of a merged delta has the same rows. Return None if one side has seen more
         changes.
         """
         async with self._lock:
-            return await self._in(self._writer, partial(self._store.agrees_with, data))
+            return await self._in(self._writer, partial(self.store.agrees_with, data))
 
     async def version_vector(self) -> Mapping[bytes, int]:
         """Return the version vector to send in a request for a delta. It is empty while the table has gaps."""
         async with self._lock:
-            return await self._in(self._writer, self._store.version_vector_for_request)
+            return await self._in(self._writer, self.store.version_vector_for_request)
 
     async def read(self, question: Callable[[ReadTransaction], T]) -> T:
         """Run a query in the reader thread. It does not wait for changes in progress, and sees every change that has

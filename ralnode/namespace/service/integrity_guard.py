@@ -48,7 +48,8 @@ class IntegrityGuard:
         self._repairing = asyncio.Lock()
         self._fitting_bytes = 0
         """The capacity when the node was last seen to be within it."""
-        namespace_db.limit_to(lambda: engine.usage.capacity_bytes, self._kept_bytes)
+        namespace_db.store.capacity_bytes = lambda: engine.usage.capacity_bytes
+        namespace_db.store.kept_bytes = self._kept_bytes
 
     def _kept_bytes(self) -> int:
         """Return the space that a lone node cannot give up to the namespace. With peers it is 0, since replicas can
@@ -60,7 +61,7 @@ class IntegrityGuard:
 
     def _needed_bytes(self) -> int:
         """Return the capacity that the namespace requires if that is more than the node has, or else 0."""
-        usage, table_bytes = self._engine.usage, self._namespace_db.size_bytes
+        usage, table_bytes = self._engine.usage, self._namespace_db.store.size_bytes
         if refusal := self._sync.too_large():
             return refusal.needed_bytes if refusal.needed_bytes > usage.capacity_bytes else 0
         if usage.used_bytes - usage.cache_bytes <= usage.capacity_bytes:

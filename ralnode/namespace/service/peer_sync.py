@@ -123,7 +123,7 @@ class NamespaceSync:
         self._too_large = {
             peer: (error, retry_at)
             for peer, (error, retry_at) in self._too_large.items()
-            if error.capacity_bytes >= self._namespace_db.capacity_bytes
+            if error.capacity_bytes >= self._namespace_db.store.capacity_bytes()
             and time.monotonic() < retry_at + _WHOLE_SECONDS
         }
         return next((error for error, _ in self._too_large.values()), None)
@@ -197,7 +197,7 @@ class NamespaceSync:
                 request = encode_request({} if number else seen, number, len(spool), self._version)
                 _, _, body = await self._transport.sync(peer, request)
             number, total, piece = _read_answer(body, len(spool))
-            if 0 < (capacity_bytes := self._namespace_db.capacity_bytes) < total:
+            if 0 < (capacity_bytes := self._namespace_db.store.capacity_bytes()) < total:
                 raise NamesTooLargeError(PEAK_PER_DELTA_BYTE * total, capacity_bytes)
             if piece is None:
                 if time.monotonic() > deadline:
