@@ -127,9 +127,8 @@ class MdnsDiscovery:
     async def _look_up(self, info: AsyncServiceInfo) -> None:
         """Ask for the records that an announcement lacked."""
         try:
-            if self._zeroconf is not None and await info.async_request(
-                self._zeroconf.zeroconf, self._options.lookup_seconds * 1000
-            ):
+            timeout_ms = self._options.lookup_seconds * 1000
+            if self._zeroconf is not None and await info.async_request(self._zeroconf.zeroconf, timeout_ms):
                 self._learn(info)
         except (OSError, ZeroconfError) as error:
             self._log.debug("mdns: look-up of %s failed: %s", info.name, error)

@@ -85,15 +85,13 @@ class Admission:
     def settle(self, group: Sequence[Entry]) -> None:
         """Stop counting finished changes as in flight, and refund the reservations of failed ones. Idempotent."""
         for entry in group:
-            self._account.in_flight_bytes -= entry.bytes_in_flight
-            entry.bytes_in_flight = 0
-            if entry.has_failed:
-                self._give_back(entry)
+            self._release(entry, refunds=entry.has_failed)
 
-    @staticmethod
-    def _give_back(entry: Entry) -> None:
+    def _release(self, entry: Entry, *, refunds: bool) -> None:
+        self._account.in_flight_bytes -= entry.bytes_in_flight
+        entry.bytes_in_flight = 0
         change = entry.change
-        if isinstance(change, PutBlocks) and change.reservation is not None:
+        if refunds and isinstance(change, PutBlocks) and change.reservation is not None:
             change.reservation.give_back(entry.reservation_bytes)
             entry.reservation_bytes = 0
 
@@ -128,9 +126,7 @@ class Admission:
         for entry in batch:
             if _takes_room(entry.change) and self._take_room(entry, free_bytes) is not None:
                 for taken in batch:
-                    self._account.in_flight_bytes -= taken.bytes_in_flight
-                    taken.bytes_in_flight = 0
-                    self._give_back(taken)
+                    self._release(taken, refunds=True)
                 return False
         return True
 

@@ -122,9 +122,8 @@ def _next_record(read: Read, offset: int, size_bytes: int) -> int:
         for match in _SHA256_CID.finditer(window, 0, _SEARCH_BYTES + 4):
             for prefix_bytes in range(1, min(4, match.start()) + 1):
                 start = offset + match.start() - prefix_bytes
-                if _starts_record(window, match.start() - prefix_bytes, match.start()) and _record_at(
-                    read, start, size_bytes
-                ):
+                has_prefix = _starts_record(window, match.start() - prefix_bytes, match.start())
+                if has_prefix and _record_at(read, start, size_bytes):
                     return start
         offset += _SEARCH_BYTES - 4
     return size_bytes

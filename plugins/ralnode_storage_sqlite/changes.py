@@ -9,7 +9,7 @@ when the put is applied.
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Concatenate, Final, NamedTuple, ParamSpec
 
 from ralnode.api import Block, BlockKey, FileSlice, StorageError
 from ralnode_storage_sqlite.cache import STAGED_MINUTES, Cache, released_until, staged_until
@@ -19,6 +19,7 @@ from ralnode_storage_sqlite.schema import PAGE_BYTES
 from ralnode_storage_sqlite.space_account import Reservation
 from ralnode_storage_sqlite.transaction import Transaction
 
+P = ParamSpec("P")
 ROWS_PER_CHANGE: Final = 200
 """The usual size of the pieces into which long lists of keys are split, so that other callers are served in between and
 the WAL stays small.
@@ -127,8 +128,8 @@ class PutBlocks(Change):
         return bool(bad)
 
 
-class KeepBlocks(Change):
-    """Turns cached and staged blocks into plain replicas. Its result is the list of keys that are in no segment."""
+class _KeysChange(Change):
+    """A change to the rows of a list of keys."""
 
     def __init__(self, keys: Sequence[BlockKey]) -> None:
         self._keys = keys
@@ -137,23 +138,23 @@ class KeepBlocks(Change):
     def row_count(self) -> int:
         return len(self._keys)
 
+
+class KeepBlocks(_KeysChange):
+    """Turns cached and staged blocks into plain replicas. Its result is the list of keys that are in no segment."""
+
     def apply(self, transaction: Transaction) -> list[BlockKey]:
         own = transaction.mark(self._keys, lambda _before: 0)
         return [key for key in self._keys if key not in own]
 
 
-class ReleaseBlocks(Change):
+class ReleaseBlocks(_KeysChange):
     """Turns replicas and staged blocks into cache that may be evicted at once. With `staged_only`, replicas are left
     alone.
     """
 
     def __init__(self, keys: Sequence[BlockKey], *, staged_only: bool = False) -> None:
-        self._keys = keys
+        super().__init__(keys)
         self._staged_only = staged_only
-
-    @property
-    def row_count(self) -> int:
-        return len(self._keys)
 
     def apply(self, transaction: Transaction) -> None:
         transaction.mark(self._keys, lambda before: self._until(before, transaction.minute))
@@ -260,17 +261,10 @@ class DropFile(Change):
         return [row[0] for row in rows], len(rows) < ROWS_PER_CHANGE
 
 
-class DeleteBlocks(Change):
+class DeleteBlocks(_KeysChange):
     """Deletes blocks, but keeps as cache those on which an add relies. Its result is the number of keys that
     were held.
     """
-
-    def __init__(self, keys: Sequence[BlockKey]) -> None:
-        self._keys = keys
-
-    @property
-    def row_count(self) -> int:
-        return len(self._keys)
 
     def apply(self, transaction: Transaction) -> int:
         held = transaction.entries(self._keys)
@@ -300,26 +294,6 @@ class QuarantineBlocks(Change):
         return list(bad)
 
 
-class RestoreBlocks(Change):
-    """Takes verified blocks out of the quarantine. Its result is the list of the restored keys."""
-
-    def __init__(self, places: Mapping[BlockKey, Place]) -> None:
-        self._places = places
-
-    def apply(self, transaction: Transaction) -> list[BlockKey]:
-        return transaction.restore(self._places)
-
-
-class GiveUpDamaged(Change):
-    """Frees the quarantined bytes of blocks that have been stored again."""
-
-    def __init__(self, keys: Sequence[BlockKey]) -> None:
-        self._keys = keys
-
-    def apply(self, transaction: Transaction) -> None:
-        transaction.give_up_damaged(self._keys)
-
-
 class MoveBlocks(Change):
     """Copies live blocks from a wasteful segment to the tail segment. `places` are their old places."""
 
@@ -340,31 +314,14 @@ class MoveBlocks(Change):
         transaction.bury([*same, *((key, transaction.appended[key]) for key in gone)])
 
 
-class ForgetDead(Change):
-    """Removes dead records from the index after their holes were punched, and counts the bytes freed in each
-    segment.
-    """
+class UpdateIndex(Change):
+    """Calls one method of `Transaction` with these arguments, and has its result."""
 
-    def __init__(self, places: Sequence[Place], punched_bytes: Mapping[int, int]) -> None:
-        self._places = places
-        self._punched_bytes = punched_bytes
+    def __init__(self, method: Callable[Concatenate[Transaction, P], Any], *args: P.args, **kwargs: P.kwargs) -> None:
+        self._update: Callable[[Transaction], Any] = lambda transaction: method(transaction, *args, **kwargs)
 
-    def apply(self, transaction: Transaction) -> None:
-        transaction.many(
-            "DELETE FROM dead WHERE segment = ? AND offset = ?", [(place.file, place.offset) for place in self._places]
-        )
-        for segment, size_bytes in self._punched_bytes.items():
-            transaction.delta.segment(segment).punched_bytes += size_bytes
-
-
-class RetireSegment(Change):
-    """Removes the row of an empty segment whose file has been deleted."""
-
-    def __init__(self, segment: int) -> None:
-        self._segment = segment
-
-    def apply(self, transaction: Transaction) -> None:
-        transaction.retire(self._segment)
+    def apply(self, transaction: Transaction) -> Any:
+        return self._update(transaction)
 
 
 class SealTail(Change):

@@ -1,7 +1,7 @@
 """The clean-shutdown mark, which lets a store with a large index serve reads before that index has been checked. The
 checks themselves are here too.
 
-A clean close writes the inode, size and times of `index.db` into `index.db-mark_clean_shutdown`. If they are unchanged at the next
+A clean close writes the inode, size and times of `index.db` into `index.db-seal`. If they are unchanged at the next
 start, no crash and no other program has touched the index, and only decay of the disk could have damaged it. `Audit`
 then checks for that in the background. Until the audit passes, the store serves reads, but neither claims to hold a
 block nor changes one. lifecycle.py writes and reads the mark.

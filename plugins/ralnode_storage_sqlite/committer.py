@@ -170,8 +170,8 @@ class Committer:
         store is busy and has room.
         """
         account, limit_bytes = self._account, wal_bytes(self._account.capacity_bytes)
-        room_bytes = min(account.room_bytes(), account.disk_free_bytes - account.disk_floor_bytes)
-        is_too_long = account.wal_bytes > limit_bytes and not (is_busy and room_bytes > _ROOMY * account.wal_bytes)
+        is_roomy = account.usable_bytes() > _ROOMY * account.wal_bytes
+        is_too_long = account.wal_bytes > limit_bytes and not (is_busy and is_roomy)
         sql = f"PRAGMA wal_checkpoint({'TRUNCATE' if is_too_long else 'RESTART'})"
         rows = await self._threads.sync(Transaction(self._index.writer, {}).rows, sql)
         if rows and not rows[0][0]:

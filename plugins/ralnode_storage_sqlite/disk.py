@@ -12,7 +12,7 @@ import errno
 import os
 import platform
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -82,6 +82,15 @@ class Disk:
     def close(self, descriptor: int) -> None:
         os.close(descriptor)
 
+    @contextlib.contextmanager
+    def opened(self, path: Path, *, to_write: bool = False) -> Iterator[int]:
+        """Yield a descriptor from `open_to_read` or `open_to_write`, and close it afterwards."""
+        descriptor = self.open_to_write(path) if to_write else self.open_to_read(path)
+        try:
+            yield descriptor
+        finally:
+            self.close(descriptor)
+
     def write(self, descriptor: int, buffers: Sequence[Buffer], offset: int) -> int:
         """Write all `buffers` consecutively from `offset`, and return the offset after them."""
         start = 0
@@ -114,8 +123,7 @@ class Disk:
         os.ftruncate(descriptor, size_bytes)
 
     def unlink(self, path: Path) -> None:
-        with contextlib.suppress(FileNotFoundError):
-            path.unlink()
+        path.unlink(missing_ok=True)
 
     def read(self, descriptor: int, length: int, offset: int) -> bytes:
         """Read `length` bytes, or fewer at the end of the file."""

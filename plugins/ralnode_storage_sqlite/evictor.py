@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Final, TypeVar
 
 from ralnode.api import StorageFullError
@@ -76,8 +77,6 @@ class Evictor:
 
     async def _give_back(self) -> None:
         """Free the bytes of evicted blocks. Small records are freed only by rewriting their segment."""
-        try:
+        with suppress(StorageFullError):  # no room for the copies: the next eviction may empty the segment
             await self._reclaimer.give_back()
             await self._reclaimer.rewrite_wasteful()
-        except StorageFullError:  # no room for the copies: the next eviction may empty the segment
-            pass

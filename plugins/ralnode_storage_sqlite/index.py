@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 import sqlite3
 import threading
-from collections.abc import AsyncIterator, Awaitable, Iterable, Sequence
+from collections.abc import Awaitable, Iterable, Sequence
 from functools import lru_cache, partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias, cast
@@ -183,20 +183,16 @@ class Index:
 
     def few_entries(self, keys: Sequence[BlockKey]) -> dict[BlockKey, Entry]:
         """Return the entries of the held blocks among at most `FEW_KEYS` keys. This blocks."""
-        rows = self._rows_now(_by_key_sql("file, offset, length, until", len(keys)), keys)
-        return {row[0]: Entry(Place(*row[1:4]), row[4]) for row in rows}
+        return entries_of(self._query(self._shared, entries_sql(len(keys)), keys))
 
     def find_few(self, ranges: Sequence[bytes]) -> list[BlockKey]:
         """Return the keys in at most `RANGES_PER_QUERY` ranges, given as for `find`. This blocks."""
-        return [row[0] for row in self._rows_now(_find_sql(len(ranges) // 2), ranges)]
+        return [row[0] for row in self._query(self._shared, _find_sql(len(ranges) // 2), ranges)]
 
     def first_from(self, key: BlockKey) -> BlockKey | None:
         """Return the smallest key that is not below `key`, or None. This blocks."""
-        rows = self._rows_now("SELECT min(key) FROM blocks WHERE key >= ?", (key,))
+        rows = self._query(self._shared, "SELECT min(key) FROM blocks WHERE key >= ?", (key,))
         return cast("BlockKey | None", rows[0][0])
-
-    def _rows_now(self, sql: str, parameters: Sequence[Any]) -> list[Row]:
-        return self._query(self._shared, sql, parameters)
 
     # --- blocks
 
@@ -206,8 +202,10 @@ class Index:
 
     async def entries(self, keys: Sequence[BlockKey]) -> dict[BlockKey, Entry]:
         """Return the entries of those blocks that are held."""
-        rows = self._by_key(self._lookups, "file, offset, length, until", keys)
-        return {row[0]: Entry(Place(*row[1:4]), row[4]) async for row in rows}
+        found: dict[BlockKey, Entry] = {}
+        for piece in pieces(keys, KEYS_PER_QUERY):
+            found |= entries_of(await self._rows(self._lookups, entries_sql(len(piece)), piece))
+        return found
 
     async def kinds(self, keys: Sequence[BlockKey]) -> list[int]:
         """Return for up to KEYS_PER_QUERY keys 0 if the block is not held, and else its `Entry.kind`."""
@@ -217,11 +215,6 @@ class Index:
             for position in json.loads(f"[{positions or ''}]"):
                 kinds[position] = kind
         return kinds
-
-    async def _by_key(self, connection: _Reading, columns: str, keys: Sequence[BlockKey]) -> AsyncIterator[Row]:
-        for piece in pieces(keys, KEYS_PER_QUERY):
-            for row in await self._rows(connection, _by_key_sql(columns, len(piece)), piece):
-                yield row
 
     async def find(self, ranges: Sequence[bytes]) -> list[BlockKey]:
         """Return the keys in some ranges. `ranges` alternates between an inclusive start and an exclusive end."""
@@ -255,13 +248,13 @@ class Index:
             raise self._damaged("contradicts itself", is_proven=True)
         return [(row[0], Place(*row[1:4])) for row in rows]
 
-    async def in_file(self, file: int, limit: int, from_end: int = 0) -> list[tuple[BlockKey, Place]]:
-        """Return a file's blocks by ascending offset. A `limit` of -1 means all; `from_end` selects those that end
-        beyond that offset.
-        """
-        sql = "SELECT key, file, offset, length FROM blocks WHERE file = ? AND offset + length > ? ORDER BY offset LIMIT ?"
-        rows = await self._rows(self._scans, sql, (file, from_end or -1, limit))
-        return [(row[0], Place(*row[1:])) for row in rows]
+    async def in_file(self, file: int, limit: int) -> list[tuple[BlockKey, Place]]:
+        """Return a file's blocks by ascending offset. A `limit` of -1 means all."""
+        sql = "SELECT key, file, offset, length FROM blocks WHERE file = ? AND offset + length > -1 ORDER BY offset LIMIT ?"
+        return [(row[0], Place(*row[1:])) for row in await self._rows(self._scans, sql, (file, limit))]
+
+    async def linked_keys(self, file: LinkedFile) -> list[BlockKey]:
+        return [key for key, _ in await self.in_file(-file.id, -1)]
 
     async def overlapping(self, file: int, start: int, end: int) -> dict[BlockKey, Place]:
         """Return the blocks that have bytes in this range of a file."""
@@ -274,18 +267,19 @@ class Index:
     async def linked_files(self, ids: Iterable[int]) -> dict[int, LinkedFile]:
         found: dict[int, LinkedFile] = {}
         for piece in pieces(list(ids), KEYS_PER_QUERY):
-            sql = f"SELECT {_LINKED_COLUMNS} FROM linked_files WHERE id IN ({_marks(len(piece))})"  # noqa: S608
-            found.update((row[0], _linked_file(row)) for row in await self._rows(self._lookups, sql, piece))
+            files = await self._linked_files(self._lookups, f"id IN ({placeholders(len(piece))})", piece)
+            found.update((file.id, file) for file in files)
         return found
 
     async def linked_files_after(self, file_id: int, limit: int) -> list[LinkedFile]:
-        sql = f"SELECT {_LINKED_COLUMNS} FROM linked_files WHERE id > ? ORDER BY id LIMIT ?"  # noqa: S608
-        return [_linked_file(row) for row in await self._rows(self._scans, sql, (file_id, limit))]
+        return await self._linked_files(self._scans, "id > ? ORDER BY id LIMIT ?", (file_id, limit))
 
     async def linked_file_at(self, path: bytes) -> LinkedFile | None:
-        sql = f"SELECT {_LINKED_COLUMNS} FROM linked_files WHERE path = ?"  # noqa: S608
-        rows = await self._rows(self._lookups, sql, (path,))
-        return _linked_file(rows[0]) if rows else None
+        return next(iter(await self._linked_files(self._lookups, "path = ?", (path,))), None)
+
+    async def _linked_files(self, reading: _Reading, where: str, parameters: Sequence[Any]) -> list[LinkedFile]:
+        sql = f"SELECT id, path, size, mtime_ns, inode FROM linked_files WHERE {where}"  # noqa: S608
+        return [LinkedFile(row[0], row[1], Stamp(*row[2:])) for row in await self._rows(reading, sql, parameters)]
 
     async def segments(self) -> list[SegmentRow]:
         sql = "SELECT id, end, live_count, live_bytes, punched_bytes FROM segments ORDER BY id"
@@ -320,12 +314,7 @@ class Index:
 
     async def cached(self) -> list[tuple[int, int]]:
         """Return the bytes of cached blocks for each value of `until`."""
-        return [
-            tuple(row)
-            for row in await self._rows(
-                self._scans, "SELECT until, sum(length) FROM blocks WHERE until > 0 GROUP BY until"
-            )
-        ]
+        return await self._rows(self._scans, "SELECT until, sum(length) FROM blocks WHERE until > 0 GROUP BY until")
 
     async def meta(self) -> dict[str, Any]:
         return dict(await self._rows(self._scans, "SELECT name, value FROM meta"))
@@ -338,28 +327,26 @@ class Index:
 
     async def state(self, prefix: bytes) -> dict[bytes, bytes]:
         sql, parameters = "SELECT name, document FROM state WHERE name >= ?", [prefix]
-        if (end := _behind(prefix)) is not None:
+        if end := prefix_end(prefix):
             sql, parameters = f"{sql} AND name < ?", [prefix, end]
         return dict(await self._rows(self._lookups, sql, parameters))
-
-
-_LINKED_COLUMNS: Final = "id, path, size, mtime_ns, inode"
-
-
-def _linked_file(row: Row) -> LinkedFile:
-    return LinkedFile(row[0], row[1], Stamp(*row[2:]))
 
 
 def pieces(items: Sequence[Any], size: int) -> Iterable[Sequence[Any]]:
     return (items[start : start + size] for start in range(0, len(items), size))
 
 
-def _marks(count: int) -> str:
+def placeholders(count: int) -> str:
     return ",".join("?" * count)
 
 
-def _by_key_sql(columns: str, count: int) -> str:
-    return f"SELECT key, {columns} FROM blocks WHERE key IN ({_marks(count)})"  # noqa: S608
+def entries_sql(count: int) -> str:
+    """Build the query for the rows of `count` keys, which `entries_of` decodes."""
+    return f"SELECT key, file, offset, length, until FROM blocks WHERE key IN ({placeholders(count)})"  # noqa: S608
+
+
+def entries_of(rows: Iterable[Row]) -> dict[BlockKey, Entry]:
+    return {row[0]: Entry(Place(*row[1:4]), row[4]) for row in rows}
 
 
 @lru_cache(maxsize=8)
@@ -372,10 +359,12 @@ def _kinds_sql(count: int) -> str:
     return f"SELECT {columns} FROM (VALUES {values}) CROSS JOIN blocks ON key = column2"  # noqa: S608
 
 
-def _behind(prefix: bytes) -> bytes | None:
-    """Return the smallest name above all that start with `prefix`, or None if there is none."""
+def prefix_end(prefix: bytes) -> bytes:
+    """Return the smallest byte string above all that start with `prefix`, or b"" if there is none. Block keys always have
+    one, because they begin with the version byte 1.
+    """
     stem = prefix.rstrip(b"\xff")
-    return stem[:-1] + bytes([stem[-1] + 1]) if stem else None
+    return stem[:-1] + bytes([stem[-1] + 1]) if stem else b""
 
 
 def _find_sql(count: int) -> str:

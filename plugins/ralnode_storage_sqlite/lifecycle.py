@@ -1,6 +1,6 @@
 """Opening and closing the parts of a store, for `SqliteStorage`.
 
-`open_store` recovers a locked folder (recovery.py) and builds the shared `Parts`. `start_store` wires the workers
+`open_store` recovers a locked folder (recovery.py) and builds the shared `Parts`. `Opened` wires the workers
 together and starts their background tasks. `Opened.close` stops them all. Opening may fail midway through recovery; the
 next start then continues it.
 """
@@ -10,13 +10,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import sqlite3
-from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from functools import partial
 from logging import Logger
-from typing import NamedTuple
 
-from ralnode.api import BlockKey, StorageError
+from ralnode.api import StorageError
 from ralnode.api.database import remedy_for
 from ralnode.api.disk_errors import is_damage, is_full
 from ralnode_storage_sqlite import space_account as room
@@ -26,14 +25,14 @@ from ralnode_storage_sqlite.evictor import Evictor
 from ralnode_storage_sqlite.faults import DiskHealth
 from ralnode_storage_sqlite.index import Index
 from ralnode_storage_sqlite.linked_files import Linking
-from ralnode_storage_sqlite.losses import Losses
+from ralnode_storage_sqlite.losses import Losses, OnBlocks
 from ralnode_storage_sqlite.monitor import DiskMonitor
 from ralnode_storage_sqlite.options import SqliteOptions
 from ralnode_storage_sqlite.parts import Parts
 from ralnode_storage_sqlite.quarantine import Quarantine
 from ralnode_storage_sqlite.reader import Reader
 from ralnode_storage_sqlite.reclaim import Reclaimer
-from ralnode_storage_sqlite.recovery import Check, recover
+from ralnode_storage_sqlite.recovery import Check, Recovered, recover
 from ralnode_storage_sqlite.schema import PAGE_BYTES
 from ralnode_storage_sqlite.segments import SegmentWriter
 from ralnode_storage_sqlite.space_account import SpaceAccount
@@ -42,8 +41,6 @@ from ralnode_storage_sqlite.table import SegmentTable
 from ralnode_storage_sqlite.threads import Threads
 from ralnode_storage_sqlite.verified import Verified
 from ralnode_storage_sqlite.writer import Writer
-
-OnBlocks = Callable[[Sequence[BlockKey]], None]
 
 
 @dataclass(slots=True)
@@ -55,33 +52,18 @@ class Listeners:
     on_rebuilt: Callable[[], None] = lambda: None
 
 
-@dataclass(slots=True)
 class Opened:
-    """The workers of an open store, and their background tasks."""
+    """The workers of an open store, and their background tasks, which start at once."""
 
-    parts: Parts
-    writer: Writer
-    losses: Losses
-    reader: Reader
-    linking: Linking
-    reclaimer: Reclaimer
-    evictor: Evictor
-    quarantine: Quarantine
-    tasks: list[asyncio.Task[None]] = field(default_factory=list)
-
-    @classmethod
-    def wire(cls, parts: Parts, listeners: Listeners) -> Opened:
-        writer = Writer(parts)
-        losses = Losses(parts, writer, listeners.on_lost)
-        reader = Reader(parts, losses)
-        reclaimer = Reclaimer(parts, writer, reader)
-        evictor = Evictor(parts, writer, reclaimer)
-        linking = Linking(parts, writer, reader, losses, evictor)
-        quarantine = Quarantine(parts, writer, reader, losses, reclaimer, listeners.on_recovered)
-        return cls(parts, writer, losses, reader, linking, reclaimer, evictor, quarantine)
-
-    def start(self, monitor: DiskMonitor) -> None:
-        parts = self.parts
+    def __init__(self, parts: Parts, listeners: Listeners, monitor: DiskMonitor) -> None:
+        self.parts = parts
+        self.writer = Writer(parts)
+        self.losses = Losses(parts, self.writer, listeners.on_lost, listeners.on_recovered)
+        self.reader = Reader(parts, self.losses)
+        self.reclaimer = Reclaimer(parts, self.writer, self.reader)
+        self.evictor = Evictor(parts, self.writer, self.reclaimer)
+        self.linking = Linking(parts, self.writer, self.reader, self.losses, self.evictor)
+        self.quarantine = Quarantine(parts, self.writer, self.reader, self.losses, self.reclaimer)
         self.writer.start()
         work: dict[str, Callable[[], Awaitable[None]]] = {
             "checking the index": self._audit,
@@ -128,14 +110,6 @@ class Opened:
             self.parts.threads.stop()
 
 
-class Recovery(NamedTuple):
-    """The result of `open_store`: the parts, the blocks that the disk has lost, and whether the index was rebuilt."""
-
-    parts: Parts
-    lost: Sequence[BlockKey]
-    is_rebuilt: bool
-
-
 async def open_store(
     store_dir: StoreDir,
     disk: Disk,
@@ -144,7 +118,7 @@ async def open_store(
     log: Logger,
     progress: Callable[[str], None],
     timeout_seconds: float,
-) -> Recovery:
+) -> tuple[Parts, Recovered]:
     """Recover the store and build its parts, or raise StorageError without having deleted a block. `progress` is called
     from threads with lines about slow steps.
     """
@@ -169,28 +143,16 @@ async def open_store(
             disk, store_dir.segments, account.segment_length_bytes, tail, await index.last_segment_id()
         )
         verified = Verified(options.verified_seconds)
-        parts = Parts(
-            store_dir,
-            disk,
-            index,
-            table,
-            account,
-            segments,
-            threads,
-            verified,
-            Audit(is_due=check is Check.LATER),
-            options,
-            log,
-        )
-        return Recovery(parts, *recovered)
+        audit = Audit(is_due=check is Check.LATER)
+        return Parts(
+            store_dir, disk, index, table, account, segments, threads, verified, audit, options, log
+        ), recovered
     except sqlite3.Error as error:
         await _abandon(index, threads)
         reason, remedy = str(error), remedy_for(error)
         if is_damage(error):  # the check has just passed, so this may be a read that failed with EIO
-            reason, remedy = (
-                "corruption or a disk I/O error",
-                "Check the disk, and start again, which checks the index anew",
-            )
+            reason = "corruption or a disk I/O error"
+            remedy = "Check the disk, and start again, which checks the index anew"
         raise StorageError(
             f"cannot open storage {store_dir.index}: {reason}. No block was deleted. {remedy}."
         ) from error
@@ -203,14 +165,6 @@ async def open_store(
     except BaseException:
         await _abandon(index, threads)
         raise
-
-
-def start_store(recovery: Recovery, listeners: Listeners, monitor: DiskMonitor) -> Opened:
-    """Start the workers, and report the blocks that recovery found lost."""
-    opened = Opened.wire(recovery.parts, listeners)
-    opened.start(monitor)
-    opened.losses.report(recovery.lost)
-    return opened
 
 
 def _check_for(faults: DiskHealth, *, is_sealed: bool) -> Check:

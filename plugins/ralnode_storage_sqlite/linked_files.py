@@ -103,7 +103,7 @@ class Linking:
         prefix, last_id = _name(folder).rstrip(b"/") + b"/", 0
         while files := await self._index.linked_files_after(last_id, _FILES_PER_CHECK):
             for file in (each for each in files if each.path.startswith(prefix)):
-                if not self._losses.banned_of(key for key, _ in await self._index.in_file(-file.id, -1)):
+                if not self._losses.banned_of(await self._index.linked_keys(file)):
                     await asyncio.shield(self._unlink(file, on_unlinked))
             last_id = files[-1].id
 
@@ -122,7 +122,7 @@ class Linking:
             for file in changed:
                 await self._losses.drop_file(file)
             for file, cause in unreachable.items():
-                self._losses.suspend(file, [key for key, _ in await self._index.in_file(-file.id, -1)], cause)
+                self._losses.suspend(file, await self._index.linked_keys(file), cause)
             last_id = files[-1].id
 
     def _inspect(self, files: Iterable[LinkedFile]) -> tuple[list[LinkedFile], dict[LinkedFile, OSError]]:

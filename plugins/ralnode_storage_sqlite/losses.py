@@ -19,15 +19,20 @@ from ralnode_storage_sqlite.index import LinkedFile, Place, pieces
 from ralnode_storage_sqlite.parts import Parts
 from ralnode_storage_sqlite.writer import Writer
 
+OnBlocks = Callable[[Sequence[BlockKey]], None]
+
 
 class Losses:
-    """Records and reports lost blocks. `on_lost` is called on the event loop, at most once for each loss."""
+    """Records and reports lost blocks. `on_lost` is called on the event loop, at most once for each loss, and
+    `on_recovered` with the blocks that are held again.
+    """
 
-    def __init__(self, parts: Parts, writer: Writer, on_lost: Callable[[Sequence[BlockKey]], None]) -> None:
+    def __init__(self, parts: Parts, writer: Writer, on_lost: OnBlocks, on_recovered: OnBlocks) -> None:
         self._index = parts.index
         self._log = parts.log
         self._writer = writer
         self._on_lost = on_lost
+        self._on_recovered = on_recovered
         self._banned: set[BlockKey] = set()
         self._lifting = asyncio.Lock()
         self.unreachable: set[BlockKey] = set()
@@ -65,9 +70,8 @@ class Losses:
         async with self._lifting:  # or a second caller could quarantine what the first has just stored
             for piece in pieces(self.banned_of(banned), ROWS_PER_CHANGE):
                 places = await self._index.places(piece)
-                await self._writer.submit(
-                    QuarantineBlocks([Found(*each, "found bad earlier") for each in places.items()])
-                )
+                found = [Found(*each, "found bad earlier") for each in places.items()]
+                await self._writer.submit(QuarantineBlocks(found))
                 self.pardon(piece)
 
     def pardon(self, keys: Sequence[BlockKey]) -> None:
@@ -84,6 +88,10 @@ class Losses:
         if keys:
             self.news.set()
             self._on_lost(keys)
+
+    def report_recovered(self, keys: Sequence[BlockKey]) -> None:
+        if keys:
+            self._on_recovered(keys)
 
     def suspend(self, file: LinkedFile, keys: Sequence[BlockKey], error: OSError) -> list[BlockKey]:
         """Ban and report blocks of a linked file that cannot be read for now. Return those that were held until now."""
@@ -125,11 +133,8 @@ class Losses:
     def report_file(self, file: LinkedFile, lost: Sequence[BlockKey]) -> None:
         """Report the blocks that this store had only in a file that has changed, and warn if there are any."""
         if lost:
-            self._log.warning(
-                "%s has changed since it was added by reference: this machine has no copy of %d of its old blocks",
-                os.fsdecode(file.path),
-                len(lost),
-            )
+            message = "%s has changed since it was added by reference: this machine has no copy of %d of its old blocks"
+            self._log.warning(message, os.fsdecode(file.path), len(lost))
         self.report(lost)
 
     async def forget_file(self, file: LinkedFile) -> list[BlockKey]:
@@ -142,12 +147,9 @@ class Losses:
             try:
                 keys, is_done = await self._writer.submit(DropFile(file.id, file.stamp))
             except StorageError:
-                keys, is_done = await self._ban_file(file), True
+                keys, is_done = self._ban(await self._index.linked_keys(file)), True
             lost += keys
         return lost
-
-    async def _ban_file(self, file: LinkedFile) -> list[BlockKey]:
-        return self._ban([key for key, _ in await self._index.in_file(-file.id, -1)])
 
     def _ban(self, keys: Sequence[BlockKey]) -> list[BlockKey]:
         fresh = [key for key in keys if key not in self._banned]

@@ -119,10 +119,7 @@ def _probe_marker(disk: Disk, store_dir: StoreDir, *, from_platter: bool = False
 
 
 def _read_first_byte(disk: Disk, path: Path, *, from_platter: bool = False) -> None:
-    descriptor = disk.open_to_read(path)
-    try:
+    with disk.opened(path) as descriptor:
         if from_platter:
             disk.drop_cache(descriptor, 0, _UNCACHED_BYTES)
         disk.read(descriptor, 1, 0)
-    finally:
-        disk.close(descriptor)

@@ -8,17 +8,18 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
 from ralnode.api import BlockKey, StorageError
-from ralnode_storage_sqlite.changes import ROWS_PER_CHANGE, RestoreBlocks
+from ralnode_storage_sqlite.changes import ROWS_PER_CHANGE, UpdateIndex
 from ralnode_storage_sqlite.index import Place, pieces
 from ralnode_storage_sqlite.losses import Losses
 from ralnode_storage_sqlite.parts import Parts
 from ralnode_storage_sqlite.reader import Reader
 from ralnode_storage_sqlite.reclaim import Reclaimer
+from ralnode_storage_sqlite.transaction import Transaction
 from ralnode_storage_sqlite.writer import Writer
 
 RETRY_SECONDS_MIN: Final = 2.0
@@ -43,19 +44,9 @@ class Retried(NamedTuple):
 
 
 class Quarantine:
-    """Retries blocks in the background and on request. `on_recovered` is called on the event loop with the blocks that
-    are held again.
-    """
+    """Retries blocks in the background and on request. `Losses` reports the blocks that are held again."""
 
-    def __init__(
-        self,
-        parts: Parts,
-        writer: Writer,
-        reader: Reader,
-        losses: Losses,
-        reclaimer: Reclaimer,
-        on_recovered: Callable[[Sequence[BlockKey]], None],
-    ) -> None:
+    def __init__(self, parts: Parts, writer: Writer, reader: Reader, losses: Losses, reclaimer: Reclaimer) -> None:
         self._was_tried = asyncio.Event()
         self._index = parts.index
         self._log = parts.log
@@ -63,7 +54,6 @@ class Quarantine:
         self._reader = reader
         self._losses = losses
         self._reclaimer = reclaimer
-        self._on_recovered = on_recovered
         self._lock = asyncio.Lock()
 
     async def run(self) -> None:
@@ -113,7 +103,7 @@ class Quarantine:
             self._losses.pardon([key for key in piece if key not in places])  # they were deleted meanwhile
             good = await self._reader.find_good(places)
             self._losses.pardon(good)
-            self._tell(good)
+            self._losses.report_recovered(good)
             count += len(good)
         return count
 
@@ -123,13 +113,9 @@ class Quarantine:
             return []
         try:
             async with self._reclaimer.lock:  # the reclaimer must not remove a segment that gets a block back
-                restored: list[BlockKey] = await self._writer.submit(RestoreBlocks(good))
+                restored: list[BlockKey] = await self._writer.submit(UpdateIndex(Transaction.restore, good))
         except StorageError:  # the store is full or read-only, and serves them from the quarantine meanwhile
             return []
         self._losses.forget_quarantined(restored)
-        self._tell(restored)
+        self._losses.report_recovered(restored)
         return restored
-
-    def _tell(self, keys: Sequence[BlockKey]) -> None:
-        if keys:
-            self._on_recovered(keys)

@@ -214,9 +214,8 @@ class Reader:
         """
         entries = self._index.few_entries(keys)
         places = {key: entry.place for key, entry in entries.items()}
-        if sum(place.length for place in places.values()) > _JOB_BYTES or any(
-            place.is_linked for place in places.values()
-        ):
+        size_bytes = sum(place.length for place in places.values())
+        if size_bytes > _JOB_BYTES or any(place.is_linked for place in places.values()):
             return entries, None
         return entries, _together(self._do(job, from_platter=False) for job in _jobs(places))
 

@@ -16,8 +16,7 @@ from logging import Logger
 from pathlib import Path
 from typing import Any, Final
 
-from ralnode.api import StorageError
-from ralnode.api.disk_errors import ErrorClass, classify, describe, is_damage
+from ralnode.api.disk_errors import ErrorClass, classify, is_damage
 from ralnode.api.migrations import check_version
 from ralnode_storage_sqlite import schema
 from ralnode_storage_sqlite.disk import Disk, Stamp
@@ -53,9 +52,7 @@ class Rebuild:
             check_version(path, schema.SCHEMA)
         segments = segment_ids(self._dir.segments)
         total_bytes = sum(self._disk.size(segment_path(self._dir.segments, segment)) for segment in segments)
-        scan = Scan(
-            self._dir, self._disk, self._log, self._progress, total_bytes, skips_unreadable=self._skips_unreadable
-        )
+        scan = Scan(self._dir, self._disk, self._log, self._progress, total_bytes, self._skips_unreadable)
         self._remove(self._new)
         with contextlib.closing(self._fresh()) as new:
             for segment in segments:
@@ -165,7 +162,8 @@ class Rebuild:
         file.
         """
         index, old = self._dir.index, self._dir.old_index
-        self._sync(self._new)
+        with self._disk.opened(self._new, to_write=True) as descriptor:
+            self._disk.sync(descriptor)
         if index.exists():
             index.replace(old)
         for suffix in ("-wal", "-shm"):
@@ -177,21 +175,6 @@ class Rebuild:
             old.replace(unused(self._dir.data_dir / "index.broken"))
         self._remove(old)
 
-    def _sync(self, path: Path) -> None:
-        descriptor = self._disk.open_to_write(path)
-        try:
-            self._disk.sync(descriptor)
-        finally:
-            self._disk.close(descriptor)
-
     def _remove(self, path: Path) -> None:
         for suffix in ("", "-wal", "-shm", "-journal"):
             self._disk.unlink(path.with_name(path.name + suffix))
-
-
-def refuse(error: OSError | sqlite3.Error, data_dir: Path) -> StorageError:
-    """Return the error that tells the user why a rebuild failed."""
-    return StorageError(
-        f"cannot rebuild the index of {data_dir}: {describe(error)}. The old index is as it was. "
-        "Check the disk, then try again."
-    )

@@ -13,10 +13,10 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Final
+from typing import Final, TypeVar
 
 from ralnode.api import Block, StorageError, StorageFullError
 from ralnode.api.disk_errors import describe, is_full
@@ -24,11 +24,9 @@ from ralnode.api.limits import KIB, MIB
 from ralnode_storage_sqlite import carfile
 from ralnode_storage_sqlite.changes import (
     ROWS_PER_CHANGE,
-    ForgetDead,
-    GiveUpDamaged,
     MoveBlocks,
-    RetireSegment,
     SealTail,
+    UpdateIndex,
 )
 from ralnode_storage_sqlite.faults import SyncError, syncing
 from ralnode_storage_sqlite.index import Place, SegmentRow
@@ -36,8 +34,10 @@ from ralnode_storage_sqlite.parts import Parts
 from ralnode_storage_sqlite.reader import Reader, within_bytes
 from ralnode_storage_sqlite.segments import segment_path
 from ralnode_storage_sqlite.table import physical_bytes
+from ralnode_storage_sqlite.transaction import Transaction
 from ralnode_storage_sqlite.writer import Writer
 
+T = TypeVar("T")
 _RECORDS_PER_BATCH: Final = 256
 _MOVE_BYTES: Final = 8 * MIB
 _HOLE_COST_BYTES: Final = 64
@@ -66,7 +66,7 @@ class Reclaimer:
         self._disk = parts.disk
         self._dir = parts.store_dir
         self._verified = parts.verified
-        self._outside = parts.segments.outside
+        self._segments = parts.segments
         self._threads = parts.threads
         self._log = parts.log
         self._writer = writer
@@ -114,38 +114,44 @@ class Reclaimer:
 
     async def _give_back(self) -> None:
         while replaced := await self._index.replaced(ROWS_PER_CHANGE):
-            await self._writer.submit(GiveUpDamaged(replaced))
+            await self._writer.submit(UpdateIndex(Transaction.give_up_damaged, replaced))
         await self._retire_empty()
         while dead := await self._index.dead(_RECORDS_PER_BATCH):
             await self._note_generation()
-            punched = await self._punch_durably(dead)
-            await self._writer.submit(ForgetDead(dead, punched))
+            self._verified.forget(dead)
+            punched = await self._write(partial(self._punch, dead))
+            await self._writer.submit(UpdateIndex(Transaction.forget_dead, dead, punched))
 
     async def _note_generation(self) -> None:
         """Write the index's generation beside the segments. Call this after deciding which bytes go, and before
         removing them.
         """
+        await self._write(partial(self._dir.note, await self._index.generation()))
+
+    async def _write(self, work: Callable[[], T]) -> T:
+        """Run `work` in the writing thread. A failed fsync makes the store read-only, as it does for a put."""
         try:
-            await self._threads.write(self._dir.note, await self._index.generation())
+            return await self._threads.write(work)
         except OSError as error:
-            raise self._failed(error) from error
+            # A hole lengthens the list of extents, and with copy-on-write every write needs room.
+            if is_full(error) and not isinstance(error, SyncError):
+                raise StorageFullError("the disk is too full to give space back. Make room on it.") from error
+            self._writer.note_failure(error, f"giving back space failed: {describe(error)}")
+            raise self._writer.refusal() from error
 
     # --- empty segments
 
     async def _retire_empty(self) -> None:
-        empty = [row for row in self._table.rows if not row.live_count and not self._writer.is_open(row.id)]
+        empty = [row for row in self._table.rows.values() if not row.live_count and not self._segments.is_open(row.id)]
         # Afterwards, since the last block may just have been found damaged.
         self._damaged = await self._index.damaged_segments()
         gone = [row.id for row in empty if row.id not in self._damaged]
         if not gone:
             return
         await self._note_generation()
-        try:
-            await self._threads.write(self._remove, gone)
-        except OSError as error:
-            raise self._failed(error) from error
+        await self._write(partial(self._remove, gone))
         for segment in gone:
-            await self._writer.submit(RetireSegment(segment))
+            await self._writer.submit(UpdateIndex(Transaction.retire, segment))
 
     def _remove(self, segments: Sequence[int]) -> None:
         """Delete segment files durably. A file that came back after a crash without its row would be read as new, and
@@ -158,35 +164,16 @@ class Reclaimer:
 
     # --- holes
 
-    async def _punch_durably(self, dead: Sequence[Place]) -> Mapping[int, int]:
-        """Punch out dead records, and return the bytes freed in each segment. A failed fsync makes the store read-only,
-        as it does for a write.
-        """
-        self._verified.forget(dead)
-        try:
-            return await self._threads.write(self._punch, dead)
-        except OSError as error:
-            raise self._failed(error) from error
-
-    def _failed(self, error: OSError) -> StorageError:
-        # A hole lengthens the list of extents, and with copy-on-write every write needs room.
-        if is_full(error) and not isinstance(error, SyncError):
-            return StorageFullError("the disk is too full to give space back. Make room on it.")
-        self._writer.note_failure(error, f"giving back space failed: {describe(error)}")
-        return self._writer.refusal()
-
     def _punch(self, dead: Sequence[Place]) -> dict[int, int]:
+        """Punch out dead records durably, and return the bytes freed in each segment. This blocks."""
         punched: dict[int, int] = {}
         for segment in sorted({place.file for place in dead}):
-            descriptor = self._disk.open_to_write(segment_path(self._dir.segments, segment))
-            try:
+            with self._disk.opened(segment_path(self._dir.segments, segment), to_write=True) as descriptor:
                 records = [place for place in dead if place.file == segment]
-                with self._outside.own_change(segment, descriptor):
+                with self._segments.outside.own_change(segment, descriptor):
                     punched[segment] = sum(self._punch_record(descriptor, place) for place in records)
                 with syncing():
                     self._disk.sync(descriptor)
-            finally:
-                self._disk.close(descriptor)
         return punched
 
     def _punch_record(self, descriptor: int, place: Place) -> int:
@@ -205,11 +192,9 @@ class Reclaimer:
         """List the segments that are worth rewriting and can be, the most wasteful first."""
         account, share = self._account, 2
         if not account.holes_free_space:
-            room_bytes = (
-                min(account.room_bytes(), account.disk_free_bytes - account.disk_floor_bytes) + account.cache.bytes
-            )
+            room_bytes = account.usable_bytes() + account.cache.bytes
             share = _WASTE_SHARE_WHEN_FULL if room_bytes < account.segment_length_bytes else _WASTE_SHARE
-        rows = [row for row in self._table.rows if self._is_wasteful(row, share) and self._fits_on_disk(row)]
+        rows = [row for row in self._table.rows.values() if self._is_wasteful(row, share) and self._fits_on_disk(row)]
         return sorted(rows, key=lambda row: row.live_bytes - physical_bytes(row))
 
     def _is_wasteful(self, row: SegmentRow, share: int) -> bool:
@@ -226,7 +211,7 @@ class Reclaimer:
             for row in self._rewritable():
                 if not self._fits_on_disk(row):  # btrfs takes up to half a minute to free the last one
                     continue
-                if row.id == self._writer.tail_id:
+                if row.id == self._segments.tail_id:
                     await self._dir.ballast.retry_when_full(partial(self._writer.submit, SealTail()))
                 while await self._move_some(row.id):
                     pass

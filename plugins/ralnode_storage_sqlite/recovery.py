@@ -119,7 +119,7 @@ def _doubt(store_dir: StoreDir, disk: Disk, say: Say, check: Check) -> _Doubt:
     _fetch(store_dir, disk)
     try:
         with closing(schema.connect(store_dir.index)) as index:
-            schema.prepare(index, store_dir.index, say=say)
+            schema.prepare(index, store_dir.index, say)
             if sizes and schema.has_first_generation(index) and store_dir.generation() is None:
                 store_dir.note(schema.generation(index))  # or an upgrade would hash every block again
             if not sizes:
@@ -139,12 +139,9 @@ def _doubt(store_dir: StoreDir, disk: Disk, say: Say, check: Check) -> _Doubt:
 def _read_through(store_dir: StoreDir, disk: Disk) -> None:
     """Raise StorageError unless the disk gives all bytes of the index. SQLite must not have the file open."""
     try:
-        descriptor = disk.open_to_read(store_dir.index)
-        try:
+        with disk.opened(store_dir.index) as descriptor:
             for offset in range(0, disk.size(store_dir.index), MIB):
                 disk.read(descriptor, MIB, offset)
-        finally:
-            disk.close(descriptor)
     except OSError as error:
         raise StorageError(
             f"cannot read {store_dir.index}: {describe(error)}. No block was deleted. {CHECK_DISK}; to go on without "
@@ -156,9 +153,8 @@ def _fetch(store_dir: StoreDir, disk: Disk) -> None:
     """Have the kernel read the index ahead, since the check visits its pages in random order. Call this before SQLite
     opens the file: closing a descriptor would drop SQLite's locks.
     """
-    descriptor = disk.open_to_read(store_dir.index)
-    disk.will_read(descriptor, 0, 0)
-    disk.close(descriptor)
+    with disk.opened(store_dir.index) as descriptor:
+        disk.will_read(descriptor, 0, 0)
 
 
 def _disagreement(store_dir: StoreDir, index: sqlite3.Connection, sizes: Mapping[int, int]) -> str:
@@ -213,7 +209,7 @@ class _Mending:
         """
         sizes = _sizes(self._dir, self._disk)
         with closing(schema.connect(self._dir.index)) as index:
-            schema.prepare(index, self._dir.index, say=self._say)
+            schema.prepare(index, self._dir.index, self._say)
             index.execute(f"PRAGMA wal_autocheckpoint = {_CHECKPOINT_PAGES}")
             checkpoint_old_wal(index)
             schema.set_owner(index, self._dir.owner)
@@ -290,6 +286,5 @@ class _Mending:
         """Truncate a segment to `end`, which removes a torn last record."""
         path = segment_path(self._dir.segments, segment)
         if self._disk.size(path) > end:
-            descriptor = self._disk.open_to_write(path)
-            self._disk.truncate(descriptor, end)
-            self._disk.close(descriptor)
+            with self._disk.opened(path, to_write=True) as descriptor:
+                self._disk.truncate(descriptor, end)

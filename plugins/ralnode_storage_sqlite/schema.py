@@ -125,7 +125,7 @@ def owner(connection: sqlite3.Connection) -> str:
 
 def set_owner(connection: sqlite3.Connection, text: str) -> None:
     if owner(connection) != text:
-        connection.execute("INSERT OR REPLACE INTO meta VALUES('owner', ?)", (text,))
+        _set_meta(connection, owner=text)
 
 
 def version(connection: sqlite3.Connection) -> int:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import sqlite3
 import time
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass
 from logging import Logger
 from pathlib import Path
 from typing import Final, TypeAlias
@@ -42,34 +43,26 @@ _COUNT: Final = (
     " live_bytes = live_bytes + excluded.live_bytes"
 )
 
-Progress: TypeAlias = Callable[[int, int], None]
+Progress: TypeAlias = Callable[[int, int], object]
 """A callback that takes the bytes done and the total bytes."""
 
 
+@dataclass
 class Scan:
-    """One pass over segments with `total_bytes` to read. With `skips_unreadable`, a bad spot on the disk costs only the
+    """One pass over segments with `_total_bytes` to read. With `skips_unreadable`, a bad spot on the disk costs only the
     blocks in it. Otherwise it raises StorageError, since another attempt may succeed.
     """
 
-    def __init__(
-        self,
-        store_dir: StoreDir,
-        disk: Disk,
-        log: Logger,
-        progress: Progress,
-        total_bytes: int,
-        *,
-        skips_unreadable: bool,
-    ) -> None:
-        self._dir = store_dir
-        self._disk = disk
-        self._log = log
-        self._progress = progress
-        self._total_bytes = total_bytes
-        self._skips_unreadable = skips_unreadable
-        self._done_bytes = self._reported_bytes = 0
-        self._segment = 0
-        self._has_unreadable = False
+    _dir: StoreDir
+    _disk: Disk
+    _log: Logger
+    _progress: Progress
+    _total_bytes: int
+    skips_unreadable: bool
+    _done_bytes: int = 0
+    _reported_bytes: int = 0
+    _segment: int = 0
+    _has_unreadable: bool = False
 
     def enter(self, index: sqlite3.Connection, segment: int, start: int = 0, *, may_be_torn: bool = False) -> int:
         """Sync a segment, and enter its blocks from `start` on in the caller's open transaction.
@@ -82,8 +75,7 @@ class Scan:
         size_bytes = self._disk.size(path)
         end, live_count, live_bytes = start, 0, 0
         self._segment, self._has_unreadable = segment, False
-        descriptor = self._disk.open_to_write(path)
-        try:
+        with self._disk.opened(path, to_write=True) as descriptor:
             if may_be_torn:
                 self._write_again(descriptor, start, size_bytes)
             self._disk.sync(descriptor)
@@ -95,8 +87,6 @@ class Scan:
                 if not carfile.is_pad(record.key, record.length) and index.execute(_ENTER, row).rowcount:
                     live_count += 1
                     live_bytes += carfile.record_bytes(record.key, record.length)
-        finally:
-            self._disk.close(descriptor)
         if self._has_unreadable:
             self._protect(index, path)
         elif not end:
@@ -146,12 +136,8 @@ class Scan:
         base_bytes = self._done_bytes - start
         for item in carfile.records(lambda at, length: self._read(descriptor, at, length), size_bytes, start):
             if isinstance(item, carfile.Damage):
-                self._log.warning(
-                    "segment %06d: %d B at %d are no block that verifies: left out",
-                    self._segment,
-                    item.length,
-                    item.offset,
-                )
+                message = "segment %06d: %d B at %d are no block that verifies: left out"
+                self._log.warning(message, self._segment, item.length, item.offset)
             else:
                 yield item
             self._report(base_bytes + item.offset)
@@ -161,7 +147,7 @@ class Scan:
         try:
             return self._disk.read(descriptor, length, offset)
         except OSError as error:
-            if not (self._skips_unreadable and is_damage(error, disk_answers=True)):
+            if not (self.skips_unreadable and is_damage(error, disk_answers=True)):
                 raise StorageError(
                     f"cannot open storage {self._dir.data_dir}: segment {self._segment:06} cannot be read at {offset} "
                     f"({error.strerror}). No block was deleted. Check the disk and its cables, then start again; to go on "

@@ -137,7 +137,8 @@ class SegmentWriter:
         tail, start a new segment with its header.
         """
         tail = self._tail
-        if tail and (tail[1] + _record_bytes(block) <= self.length_bytes or tail[1] <= len(carfile.HEADER)):
+        record_bytes = carfile.record_bytes(block.key, len(block.data))
+        if tail and (tail[1] + record_bytes <= self.length_bytes or tail[1] <= len(carfile.HEADER)):
             return (*tail, [])
         self._last_id += 1
         layout.new_ids.append(self._last_id)
@@ -186,14 +187,10 @@ class SegmentWriter:
         """
         found = {block.key for _, block in stored}
         for segment, some in groupby(sorted(stored), lambda each: each[0].file):
-            with suppress(OSError):
-                descriptor = self._disk.open_to_read(segment_path(self._folder, segment))
-                try:
-                    for place, block in some:
-                        if self._disk.read(descriptor, place.length, place.offset) == block.data:
-                            found.remove(block.key)
-                finally:
-                    self._disk.close(descriptor)
+            with suppress(OSError), self._disk.opened(segment_path(self._folder, segment)) as descriptor:
+                for place, block in some:
+                    if self._disk.read(descriptor, place.length, place.offset) == block.data:
+                        found.remove(block.key)
         return found
 
     def _descriptor(self, segment: int) -> int:
@@ -246,7 +243,3 @@ class SegmentWriter:
         descriptor = self._descriptors.pop(segment, None)
         if descriptor is not None:
             self._disk.close(descriptor)
-
-
-def _record_bytes(block: Block) -> int:
-    return carfile.record_bytes(block.key, len(block.data))

@@ -16,7 +16,7 @@ import numpy.typing as npt
 
 from ralnode.api import BlockKey, Keys
 from ralnode.dag import cid
-from ralnode_storage_sqlite.index import FEW_KEYS, RANGES_PER_QUERY, SHORT_BYTES, Index
+from ralnode_storage_sqlite.index import FEW_KEYS, RANGES_PER_QUERY, SHORT_BYTES, Index, prefix_end
 from ralnode_storage_sqlite.threads import Threads
 
 _MANY: Final = 200
@@ -55,13 +55,13 @@ def _find_few(index: Index, prefixes: Sequence[bytes]) -> list[BlockKey] | None:
         if len(key) < len(head) + SHORT_BYTES:
             break
         edges += _edges(head, prefixes)
-        start = _behind(head)
+        start = prefix_end(head)
     return None
 
 
 def _edges(head: bytes, prefixes: Sequence[bytes]) -> list[bytes]:
     """Return the start and end of the range of full keys for each short key behind `head`."""
-    return [edge for short in prefixes for edge in (head + short, _behind(head + short))]
+    return [edge for short in prefixes for edge in (head + short, prefix_end(head + short))]
 
 
 async def held_between(
@@ -74,7 +74,7 @@ async def held_between(
     low, high = first.to_bytes(SHORT_BYTES, "big"), last.to_bytes(SHORT_BYTES, "big")
     async for head, page in _heads(index):
         if head:
-            groups = await index.short_keys(head, len(page[0]), head + low, _behind(head + high))
+            groups = await index.short_keys(head, len(page[0]), head + low, prefix_end(head + high))
             gone = cid.short_keys(key for key in banned if key.startswith(head))
             groups = [group[~np.isin(group, gone)] for group in groups] if banned else groups
         else:
@@ -103,18 +103,10 @@ async def _heads(index: Index) -> AsyncIterator[tuple[bytes, list[BlockKey]]]:
         head = cid.head(page[0])
         if len(page) == _MANY and page[-1].startswith(head) and len(page[0]) >= len(head) + SHORT_BYTES:
             yield head, page
-            start = _behind(head)
+            start = prefix_end(head)
         else:
             next_head = cid.head(page[-1])
             if len(page) == _MANY and next_head != head:  # it may be one of many
                 page = [key for key in page if not key.startswith(next_head)]
             yield b"", page
             start = page[-1] + b"\0"
-
-
-def _behind(prefix: bytes) -> bytes:
-    """Return the smallest key above all that start with `prefix`. One exists, because every key begins with the version
-    byte 1.
-    """
-    stem = prefix.rstrip(b"\xff")
-    return stem[:-1] + bytes([stem[-1] + 1])

@@ -73,17 +73,13 @@ class Reservation:
 
     def __init__(self, account: SpaceAccount, size_bytes: int) -> None:
         self._account = account
-        self._remaining_bytes = size_bytes
+        self.remaining_bytes = size_bytes
         self._is_released = False
-
-    @property
-    def remaining_bytes(self) -> int:
-        return self._remaining_bytes
 
     @property
     def backing_bytes(self) -> int:
         """Return the space that the account keeps free for this reservation, including overhead."""
-        return _backing(self._remaining_bytes)
+        return _backing(self.remaining_bytes)
 
     async def release(self) -> None:
         self._is_released = True
@@ -91,18 +87,18 @@ class Reservation:
 
     def use(self, size_bytes: int) -> int:
         """Take up to `size_bytes` from the reservation, and return how much was taken."""
-        taken = min(size_bytes, self._remaining_bytes)
-        self._set(self._remaining_bytes - taken)
+        taken = min(size_bytes, self.remaining_bytes)
+        self._set(self.remaining_bytes - taken)
         return taken
 
     def give_back(self, size_bytes: int) -> None:
         """Undo a `use` whose put has failed."""
         if not self._is_released:
-            self._set(self._remaining_bytes + size_bytes)
+            self._set(self.remaining_bytes + size_bytes)
 
     def _set(self, remaining_bytes: int) -> None:
         before = self.backing_bytes
-        self._remaining_bytes = remaining_bytes
+        self.remaining_bytes = remaining_bytes
         self._account.reserved_bytes += self.backing_bytes - before
 
 
@@ -222,6 +218,10 @@ class SpaceAccount:
         """Return how much puts and reservations may still take under the capacity."""
         kept = _STATE_ROOM_BYTES + self.move_room_bytes + CACHE_ROW_BYTES * self.block_count
         return self.capacity_bytes - self.used_bytes - kept - self.reserved_bytes - self.in_flight_bytes
+
+    def usable_bytes(self) -> int:
+        """Return the room that is left both under the capacity and above the disk's floor."""
+        return min(self.room_bytes(), self.disk_free_bytes - self.disk_floor_bytes)
 
     def admit(self, cost: Cost, disk_free_bytes: int, own_bytes: int = 0) -> int:
         """Count a cost as in flight and return its bytes, or raise `LackingError` and change nothing. `own_bytes` is

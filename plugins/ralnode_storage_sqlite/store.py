@@ -49,11 +49,12 @@ from ralnode_storage_sqlite.changes import (
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.faults import UnreadableError
 from ralnode_storage_sqlite.index import KEYS_PER_QUERY, pieces
-from ralnode_storage_sqlite.lifecycle import Listeners, OnBlocks, Opened, open_store, start_store
+from ralnode_storage_sqlite.lifecycle import Listeners, Opened, open_store
+from ralnode_storage_sqlite.losses import OnBlocks
 from ralnode_storage_sqlite.monitor import DiskMonitor
 from ralnode_storage_sqlite.options import SqliteOptions
 from ralnode_storage_sqlite.probe import probe_reads
-from ralnode_storage_sqlite.rebuild import Rebuild, refuse
+from ralnode_storage_sqlite.rebuild import Rebuild
 from ralnode_storage_sqlite.repair import IndexRepair
 from ralnode_storage_sqlite.scrub import scrub
 from ralnode_storage_sqlite.segments import UNACKNOWLEDGED_BYTES_MAX, segment_length_bytes
@@ -132,11 +133,13 @@ class SqliteStorage:
     async def _open_parts(self, progress: Callable[[str], None]) -> bool:
         """Open and start the parts, and return whether the index had to be rebuilt."""
         timeout_seconds = self._settings.disk_timeout_seconds
-        recovery = await open_store(
+        parts, recovered = await open_store(
             self._dir, self._disk, self._account, self._options, self._log, progress, timeout_seconds
         )
-        self._opened = start_store(recovery, self._listeners, self._monitor)
-        return recovery.is_rebuilt
+        opened = Opened(parts, self._listeners, self._monitor)
+        opened.losses.report(recovered.lost)
+        self._opened = opened
+        return recovered.is_rebuilt
 
     async def _reopen(self, progress: Callable[[str], None]) -> bool:
         """Close the parts and open them as at a start, but keep the lock and the reservations."""
@@ -222,23 +225,15 @@ class SqliteStorage:
         if sum(len(block.data) for block in blocks) > UNACKNOWLEDGED_BYTES_MAX:
             raise StorageError(f"cannot store more than {UNACKNOWLEDGED_BYTES_MAX} B at once. Nothing was stored.")
         if blocks:
-            await self._monitor.abort_on_hang(self._put(blocks, reservation, written, staged=staged))
+            new_change = partial(PutBlocks, blocks, reservation, written, staged=staged)
+            await self._monitor.abort_on_hang(self._put(blocks, new_change, staged=staged))
 
-    async def _put(
-        self,
-        blocks: Sequence[Block],
-        reservation: room.Reservation | None,
-        written: Callable[[], None] | None,
-        *,
-        staged: bool,
-    ) -> None:
+    async def _put(self, blocks: Sequence[Block], new_change: Callable[[], PutBlocks], *, staged: bool) -> None:
         opened = self._open
         await opened.losses.lift_bans(block.key for block in blocks)
         if staged:
             opened.parts.account.cache.stages()
-        has_replaced = await opened.evictor.make_room_for(
-            lambda: opened.writer.submit(PutBlocks(blocks, reservation, written, staged=staged))
-        )
+        has_replaced = await opened.evictor.make_room_for(lambda: opened.writer.submit(new_change()))
         if has_replaced:
             with contextlib.suppress(StorageError):  # the blocks are stored; the next delete or start tries again
                 await opened.reclaimer.give_back()
@@ -246,9 +241,8 @@ class SqliteStorage:
     async def keep(self, keys: Sequence[BlockKey]) -> Sequence[BlockKey]:
         opened = self._open
         missing = opened.losses.banned_of(keys)
-        for piece in _sorted_pieces(
-            opened.losses.without_banned(keys) if missing else keys, opened.parts.account.rows_at_once
-        ):
+        held = opened.losses.without_banned(keys) if missing else keys
+        for piece in _sorted_pieces(held, opened.parts.account.rows_at_once):
             missing += await self._monitor.abort_on_hang(opened.writer.submit(KeepBlocks(piece)))
         return missing
 
@@ -280,9 +274,8 @@ class SqliteStorage:
     async def save_state(self, items: Mapping[bytes, bytes | None]) -> None:
         if items:
             opened, change = self._open, SaveState(dict(items))
-            await self._monitor.abort_on_hang(
-                opened.evictor.restore_room(opened.parts.account.state_bytes(change.row_count))
-            )
+            needed_bytes = opened.parts.account.state_bytes(change.row_count)
+            await self._monitor.abort_on_hang(opened.evictor.restore_room(needed_bytes))
             await self._monitor.abort_on_hang(opened.writer.submit(change))
 
     # --- reading
@@ -356,15 +349,18 @@ class SqliteStorage:
 
     async def _rebuild(self, progress: Callable[[int, int], None]) -> int:
         self._dir.check_owner()
-        loop = asyncio.get_running_loop()
+        on_loop = asyncio.get_running_loop().call_soon_threadsafe
         rebuild = Rebuild(
-            self._dir, self._disk, self._log, lambda *done: _call(loop, progress, done), skips_unreadable=True
+            self._dir, self._disk, self._log, lambda *done: on_loop(progress, *done), skips_unreadable=True
         )
         threads = Threads(1, self._log)
         try:
             return await threads.write(rebuild.run)
         except (OSError, sqlite3.Error) as error:
-            raise refuse(error, self._dir.data_dir) from error
+            raise StorageError(
+                f"cannot rebuild the index of {self._dir.data_dir}: {describe(error)}. The old index is as it was. "
+                "Check the disk, then try again."
+            ) from error
         finally:
             threads.stop()
 
@@ -378,7 +374,3 @@ def _sorted_pieces(keys: Sequence[BlockKey], size: int) -> Iterator[Sequence[Blo
     """
     for part in pieces(keys, _SORTED_AT_ONCE):
         yield from pieces(sorted(dict.fromkeys(part)), size)
-
-
-def _call(loop: asyncio.AbstractEventLoop, progress: Callable[[int, int], None], done: tuple[int, int]) -> None:
-    loop.call_soon_threadsafe(progress, *done)

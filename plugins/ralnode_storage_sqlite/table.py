@@ -42,7 +42,7 @@ class SegmentTable:
 
     def __init__(self, rows: Iterable[SegmentRow], *, holes_free_space: bool) -> None:
         self._holes_free_space = holes_free_space
-        self._rows: dict[int, SegmentRow] = {}
+        self.rows: dict[int, SegmentRow] = {}
         self.block_count = 0
         self.physical_bytes = 0
         """The disk space of all segments."""
@@ -51,13 +51,9 @@ class SegmentTable:
         for row in rows:
             self._set(row)
 
-    @property
-    def rows(self) -> Iterable[SegmentRow]:
-        return self._rows.values()
-
     def get(self, segment: int) -> SegmentRow:
         """Return a segment's row, or a row of zeros for an unknown segment."""
-        return self._rows.get(segment, SegmentRow(segment, 0, 0, 0, 0))
+        return self.rows.get(segment, SegmentRow(segment, 0, 0, 0, 0))
 
     def apply(self, delta: Delta) -> None:
         for segment, change in delta.segments.items():
@@ -67,7 +63,7 @@ class SegmentTable:
             self._set(SegmentRow(segment, end, live_count, live_bytes, row.punched_bytes + change.punched_bytes))
         for segment in delta.retired:
             self._set(SegmentRow(segment, 0, 0, 0, 0))
-            self._rows.pop(segment)
+            self.rows.pop(segment)
 
     def _set(self, row: SegmentRow) -> None:
         # A rebuild mistakes space saved by compression for holes, so limit the holes to the dead records.
@@ -77,7 +73,7 @@ class SegmentTable:
         self.block_count += row.live_count - before.live_count
         self.physical_bytes += physical_bytes(row) - physical_bytes(before)
         self.live_bytes += row.live_bytes - before.live_bytes
-        self._rows[row.id] = row
+        self.rows[row.id] = row
 
 
 def physical_bytes(row: SegmentRow) -> int:

@@ -12,7 +12,7 @@ from typing import Any, Final
 from ralnode.api import BlockKey
 from ralnode_storage_sqlite import carfile
 from ralnode_storage_sqlite.disk import Stamp
-from ralnode_storage_sqlite.index import KEYS_PER_QUERY, Entry, Place, pieces
+from ralnode_storage_sqlite.index import KEYS_PER_QUERY, Entry, Place, entries_of, entries_sql, pieces, placeholders
 from ralnode_storage_sqlite.table import Delta
 
 PUNCH_BYTES_MIN: Final = 8192
@@ -65,9 +65,7 @@ class Transaction:
     def entries(self, keys: Sequence[BlockKey]) -> dict[BlockKey, Entry]:
         found: dict[BlockKey, Entry] = {}
         for piece in pieces(keys, KEYS_PER_QUERY):
-            marks = ",".join("?" * len(piece))
-            sql = f"SELECT key, file, offset, length, until FROM blocks WHERE key IN ({marks})"  # noqa: S608
-            found.update((row[0], Entry(Place(*row[1:4]), row[4])) for row in self.rows(sql, piece))
+            found |= entries_of(self.rows(entries_sql(len(piece)), piece))
         return found
 
     def own(self, keys: Sequence[BlockKey], linked: Iterable[Place], until: int = 0) -> None:
@@ -92,7 +90,7 @@ class Transaction:
         """
         own: set[BlockKey] = set()
         for piece in pieces(keys, KEYS_PER_QUERY):
-            where = f"key IN ({','.join('?' * len(piece))}) AND +file > 0"
+            where = f"key IN ({placeholders(len(piece))}) AND +file > 0"
             groups = self.rows(f"SELECT until, count(*), sum(length) FROM blocks WHERE {where} GROUP BY +until", piece)  # noqa: S608
             if sum(count for _, count, _ in groups) == len(piece):
                 own.update(piece)
@@ -128,7 +126,7 @@ class Transaction:
         self._count_removal()
         self._count_all(rows, -1)
         for piece in pieces(sorted(key for key, _ in rows), KEYS_PER_QUERY):
-            marks = ",".join("?" * len(piece))
+            marks = placeholders(len(piece))
             sql = f"SELECT until, sum(length) FROM blocks WHERE key IN ({marks}) AND +until > 0 GROUP BY +until"  # noqa: S608
             for until, length in self.rows(sql, piece) if may_be_cache else ():
                 self._count_cache(until, -length)
@@ -175,7 +173,7 @@ class Transaction:
 
         A block is skipped if it was stored again, or if its quarantine row has gone, since its bytes may then be freed.
         """
-        held, marks = self.places(list(places)), ",".join("?" * len(places))
+        held, marks = self.places(list(places)), placeholders(len(places))
         sql = (
             f"SELECT id, key, file, offset, length FROM quarantine AS bad WHERE key IN ({marks})"  # noqa: S608
             " AND (EXISTS (SELECT 1 FROM segments WHERE id = bad.file)"
@@ -195,7 +193,7 @@ class Transaction:
         """
         if not self.rows("SELECT 1 FROM quarantine LIMIT 1"):
             return
-        marks = ",".join("?" * len(keys))
+        marks = placeholders(len(keys))
         last_end = (
             "SELECT offset + length FROM blocks WHERE file = bad.file AND offset < bad.offset + bad.length"
             " ORDER BY offset DESC LIMIT 1"
@@ -224,6 +222,12 @@ class Transaction:
             "DELETE FROM linked_files WHERE id = ? AND NOT EXISTS (SELECT 1 FROM blocks WHERE file = ?)",
             [(-file, file) for file in files],
         )
+
+    def forget_dead(self, places: Sequence[Place], punched_bytes: Mapping[int, int]) -> None:
+        """Remove dead records after their holes were punched, and count the bytes freed in each segment."""
+        self.many("DELETE FROM dead WHERE segment = ? AND offset = ?", [(place.file, place.offset) for place in places])
+        for segment, size_bytes in punched_bytes.items():
+            self.delta.segment(segment).punched_bytes += size_bytes
 
     def retire(self, segment: int) -> None:
         """Delete the rows of a segment that has no live blocks."""

@@ -33,20 +33,16 @@ class Verified:
         self._turns_at = clock() + self._half_seconds
         self._new: set[int] = set()
         self._old: set[int] = set()
-        self._epoch = 0
+        self.epoch = 0
+        """A counter that `forget` advances. Take it before reading a place, and pass it to `add`."""
         self._lock = threading.Lock()
-
-    @property
-    def epoch(self) -> int:
-        """Return a counter that `forget` advances. Take it before reading a place, and pass it to `add`."""
-        return self._epoch
 
     def add(self, places: Iterable[Place], epoch: int) -> None:
         """Remember places as verified. Do nothing if `forget` was called since `epoch`, as it may have concerned these
         places.
         """
         with self._lock:
-            if epoch != self._epoch or self._half_seconds <= 0:
+            if epoch != self.epoch or self._half_seconds <= 0:
                 return
             self._turn_if_due()
             for place in places:
@@ -64,7 +60,7 @@ class Verified:
     def forget(self, places: Iterable[Place]) -> None:
         """Forget places. Call this before their bytes are freed."""
         with self._lock:
-            self._epoch += 1
+            self.epoch += 1
             for mark in map(_mark, places):
                 self._new.discard(mark)
                 self._old.discard(mark)

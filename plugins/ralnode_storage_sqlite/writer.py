@@ -84,15 +84,6 @@ class Writer:
         if self._task is not None:
             await asyncio.shield(self._task)
 
-    @property
-    def tail_id(self) -> int:
-        """Return the id of the segment that takes the next record, or 0 if that will be a new one."""
-        return self._segments.tail_id
-
-    def is_open(self, segment: int) -> bool:
-        """Tell whether a segment may still get records, or has uncommitted ones."""
-        return self._segments.is_open(segment)
-
     async def submit(self, change: Change) -> Any:
         """Carry out a change durably and return its result, or raise StorageError. Cancelling the caller does not
         withdraw a queued change.

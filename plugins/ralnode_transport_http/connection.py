@@ -21,6 +21,7 @@ from ralnode_transport_http import bounds
 from ralnode_transport_http.admission import Admission, Traffic
 from ralnode_transport_http.messages import Answer, Pieces, Request, Response, Stream, encode_head, refusal
 from ralnode_transport_http.parser import BadRequestError, RequestParser, Stage
+from ralnode_transport_http.routes import body_bytes_max
 from ralnode_transport_http.sender import Sender
 
 
@@ -30,7 +31,6 @@ class ServerState:
 
     identity: Identity
     answer: Callable[[Request], Awaitable[Answer]]
-    body_bytes_max: Callable[[str, str], int]
     admission: Admission
     traffic: Traffic
     log: logging.Logger
@@ -45,9 +45,10 @@ class Connection(asyncio.Protocol):
 
     def __init__(self, house: ServerState) -> None:
         self._house = house
-        self._parser = RequestParser(house.body_bytes_max)
+        self._parser = RequestParser(body_bytes_max)
         self._timer: asyncio.TimerHandle | None = None
-        self._task: asyncio.Task[None] | None = None
+        self.task: asyncio.Task[None] | None = None
+        """The task that answers the present request, or None between requests."""
         self._admitted_bytes: int | None = None
         self._is_refused = False
         self._ahead = bytearray()
@@ -78,7 +79,7 @@ class Connection(asyncio.Protocol):
         if self._is_refused:
             return
         try:
-            if self._task is None:
+            if self.task is None:
                 self._feed(data)
             else:
                 self._keep_ahead(data)
@@ -107,8 +108,8 @@ class Connection(asyncio.Protocol):
         self._house.connections.discard(self)
         self._sender.lose()
         self._disarm()
-        if self._task is not None:
-            self._task.cancel()
+        if self.task is not None:
+            self.task.cancel()
         else:
             self._leave()
 
@@ -123,7 +124,7 @@ class Connection(asyncio.Protocol):
             self._enter()
         if stage is Stage.WHOLE:
             self._disarm()
-            self._task = asyncio.get_running_loop().create_task(self._serve())
+            self.task = asyncio.get_running_loop().create_task(self._serve())
         else:
             self._expect_within(bounds.BODY_SECONDS + self._parser.body_bytes_max / bounds.BODY_BYTES_PER_SECOND_MIN)
             if self._parser.expects_continue:
@@ -146,7 +147,7 @@ class Connection(asyncio.Protocol):
         """
         self._is_refused = True
         self._house.log.info("refused a request from %s: %s", self._seen_at, refused.reason)
-        if self._task is not None:
+        if self.task is not None:
             self._transport.abort()
             return
         answer = refusal(refused.status, refused.reason)
@@ -157,14 +158,8 @@ class Connection(asyncio.Protocol):
     # --- answering --------------------------------------------------------------------------------------------------
 
     async def _serve(self) -> None:
-        request = Request(
-            self._peer,
-            self._seen_at,
-            self._parser.method,
-            self._parser.target,
-            self._parser.headers,
-            bytes(self._parser.body),
-        )
+        parser = self._parser
+        request = Request(self._peer, self._seen_at, parser.method, parser.target, parser.headers, bytes(parser.body))
         self._house.traffic.add(self._peer, received_bytes=len(request.body))
         try:
             answer = await self._house.answer(request)
@@ -187,7 +182,7 @@ class Connection(asyncio.Protocol):
         self._begin_again()
 
     def _begin_again(self) -> None:
-        self._task = None
+        self.task = None
         if self._transport.is_closing():
             return
         if not self._keep_alive:
@@ -209,9 +204,8 @@ class Connection(asyncio.Protocol):
         if isinstance(answer, Stream):
             await self._send_stream(answer)
             return
-        head = encode_head(
-            answer.status, answer.headers if is_head else _with_length(answer), keep_alive=self._keep_alive
-        )
+        headers = answer.headers if is_head else _with_length(answer)
+        head = encode_head(answer.status, headers, keep_alive=self._keep_alive)
         body = b"" if is_head else answer.body
         await self._sender.send([head, body])
         self._house.traffic.add(self._peer, sent_bytes=len(body))
@@ -232,11 +226,6 @@ class Connection(asyncio.Protocol):
         self._house.traffic.add(self._peer, sent_bytes=sum(map(len, pieces)))
 
     # --- ending -----------------------------------------------------------------------------------------------------
-
-    @property
-    def task(self) -> asyncio.Task[None] | None:
-        """Return the task that answers the present request, or None between requests."""
-        return self._task
 
     def close(self) -> None:
         """Close the connection cleanly. Call this only between requests."""

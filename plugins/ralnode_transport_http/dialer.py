@@ -185,15 +185,13 @@ class Dialer:
                     return self._idle.pop(position)
         return None
 
-    def _surplus(self, node: NodeId) -> list[Link]:
+    def _surplus(self, node: NodeId) -> set[Link]:
         """Remove and return the idle links that are too old or too many. The caller holds the lock."""
         oldest = time.monotonic() - bounds.CLIENT_IDLE_SECONDS
         same = [link for link in self._idle if link.node == node]
-        out = {id(link) for link in self._idle if link.idle_since < oldest}
-        out |= {id(link) for link in same[: -bounds.IDLE_PER_PEER_MAX]}
-        out |= {id(link) for link in self._idle[: -bounds.IDLE_CONNECTIONS_MAX]}
-        surplus = [link for link in self._idle if id(link) in out]
-        self._idle = [link for link in self._idle if id(link) not in out]
+        surplus = {link for link in self._idle if link.idle_since < oldest}
+        surplus.update(same[: -bounds.IDLE_PER_PEER_MAX], self._idle[: -bounds.IDLE_CONNECTIONS_MAX])
+        self._idle = [link for link in self._idle if link not in surplus]
         return surplus
 
     def _dial(self, peer: Peer, cancel: Cancel) -> Link:

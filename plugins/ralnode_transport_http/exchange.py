@@ -77,24 +77,20 @@ class Exchanger:
                 response.close()
 
     def _begin(self, peer: Peer, ask: Ask, cancel: Cancel) -> tuple[Link, http.client.HTTPResponse]:
-        link = self._dialer.take(peer, cancel, fresh=not ask.is_repeatable)
-        try:
-            return link, self._send(link, ask)
-        except _BROKEN as error:
-            link.close()
-            if not link.is_reused or isinstance(error, TimeoutError):
-                raise _failure(link, error) from error
-        link = self._dialer.take(peer, cancel, fresh=True)
-        try:
-            return link, self._send(link, ask)
-        except _BROKEN as error:
-            link.close()
-            raise _failure(link, error) from error
-
-    def _send(self, link: Link, ask: Ask) -> http.client.HTTPResponse:
-        response = link.request(ask.method, ask.target, ask.body)
-        self._traffic.add(link.node, sent_bytes=len(ask.body))
-        return response
+        """Send a request. If an idle link proves dead, send it once more over a fresh link."""
+        fresh = not ask.is_repeatable
+        while True:
+            link = self._dialer.take(peer, cancel, fresh=fresh)
+            try:
+                response = link.request(ask.method, ask.target, ask.body)
+            except _BROKEN as error:
+                link.close()
+                if not link.is_reused or isinstance(error, TimeoutError):
+                    raise _failure(link, error) from error
+                fresh = True
+            else:
+                self._traffic.add(link.node, sent_bytes=len(ask.body))
+                return link, response
 
 
 def _read_all(link: Link, response: http.client.HTTPResponse, bytes_max: int) -> bytes:

@@ -39,8 +39,7 @@ class Handover(Generic[T]):
         """Wait until the consumer wants a batch, and pass it on. Raise UnavailableError if the consumer has gone."""
         if not self._cancel.is_set:
             self._wanted.acquire()
-        if self._cancel.is_set:
-            raise UnavailableError("the request was cancelled")
+        self._cancel.check()
         self._loop.call_soon_threadsafe(self._arrived.put_nowait, batch)
 
     async def batches(
@@ -67,10 +66,10 @@ class Handover(Generic[T]):
         finally:
             self._cancel.set()
             if not future.done():
-                future.add_done_callback(_ignore)
+                future.add_done_callback(ignore_result)
 
 
-def _ignore(future: asyncio.Future[None]) -> None:
+def ignore_result(future: asyncio.Future[T]) -> None:
     """Retrieve the error of a cancelled request's thread, so that asyncio does not log it."""
     if not future.cancelled():
         future.exception()

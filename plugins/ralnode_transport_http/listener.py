@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import logging
 import socket
 import ssl
 from typing import Final
@@ -24,10 +23,9 @@ _RETRY_SECONDS: Final = 0.5
 
 
 class Listener:
-    def __init__(self, house: ServerState, tls: ssl.SSLContext, options: HttpOptions, log: logging.Logger) -> None:
+    def __init__(self, house: ServerState, tls: ssl.SSLContext, options: HttpOptions) -> None:
         self._house = house
         self._tls = tls
-        self._log = log
         self._connections_max = options.connections_max
         self._buckets = Buckets(options.accepts_per_second, 4 * options.accepts_per_second)
         self._handshakes = Gate(bounds.HANDSHAKES_MAX, bounds.HANDSHAKES_PER_ADDRESS_MAX)
@@ -59,7 +57,7 @@ class Listener:
             except OSError as error:
                 if error.errno not in _OUT_OF_FILES:
                     raise LocalError(f"cannot listen for peers any longer: {error.strerror}") from error
-                self._log.warning("cannot accept connections for now: %s", error.strerror)
+                self._house.log.warning("cannot accept connections for now: %s", error.strerror)
                 await asyncio.sleep(_RETRY_SECONDS)
                 continue
             if self._let_in(where[0]):
@@ -89,7 +87,7 @@ class Listener:
                 ssl_shutdown_timeout=bounds.LINGER_SECONDS,
             )
         except OSError as error:  # ssl.SSLError and timeouts are OSErrors
-            self._log.info("no handshake with %s: %s", host, str(error) or type(error).__name__)
+            self._house.log.info("no handshake with %s: %s", host, str(error) or type(error).__name__)
         finally:
             self._handshakes.leave(host)
 

@@ -62,9 +62,8 @@ class Sender:
         self.flush()
         self._transport.writelines(pieces)
         if self._has_room.is_set():
-            await asyncio.sleep(
-                0
-            )  # a fast reader must not block the loop for others, or delay the news that it has disconnected
+            # A fast reader must not block the loop for others, or keep this side from noticing that it has disconnected.
+            await asyncio.sleep(0)
             return
         async with asyncio.timeout(self._stall_seconds):
             await self._has_room.wait()

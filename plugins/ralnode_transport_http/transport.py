@@ -37,10 +37,10 @@ from ralnode_transport_http.carstream import check_blocks, check_interior, hand_
 from ralnode_transport_http.connection import ServerState
 from ralnode_transport_http.dialer import Cancel, Dialer
 from ralnode_transport_http.exchange import Ask, Exchanger, NotHeldError
-from ralnode_transport_http.handover import Handover
+from ralnode_transport_http.handover import Handover, ignore_result
 from ralnode_transport_http.listener import Listener
 from ralnode_transport_http.options import HttpOptions
-from ralnode_transport_http.routes import Routes, body_bytes_max
+from ralnode_transport_http.routes import Routes
 
 T = TypeVar("T")
 BeginCheck = Callable[[], Callable[[Block], None]]
@@ -70,13 +70,12 @@ class HttpTransport:
         state = ServerState(
             identity=context.identity,
             answer=Routes(service).answer,
-            body_bytes_max=body_bytes_max,
             admission=Admission(Gate(options.requests_max, options.requests_per_peer_max)),
             traffic=self._traffic,
             log=context.log,
             stall_seconds=options.stall_timeout_seconds,
         )
-        listener = Listener(state, context.identity.server_tls(), options, context.log)
+        listener = Listener(state, context.identity.server_tls(), options)
         listener.bind(context.settings.listen_host, context.settings.transport_port)
         self._listener = listener
         self._accepting = asyncio.create_task(listener.accept_all())
@@ -189,7 +188,7 @@ class HttpTransport:
         cancel = self._begin()
         future = asyncio.get_running_loop().run_in_executor(self._control, work, cancel)
         answer = asyncio.shield(future)
-        answer.add_done_callback(_ignore)  # it may fail in the moment in which nobody waits for it any more
+        answer.add_done_callback(ignore_result)  # it may fail in the moment in which nobody waits for it any more
         try:
             async with asyncio.timeout(self._stall_seconds):
                 return await answer
@@ -198,7 +197,7 @@ class HttpTransport:
         finally:
             cancel.set()
             self._running.discard(cancel)
-            future.add_done_callback(_ignore)
+            future.add_done_callback(ignore_result)
 
     def _begin(self) -> Cancel:
         if self._dialer is None:
@@ -216,8 +215,3 @@ def _finish(executors: Sequence[Executor]) -> None:
 def _check_size(body: bytes, bytes_max: int, what: str) -> None:
     if len(body) > bytes_max:
         raise UsageError(f"the {what} body has {len(body)} bytes; {bytes_max} at most")
-
-
-def _ignore(future: asyncio.Future[T]) -> None:
-    if not future.cancelled():
-        future.exception()

@@ -15,7 +15,7 @@ from ralnode.dag import car, cid, varint
 from ralnode.dag.errors import DagError
 from ralnode.testing.store_under_test import make_block
 from ralnode_transport_http.bounds import CAR_HEADER_BYTES_MAX
-from ralnode_transport_http.sections import Sections
+from ralnode_transport_http.carstream import Sections
 
 BLOCK = make_block(1, 1000)
 HEADER = car.encode_header([BLOCK.key])
