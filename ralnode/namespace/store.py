@@ -35,7 +35,7 @@ from ralnode.namespace.model.rows import AHEAD_MS_MAX, DAY_MS, NEVER, Kind, Writ
 from ralnode.namespace.model.table import FILE, Table
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.sync.delta_spool import DeltaSpool
-from ralnode.namespace.sync.merge import Delta, frames_for, merge, merge_whole, read_delta
+from ralnode.namespace.sync.merge import frames_for, merge, merge_whole, read_delta
 from ralnode.namespace.sync.merge_overflow import MergeOverflow
 from ralnode.namespace.write import date_repair
 from ralnode.namespace.write.batch import DEFAULT_RULES, WriteBatch
@@ -43,6 +43,7 @@ from ralnode.namespace.write.compaction import Compactor
 from ralnode.namespace.write.row_writer import ChangeSummary
 
 T = TypeVar("T")
+_NO_CONTENTS = ContentsChanged()
 
 
 class NamespaceStore:
@@ -192,49 +193,37 @@ class NamespaceStore:
         delta = read_delta(data, now_ms, self.table.value("clock"))
         overflow = MergeOverflow(self.table.folder)
         try:
-            changed = self._merge(delta, len(data), now_ms, asked, overflow, ages.misdated)
+            with self._transaction():
+                if asked and repair_state.beyond(asked, self.table.version_vector()):
+                    raise PeerError(
+                        "the names were asked for before this table was repaired; they will be asked for again"
+                    )
+                theirs = {writer: seen for writer, _, seen, _ in delta.writers}
+                self._renumber_if_rolled_back(theirs)
+                has_new_dots = asked and repair_state.beyond(theirs, asked)
+                if has_new_dots and not repair_state.beyond(theirs, self.table.version_vector()):
+                    delta = replace(delta, rows=lambda _text="": iter(()))  # another peer has sent them meanwhile
+                batch = self._new_batch(now_ms)
+                self._renew_trash(batch, ages.misdated)  # first, since the delta may advance the trash date
+                room = NamespaceQuota(self.table, self.capacity_bytes(), len(data))
+                if self.inline_contents_max is not None:
+                    batch.rows.drain = overflow.drain
+                if asked is None or asked:
+                    merge(batch, delta, room)
+                else:
+                    gaps = repair_state.RowSet.load(self.table, repair_state.GAPS)
+                    repair_state.note_differing(batch, merge_whole(batch, delta, gaps, room))
+                    repair_state.close_gaps(batch, delta.writers)
+                repair_state.end_returned(batch)
+                batch.rows.finish()
+                self._end_loss_wait_if_found()
+                repair_state.end_wait_if_complete(self.table)
+                changed = overflow.added_to(self._changed(batch.touched), batch.touched)
         except BaseException:
             overflow.close()
             raise
         self._renewed = ages.misdated
         return changed
-
-    def _merge(
-        self,
-        delta: Delta,
-        delta_bytes: int,
-        now_ms: int,
-        asked: Mapping[Writer, int] | None,
-        overflow: MergeOverflow,
-        misdated: Gap | None,
-    ) -> NamesChanged:
-        with self._transaction():
-            if asked and repair_state.beyond(asked, self.table.version_vector()):
-                raise PeerError("the names were asked for before this table was repaired; they will be asked for again")
-            theirs = {writer: seen for writer, _, seen, _ in delta.writers}
-            self._renumber_if_rolled_back(theirs)
-            if (
-                asked
-                and repair_state.beyond(theirs, asked)
-                and not repair_state.beyond(theirs, self.table.version_vector())
-            ):
-                delta = replace(delta, rows=lambda _text="": iter(()))  # another peer has sent them meanwhile
-            batch = self._new_batch(now_ms)
-            self._renew_trash(batch, misdated)  # first, since the delta may advance the trash date
-            room = NamespaceQuota(self.table, self.capacity_bytes(), delta_bytes)
-            if self.inline_contents_max is not None:
-                batch.rows.drain = overflow.drain
-            if asked is None or asked:
-                merge(batch, delta, room)
-            else:
-                gaps = repair_state.RowSet.load(self.table, repair_state.GAPS)
-                repair_state.note_differing(batch, merge_whole(batch, delta, gaps, room))
-                repair_state.close_gaps(batch, delta.writers)
-            repair_state.end_returned(batch)
-            batch.rows.finish()
-            self._end_loss_wait_if_found()
-            repair_state.end_wait_if_complete(self.table)
-            return overflow.added_to(self._changed(batch.touched), batch.touched)
 
     def note_checked(self) -> NamesChanged:
         """Record that `check_all` has passed, so that the node may send deltas and free blocks."""
@@ -379,9 +368,7 @@ class NamespaceStore:
 
     def outline(self) -> NamesChanged:
         """Return one event that describes the whole namespace except its contents."""
-        return self._names_changed(
-            (), (), frozenset(), [number for (number,) in self.table.db.execute("SELECT id FROM entries")]
-        )
+        return self._names_changed([number for (number,) in self.table.db.execute("SELECT id FROM entries")])
 
     def sources_after(
         self, position: content_refs.Position, row_count: int
@@ -399,21 +386,16 @@ class NamespaceStore:
 
     def _changed(self, touched: ChangeSummary) -> NamesChanged:
         if self.inline_contents_max is not None and len(touched.roots) > self.inline_contents_max:
-            changed = self._names_changed((), (), frozenset(), touched.entries)
+            changed = self._names_changed(touched.entries)
             others = [root for root in touched.roots if root not in touched.erased]
             changed = replace(changed, streamed=others, streamed_erased=touched.erased)
         else:
             contents = self.describe_contents(set(touched.roots))
-            changed = self._names_changed(
-                contents.sources,
-                contents.gone,
-                frozenset(contents.gone).intersection(touched.erased),
-                touched.entries,
-            )
+            changed = self._names_changed(touched.entries, contents, touched.erased)
         return replace(changed, notes=tuple(touched.notes)) if touched.notes else changed
 
     def _names_changed(
-        self, sources: Iterable[Source], gone: tuple[Root, ...], erased: frozenset[Root], entries: Iterable[int]
+        self, entries: Iterable[int], contents: ContentsChanged = _NO_CONTENTS, erased: Set[Root] = frozenset()
     ) -> NamesChanged:
         names = [each for entry in sorted(entries) for each in self._entries(entry)]
         seen = self.table.version_vector()
@@ -422,9 +404,9 @@ class NamespaceStore:
         )
         wanted, options_lost, differing_count = flags
         return NamesChanged(
-            sources=tuple(sources),
-            gone=gone,
-            erased=erased,
+            sources=contents.sources,
+            gone=contents.gone,
+            erased=frozenset(contents.gone).intersection(erased),
             entries={name: entry for name, entry in names if name and not name.startswith(HIDDEN)},
             keys=keys_in(self.table) if any(name == KEYS for name, _ in names) else None,
             seen=seen,
@@ -469,16 +451,9 @@ class NamespaceStore:
         root = top.content.root if top is not None else b""
         size_bytes -= sum(each.size_bytes for each in beside.values())
         changed_ms = max(born, ended or 0)
+        file_count -= len(beside)
         entry = Entry(
-            name,
-            size_bytes,
-            file_count - len(beside),
-            copies,
-            changed_ms,
-            is_folder,
-            root,
-            priority,
-            tuple(sorted(other_copies)),
+            name, size_bytes, file_count, copies, changed_ms, is_folder, root, priority, tuple(sorted(other_copies))
         )
         return [(name, entry), *others]
 
@@ -524,19 +499,10 @@ class NamespaceStore:
         self._me = self._me[:32] + token
         new = self.table.number_of(self._me, self.machine)
         values = {"old": old, "new": new, "since": since}
-        db.execute(
-            "UPDATE changes SET row_writer = :new, row_number = row_number - :since WHERE row_writer = :old AND row_number > :since",
-            values,
-        )
-        db.execute(
-            "UPDATE changes SET writer = :new, number = number - :since WHERE writer = :old AND number > :since", values
-        )
-        db.execute(
-            "UPDATE entries SET writer = :new, number = number - :since WHERE writer = :old AND number > :since", values
-        )
-        db.execute(
-            "UPDATE rows SET writer = :new, number = number - :since WHERE writer = :old AND number > :since", values
-        )
+        for name, prefix in (("changes", "row_"), ("changes", ""), ("entries", ""), ("rows", "")):
+            writer, number = f"{prefix}writer", f"{prefix}number"
+            where = f"{writer} = :old AND {number} > :since"
+            db.execute(f"UPDATE {name} SET {writer} = :new, {number} = {number} - :since WHERE {where}", values)
         db.execute("UPDATE writers SET seen = ? WHERE id = ?", (since, old))
         db.execute("UPDATE writers SET seen = ? WHERE id = ?", (last - since, new))
         self._number_at_start = self._sent_number = 0

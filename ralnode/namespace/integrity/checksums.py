@@ -71,7 +71,9 @@ _MISMATCH: Final = "a record does not match its checksum"
 
 def checksum(*values: Any) -> int:
     """Return the checksum of a record of one of `PARTS`."""
-    return _hashed(ascii(values).encode())
+    hashed = _EMPTY_HASH.copy()
+    hashed.update(ascii(values).encode())
+    return int.from_bytes(hashed.digest())
 
 
 def row_checksum(writer: Any, values: Sequence[Any]) -> int:
@@ -93,12 +95,6 @@ def _checksum_of_fields(
         return int.from_bytes(hashed.digest())
     except (struct.error, TypeError, AttributeError):
         return UNREADABLE
-
-
-def _hashed(data: bytes) -> int:
-    hashed = _EMPTY_HASH.copy()
-    hashed.update(data)
-    return int.from_bytes(hashed.digest())
 
 
 def _row_checksum(alias: str) -> str:

@@ -57,9 +57,8 @@ class HighWaterMarkFile:
             length, crc = _HEAD.unpack_from(data)
             body = data[_HEAD.size :][:length]
             if body and zlib.crc32(body) == crc:
-                return HighWaterMark(
-                    int.from_bytes(body[:_DIGEST_BYTES]), dict(_COUNTER.iter_unpack(body[_DIGEST_BYTES:]))
-                )
+                digest, counters = body[:_DIGEST_BYTES], body[_DIGEST_BYTES:]
+                return HighWaterMark(int.from_bytes(digest), dict(_COUNTER.iter_unpack(counters)))
         return HighWaterMark(None, {})
 
     def write(self, table: Table) -> None:

@@ -121,7 +121,7 @@ def _set_back(batch: WriteBatch, writer: Writer, seen: int) -> list[Row]:
     rows.drop([rows.key(row) for row in later])
     rows.changed.difference_update(map(rows.key, later))
     for row in later:
-        rows.insert_copy(key := rows.next_key(), row)
+        rows.insert_copies([(key := rows.next_key(), row)])
         if row.ended != NEVER:  # so that peers hear of its expiry
             rows.changed.add(key)
     above = "WHERE writer = :writer AND number > :seen"

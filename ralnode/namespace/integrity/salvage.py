@@ -36,7 +36,7 @@ from ralnode.namespace.integrity.checksums import (
 from ralnode.namespace.integrity.high_water_mark import HighWaterMark, HighWaterMarkFile
 from ralnode.namespace.integrity.page_reader import Pages
 from ralnode.namespace.integrity.readability import require_readable
-from ralnode.namespace.integrity.repair_state import RowSet
+from ralnode.namespace.integrity.repair_state import RowSet, missing_runs
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import NEVER, WRITER_BYTES, Dot, Row, Runs, Writer, entry_of, join, joined, node_of
 from ralnode.namespace.model.table import FILE, Table
@@ -316,9 +316,7 @@ class _Remains:
         runs: dict[Writer, list[tuple[int, int]]] = {}
         if had_gaps or (not self.is_whole and self._expected is None):  # lost and expired rows look alike
             taken = _runs_of(self.rows)
-            runs = {
-                writer: repair_state.missing_runs(taken.get(writer, ()), 1, number) for writer, number in seen.items()
-            }
+            runs = {writer: missing_runs(taken.get(writer, ()), 1, number) for writer, number in seen.items()}
         elif not self.is_whole:
             runs = _runs_of(set(self._expected_ids()) - self.rows.keys())
         lacks_machines = not seen.keys() <= {each[0] for each in self._counted.values()}

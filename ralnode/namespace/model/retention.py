@@ -38,6 +38,9 @@ HAS_PRESENT_CONTENT: Final = (
     f"EXISTS (SELECT 1 FROM rows p WHERE p.root = r.root AND p.root != x'' AND p.ended = {NEVER})"
 )
 """Selects the `rows r` whose content a live row also has."""
+_TRASH_CONTENTS: Final = f"SELECT root, max(size) AS size FROM rows r WHERE {ENDED} GROUP BY +root"
+TRASH_ONLY: Final = f"({_TRASH_CONTENTS}) r WHERE NOT {HAS_PRESENT_CONTENT}"
+"""The FROM clause that yields the `root` and `size` of each content that only deleted files and old versions have."""
 
 
 class Victim(NamedTuple):
@@ -197,9 +200,8 @@ def room_in_quotas(
                 size_bytes = 0
             if size_bytes + new_name_bytes and bounds.get(folder, NEVER) + size_bytes + new_name_bytes > quota_bytes:
                 going = {row.content.root for row in found}
-                found += _room_in_quota(
-                    table, _Charge(path, content.root, size_bytes, new_name_bytes), folder, quota_bytes, going, now_ms
-                )
+                charge = _Charge(path, content.root, size_bytes, new_name_bytes)
+                found += _room_in_quota(table, charge, folder, quota_bytes, going, now_ms)
     # Writing the row will add its size to the bound, although its content is counted already.
     for folder in bounds.keys() & having_content:
         bounds[folder] -= content.size_bytes
@@ -286,9 +288,7 @@ def names_advice(charged_bytes: int, folder: str) -> str:
 
 def largest_trash(table: Table, limit: int) -> list[Root]:
     """Return the largest of the contents that only deleted files and old versions have."""
-    contents = f"SELECT root, max(size) AS size FROM rows r WHERE {ENDED} GROUP BY +root"
-    query = f"SELECT root FROM ({contents}) r WHERE NOT {HAS_PRESENT_CONTENT} ORDER BY size DESC LIMIT ?"
-    return [root for (root,) in table.db.execute(query, (limit,))]
+    return [root for (root,) in table.db.execute(f"SELECT root FROM {TRASH_ONLY} ORDER BY size DESC LIMIT ?", (limit,))]
 
 
 def trash_advice(trash_bytes: int, folder: str = "", *, unfreed_bytes: int = 0) -> str:
@@ -309,4 +309,4 @@ def trash_advice(trash_bytes: int, folder: str = "", *, unfreed_bytes: int = 0) 
 def _count_rows(table: Table, root: Root, folder: str, limit: int) -> int:
     where, values = within(folder)
     rows = f"SELECT 1 FROM rows r INDEXED BY by_root WHERE r.root = :root AND r.root != x'' AND {where} LIMIT {limit}"
-    return int(table.db.execute(f"SELECT count(*) FROM ({rows})", {"root": root, **values}).fetchone()[0])
+    return table.number(f"SELECT count(*) FROM ({rows})", {"root": root, **values})

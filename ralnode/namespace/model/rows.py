@@ -159,9 +159,10 @@ class Row(EncodedState):
     """
 
     @property
-    def sameness(self) -> tuple[int, bytes, bytes]:
-        """Return a key that is equal for concurrent versions of a path that count as the same file."""
-        return self.content.kind, self.content.root, self.facts if self.content.kind is Kind.LINK else b""
+    def twin_key(self) -> tuple[int, bytes, bytes, bool]:
+        """Return a key that is equal for twins: concurrent versions of a path that are shown as one file."""
+        link_facts = self.facts if self.content.kind is Kind.LINK else b""
+        return self.content.kind, self.content.root, link_facts, self.is_conflict_copy
 
 
 def join(one: Row, other: Row) -> Row:
@@ -232,9 +233,9 @@ def shown(
     become conflict copies. `is_folder` says that other rows exist below the path, and `is_taken` tells whether a name
     is in use in the same folder.
     """
-    groups: dict[tuple[object, bool], list[Row]] = {}
+    groups: dict[object, list[Row]] = {}
     for row in sorted(rows, key=lambda row: (row.born, row.id), reverse=True):
-        groups.setdefault((row.sameness, row.is_conflict_copy), []).append(row)
+        groups.setdefault(row.twin_key, []).append(row)
     found: dict[str, list[Row]] = {}
     others: list[list[Row]] = []
     is_folder |= any(each[0].content.kind is Kind.FOLDER for each in groups.values())

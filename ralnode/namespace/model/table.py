@@ -7,7 +7,7 @@ write/batch.py and sync/merge.py, within the transactions of `NamespaceStore`.
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
@@ -155,7 +155,7 @@ class Table:
 
     def size_bytes(self) -> int:
         """Return the size of the file, as it will be once this transaction has left the WAL."""
-        return int(self.db.execute("PRAGMA page_count").fetchone()[0]) * self._page_bytes
+        return self.number("PRAGMA page_count") * self._page_bytes
 
     def trim_wal(self) -> None:
         """Truncate the WAL after a large commit. If a reader prevents that, a later call does it."""
@@ -169,6 +169,10 @@ class Table:
                     self.db.execute(f"PRAGMA busy_timeout = {waiting_ms}")
 
     # --- small values -----------------------------------------------------------------------------------------------
+
+    def number(self, query: str, values: Sequence[Any] | Mapping[str, Any] = ()) -> int:
+        """Return the result of a query that yields exactly one number, such as a count or a total."""
+        return int(self.db.execute(query, values).fetchone()[0])
 
     def value(self, key: str, otherwise: Any = 0) -> Any:
         """Return a value from the `meta` table, or `otherwise` if it was never set."""
@@ -191,8 +195,7 @@ class Table:
         """Return the local integer id of a writer in this file, registering the writer if it is new."""
         if writer not in self._writers:
             self.db.execute("INSERT OR IGNORE INTO writers VALUES(NULL, ?, ?, 0, 0)", (writer, machine))
-            (number,) = self.db.execute("SELECT id FROM writers WHERE writer = ?", (writer,)).fetchone()
-            self._writers[writer] = number
+            (self._writers[writer],) = self.db.execute("SELECT id FROM writers WHERE writer = ?", (writer,)).fetchone()
         return self._writers[writer]
 
     def clear_caches(self) -> None:
@@ -261,7 +264,7 @@ class Table:
     def live_count(self, path: str) -> int:
         """Return the number of live rows of exactly this path."""
         query = "SELECT count(*) FROM rows WHERE parent = ? AND name = ? AND ended = ?"
-        return int(self.db.execute(query, (*split(path), NEVER)).fetchone()[0])
+        return self.number(query, (*split(path), NEVER))
 
     def is_unused(self, path: str) -> bool:
         """Tell in one query whether no live row has this path, and nothing is shown at or below it."""
@@ -278,11 +281,7 @@ class Table:
         parent, name = split(row.path)
         query = f"SELECT r.shown, {COLUMNS} FROM rows r WHERE r.parent = ? AND r.name = ? AND r.shown IS NOT NULL"
         shown = [(each, self.row(columns)) for each, *columns in self.db.execute(query, (parent, name))]
-        twins = (
-            each
-            for each, other in shown
-            if (other.sameness, other.is_conflict_copy) == (row.sameness, row.is_conflict_copy)
-        )
+        twins = (each for each, other in shown if other.twin_key == row.twin_key)
         return joined(parent, next(twins, name))
 
     def kind_at(self, path: str) -> Kind | None:

@@ -8,7 +8,6 @@ advances only to a day that has certainly passed. A machine without peers cannot
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
 from typing import Final, TypeAlias
 
 from ralnode.api import Instant
@@ -47,32 +46,23 @@ class TrashExpiry:
         """
         tasks: list[ExpiryTask] = []
         if dates.misdated != self._renewed:
-            tasks.append(partial(NamespaceStore.renew_trash, now_ms=now.unix_ms))
+            tasks.append(lambda store: store.renew_trash(now.unix_ms))
         is_ahead = files.latest_ms > max(now.unix_ms + CLOCK_AHEAD_MS_MAX, dates.shared_until_ms)
         is_ahead |= files.expired_ms > now.unix_ms + AHEAD_MS_MAX + DAY_MS
         self._is_redating = dates.is_confirmed and is_ahead and self._redated != (files.latest_ms, files.expired_ms)
         if self._is_redating:
-            tasks.append(
-                partial(
-                    NamespaceStore.redate,
-                    now_ms=now.unix_ms,
-                    shared_until_ms=dates.shared_until_ms,
-                    nodes=dates.own_nodes,
-                )
-            )
+            tasks.append(lambda store: store.redate(now.unix_ms, dates.shared_until_ms, dates.own_nodes))
         today = dates.certain_date_ms // DAY_MS * DAY_MS
         if today > max(files.expired_ms, EARLIEST_MS):
-            tasks.append(partial(NamespaceStore.expire_trash, until=today, now_ms=now.unix_ms))
+            tasks.append(lambda store: store.expire_trash(today, now.unix_ms))
         if dates.ages_alone and files.latest_ms and now.seconds >= self._age_at:
             self._age_at = now.seconds + _AGEING_SECONDS
-            tasks.append(partial(NamespaceStore.age_trash, now_ms=now.unix_ms))
+            tasks.append(lambda store: store.age_trash(now.unix_ms))
         if not files.is_all_lost or self._waiting_since is None:
             self._waiting_since = now.seconds if files.is_all_lost else None
         elif (seconds := now.seconds - self._waiting_since) >= _AGEING_SECONDS:
             self._waiting_since = now.seconds
-            tasks.append(
-                partial(NamespaceStore.count_down_loss_wait, running_ms=int(seconds * 1000), now_ms=now.unix_ms)
-            )
+            tasks.append(lambda store: store.count_down_loss_wait(int(seconds * 1000), now.unix_ms))
         return tasks
 
     def done(self, files: ContentSet, dates: TrustedDates) -> None:

@@ -88,11 +88,7 @@ def visible(table: Table, rows: Iterable[Row]) -> list[Row]:
 
 def _is_twin(row: Row, shown: Row) -> bool:
     """Tell whether a row is a concurrent live duplicate of the shown row."""
-    return (
-        row.ended == NEVER
-        and row != shown
-        and (row.sameness, row.is_conflict_copy) == (shown.sameness, shown.is_conflict_copy)
-    )
+    return row.ended == NEVER and row != shown and row.twin_key == shown.twin_key
 
 
 def _deleted(rows: Sequence[Row]) -> Iterator[Row]:
@@ -115,9 +111,8 @@ def _is_deletion(row: Row) -> bool:
 def kept_names(table: Table, folder: str, start: str, limit: int) -> list[str]:
     """List `name` for files with a kept version and `name/` for folders with such files, in order, from `start` on."""
     names = merge(_files(table, folder, start), _folders(table, folder, start))
-    return list(
-        islice((name for name in names if name >= start and not joined(folder, name).startswith(HIDDEN)), limit)
-    )
+    visible_names = (name for name in names if name >= start and not joined(folder, name).startswith(HIDDEN))
+    return list(islice(visible_names, limit))
 
 
 def _files(table: Table, folder: str, start: str) -> Iterator[str]:

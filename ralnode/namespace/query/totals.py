@@ -41,9 +41,7 @@ def later_count(table: Table, path: str, time_ms: int) -> int:
     """Return the number of files below a folder whose paths had no file at `time_ms`."""
     then = "SELECT 1 FROM rows t WHERE t.parent = r.parent AND t.name = r.name AND t.born <= :time AND t.ended > :time"
     where = f"r.shown IS NOT NULL AND r.kind != 3 AND r.born > :time AND {SUBTREE} AND NOT EXISTS ({then})"
-    return int(
-        table.db.execute(f"SELECT count(*) FROM rows r WHERE {where}", {"path": path, "time": time_ms}).fetchone()[0]
-    )
+    return table.number(f"SELECT count(*) FROM rows r WHERE {where}", {"path": path, "time": time_ms})
 
 
 def counts_by_nearest(table: Table, paths: Iterable[str], condition: str = "r.kind != 3") -> dict[str, int]:

@@ -14,7 +14,7 @@ from typing import Final
 
 from ralnode.namespace.model.encodings import HIDDEN, HOLD_OFFSET
 from ralnode.namespace.model.folders import is_vacant
-from ralnode.namespace.model.retention import ENDED, HAS_PRESENT_CONTENT
+from ralnode.namespace.model.retention import ENDED, TRASH_ONLY
 from ralnode.namespace.model.rows import NEVER, folders_above, joined
 from ralnode.namespace.model.table import BELOW, EVERYWHERE, Table, within
 
@@ -115,12 +115,9 @@ def note_trash(table: Table, folder: str) -> None:
 def freed_bytes(table: Table) -> int:
     """Return the size of the contents that `note_trash` remembered and that no row refers to any more."""
     is_named = "EXISTS (SELECT 1 FROM rows r WHERE r.root = s.root AND r.root != x'')"
-    return int(table.db.execute(f"SELECT total(size) FROM sizes s WHERE NOT {is_named}").fetchone()[0])
+    return table.number(f"SELECT total(size) FROM sizes s WHERE NOT {is_named}")
 
 
 def trash_bytes(table: Table) -> int:
     """Return the size of the contents that only old versions and deleted files have."""
-    contents = f"SELECT root, max(size) AS size FROM rows r WHERE {ENDED} GROUP BY +root"
-    return int(
-        table.db.execute(f"SELECT total(size) FROM ({contents}) r WHERE NOT {HAS_PRESENT_CONTENT}").fetchone()[0]
-    )
+    return table.number(f"SELECT total(size) FROM {TRASH_ONLY}")

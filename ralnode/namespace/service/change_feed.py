@@ -6,7 +6,7 @@ Large changes are split into parts, so that they neither block the event loop no
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import islice
 from typing import Any, Final
@@ -21,27 +21,23 @@ PART_CONTENTS_MAX: Final = 1000
 _PART_LEAVES_MAX: Final = 50_000
 
 
+@dataclass(eq=False)
 class ChangeFeed:
-    """The source of the engine's namespace events. The caller must hold off other changes during each call. `in_writer`
+    """The source of the engine's namespace events. The caller must hold off other changes during each call. `_in_writer`
     runs a function in the table's writer thread.
     """
 
-    def __init__(
-        self,
-        names: NamespaceStore,
-        in_writer: Callable[[Callable[[], Any]], Awaitable[Any]],
-        emit: Callable[[Event], None],
-        on_failure: Callable[[], None],
-    ) -> None:
-        self.has_failed = False
-        """Whether some contents could not be read. The engine must then treat no block as unused until all contents are
-        sent again.
-        """
-        self._names = names
-        self._in_writer = in_writer
-        self._emit_event = emit
-        self._on_failure = on_failure
-        names.inline_contents_max = PART_CONTENTS_MAX
+    _names: NamespaceStore
+    _in_writer: Callable[[Callable[[], Any]], Awaitable[Any]]
+    _emit_event: Callable[[Event], None]
+    _on_failure: Callable[[], None]
+    has_failed: bool = False
+    """Whether some contents could not be read. The engine must then treat no block as unused until all contents are
+    sent again.
+    """
+
+    def __post_init__(self) -> None:
+        self._names.inline_contents_max = PART_CONTENTS_MAX
 
     async def emit(self, changed: NamesChanged) -> None:
         """Send a committed change to the engine. Its version vector goes last, because peers take that as proof that
@@ -63,9 +59,8 @@ class ChangeFeed:
         try:
             for each, are_erased in ((iter(erased), True), (iter(roots), False)):
                 while part := set(islice(each, PART_CONTENTS_MAX)):
-                    self._emit_event(
-                        await self._in_writer(partial(self._names.describe_contents, part, are_erased=are_erased))
-                    )
+                    describe = partial(self._names.describe_contents, part, are_erased=are_erased)
+                    self._emit_event(await self._in_writer(describe))
         except RalnodeError:
             self._fail()
 

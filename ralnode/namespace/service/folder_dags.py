@@ -86,9 +86,8 @@ class FolderDags:
 
     async def roots(self) -> Sequence[Root]:
         """Return the roots of the folders that were built here and can be rebuilt."""
-        return await self._namespace_db.read(
-            lambda txn: [r for (r,) in txn.table.db.execute("SELECT DISTINCT root FROM folders")]
-        )
+        query = "SELECT DISTINCT root FROM folders"
+        return await self._namespace_db.read(lambda txn: [root for (root,) in txn.table.db.execute(query)])
 
     # --- requests for blocks ------------------------------------------------------------------------------------------
 

@@ -10,6 +10,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Final
 
 from ralnode.api import LocalError, NodeId, RalnodeError
@@ -27,29 +28,24 @@ _RETRY_SECONDS: Final = 60.0
 """The pause before a comparison is retried, or before recurring damage is repaired again."""
 
 
+@dataclass(eq=False)
 class IntegrityGuard:
-    """The repair service. `repair_when_damaged` and `compare_after_starts` run as essential services. `log_event` takes
+    """The repair service. `repair_when_damaged` and `compare_after_starts` run as essential services. `_log_event` takes
     a level and a line.
     """
 
-    def __init__(
-        self,
-        namespace_db: NamespaceDb,
-        sync: NamespaceSync,
-        folders: FolderDags,
-        engine: PoolView,
-        log_event: Callable[[str, str], None],
-    ) -> None:
-        self._namespace_db = namespace_db
-        self._sync = sync
-        self._folders = folders
-        self._engine = engine
-        self._log_event = log_event
+    _namespace_db: NamespaceDb
+    _sync: NamespaceSync
+    _folders: FolderDags
+    _engine: PoolView
+    _log_event: Callable[[str, str], None]
+
+    def __post_init__(self) -> None:
         self._repairing = asyncio.Lock()
         self._fitting_bytes = 0
         """The capacity when the node was last seen to be within it."""
-        namespace_db.store.capacity_bytes = lambda: engine.usage.capacity_bytes
-        namespace_db.store.kept_bytes = self._kept_bytes
+        self._namespace_db.store.capacity_bytes = lambda: self._engine.usage.capacity_bytes
+        self._namespace_db.store.kept_bytes = self._kept_bytes
 
     def _kept_bytes(self) -> int:
         """Return the space that a lone node cannot give up to the namespace. With peers it is 0, since replicas can

@@ -89,24 +89,19 @@ class _Offer:
     expiry: asyncio.TimerHandle | None = None
 
 
+@dataclass(eq=False)
 class NamespaceSync:
     """The client and server of the protocol. It pulls deltas when the engine says so, and answers the requests of
     peers.
     """
 
-    def __init__(
-        self,
-        namespace_db: NamespaceDb,
-        transport: Transport,
-        inbox: Inbox,
-        tasks: Tasks,
-        active_features: Callable[[], Set[str]] = frozenset,
-    ) -> None:
-        self._active_features = active_features
-        self._namespace_db = namespace_db
-        self._transport = transport
-        self._inbox = inbox
-        self._tasks = tasks
+    _namespace_db: NamespaceDb
+    _transport: Transport
+    _inbox: Inbox
+    _tasks: Tasks
+    _active_features: Callable[[], Set[str]] = frozenset
+
+    def __post_init__(self) -> None:
         self._numbers = itertools.count(1)
         self._offers: dict[NodeId, _Offer] = {}
         self._first_pull = asyncio.Lock()

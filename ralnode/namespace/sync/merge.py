@@ -412,12 +412,10 @@ class _Merge:
         batch = self._batch
         revived = self._add_wins.finish()
         batch.keep_in_trash([row for row in self._lost if row.id not in revived], self._latest)
+        writers = zip(self._places, self._delta.writers, strict=True)
         self._table.db.executemany(
             "UPDATE writers SET seen = max(seen, ?), gone = max(gone, ?) WHERE id = ? AND (seen < ? OR gone < ?)",
-            [
-                (seen, gone, place, seen, gone)
-                for place, (_, _, seen, gone) in zip(self._places, self._delta.writers, strict=True)
-            ],
+            [(seen, gone, place, seen, gone) for place, (_, _, seen, gone) in writers],
         )
         batch.rows.expire(batch.rows.expired)
         self._table.set_value("clock", self._latest)
@@ -590,7 +588,7 @@ class _WholeMerge(_Merge):
         for row in (mine, theirs):
             if not row.path.startswith((KEYS, LINKS)):
                 self._note(row)
-                rows.insert_copy(rows.next_key(), row)
+                rows.insert_copies([(rows.next_key(), row)])
 
     def _held(self) -> Sequence[Sequence[tuple[int, int]]]:
         return [self._runs.get(each[0], ()) for each in self._delta.writers]

@@ -128,18 +128,17 @@ class _Add:
         return AddOutcome(path, *numbers, self._moved_aside, self._stored_as)
 
     def _is_free(self, path: str) -> bool:
-        if self._is_single:
-            return _is_free_for(self._batch, path, self._files[0])
-        return self._table.kind_at(path) in (None, Kind.FOLDER)
+        """Tell whether a path can take a folder or, for a single file, is unused or already has that content."""
+        if not self._is_single:
+            return self._table.kind_at(path) in (None, Kind.FOLDER)
+        row = self._table.shown_at(path)
+        return not self._table.has_below(path) if row is None else row.content.root == self._files[0].content.root
 
     def _check(self) -> None:
         place, before = self._place, self._before
         _check_known(self._batch, self._named)
         if place.mirrors and before and all(file.content.kind is Kind.FOLDER for file in self._files):
-            raise RefusedError(
-                "the folder that you add is empty. Nothing was removed: is its disk mounted? "
-                f"To remove all of {place.path}: ralnode rm {place.path}"
-            )
+            raise _empty_mirror_error(place)
         if before and not (place.replaces or place.keeps_both or self._fills_new_folder()):
             _check(self._batch, place, {name: row.content.root for name, row in before.items()}, self._named)
 
@@ -261,10 +260,11 @@ class _Add:
         self._batch.set_policy(self._path, self._place.asked)
 
 
-def _is_free_for(batch: WriteBatch, path: str, file: NewFile) -> bool:
-    """Tell whether a path is unused, or already has this file's content."""
-    row = batch.table.shown_at(path)
-    return not batch.table.has_below(path) if row is None else row.content.root == file.content.root
+def _empty_mirror_error(place: AddTarget) -> RefusedError:
+    return RefusedError(
+        "the folder that you add is empty. Nothing was removed: is its disk mounted? "
+        f"To remove all of {place.path}: ralnode rm {place.path}"
+    )
 
 
 def _check_known(batch: WriteBatch, named: Sequence[tuple[str, NewFile]]) -> None:

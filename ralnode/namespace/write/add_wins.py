@@ -180,5 +180,5 @@ def _write_notes(batch: WriteBatch, path: str, rows: Iterable[Dot], time_ms: int
 
 
 def _insert(batch: WriteBatch, path: str, facts: bytes, time_ms: int, kept_ms: int) -> None:
-    times = time_ms, time_ms, max(batch.clock, batch.rows.expired) + kept_ms, 0
-    batch.rows.insert(batch.rows.next_key(), path, Content(Kind.FOLDER), facts, times, None)
+    until = max(batch.clock, batch.rows.expired) + kept_ms
+    batch.rows.insert_ended(path, Content(Kind.FOLDER), facts, time_ms, time_ms, until)

@@ -272,9 +272,8 @@ class WriteBatch:
         twins = twins_of(self.table, found) if found else []
         held = {row.path for row in retention.held_within(self.table, path)}
         below = (row for each in sorted(held - {path}) for row in self.table.live_at(each))
-        self.end(
-            [*(row for row in twins if row.path in held), *below], until_offset_ms(is_held=True)
-        )  # see `Hold.was_moved`
+        # These rows stay held; see `Hold.was_moved`.
+        self.end([*(row for row in twins if row.path in held), *below], until_offset_ms(is_held=True))
         self.end([row for row in twins if row.path not in held])
         self._end_below(path)
         self._emptied.update((path, *folders_above(path), *self.policies.within(path)))
@@ -465,9 +464,8 @@ class WriteBatch:
             raise RefusedError(f"a setting for {path} needs a newer ralnode on all machines. Nothing was changed")
         elif "/" not in path:
             copies = change.get("copies", before.copies) or self._rules.default_copies
-            self.set_options(
-                path, copies, change.get("priority", before.priority) or 0, ReadTransaction(self.table).origin(path)
-            )
+            priority = change.get("priority", before.priority) or 0
+            self.set_options(path, copies, priority, ReadTransaction(self.table).origin(path))
         if (keep_seconds := change.get("keep_seconds")) is not None:
             where, values = within(path)
             ended = self.table.rows(f"{retention.ENDED} AND {where}", **values)
@@ -544,9 +542,8 @@ class WriteBatch:
             today = list(self.table.rows(f"{where} ORDER BY r.ended, r.number", parent=parent, name=name, day=day))
             # Only a rewritten row tells that it had a successor. Any other would seem deleted once that has gone.
             others = f"r.parent = :parent AND r.name = :name AND r.ended >= :day AND {encodings.ENDED_PLAINLY}"
-            ends = (
-                {row.ended for row in self.table.rows(others, parent=parent, name=name, day=day)} if today[1:] else ()
-            )
+            plainly_ended = self.table.rows(others, parent=parent, name=name, day=day) if today[1:] else ()
+            ends = {row.ended for row in plainly_ended}
             self.rows.shorten([row for row in today[1:] if row.born not in ends], encodings.INTERMEDIATE_MS)
         self.end(rows, until_offset_ms(is_held=is_other, is_rewritten=is_rewrite))
 
@@ -600,5 +597,5 @@ class WriteBatch:
         """
         for row in rows:
             ended = max(latest_ms, row.born + 1)  # content that ends when it begins would count as moved
-            times = row.born, ended, max(latest_ms, self.rows.expired) + max(KEEP_MS, self._kept_ms(row.path)), 0
-            self.rows.insert(self.rows.next_key(), row.path, row.content, row.facts, times, None)
+            until = max(latest_ms, self.rows.expired) + max(KEEP_MS, self._kept_ms(row.path))
+            self.rows.insert_ended(row.path, row.content, row.facts, row.born, ended, until)

@@ -34,10 +34,8 @@ class Compactor:
             self._is_checkpoint_due = bool(table.db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0])
 
     def _is_due(self, table: Table) -> bool:
-        free_count, page_bytes = (
-            table.db.execute(f"PRAGMA {each}").fetchone()[0] for each in ("freelist_count", "page_size")
-        )
-        free_bytes, size_bytes = free_count * page_bytes, table.size_bytes()
+        free_bytes = table.number("PRAGMA freelist_count") * table.number("PRAGMA page_size")
+        size_bytes = table.size_bytes()
         if free_bytes >= max(_FREE_BYTES_MIN, size_bytes // _FREE_PARTS) and time.monotonic() >= self._retry_at:
             with suppress(OSError):  # what stays is written twice: to a temporary file, and to the WAL
                 return bool(shutil.disk_usage(table.folder).free > 2 * (size_bytes - free_bytes))

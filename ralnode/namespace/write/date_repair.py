@@ -74,11 +74,8 @@ def count_affected(table: Table, now_ms: int, limit_ms: int, nodes: Set[NodeId])
     """Count the versions of files that would be dated again, and that would expire, if `now_ms` were confirmed."""
     future = future_rows(table, limit_ms, nodes)[0] if table.value("clock") > limit_ms else "0"
     expiring = f"{ENDED} AND r.until <= {now_ms} AND NOT {HAS_PRESENT_CONTENT}"
-    future_count, expiring_count = (
-        table.db.execute(f"SELECT count(*) FROM rows r WHERE {where}").fetchone()[0]
-        for where in (f"{future} AND r.root != x''", expiring)
-    )
-    return future_count, expiring_count
+    count = "SELECT count(*) FROM rows r WHERE"
+    return table.number(f"{count} {future} AND r.root != x''"), table.number(f"{count} {expiring}")
 
 
 def renew_trash(batch: WriteBatch, node: NodeId, misdated: Gap) -> None:

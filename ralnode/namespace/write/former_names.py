@@ -25,8 +25,7 @@ _ORPHANED_MARK: Final = f"{HIDE_MARKER_ROW} AND NOT {MARKS_A_ROW}"
 def former_bytes(table: Table, path: str) -> int:
     """Return the room that the former names at and below a path take."""
     where, values = within(path)
-    query = f"SELECT total({NAME_BYTES_SQL}) FROM rows r WHERE {where} AND {_FORMER}"
-    return int(table.db.execute(query, values).fetchone()[0])
+    return table.number(f"SELECT total({NAME_BYTES_SQL}) FROM rows r WHERE {where} AND {_FORMER}", values)
 
 
 def paths_worth_pruning(table: Table, path: str, pool_bytes: int, quota_share: float) -> list[str]:

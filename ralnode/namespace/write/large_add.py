@@ -18,13 +18,13 @@ from typing import Final
 
 import numpy as np
 
-from ralnode.api import RefusedError, numbered_paths
+from ralnode.api import numbered_paths
 from ralnode.namespace.model import folders
 from ralnode.namespace.model.add_target import AddOutcome, AddTarget
 from ralnode.namespace.model.rows import Kind, entry_of, folders_above, joined, split
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
-from ralnode.namespace.write.add_rules import NewFile, _Add, _check, _check_known, is_same_origin
+from ralnode.namespace.write.add_rules import NewFile, _Add, _check, _check_known, _empty_mirror_error, is_same_origin
 from ralnode.namespace.write.add_wins import note_added
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -59,9 +59,9 @@ class LargeAdd:
 
     @property
     def outcome(self) -> AddOutcome:
-        numbers = [self._counts[what] for what in ("new", "changed", "same", "missing", "removed")]
-        new, changed, same, missing, removed = numbers
-        return AddOutcome(self._place.path, new, changed, same, missing, removed, self._moved_aside, self._stored_as)
+        counts = self._counts
+        numbers = counts["new"], counts["changed"], counts["same"], counts["missing"], counts["removed"]
+        return AddOutcome(self._place.path, *numbers, self._moved_aside, self._stored_as)
 
     def needs_check(self, names: ReadTransaction) -> bool:
         """Tell whether existing files could cause a part to be refused. Raises RefusedError if an empty source would be
@@ -71,10 +71,7 @@ class LargeAdd:
         if not _has_rows(names.table, place.path):
             return False
         if place.mirrors and not self._has_files:
-            raise RefusedError(
-                "the folder that you add is empty. Nothing was removed: is its disk mounted? "
-                f"To remove all of {place.path}: ralnode rm {place.path}"
-            )
+            raise _empty_mirror_error(place)
         if not self._may_be_refused(names):
             return place.mirrors or place.replaces  # other adds move aside what is in their way
         self._unchecked_count = 0 if "/" in place.path else sum(1 for _ in names.below(place.path))
@@ -101,11 +98,8 @@ class LargeAdd:
         if self._was_there and self._may_be_refused(names) and (is_first or "/" in place.path):
             part.check(has_others=False)
         outcome = part.write(self.part_count, is_first=is_first)
-        if (
-            is_first
-            and "/" not in place.path
-            and not (self._was_there and (self._is_other or names.origin(place.path)))
-        ):
+        sets_origin = is_first and "/" not in place.path
+        if sets_origin and not (self._was_there and (self._is_other or names.origin(place.path))):
             batch.set_origin(place.path, place.origin)
         self._note(part, outcome)
         return outcome

@@ -26,11 +26,7 @@ def twins_of(table: Table, row: Row) -> list[Row]:
     """Return the live rows that are shown as one file with this row, including itself. Several exist if nodes wrote
     equal content concurrently.
     """
-    return [
-        each
-        for each in table.live_at(row.path)
-        if (each.sameness, each.is_conflict_copy) == (row.sameness, row.is_conflict_copy)
-    ]
+    return [each for each in table.live_at(row.path) if each.twin_key == row.twin_key]
 
 
 def choose(table: Table, rows: Sequence[Row], where: str, values: Mapping[str, Any]) -> bool:

@@ -48,10 +48,8 @@ def restore_deleted(batch: WriteBatch, path: str) -> Restored:
     _bring_back(batch, rows)
     where, values = within(path)
     times = {row.ended for row in rows}
-    folders = list(
-        batch.table.rows(f"r.kind = {Kind.FOLDER} AND r.until < {NEVER} AND {where} ORDER BY r.parent", **values)
-    )
-    for folder in folders:  # the empty ones that went with them
+    ended_folders = f"r.kind = {Kind.FOLDER} AND r.until < {NEVER} AND {where} ORDER BY r.parent"
+    for folder in list(batch.table.rows(ended_folders, **values)):  # the empty ones that went with them
         if folder.ended in times and not batch.table.exists(folder.path):
             with suppress(OccupiedError):  # a file has taken the name of a folder above
                 batch.bring_back([(folder.path, folder)])
@@ -65,9 +63,8 @@ def _without_conflicts(table: Table, deleted: Sequence[Row]) -> tuple[list[Row],
     files, folders, taken = dict[str, Row](), set[str](), set[str]()
     for row in sorted(deleted, key=lambda row: (row.ended, row.path), reverse=True):
         above = [each for each in folders_above(row.path) if each not in folders]
-        if file := next(
-            (each for each in above if each in files or table.kind_at(each) not in (None, Kind.FOLDER)), ""
-        ):
+        blocking_files = (each for each in above if each in files or table.kind_at(each) not in (None, Kind.FOLDER))
+        if file := next(blocking_files, ""):
             taken.add(file)
         elif row.path not in folders and not table.exists(row.path):
             files[row.path] = row

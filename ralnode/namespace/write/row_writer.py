@@ -104,14 +104,14 @@ class RowWriter:
         self.insert(self.next_key(), path, content, facts, (self.clock, NEVER, NEVER, 0), split(path)[1])
         return Dot(self._writer, self._number)
 
-    def insert_copy(self, key: RowKey, row: Row) -> None:
-        """Insert a row that was written elsewhere or earlier, under this key. The caller resolves conflicts at its
-        path.
-        """
-        self.insert_copies([(key, row)])
+    def insert_ended(self, path: str, content: Content, facts: bytes, born: int, ended: int, until: int) -> None:
+        """Insert a row that has already ended, with a new dot."""
+        self.insert(self.next_key(), path, content, facts, (born, ended, until, 0), None)
 
     def insert_copies(self, rows: Sequence[tuple[RowKey, Row]]) -> None:
-        """Insert several rows as `insert_copy` does."""
+        """Insert rows that were written elsewhere or earlier, under these keys. The caller resolves conflicts at their
+        paths.
+        """
         records = []
         for key, row in rows:
             times = (row.born, row.ended, row.until, int(row.is_conflict_copy))
@@ -133,9 +133,8 @@ class RowWriter:
         )  # fmt: skip
         checksum = row_checksum(self.table.writer_of(row[0]), values)
         for folder in self.table.usage_bounds:
-            self.table.usage_bounds[folder] += (
-                content.size_bytes + name_bytes(path, facts) if is_within(path, folder) else 0
-            )
+            if is_within(path, folder):
+                self.table.usage_bounds[folder] += content.size_bytes + name_bytes(path, facts)
         return (*row, self.touch(path, content.root), *values[1:], shown, checksum)
 
     def insert_moved(self, old: str, new: str) -> None:

@@ -51,8 +51,7 @@ def add_deletion(batch: WriteBatch, path: str) -> Step | None:
         batch.has_added = True
     else:
         return None
-    times = batch.clock, batch.clock, batch.kept_until(path), 0
-    batch.rows.insert(batch.rows.next_key(), path, Content(Kind.FILE), DELETION, times, None)
+    batch.rows.insert_ended(path, Content(Kind.FILE), DELETION, batch.clock, batch.clock, batch.kept_until(path))
     found = deletion(batch.table, path)
     assert found is not None
     return found
@@ -112,5 +111,6 @@ def _mark(batch: WriteBatch, row_id: Dot, parts: str) -> None:
     """Write a hide marker for these parts of a row, unless they are hidden already."""
     row = batch.table.by_id(row_id)
     if row and not set(parts) <= set(hidden_parts(batch.table, row)):
-        times = batch.clock, batch.clock, row.until, 0
-        batch.rows.insert(batch.rows.next_key(), mark_path(row_id, parts), Content(Kind.FOLDER), b"", times, None)
+        batch.rows.insert_ended(
+            mark_path(row_id, parts), Content(Kind.FOLDER), b"", batch.clock, batch.clock, row.until
+        )
