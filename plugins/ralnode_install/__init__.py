@@ -1,6 +1,6 @@
 """The install plugin sets ralnode up as a systemd service and manages that service's disks. This module declares its
 commands `install`, `uninstall`, `disk` and `move-data`; `ralnode --help` imports it, so it must stay light. Most
-commands first plan a list of repeatable steps (`ralnode.internal.step`), and then carry them out.
+commands first plan a list of repeatable steps (plan.py), and then carry them out.
 """
 
 from ralnode.cli.command_table import BuiltinCommand

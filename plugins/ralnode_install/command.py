@@ -18,12 +18,12 @@ from ralnode.cli.output import show_json
 from ralnode.cli.path_arguments import file_path
 from ralnode.cli.text import clean
 from ralnode.internal import account
-from ralnode.internal.access import unreadable_notes
 from ralnode.internal.layout import Layout
-from ralnode.internal.step import Plan, StepReport, carry_out
 from ralnode_install.install_steps import check, install_steps, packaged_install_steps
 from ralnode_install.node_migration import Choice, hold_service, plan_nodes
+from ralnode_install.plan import Plan, StepReport, carry_out
 from ralnode_install.program import Program, build_of, this_program
+from ralnode_install.service_rights import unreadable_notes
 
 STATE_PREFIXES = {"done": "done: ", "kept": "already done: ", "would": "would "}
 

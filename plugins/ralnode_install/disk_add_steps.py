@@ -24,13 +24,15 @@ from ralnode.identity.join_code import JoinCode
 from ralnode.identity.move_marker import is_occupied, node_id, refuse_if_moved
 from ralnode.identity.secret_file import read_secret
 from ralnode.identity.suitability import find_flaw, flaw_of_type
-from ralnode.internal import access, account, data_folder_dropin, units
-from ralnode.internal.config_file import Key, read_settings, share_with_service, write_config
+from ralnode.internal import account, data_folder_dropin, units
+from ralnode.internal.config_file import Key, read_settings
 from ralnode.internal.held_folder import hold_folder
-from ralnode.internal.step import Plan, Step, never
-from ralnode_install import disk_settings, node_migration
+from ralnode.internal.step import Step
+from ralnode_install import disk_settings, node_migration, node_units, service_rights
+from ralnode_install.config_editor import share_with_service, write_config
 from ralnode_install.devices import mount_of
 from ralnode_install.disks import MAIN, UP, Disk, wait_until
+from ralnode_install.plan import Plan, never
 from ralnode_install.relocation import check_move, check_stopped, make_data_folder, move_node
 
 
@@ -86,7 +88,7 @@ def data_folder(place: Path) -> Path:
     """Return the data folder for `place`: its subfolder `ralnode`, or `place` itself if it is a data folder already.
     Raises RalnodeError if `place` is not a mounted folder that systemd can name.
     """
-    if point := units.missing_mount(place):
+    if point := node_units.missing_mount(place):
         raise LocalError(f"{point} is not mounted. Nothing was changed. Mount it, then run this again")
     if place.is_block_device():
         raise UsageError(f"{place} is a device. Nothing was changed. Mount it, and name the folder where it is mounted")
@@ -116,7 +118,7 @@ def _check_disk(disks: list[Disk], folder: Path, request: Request) -> None:
     if flaw:
         remedy = flaw.remedy.replace("set [node] data_dir to", "use").replace("or to an image", "or an image")
         raise RefusedError(f"{place} is {flaw.found}. Nothing was changed. To fix this, {remedy}")
-    if commands := access.entry_commands(disks[0].layout, folder):
+    if commands := service_rights.entry_commands(disks[0].layout, folder):
         raise RefusedError(
             f"the service could not reach {folder}. Nothing was changed. Let it: {' && '.join(commands)}"
         )
@@ -242,8 +244,8 @@ def _start_steps(disk: Disk, pool: _Pool) -> list[Step]:
             if each == unit and not step.is_done():
                 step.do()
         units.reload_units()
-        units.copy_address_filter(MAIN, unit)
-        units.start_now_and_at_boot(unit)
+        node_units.copy_address_filter(MAIN, unit)
+        node_units.start_now_and_at_boot(unit)
 
     def has_joined() -> bool:
         node = disk.status()

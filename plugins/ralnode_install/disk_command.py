@@ -27,11 +27,11 @@ from ralnode.cli.path_arguments import file_path
 from ralnode.cli.render.nodes import usage
 from ralnode.cli.text import clean
 from ralnode.internal.layout import Layout
-from ralnode.internal.step import Plan, StepReport, carry_out
 from ralnode_install.command import STATE_PREFIXES
 from ralnode_install.disk_add_steps import Request, plan_adding
 from ralnode_install.disk_remove_steps import plan_removing
 from ralnode_install.disks import Disk, DiskLine, all_disks, describe, find_disk
+from ralnode_install.plan import Plan, StepReport, carry_out
 
 app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
 

@@ -22,8 +22,10 @@ from ralnode.control.protocol.answers import ChangePreview, DrainAnswer
 from ralnode.identity.data_dir_record import FOLDER
 from ralnode.identity.move_marker import is_occupied
 from ralnode.internal import access, data_folder_dropin, units
-from ralnode.internal.step import Plan, Step, never
+from ralnode.internal.step import Step
+from ralnode_install import node_units
 from ralnode_install.disks import POLL_SECONDS, UP, Disk, wait_until
+from ralnode_install.plan import Plan, never
 
 _PROGRESS_SECONDS: Final = 10.0
 
@@ -51,7 +53,9 @@ def plan_removing(disk: Disk, main: Disk, *, one_copy: bool, is_lost: bool) -> P
             ids = []
         for each in ids:
             plan.notes += main.client.ask(ChangePreview, "preview", {"action": "forget", "node": each}).warnings
-    plan.steps.append(Step(f"stop {disk.unit}, now and at every boot", never, partial(units.stop_for_good, disk.unit)))
+    plan.steps.append(
+        Step(f"stop {disk.unit}, now and at every boot", never, partial(node_units.stop_for_good, disk.unit))
+    )
     plan.steps += [Step(f"forget {disk.options.name}", never, partial(_forget, main, each)) for each in ids]
     plan.steps.append(Step(f"remove {disk.config} and the unit's drop-ins", never, partial(_remove_files, disk)))
     if not is_lost:

@@ -17,8 +17,9 @@ from ralnode.api import LocalError, RefusedError, UsageError
 from ralnode.api.limits import CAPACITY_BYTES_MIN
 from ralnode.api.peer_text import GOSSIP_PORT, TRANSPORT_PORT
 from ralnode.api.quantities import format_size
-from ralnode.internal.config_file import Key, canonical, read_settings, with_settings
+from ralnode.internal.config_file import Key, read_settings
 from ralnode.internal.layout import DISK_HEAD, Layout
+from ralnode_install.config_editor import canonical, with_settings
 
 _NAME_LENGTH_MAX: Final = 24
 _NODE_NAME_BYTES_MAX: Final = 64

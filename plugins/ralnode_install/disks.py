@@ -21,6 +21,7 @@ from ralnode.core.config.effective import load as load_config
 from ralnode.core.config.schema import NodeOptions
 from ralnode.internal import units
 from ralnode.internal.layout import Layout
+from ralnode_install import node_units
 
 MAIN: Final = "ralnode"
 UP: Final = (Liveness.ALIVE, Liveness.SUSPECT)
@@ -129,7 +130,7 @@ def describe(disk: Disk, main: NodeStatus | None) -> DiskLine:
         return DiskLine(disk.name, node.name, *place, state, True, node.used_bytes, node.capacity_bytes, warning)
     states = {"failed": "failed", "activating": "starting", "active": "not answering"}
     state = states.get(units.show(disk.unit, "ActiveState"), "stopped")
-    if units.missing_mount(disk.folder):
+    if node_units.missing_mount(disk.folder):
         state = "not mounted"
     warning = f"see why: journalctl -u {disk.unit} -n 20" if state == "failed" else ""
     return DiskLine(disk.name, disk.options.name, *place, state, False, None, None, warning)

@@ -10,11 +10,14 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-from ralnode.api import RefusedError
+from ralnode.api import LocalError, RefusedError
+from ralnode.cli import system
 from ralnode.internal import account, data_folder_dropin, units
-from ralnode.internal.config_file import write_config
 from ralnode.internal.layout import USER, Layout
-from ralnode.internal.step import Plan, Step, never, write_step
+from ralnode.internal.step import Step, write_step
+from ralnode_install import node_units
+from ralnode_install.config_editor import write_config
+from ralnode_install.plan import Plan, never
 from ralnode_install.program import Program, build_of
 
 PACKAGED_PROGRAM = "/usr/bin/ralnode"
@@ -47,10 +50,10 @@ def install_steps(layout: Layout, program: Program, nodes: Plan, *, start: bool)
     """
     share_dir = program.share_dir
     is_same = build_of(layout.installed_share_dir) == program.build and layout.program.exists()
-    running = units.running() if layout.is_running_system else []
+    running = node_units.running() if layout.is_running_system else []
     yield from [
         Step(f"create the system user {USER}", lambda: account.exists(layout),
-             lambda: account.make(layout, share_dir / "ralnode.sysusers")),
+             lambda: create_user(layout, share_dir / "ralnode.sysusers")),
         Step(f"create {layout.plugins_dir} for plugins, writable by root only",
              layout.plugins_dir.is_dir, lambda: _make_folder(layout.plugins_dir)),
         _configuration(layout, share_dir / "ralnode.toml"),
@@ -66,7 +69,7 @@ def install_steps(layout: Layout, program: Program, nodes: Plan, *, start: bool)
 def packaged_install_steps(layout: Layout, nodes: Plan, *, start: bool) -> Iterator[Step]:
     """Yield the steps that the Debian package leaves to `install`: moving nodes and opening their folders."""
     if nodes.steps or start or any(data_folder_dropin.steps(layout)):
-        running = units.running() if layout.is_running_system else []
+        running = node_units.running() if layout.is_running_system else []
         yield from nodes.steps
         yield from _unit_steps(layout, nodes, running, is_upgrade=False, start=start)
 
@@ -89,18 +92,18 @@ def _unit_steps(layout: Layout, nodes: Plan, running: list[str], *, is_upgrade: 
     yield Step("reload systemd", never, units.reload_units)
     if is_upgrade:
         what = f"restart running nodes ({', '.join(running) or 'none'})"
-        yield Step(what, lambda: not running, units.restart_running)
+        yield Step(what, lambda: not running, node_units.restart_running)
     for unit in sorted(changed):
         was_interrupted = unit in nodes.moved and units.show(unit, "UnitFileState") == "enabled"
         has_restarted = is_upgrade and units.show(unit, "ActiveState") == "active"
         if (f"{unit}.service" in running or was_interrupted) and not has_restarted:
             yield Step(f"restart {unit} with its new folders", never, partial(units.restart, unit))
     if start and "ralnode" not in nodes.faults:
-        yield Step("start ralnode.service, now and at every boot", never, units.start_now_and_at_boot)
+        yield Step("start ralnode.service, now and at every boot", never, node_units.start_now_and_at_boot)
     for unit in map(layout.unit_of, layout.disk_configs if start else ()):
         if unit not in nodes.faults:
             yield Step(
-                f"start {unit}.service, now and at every boot", never, partial(units.start_now_and_at_boot, unit)
+                f"start {unit}.service, now and at every boot", never, partial(node_units.start_now_and_at_boot, unit)
             )
 
 
@@ -153,3 +156,21 @@ def _configuration(layout: Layout, shipped_file: Path) -> Step:
 
 def _text(shipped_file: Path, place: Path) -> Step:
     return write_step(place, shipped_file.read_text(encoding="utf-8").replace(PACKAGED_PROGRAM, PROGRAM))
+
+
+def create_user(layout: Layout, sysusers: Path) -> None:
+    """Create the user with systemd-sysusers from the file `sysusers`, or else with useradd. Raises LocalError."""
+    if shutil.which("systemd-sysusers"):
+        line = ["systemd-sysusers", f"--root={layout.root}", str(sysusers.resolve())]
+    elif shutil.which("useradd"):
+        line = ["useradd", "--root", str(layout.root), "--system", "--user-group", "--no-create-home",
+                "--home-dir", "/var/lib/ralnode", "--shell", "/usr/sbin/nologin", USER]  # fmt: skip
+    else:
+        raise LocalError(
+            f"cannot make the user {USER}: neither systemd-sysusers nor useradd is here. Make it, run this again"
+        )
+    done = system.run(line)
+    if not account.exists(layout):
+        raise LocalError(
+            f"cannot make the user {USER}: {' '.join(line)} said: {done.stderr.strip() or done.returncode}"
+        )

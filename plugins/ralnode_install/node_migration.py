@@ -29,8 +29,9 @@ from ralnode.identity.move_marker import is_occupied, locate, read_marker
 from ralnode.internal import access, account, data_folder_dropin, units
 from ralnode.internal.held_folder import hold_folder
 from ralnode.internal.layout import USER, Layout
-from ralnode.internal.step import Plan, Step, never
-from ralnode_install import user_nodes
+from ralnode.internal.step import Step
+from ralnode_install import node_units, service_rights, user_nodes
+from ralnode_install.plan import Plan, never
 from ralnode_install.relocation import check_move, check_stopped, make_data_folder, move_node
 from ralnode_install.user_nodes import UserNode
 from ralnode_install.user_settings import carry_settings
@@ -143,7 +144,7 @@ def _find_service_node(layout: Layout, config: Path) -> tuple[Path, Path | None]
         target = load_config({"STATE_DIRECTORY": str(state)}, path=config).node.data_dir or state
     if target not in (state, access.configured_path(config, "data_dir")):
         raise ConfigError(f"data_dir in {config} must be an absolute path")
-    if layout.is_running_system and (point := units.missing_mount(target)):
+    if layout.is_running_system and (point := node_units.missing_mount(target)):
         raise LocalError(f"{point} is not mounted. Mount it, then run this again")
     if is_occupied(target) and read_marker(target) is None:
         return target.resolve(), target.resolve()
@@ -205,7 +206,7 @@ def _plan_new_folder(layout: Layout, unit: str, target: Path, plan: Plan) -> Non
 
 def _plan_move(layout: Layout, unit: str, source: Path, target: Path, plan: Plan) -> None:
     """Check that a node can move from `source` to `target`, and add the step that stops its unit and moves it."""
-    is_running = layout.is_running_system and f"{unit}.service" in units.running()
+    is_running = layout.is_running_system and f"{unit}.service" in node_units.running()
     if not (is_running and _is_service_owned(layout, source)):
         check_stopped(source)
     check_move(source, target)
@@ -228,7 +229,7 @@ def _check_reachable(layout: Layout, folder: Path) -> None:
     """Raise RefusedError, with the commands that help, if the service's user cannot enter the folders above
     `folder`.
     """
-    if commands := access.entry_commands(layout, folder):
+    if commands := service_rights.entry_commands(layout, folder):
         raise RefusedError(
             f"the service could not reach {folder}. No node was moved. Let it, then run this again: "
             + " && ".join(commands)

@@ -18,8 +18,8 @@ from ralnode.cli.output import show_json
 from ralnode.cli.path_arguments import file_path
 from ralnode.cli.text import clean
 from ralnode.internal.layout import Layout
-from ralnode.internal.step import carry_out
 from ralnode_install.command import STATE_PREFIXES, refuse_without_root
+from ralnode_install.plan import carry_out
 from ralnode_install.uninstall_steps import check, kept_folders, purged_folders, uninstall_steps
 
 

@@ -16,7 +16,9 @@ from ralnode.internal.access import configured_path, read_acl_grants
 from ralnode.internal.acl import remove_acls
 from ralnode.internal.layout import USER, Layout
 from ralnode.internal.service_grants import Service
-from ralnode.internal.step import Step, never
+from ralnode.internal.step import Step
+from ralnode_install import node_units
+from ralnode_install.plan import never
 
 
 def check(layout: Layout) -> None:
@@ -36,9 +38,9 @@ def uninstall_steps(layout: Layout, *, purge_data: bool) -> list[Step]:
     """
     steps = []
     if layout.is_running_system:
-        steps.append(Step("stop the off-site copy and its timer", never, units.stop_offsite))
-        steps.append(Step("stop the nodes, now and at every boot", never, units.stop_for_good))
-        steps.append(Step("stop the reader of watched folders", never, units.stop_reader))
+        steps.append(Step("stop the off-site copy and its timer", never, node_units.stop_offsite))
+        steps.append(Step("stop the nodes, now and at every boot", never, node_units.stop_for_good))
+        steps.append(Step("stop the reader of watched folders", never, node_units.stop_reader))
     steps += [_file(place) for place in (*layout.texts().values(), layout.link)]
     steps += [data_folder_dropin.removing(place) for place in data_folder_dropin.made(layout)]
     if layout.is_running_system:

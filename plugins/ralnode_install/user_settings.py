@@ -13,12 +13,15 @@ from typing import Any, Final
 from ralnode.api import RefusedError
 from ralnode.api.files import atomic_write, sync_folder
 from ralnode.api.typed_text import decode_text
-from ralnode.internal import access, account
-from ralnode.internal.config_file import Key, canonical, read_settings, with_settings
+from ralnode.internal import account
+from ralnode.internal.config_file import Key, read_settings
 from ralnode.internal.folder_list import WatchedFolder, read_folders
 from ralnode.internal.layout import Layout
 from ralnode.internal.service_grants import Service
-from ralnode.internal.step import Plan, Step, never
+from ralnode.internal.step import Step
+from ralnode_install import service_rights
+from ralnode_install.config_editor import canonical, with_settings
+from ralnode_install.plan import Plan, never
 from ralnode_install.user_nodes import UserNode
 
 DATA_DIR: Final = ("node", "data_dir")
@@ -29,7 +32,7 @@ def carry_settings(layout: Layout, node: UserNode, target: Path, plan: Plan) -> 
     _check_plugins(layout, node)
     wanted = _settings_of(node)
     is_services = account.exists(layout) and node.folder.stat().st_uid == account.owner(layout).uid
-    if not is_services and (watched := access.remembered_folder(node.folder)):
+    if not is_services and (watched := service_rights.remembered_folder(node.folder)):
         wanted.setdefault(("node", "sources_dir"), str(watched))
     _carry_folders(layout, node, plan, is_trusted=not is_services)
     if target != layout.state_dir("ralnode").resolve():

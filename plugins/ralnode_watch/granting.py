@@ -20,7 +20,8 @@ from ralnode_watch.reader.client import ReaderAddress, ReaderConnection
 def granting(service: Service, folder: Path, grant: Grant) -> Iterator[None]:
     """Save a grant and test the reader with it. If the test or the `with` body fails, the earlier grant is put back."""
     if service.layout.is_running_system:
-        units.start_reader()
+        units.systemctl("reset-failed", "ralnode-reader.socket", "ralnode-reader.service", may_fail=True)
+        units.systemctl("start", "ralnode-reader.socket")
     earlier = service.grants().get(folder)
     service.record(folder, grant)
     try:

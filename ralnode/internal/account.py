@@ -1,4 +1,4 @@
-"""Reads the user accounts of an installation's root, and creates the system user `ralnode` that the service runs as.
+"""Reads the user accounts of an installation's root, among them the system user `ralnode` that the service runs as.
 The install and watch plugins use it.
 """
 
@@ -6,14 +6,11 @@ from __future__ import annotations
 
 import os
 import pwd
-import shutil
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
-from ralnode.api import LocalError
-from ralnode.cli import system
 from ralnode.internal.layout import USER, Layout
 
 
@@ -86,21 +83,3 @@ def _has_user(layout: Layout) -> bool:
 
 def _lines(file: Path) -> list[str]:
     return file.read_text(errors="replace").splitlines() if file.is_file() else []
-
-
-def make(layout: Layout, sysusers: Path) -> None:
-    """Create the user with systemd-sysusers from the file `sysusers`, or else with useradd. Raises LocalError."""
-    if shutil.which("systemd-sysusers"):
-        line = ["systemd-sysusers", f"--root={layout.root}", str(sysusers.resolve())]
-    elif shutil.which("useradd"):
-        line = ["useradd", "--root", str(layout.root), "--system", "--user-group", "--no-create-home",
-                "--home-dir", "/var/lib/ralnode", "--shell", "/usr/sbin/nologin", USER]  # fmt: skip
-    else:
-        raise LocalError(
-            f"cannot make the user {USER}: neither systemd-sysusers nor useradd is here. Make it, run this again"
-        )
-    done = system.run(line)
-    if not exists(layout):
-        raise LocalError(
-            f"cannot make the user {USER}: {' '.join(line)} said: {done.stderr.strip() or done.returncode}"
-        )

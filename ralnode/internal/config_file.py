@@ -1,24 +1,14 @@
-"""Reads a configuration file as flat settings, and adds settings to a file's text without touching its other lines. The
-install plugin writes the service's configurations with it, and access.py reads them.
-"""
+"""Reads a configuration file as flat settings, without validating them, for the install plugin and access.py."""
 
 from __future__ import annotations
 
-import json
-import os
-import re
-import tomllib
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeAlias
 
 from ralnode.api import ConfigError
-from ralnode.api.files import atomic_write
 from ralnode.api.typed_text import decode_text
 from ralnode.core.config.toml_file import parse_toml
-from ralnode.internal import account
-from ralnode.internal.layout import Layout
 
 Key: TypeAlias = tuple[str, ...]
 """The path of a setting, which is its tables followed by its name, such as `("ui", "web", "hosts")`."""
@@ -27,59 +17,17 @@ Key: TypeAlias = tuple[str, ...]
 def read_settings(file: Path) -> dict[Key, Any]:
     """Read all settings of a file; a missing file has none. Raises ConfigError and OSError."""
     try:
-        return dict(_flatten(parse_toml(decode_text(file.read_bytes()))))
+        return dict(flatten(parse_toml(decode_text(file.read_bytes()))))
     except (FileNotFoundError, NotADirectoryError):
         return {}
     except ValueError as error:
         raise ConfigError(f"cannot read the configuration {file}: {error}. Nothing was changed") from error
 
 
-def write_config(layout: Layout, file: Path, content: bytes) -> None:
-    """Write a configuration that only root and the service can read."""
-    file.parent.mkdir(parents=True, exist_ok=True)
-    atomic_write(file, content, 0o640)
-    share_with_service(layout, file)
-
-
-def share_with_service(layout: Layout, file: Path) -> None:
-    """Make root and the service's group the owners of a configuration file. Do nothing unless the caller is root."""
-    if os.geteuid() == 0:
-        os.chown(file, 0, account.group_id(layout) or 0)
-
-
-def _flatten(table: Mapping[str, Any], above: Key = ()) -> Iterator[tuple[Key, Any]]:
+def flatten(table: Mapping[str, Any], above: Key = ()) -> Iterator[tuple[Key, Any]]:
+    """Yield each setting of nested TOML tables with its key. `above` is the key of `table` itself."""
     for name, value in table.items():
         if isinstance(value, dict):
-            yield from _flatten(value, (*above, name))
+            yield from flatten(value, (*above, name))
         else:
             yield (*above, name), value
-
-
-def canonical(key: Key) -> str:
-    """Return a setting's dotted name without its unit, so that `capacity` and `capacity_bytes` compare equal."""
-    return re.sub(r"_(bytes|seconds)$", "", ".".join(key))
-
-
-def with_settings(text: str, settings: Mapping[Key, Any]) -> str:
-    """Return the text with new settings below the headers of their tables. Raises ConfigError unless the result parses
-    to the old and new settings.
-    """
-    wanted = dict(_flatten(tomllib.loads(text))) | dict(settings)
-    for (*tables, name), value in settings.items():
-        header = f"[{'.'.join(map(_quoted, tables))}]"
-        line = f"{_quoted(name)} = {json.dumps(value, ensure_ascii=False, default=str)}"
-        if found := re.search(rf"^[ \t]*{re.escape(header)}.*", text, re.MULTILINE):
-            text = f"{text[: found.end()]}\n{line}{text[found.end() :]}"
-        else:
-            text += f"\n{header}\n{line}\n"
-    with suppress(ValueError):
-        if dict(_flatten(tomllib.loads(text.encode().decode()))) == wanted:
-            return text
-    raise ConfigError(
-        f"cannot add {', '.join(map(canonical, settings))} to the service's configuration. The node was not moved. "
-        "Write them there yourself, then run this again"
-    )
-
-
-def _quoted(name: str) -> str:
-    return name if re.fullmatch(r"[\w-]+", name, re.ASCII) else json.dumps(name, ensure_ascii=False)

@@ -1,5 +1,5 @@
-"""Decodes the catalogue of data format 1 from a store's state documents, for upgrade.py. It does no IO. The documents
-are:
+"""Decodes the catalogue of data format 1 from a store's state documents, for compat/format1/upgrade.py and for the
+counts in the backup of a node that has not been upgraded yet. It does no IO. The documents are:
 
     catalogue/record/<author>/node            the author's record of itself
     catalogue/record/<author>/source/<root>   its record of a file or folder; for each root the latest record counts

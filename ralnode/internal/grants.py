@@ -32,25 +32,6 @@ class Grant:
     """The mount points below the folder that may be entered, relative to it. None allows all."""
 
 
-class GrantsVersion:
-    """Notices that a file of grants was changed, replaced or deleted, also in a process that can no longer reach its path.
-
-    It holds the file and never its directory, through which a confined process could leave its root. Raises OSError.
-    """
-
-    def __init__(self, file: Path) -> None:
-        self._descriptor = os.open(file, os.O_PATH)
-        self._first = self._stamp()
-
-    def is_outdated(self) -> bool:
-        link_count, _, _ = stamp = self._stamp()
-        return not link_count or stamp != self._first
-
-    def _stamp(self) -> tuple[int, int, int]:
-        status = os.fstat(self._descriptor)
-        return status.st_nlink, status.st_size, status.st_ctime_ns
-
-
 def read_grants(file: Path, *, must_be_roots: bool = False) -> dict[Path, Grant]:
     """Read the grants of one unit; a missing file has none. This blocks on the disk. Raises ConfigError if the file is
     damaged, or if `must_be_roots` is set and a user other than root may write it.

@@ -9,7 +9,6 @@ time for a block and the pace of a stream are all bounded. Single blocks are ver
 from __future__ import annotations
 
 import http.client
-import json
 import os
 import socket
 import ssl
@@ -23,7 +22,6 @@ from typing import Final
 
 from ralnode import __version__
 from ralnode.api import BadBlockError, Document, NotFoundError, PeerError, RefusedError, UnavailableError
-from ralnode.api.credentials import DENIED, access_denied
 from ralnode.api.httpaddress import GatewayAddress
 from ralnode.api.limits import BLOCK_BYTES_MAX, KIB
 from ralnode.api.trust import client_context
@@ -309,23 +307,6 @@ def _check_status(response: http.client.HTTPResponse, address: GatewayAddress) -
     raise RefusedError(f"{address} refuses to give blocks (status {status}): is it a trustless gateway?")
 
 
-def _check_rpc(response: http.client.HTTPResponse, address: GatewayAddress) -> None:
-    """Raise the error that an answer of Kubo's RPC stands for. Kubo answers most faults with status 500, so the message
-    decides.
-    """
-    if response.status == 200:
-        return
-    if response.status in DENIED:
-        raise access_denied(str(address), "block/get")
-    try:
-        message = str(json.loads(response.read(4 * KIB))["Message"])[:300]
-    except (ValueError, LookupError, TypeError, RecursionError, OSError, http.client.HTTPException):
-        message = f"status {response.status}"
-    if "not found" in message or "could not find" in message:
-        raise NotFoundError(f"Kubo does not have all of it: {message}")
-    raise RefusedError(f"{address} refuses to give blocks ({message}): is it the RPC address of a Kubo?")
-
-
 def _check_document(response: http.client.HTTPResponse, address: GatewayAddress) -> None:
     if response.status not in (200, 304):
         raise UnavailableError(f"{address} answers with status {response.status}")
@@ -349,10 +330,6 @@ GATEWAY: Final = Dialect(
     ". By default the gateway of a Kubo serves only its own machine; `ralnode add --from ipfs` does without it",
 )  # fmt: skip
 DOCUMENTS: Final = Dialect("GET", "", _check_document)
-KUBO_RPC: Final = Dialect("POST", "/api/v0/block/get?arg={}&offline=true", _check_rpc)
-"""The dialect of Kubo's RPC. It fetches block by block, since `dag/export` takes twice as long for large files and
-cannot resume.
-"""
 
 
 def _retry_after(response: http.client.HTTPResponse) -> float:

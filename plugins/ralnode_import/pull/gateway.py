@@ -1,19 +1,23 @@
 """This module adapts the blocking HTTP client (internal/http_client.py) to the asynchronous `BlockClient` interface that a pull uses,
-by running its calls in a pool of threads.
+by running its calls in a pool of threads. It also defines how that client asks the RPC of a Kubo for blocks.
 """
 
 from __future__ import annotations
 
 import asyncio
+import http.client
+import json
 from collections.abc import AsyncGenerator, Callable, Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from typing import Final, TypeVar
 
-from ralnode.api import BlockKey, PeerError
-from ralnode.api.limits import MIB
-from ralnode.internal.http_client import BlockingClient, NoCarError
+from ralnode.api import BlockKey, NotFoundError, PeerError, RefusedError
+from ralnode.api.credentials import DENIED, access_denied
+from ralnode.api.httpaddress import GatewayAddress
+from ralnode.api.limits import KIB, MIB
+from ralnode.internal.http_client import BlockingClient, Dialect, NoCarError
 
 THREADS: Final = 8
 """The number of concurrent requests. Each fetches one block, so they hold at most 16 MiB."""
@@ -88,3 +92,26 @@ class _Gatherer:
 def _close(pieces: Generator[bytes, None, None]) -> None:
     with suppress(ValueError):  # another thread still reads the stream, which ends with its connection
         pieces.close()
+
+
+def _check_rpc(response: http.client.HTTPResponse, address: GatewayAddress) -> None:
+    """Raise the error that an answer of Kubo's RPC stands for. Kubo answers most faults with status 500, so the message
+    decides.
+    """
+    if response.status == 200:
+        return
+    if response.status in DENIED:
+        raise access_denied(str(address), "block/get")
+    try:
+        message = str(json.loads(response.read(4 * KIB))["Message"])[:300]
+    except (ValueError, LookupError, TypeError, RecursionError, OSError, http.client.HTTPException):
+        message = f"status {response.status}"
+    if "not found" in message or "could not find" in message:
+        raise NotFoundError(f"Kubo does not have all of it: {message}")
+    raise RefusedError(f"{address} refuses to give blocks ({message}): is it the RPC address of a Kubo?")
+
+
+KUBO_RPC: Final = Dialect("POST", "/api/v0/block/get?arg={}&offline=true", _check_rpc)
+"""The dialect of Kubo's RPC. It fetches block by block, since `dag/export` takes twice as long for large files and
+cannot resume.
+"""

@@ -15,8 +15,8 @@ from ralnode.dag import cid as cids
 from ralnode.files.ingest import Added, AddOptions
 from ralnode.files.ingest.model import Report
 from ralnode.files.write.transaction import WritePath
-from ralnode.internal.http_client import GATEWAY, KUBO_RPC, BlockingClient
-from ralnode_import.pull.gateway import GatewayClient
+from ralnode.internal.http_client import GATEWAY, BlockingClient
+from ralnode_import.pull.gateway import KUBO_RPC, GatewayClient
 from ralnode_import.pull.pull import Pull
 
 ANYONE: Final = "ipfs"

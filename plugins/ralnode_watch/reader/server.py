@@ -18,7 +18,7 @@ from typing import Final, NoReturn
 
 from ralnode.api import RalnodeError, RefusedError
 from ralnode.api.filesystem import file_system_type, mounts
-from ralnode.internal.grants import Grant, GrantsVersion, read_grants
+from ralnode.internal.grants import Grant, read_grants
 from ralnode.internal.held_folder import hold_folder
 from ralnode.internal.layout import GRANTS_SUFFIX
 from ralnode_watch.reader import protocol
@@ -28,6 +28,25 @@ from ralnode_watch.reader.protocol import Message, to_text
 
 _UCRED: Final = struct.Struct("iII")
 """The layout of SO_PEERCRED: process, user and group ID; see unix(7)."""
+
+
+class GrantsVersion:
+    """Notices that a file of grants was changed, replaced or deleted, also in a process that can no longer reach its path.
+
+    It holds the file and never its directory, through which a confined process could leave its root. Raises OSError.
+    """
+
+    def __init__(self, file: Path) -> None:
+        self._descriptor = os.open(file, os.O_PATH)
+        self._first = self._stamp()
+
+    def is_outdated(self) -> bool:
+        link_count, _, _ = stamp = self._stamp()
+        return not link_count or stamp != self._first
+
+    def _stamp(self) -> tuple[int, int, int]:
+        status = os.fstat(self._descriptor)
+        return status.st_nlink, status.st_size, status.st_ctime_ns
 
 
 def main(grants_dir: Path) -> None:

@@ -6,6 +6,7 @@ import pytest
 
 from ralnode.internal import access
 from ralnode.internal.layout import Layout
+from ralnode_install import service_rights
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 
@@ -14,7 +15,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="ne
 def test_only_its_owner_or_root_can_link_a_hidden_folder_in(tmp_path, monkeypatch, link_uid, is_shown):
     layout, watched, letters = Layout(tmp_path), tmp_path / "watched", tmp_path / "home/letters"
     monkeypatch.setattr(access, "_HIDDEN", (str(letters.parent),))
-    monkeypatch.setattr(access, "_passes", lambda *_: True)
+    monkeypatch.setattr(service_rights, "_passes", lambda *_: True)
     for folder in (layout.config_dir, watched, letters):
         folder.mkdir(parents=True)
     layout.config.write_text(f'[node]\nsources_dir = "{watched}"\n')
@@ -22,4 +23,4 @@ def test_only_its_owner_or_root_can_link_a_hidden_folder_in(tmp_path, monkeypatc
     os.chown(letters, 1001, -1)
     os.lchown(watched / "link", link_uid, -1)
     assert (letters in access.watched_paths(layout.config)) == is_shown
-    assert any("stays hidden" in note for note in access.unreadable_notes(layout)) != is_shown
+    assert any("stays hidden" in note for note in service_rights.unreadable_notes(layout)) != is_shown

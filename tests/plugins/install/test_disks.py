@@ -14,14 +14,13 @@ from ralnode.core.config.effective import load
 from ralnode.dag import cid
 from ralnode.identity.data_dir import DataDir
 from ralnode.identity.identity import open_identity, store_secret
-from ralnode.internal import units
 from ralnode.internal.config_file import read_settings
 from ralnode.internal.layout import DISK_HEAD, Layout
-from ralnode.internal.step import carry_out
-from ralnode_install import disk_settings
+from ralnode_install import disk_settings, node_units
 from ralnode_install.devices import disks_below, mount_of
 from ralnode_install.disk_add_steps import check_folder, data_folder
 from ralnode_install.disks import Disk, all_disks, find_disk
+from ralnode_install.plan import carry_out
 from ralnode_install.uninstall_steps import kept_folders, uninstall_steps
 
 SECRET, GB = b"s" * 32, 10**9
@@ -121,7 +120,7 @@ def test_a_disk_notifies_as_its_machine_does(layout: Layout) -> None:
 def test_the_data_folder_is_made_below_the_disk_unless_it_is_named(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(units, "missing_mount", lambda _folder: None)  # asks systemd
+    monkeypatch.setattr(node_units, "missing_mount", lambda _folder: None)  # asks systemd
     make_node(tmp_path / "old")
     (tmp_path / "ralnode").mkdir()
     assert data_folder(tmp_path) == data_folder(tmp_path / "ralnode") == tmp_path / "ralnode"

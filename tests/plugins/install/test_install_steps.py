@@ -13,11 +13,10 @@ from typing import Any
 import pytest
 
 from ralnode.api import RefusedError
-from ralnode.internal.account import make
 from ralnode.internal.layout import Layout
-from ralnode.internal.step import Plan, StepReport, carry_out
 from ralnode_install import uninstall_steps
-from ralnode_install.install_steps import check, install_steps, packaged_install_steps
+from ralnode_install.install_steps import check, create_user, install_steps, packaged_install_steps
+from ralnode_install.plan import Plan, StepReport, carry_out
 from ralnode_install.program import Program
 
 Make = Callable[..., Program]
@@ -195,7 +194,7 @@ def test_the_user_is_made_in_the_tree_and_not_on_this_machine(tmp_path: Path, pr
     layout = Layout(tmp_path / "bare")
     layout.at("/etc").mkdir(parents=True)
     here = Path("/etc/passwd").read_bytes()
-    make(layout, program.share_dir / "ralnode.sysusers")
+    create_user(layout, program.share_dir / "ralnode.sysusers")
     assert "ralnode" in layout.at("/etc/passwd").read_text()
     assert Path("/etc/passwd").read_bytes() == here
 

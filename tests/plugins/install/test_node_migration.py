@@ -17,9 +17,10 @@ from ralnode.internal import access, data_folder_dropin
 from ralnode.internal.folder_list import WatchedFolder, read_folders, write_folders
 from ralnode.internal.layout import Layout
 from ralnode.internal.service_grants import Service
-from ralnode.internal.step import carry_out
+from ralnode_install import service_rights
 from ralnode_install.install_steps import install_steps
 from ralnode_install.node_migration import Choice, hold_service, plan_nodes
+from ralnode_install.plan import carry_out
 from ralnode_install.program import Program
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="only root may install")]
@@ -68,7 +69,9 @@ class Machine:
 @pytest.fixture
 def machine(layout: Layout, program: Program, monkeypatch: pytest.MonkeyPatch) -> Machine:
     monkeypatch.setattr(access, "_HIDDEN", (layout.at("/home"),))
-    monkeypatch.setattr(access, "entry_commands", lambda layout, path: [])  # pytest's folders are closed to others
+    monkeypatch.setattr(
+        service_rights, "entry_commands", lambda layout, path: []
+    )  # pytest's folders are closed to others
     return Machine(layout, program)
 
 
@@ -207,7 +210,7 @@ def test_guards_homes_from_a_watched_folder_that_the_service_names(machine: Mach
     machine.configure("")
     machine.install()
     assert not data_folder_dropin.made(machine.layout)
-    assert "set sources_dir" in "".join(access.unreadable_notes(machine.layout))
+    assert "set sources_dir" in "".join(service_rights.unreadable_notes(machine.layout))
 
 
 def test_only_the_users_own_watched_folders_are_opened_to_the_service(machine: Machine) -> None:

@@ -1,0 +1,54 @@
+"""The plan of which `install`, `uninstall` and `disk` consist, and the loop that carries out its steps and prints their
+outcomes. A step can tell whether it is already done, so an interrupted command can simply be repeated.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+
+import typer
+
+from ralnode.api import RalnodeError
+from ralnode.internal.step import Step
+
+
+@dataclass(slots=True)
+class Plan:
+    """The steps that change this machine's nodes, with the findings of planning them."""
+
+    steps: list[Step] = field(default_factory=list)
+    moved: list[str] = field(default_factory=list)
+    """Units whose node the steps move."""
+    faults: dict[str, RalnodeError] = field(default_factory=dict)
+    """Units whose node cannot be found or moved. Their drop-ins stay as they are, while an upgrade goes on."""
+    notes: list[str] = field(default_factory=list)
+    """Remarks that are shown to the user after the steps."""
+
+
+@dataclass(frozen=True, slots=True)
+class StepReport:
+    """The outcome of one step."""
+
+    what: str
+    state: str
+    """The outcome: `done`, `kept` if there was nothing to do, or `would` in a dry run."""
+
+
+def carry_out(steps: Iterable[Step], *, dry_run: bool) -> Iterator[StepReport]:
+    """Carry out the steps in order, and yield a report after each. The error of a failing step ends the run."""
+    for step in steps:
+        if step.is_done():
+            yield StepReport(step.what, "kept")
+        elif dry_run:
+            yield StepReport(step.what, "would")
+        else:
+            if step.is_slow:
+                typer.echo(f"next: {step.what}; between disks that takes a while", err=True)
+            step.do()
+            yield StepReport(step.what, "done")
+
+
+def never() -> bool:
+    """Return False. This is the `is_done` of a step that runs every time."""
+    return False
