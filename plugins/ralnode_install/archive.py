@@ -8,8 +8,6 @@ beside the executable, so `without_files` keeps only the boot loader and the cod
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator
-from dataclasses import dataclass, replace
 from typing import Final
 
 from ralnode.api import LocalError
@@ -25,39 +23,22 @@ that table.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class Entry:
-    """One row of the archive's table."""
-
-    offset: int
-    stored_bytes: int
-    unpacked_bytes: int
-    is_compressed: int
-    kind: bytes
-    name: bytes
-    """The entry's name, with its original padding of zero bytes."""
-
-    @property
-    def row(self) -> bytes:
-        size = ENTRY.size + len(self.name)
-        head = ENTRY.pack(size, self.offset, self.stored_bytes, self.unpacked_bytes, self.is_compressed, self.kind)
-        return head + self.name
-
-
 def without_files(executable: bytes) -> bytes:
     """Return the executable without its bundled files. Raises LocalError if its archive is missing or damaged."""
-    start, cookie, table = _open(executable)
-    kept: list[Entry] = []
-    body = bytearray()
-    for entry in _entries(table):
-        if entry.kind not in FILES:
-            kept.append(replace(entry, offset=len(body)))
-            body += executable[start + entry.offset : start + entry.offset + entry.stored_bytes]
-    rows = b"".join(entry.row for entry in kept)
-    whole_bytes = len(body) + len(rows) + COOKIE.size
-    _magic, _length, _offset, _rows, python, library = cookie
-    end = COOKIE.pack(MAGIC, whole_bytes, len(body), len(rows), python, library)
-    return _boot_loader(executable[:start]) + bytes(body) + rows + end
+    start, (*_, python, library), table = _open(executable)
+    body, rows, at = bytearray(), bytearray(), 0
+    while at < len(table):
+        row_bytes, offset, stored_bytes, unpacked_bytes, is_compressed, kind = ENTRY.unpack_from(table, at)
+        if row_bytes <= ENTRY.size:
+            raise LocalError("this executable's table is damaged; nothing was changed. Get a whole copy of it")
+        if kind not in FILES:
+            name = table[at + ENTRY.size : at + row_bytes]  # with its padding of zero bytes
+            rows += ENTRY.pack(ENTRY.size + len(name), len(body), stored_bytes, unpacked_bytes, is_compressed, kind)
+            rows += name
+            body += executable[start + offset : start + offset + stored_bytes]
+        at += row_bytes
+    cookie = COOKIE.pack(MAGIC, len(body) + len(rows) + COOKIE.size, len(body), len(rows), python, library)
+    return _boot_loader(executable[:start]) + body + rows + cookie
 
 
 def _open(executable: bytes) -> tuple[int, tuple[bytes, int, int, int, int, bytes], bytes]:
@@ -71,18 +52,6 @@ def _open(executable: bytes) -> tuple[int, tuple[bytes, int, int, int, int, byte
     if start <= 0 or cookie[1] != cookie[2] + cookie[3] + COOKIE.size or not table or len(table) != cookie[3]:
         raise LocalError("this executable's archive is damaged; nothing was changed. Get a whole copy of it")
     return start, cookie, table
-
-
-def _entries(table: bytes) -> Iterator[Entry]:
-    """Parse the archive's table. Raises LocalError if an entry is too short."""
-    at = 0
-    while at < len(table):
-        size, offset, stored, unpacked, is_compressed, kind = ENTRY.unpack_from(table, at)
-        if size <= ENTRY.size:
-            raise LocalError("this executable's table is damaged; nothing was changed. Get a whole copy of it")
-        name = table[at + ENTRY.size : at + size]
-        yield Entry(offset, stored, unpacked, is_compressed, kind, name)
-        at += size
 
 
 def _boot_loader(program: bytes) -> bytes:

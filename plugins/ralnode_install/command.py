@@ -21,11 +21,9 @@ from ralnode.internal import account
 from ralnode.internal.layout import Layout
 from ralnode_install.install_steps import check, install_steps, packaged_install_steps
 from ralnode_install.node_migration import Choice, hold_service, plan_nodes
-from ralnode_install.plan import Plan, StepReport, carry_out
-from ralnode_install.program import Program, build_of, this_program
+from ralnode_install.plan import Plan, StepReport, carry_out_and_print
+from ralnode_install.program import build_of, this_program
 from ralnode_install.service_rights import unreadable_notes
-
-STATE_PREFIXES = {"done": "done: ", "kept": "already done: ", "would": "would "}
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +70,8 @@ def command(
     layout, program, is_json = Layout(root.absolute()), this_program(), global_options(ctx).json
     if source and (new_node or layout != Layout()):
         raise UsageError("--from cannot be combined with --new-node or --root. Nothing was changed")
-    if not (is_packaged := _is_packaged_program(layout, program)):
+    packaged_build = build_of(layout.debian_share_dir) if layout.debian_program.exists() else ""
+    if not (is_packaged := bool(program.build) and program.build == packaged_build):
         check(layout, program)
     if not dry_run:
         refuse_without_root("installing", "install")
@@ -81,16 +80,11 @@ def command(
             typer.echo(f"ralnode: found a node in {clean(str(folder))}; the service waits for it to be carried over")
         return
     nodes = _plan(layout, Choice(account.invoker(), source, is_new=new_node))
-    steps = (
-        packaged_install_steps(layout, nodes, start=now)
-        if is_packaged
-        else install_steps(layout, program, nodes, start=now)
-    )
-    reports = []
-    for report in carry_out(steps, dry_run=dry_run):
-        reports.append(report)
-        if not is_json:
-            typer.echo(STATE_PREFIXES[report.state] + clean(report.what))
+    if is_packaged:
+        steps = packaged_install_steps(layout, nodes, start=now)
+    else:
+        steps = install_steps(layout, program, nodes, start=now)
+    reports = carry_out_and_print(steps, dry_run=dry_run, is_json=is_json)
     if layout == Layout() and os.geteuid() == 0 and account.exists(layout):
         nodes.notes += unreadable_notes(layout)
     if is_json:
@@ -115,10 +109,6 @@ def _plan(layout: Layout, choice: Choice) -> Plan:
         return plan_nodes(layout, choice)
     except OSError as error:
         raise LocalError(f"cannot look for this machine's nodes: {error}. Nothing was changed") from error
-
-
-def _is_packaged_program(layout: Layout, program: Program) -> bool:
-    return bool(program.build) and layout.debian_program.exists() and build_of(layout.debian_share_dir) == program.build
 
 
 def refuse_without_root(doing: str, word: str) -> None:

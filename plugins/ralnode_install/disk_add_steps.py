@@ -32,7 +32,7 @@ from ralnode_install import disk_settings, node_migration, node_units, service_r
 from ralnode_install.config_editor import share_with_service, write_config
 from ralnode_install.devices import mount_of
 from ralnode_install.disks import MAIN, UP, Disk, wait_until
-from ralnode_install.plan import Plan, never
+from ralnode_install.plan import Plan
 from ralnode_install.relocation import check_move, check_stopped, make_data_folder, move_node
 
 
@@ -176,8 +176,8 @@ def _plan_new(disks: list[Disk], pool: _Pool, folder: Path, request: Request, pl
     disk = Disk(layout, config, replace(main.options, name=node, data_dir=folder, announce=()))
     verb = "take over the" if found else "create a"
     plan.steps += [
-        Step(f"{verb} node of this pool in {folder}", never, lambda: _create(disk, pool.code.secret)),
-        Step(what, never, lambda: write_config(layout, config, text.encode())),
+        Step(f"{verb} node of this pool in {folder}", lambda: _create(disk, pool.code.secret)),
+        Step(what, lambda: write_config(layout, config, text.encode())),
     ]
     return disk
 
@@ -228,7 +228,7 @@ def _plan_known(disk: Disk, pool: _Pool, request: Request, plan: Plan) -> None:
         with hold_folder(disk.folder.resolve()) as held:
             replace_secret(held, pool.code.secret)
 
-    plan.steps.append(Step(f"give {disk.options.name} the pool's new secret", never, renew))
+    plan.steps.append(Step(f"give {disk.options.name} the pool's new secret", renew))
 
 
 def _start_steps(disk: Disk, pool: _Pool) -> list[Step]:
@@ -259,8 +259,8 @@ def _start_steps(disk: Disk, pool: _Pool) -> list[Step]:
 
     is_started = disk.status() is not None and units.show(unit, "UnitFileState") == "enabled"
     return [
-        Step(f"start {unit}, now and at every boot", lambda: is_started and disk.status() is not None, start),
-        Step(f"put {disk.options.name} to use in the pool of {pool.me.name}", has_joined, join),
+        Step(f"start {unit}, now and at every boot", start, lambda: is_started and disk.status() is not None),
+        Step(f"put {disk.options.name} to use in the pool of {pool.me.name}", join, has_joined),
     ]
 
 
@@ -275,12 +275,8 @@ def _addresses(pool: _Pool) -> list[Address]:
 
 def _resize_step(disk: Disk, size_bytes: int) -> Step:
     """Return the step that sets the capacity of the disk's running node."""
-
-    def resize() -> None:
-        disk.client.command("capacity", {"capacity_bytes": size_bytes})
-
     return Step(
         f"set its capacity to {format_size(size_bytes)}",
+        lambda: disk.client.command("capacity", {"capacity_bytes": size_bytes}),
         lambda: (node := disk.status()) is not None and node.capacity_bytes == size_bytes,
-        resize,
     )

@@ -27,11 +27,10 @@ from ralnode.cli.path_arguments import file_path
 from ralnode.cli.render.nodes import usage
 from ralnode.cli.text import clean
 from ralnode.internal.layout import Layout
-from ralnode_install.command import STATE_PREFIXES
 from ralnode_install.disk_add_steps import Request, plan_adding
 from ralnode_install.disk_remove_steps import plan_removing
 from ralnode_install.disks import Disk, DiskLine, all_disks, describe, find_disk
-from ralnode_install.plan import Plan, StepReport, carry_out
+from ralnode_install.plan import Plan, StepReport, carry_out_and_print
 
 app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
 
@@ -196,11 +195,8 @@ def _one_at_a_time() -> Iterator[None]:
 
 def _carry_out(ctx: typer.Context, disk: Disk, plan: Plan, *, dry_run: bool) -> None:
     """Carry out a plan. Print each step as it ends, or one JSON document at the end."""
-    is_json, reports = global_options(ctx).json, []
-    for report in carry_out(plan.steps, dry_run=dry_run):
-        reports.append(report)
-        if not is_json:
-            typer.echo(STATE_PREFIXES[report.state] + clean(report.what))
+    is_json = global_options(ctx).json
+    reports = carry_out_and_print(plan.steps, dry_run=dry_run, is_json=is_json)
     if is_json:
         show_json(Changed(disk.name, disk.options.name, disk.unit, str(disk.folder), reports, plan.notes))
     for note in () if is_json else plan.notes:

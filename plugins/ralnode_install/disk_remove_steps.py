@@ -25,7 +25,7 @@ from ralnode.internal import access, data_folder_dropin, units
 from ralnode.internal.step import Step
 from ralnode_install import node_units
 from ralnode_install.disks import POLL_SECONDS, UP, Disk, wait_until
-from ralnode_install.plan import Plan, never
+from ralnode_install.plan import Plan
 
 _PROGRESS_SECONDS: Final = 10.0
 
@@ -45,7 +45,7 @@ def plan_removing(disk: Disk, main: Disk, *, one_copy: bool, is_lost: bool) -> P
             way = " Add a machine or a disk, or say --one-copy." if found.one_copy_helps else ""
             raise RefusedError(f"{found.refusal}{way} Nothing was changed")
         plan.notes += found.warnings
-        plan.steps.append(Step(f"drain {node.name}", never, partial(_drain, disk, one_copy=one_copy)))
+        plan.steps.append(Step(f"drain {node.name}", partial(_drain, disk, one_copy=one_copy)))
     else:
         ids = [each.id for each in main.nodes() if each.name == disk.options.name and not each.is_me]
         if len(ids) > 1:
@@ -53,11 +53,9 @@ def plan_removing(disk: Disk, main: Disk, *, one_copy: bool, is_lost: bool) -> P
             ids = []
         for each in ids:
             plan.notes += main.client.ask(ChangePreview, "preview", {"action": "forget", "node": each}).warnings
-    plan.steps.append(
-        Step(f"stop {disk.unit}, now and at every boot", never, partial(node_units.stop_for_good, disk.unit))
-    )
-    plan.steps += [Step(f"forget {disk.options.name}", never, partial(_forget, main, each)) for each in ids]
-    plan.steps.append(Step(f"remove {disk.config} and the unit's drop-ins", never, partial(_remove_files, disk)))
+    plan.steps.append(Step(f"stop {disk.unit}, now and at every boot", partial(node_units.stop_for_good, disk.unit)))
+    plan.steps += [Step(f"forget {disk.options.name}", partial(_forget, main, each)) for each in ids]
+    plan.steps.append(Step(f"remove {disk.config} and the unit's drop-ins", partial(_remove_files, disk)))
     if not is_lost:
         plan.notes.append(
             f"{disk.folder} keeps the pool's secret and file names. Delete it before you give the disk away: "

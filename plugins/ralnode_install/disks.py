@@ -16,7 +16,6 @@ from typing import Final
 from ralnode.api import Liveness, NodeStatus, NotFoundError, RefusedError, UnavailableError
 from ralnode.cli.client import NodeClient
 from ralnode.control.protocol.answers import NodesAnswer
-from ralnode.control.protocol.socket_path import FILE_NAME
 from ralnode.core.config.effective import load as load_config
 from ralnode.core.config.schema import NodeOptions
 from ralnode.internal import units
@@ -59,7 +58,7 @@ class Disk:
 
     @property
     def client(self) -> NodeClient:
-        return NodeClient([self.layout.runtime_dir(self.unit) / FILE_NAME])
+        return NodeClient([self.layout.control_socket(self.config)])
 
     def nodes(self) -> tuple[NodeStatus, ...]:
         """Ask this disk's node for the pool's nodes. The result is empty if the node is not running."""

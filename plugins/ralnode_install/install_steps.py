@@ -17,7 +17,7 @@ from ralnode.internal.layout import USER, Layout
 from ralnode.internal.step import Step, write_step
 from ralnode_install import node_units
 from ralnode_install.config_editor import write_config
-from ralnode_install.plan import Plan, never
+from ralnode_install.plan import Plan
 from ralnode_install.program import Program, build_of
 
 PACKAGED_PROGRAM = "/usr/bin/ralnode"
@@ -52,17 +52,18 @@ def install_steps(layout: Layout, program: Program, nodes: Plan, *, start: bool)
     is_same = build_of(layout.installed_share_dir) == program.build and layout.program.exists()
     running = node_units.running() if layout.is_running_system else []
     yield from [
-        Step(f"create the system user {USER}", lambda: account.exists(layout),
-             lambda: create_user(layout, share_dir / "ralnode.sysusers")),
+        Step(f"create the system user {USER}", lambda: create_user(layout, share_dir / "ralnode.sysusers"),
+             lambda: account.exists(layout)),
         Step(f"create {layout.plugins_dir} for plugins, writable by root only",
-             layout.plugins_dir.is_dir, lambda: _make_folder(layout.plugins_dir)),
+             lambda: _make_folder(layout.plugins_dir), layout.plugins_dir.is_dir),
         _configuration(layout, share_dir / "ralnode.toml"),
         *nodes.steps,  # before there is a unit that could start without its node
-        Step(f"copy ralnode {program.build} to {layout.program_dir}", lambda: is_same,
-             lambda: _put_program(layout, program)),
-        Step(f"create the command {layout.link}", lambda: _is_ours(layout.link), lambda: _put_link(layout.link)),
+        Step(f"copy ralnode {program.build} to {layout.program_dir}", lambda: _put_program(layout, program),
+             lambda: is_same),
+        Step(f"create the command {layout.link}", lambda: _put_link(layout.link), lambda: _is_ours(layout.link)),
     ]  # fmt: skip
-    yield from (_text(share_dir / name, place) for name, place in layout.texts().items())
+    for name, place in layout.texts().items():
+        yield write_step(place, (share_dir / name).read_text(encoding="utf-8").replace(PACKAGED_PROGRAM, PROGRAM))
     yield from _unit_steps(layout, nodes, running, is_upgrade=not is_same, start=start)
 
 
@@ -89,22 +90,18 @@ def _unit_steps(layout: Layout, nodes: Plan, running: list[str], *, is_upgrade: 
         if start:
             nodes.notes.append("systemd does not run here, so nothing was started: systemctl enable --now ralnode")
         return
-    yield Step("reload systemd", never, units.reload_units)
+    yield Step("reload systemd", units.reload_units)
     if is_upgrade:
         what = f"restart running nodes ({', '.join(running) or 'none'})"
-        yield Step(what, lambda: not running, node_units.restart_running)
+        yield Step(what, node_units.restart_running, lambda: not running)
     for unit in sorted(changed):
         was_interrupted = unit in nodes.moved and units.show(unit, "UnitFileState") == "enabled"
         has_restarted = is_upgrade and units.show(unit, "ActiveState") == "active"
         if (f"{unit}.service" in running or was_interrupted) and not has_restarted:
-            yield Step(f"restart {unit} with its new folders", never, partial(units.restart, unit))
-    if start and "ralnode" not in nodes.faults:
-        yield Step("start ralnode.service, now and at every boot", never, node_units.start_now_and_at_boot)
-    for unit in map(layout.unit_of, layout.disk_configs if start else ()):
+            yield Step(f"restart {unit} with its new folders", partial(units.restart, unit))
+    for unit in map(layout.unit_of, [layout.config, *layout.disk_configs] if start else ()):
         if unit not in nodes.faults:
-            yield Step(
-                f"start {unit}.service, now and at every boot", never, partial(node_units.start_now_and_at_boot, unit)
-            )
+            yield Step(f"start {unit}.service, now and at every boot", partial(node_units.start_now_and_at_boot, unit))
 
 
 def _put_program(layout: Layout, program: Program) -> None:
@@ -147,15 +144,8 @@ def _configuration(layout: Layout, shipped_file: Path) -> Step:
             return file.exists()
         return not (shipped.exists() and shipped.read_bytes() == file.read_bytes())
 
-    return Step(
-        f"write {file} (your own changes are kept)",
-        is_done,
-        lambda: write_config(layout, file, shipped_file.read_bytes()),
-    )
-
-
-def _text(shipped_file: Path, place: Path) -> Step:
-    return write_step(place, shipped_file.read_text(encoding="utf-8").replace(PACKAGED_PROGRAM, PROGRAM))
+    what = f"write {file} (your own changes are kept)"
+    return Step(what, lambda: write_config(layout, file, shipped_file.read_bytes()), is_done)
 
 
 def create_user(layout: Layout, sysusers: Path) -> None:

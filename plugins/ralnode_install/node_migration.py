@@ -31,7 +31,7 @@ from ralnode.internal.held_folder import hold_folder
 from ralnode.internal.layout import USER, Layout
 from ralnode.internal.step import Step
 from ralnode_install import node_units, service_rights, user_nodes
-from ralnode_install.plan import Plan, never
+from ralnode_install.plan import Plan
 from ralnode_install.relocation import check_move, check_stopped, make_data_folder, move_node
 from ralnode_install.user_nodes import UserNode
 from ralnode_install.user_settings import carry_settings
@@ -82,7 +82,7 @@ def plan_nodes(layout: Layout, choice: Choice) -> Plan:
             _plan_move(layout, unit, found, target, plan)
     waiting = record_path(layout.state_dir("ralnode"), WAITING_SLOT)
     if waiting.exists() and (plan.moved or choice.is_new or not user_nodes.find_all(layout)):
-        plan.steps.append(Step("allow the service to start", never, lambda: _release_service(layout)))
+        plan.steps.append(Step("allow the service to start", lambda: _release_service(layout)))
     return plan
 
 
@@ -201,7 +201,7 @@ def _plan_new_folder(layout: Layout, unit: str, target: Path, plan: Plan) -> Non
     if target.exists() and any(path.name != "lost+found" for path in target.iterdir()):
         plan.notes.append(f"{target} has other files, so it was not given to {unit}. Set data_dir to a folder in it")
     else:
-        plan.steps.append(Step(f"create the data folder {target}", never, create))
+        plan.steps.append(Step(f"create the data folder {target}", create))
 
 
 def _plan_move(layout: Layout, unit: str, source: Path, target: Path, plan: Plan) -> None:
@@ -221,7 +221,7 @@ def _plan_move(layout: Layout, unit: str, source: Path, target: Path, plan: Plan
     what = f"move the node from {source} to {target}"
     if source == target:
         what = f"give the node in {target} to the user {USER}"
-    plan.steps.append(Step(what, never, move, is_slow=source != target))
+    plan.steps.append(Step(what, move, is_slow=source != target))
     plan.moved.append(unit)
 
 

@@ -14,10 +14,7 @@ NODES: Final = ("ralnode.service", "ralnode@*.service")
 
 def running() -> list[str]:
     """List the node units that are active, starting, reloading or failed."""
-    lines = systemctl(
-        "list-units", "--plain", "--no-legend", "--state=active,activating,reloading,failed", *NODES
-    ).splitlines()
-    return [line.split()[0] for line in lines if line.strip()]
+    return _list("list-units", "active,activating,reloading,failed")
 
 
 def restart_running() -> None:
@@ -41,7 +38,7 @@ def copy_address_filter(source: str, unit: str) -> None:
         systemctl("set-property", unit, f"IPAddressAllow={' '.join(sorted(more))}")
 
 
-def start_now_and_at_boot(unit: str = "ralnode") -> None:
+def start_now_and_at_boot(unit: str) -> None:
     systemctl("reset-failed", f"{unit}.service", may_fail=True)
     systemctl("enable", "--now", f"{unit}.service")
 
@@ -68,6 +65,11 @@ def stop_reader() -> None:
 
 def enabled() -> list[str]:
     """List the node units that start at boot."""
-    lines = systemctl("list-unit-files", "--plain", "--no-legend", "--state=enabled", *NODES).splitlines()
     instances = Path("/etc/systemd/system").glob("*.wants/ralnode@*.service")  # no unit files, so not listed
-    return [*(line.split()[0] for line in lines if line.strip()), *(link.name for link in instances)]
+    return [*_list("list-unit-files", "enabled"), *(link.name for link in instances)]
+
+
+def _list(command: str, states: str) -> list[str]:
+    """Return the names of the node units that a listing command of systemctl shows in these states."""
+    lines = systemctl(command, "--plain", "--no-legend", f"--state={states}", *NODES).splitlines()
+    return [line.split()[0] for line in lines if line.strip()]

@@ -6,11 +6,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
+from typing import Final
 
 import typer
 
 from ralnode.api import RalnodeError
+from ralnode.cli.text import clean
 from ralnode.internal.step import Step
+
+_STATE_PREFIXES: Final = {"done": "done: ", "kept": "already done: ", "would": "would "}
 
 
 @dataclass(slots=True)
@@ -49,6 +53,11 @@ def carry_out(steps: Iterable[Step], *, dry_run: bool) -> Iterator[StepReport]:
             yield StepReport(step.what, "done")
 
 
-def never() -> bool:
-    """Return False. This is the `is_done` of a step that runs every time."""
-    return False
+def carry_out_and_print(steps: Iterable[Step], *, dry_run: bool, is_json: bool) -> list[StepReport]:
+    """Carry out the steps and return their reports. Unless `is_json` is set, print each report as its step ends."""
+    reports = []
+    for report in carry_out(steps, dry_run=dry_run):
+        reports.append(report)
+        if not is_json:
+            typer.echo(_STATE_PREFIXES[report.state] + clean(report.what))
+    return reports

@@ -99,7 +99,8 @@ def check_move(source: Path, target: Path) -> None:
     disk = next(each for each in (target, *target.parents) if each.exists())
     if disk.stat().st_dev != source.stat().st_dev:
         _check_space(files, target, disk)
-        _check_file_system(target, disk)
+        if os.access(disk, os.W_OK) and (flaw := find_flaw(disk)):
+            raise RefusedError(f"cannot move the node to {target}: it is {flaw.found}. To fix this, {flaw.remedy}")
 
 
 def check_stopped(folder: Path) -> None:
@@ -167,11 +168,6 @@ def _check_space(files: list[Path], target: Path, disk: Path) -> None:
             f"the node needs {format_size(needed_bytes)} in {target}, and {format_size(free_bytes)} are free. It was "
             "not moved. Make room, or set [node] data_dir to a folder on a larger disk"
         )
-
-
-def _check_file_system(target: Path, disk: Path) -> None:
-    if os.access(disk, os.W_OK) and (flaw := find_flaw(disk)):
-        raise RefusedError(f"cannot move the node to {target}: it is {flaw.found}. To fix this, {flaw.remedy}")
 
 
 def _copy_and_commit(source: Path, target: Path, *, is_service: bool) -> None:

@@ -73,13 +73,9 @@ def entry_commands(layout: Layout, path: Path) -> list[str]:
     """List the commands that let the service pass through the folders above `path`. The list is empty if the service
     already can.
     """
-    return [f"sudo setfacl -m u:{USER}:x {shlex.quote(str(each))}" for each in closed_parents(layout, path)]
-
-
-def closed_parents(layout: Layout, path: Path) -> list[Path]:
-    """List the folders above `path` that the service must pass and cannot."""
     above = [] if is_hidden(path) else [each for each in reversed(path.parents) if each.is_dir()]
-    return [each for each in above if not _passes(layout, each, ["test", "-x", "."])]
+    closed = [each for each in above if not _passes(layout, each, ["test", "-x", "."])]
+    return [f"sudo setfacl -m u:{USER}:x {shlex.quote(str(each))}" for each in closed]
 
 
 def _read_commands(layout: Layout, path: Path) -> list[str]:

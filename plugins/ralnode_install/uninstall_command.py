@@ -18,8 +18,8 @@ from ralnode.cli.output import show_json
 from ralnode.cli.path_arguments import file_path
 from ralnode.cli.text import clean
 from ralnode.internal.layout import Layout
-from ralnode_install.command import STATE_PREFIXES, refuse_without_root
-from ralnode_install.plan import carry_out
+from ralnode_install.command import refuse_without_root
+from ralnode_install.plan import carry_out_and_print
 from ralnode_install.uninstall_steps import check, kept_folders, purged_folders, uninstall_steps
 
 
@@ -55,11 +55,7 @@ def command(
             _ask_for_the_name(layout, confirm)
     stays = kept_folders(layout, purge_data=purge_data)
     is_json = global_options(ctx).json
-    reports = []
-    for report in carry_out(uninstall_steps(layout, purge_data=purge_data), dry_run=dry_run):
-        reports.append(report)
-        if not is_json:
-            typer.echo(STATE_PREFIXES[report.state] + clean(report.what))
+    reports = carry_out_and_print(uninstall_steps(layout, purge_data=purge_data), dry_run=dry_run, is_json=is_json)
     if is_json:
         show_json({"steps": reports, "stays": [str(each) for each in stays]})
     elif stays:

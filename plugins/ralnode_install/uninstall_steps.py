@@ -18,7 +18,6 @@ from ralnode.internal.layout import USER, Layout
 from ralnode.internal.service_grants import Service
 from ralnode.internal.step import Step
 from ralnode_install import node_units
-from ralnode_install.plan import never
 
 
 def check(layout: Layout) -> None:
@@ -38,13 +37,13 @@ def uninstall_steps(layout: Layout, *, purge_data: bool) -> list[Step]:
     """
     steps = []
     if layout.is_running_system:
-        steps.append(Step("stop the off-site copy and its timer", never, node_units.stop_offsite))
-        steps.append(Step("stop the nodes, now and at every boot", never, node_units.stop_for_good))
-        steps.append(Step("stop the reader of watched folders", never, node_units.stop_reader))
+        steps.append(Step("stop the off-site copy and its timer", node_units.stop_offsite))
+        steps.append(Step("stop the nodes, now and at every boot", node_units.stop_for_good))
+        steps.append(Step("stop the reader of watched folders", node_units.stop_reader))
     steps += [_file(place) for place in (*layout.texts().values(), layout.link)]
     steps += [data_folder_dropin.removing(place) for place in data_folder_dropin.made(layout)]
     if layout.is_running_system:
-        steps.append(Step("reload systemd", never, units.reload_units))
+        steps.append(Step("reload systemd", units.reload_units))
     if purge_data:
         steps += [
             _revoke_step(Service(layout, each), folder) for each in layout.configs for folder in read_acl_grants(each)
@@ -68,15 +67,15 @@ def _revoke_step(service: Service, folder: Path) -> Step:
         for note in notes:
             typer.echo(f"! {note}", err=True)
 
-    return Step(f"end the service's access to {folder}", never, revoke)
+    return Step(f"end the service's access to {folder}", revoke)
 
 
 def _file(path: Path) -> Step:
-    return Step(f"remove {path}", lambda: not (path.is_symlink() or path.exists()), path.unlink)
+    return Step(f"remove {path}", path.unlink, lambda: not (path.is_symlink() or path.exists()))
 
 
 def _folder(folder: Path) -> Step:
-    return Step(f"remove {folder} and everything in it", lambda: not folder.exists(), lambda: shutil.rmtree(folder))
+    return Step(f"remove {folder} and everything in it", lambda: shutil.rmtree(folder), lambda: not folder.exists())
 
 
 def purged_folders(layout: Layout) -> list[Path]:

@@ -21,7 +21,7 @@ from ralnode.internal.service_grants import Service
 from ralnode.internal.step import Step
 from ralnode_install import service_rights
 from ralnode_install.config_editor import canonical, with_settings
-from ralnode_install.plan import Plan, never
+from ralnode_install.plan import Plan
 from ralnode_install.user_nodes import UserNode
 
 DATA_DIR: Final = ("node", "data_dir")
@@ -47,7 +47,7 @@ def carry_settings(layout: Layout, node: UserNode, target: Path, plan: Plan) -> 
             plan.notes.append(f"{name} was not carried over: {layout.config} already sets it")
     if added:
         what = f"add the node's settings to {layout.config}: {', '.join(map(canonical, added))}"
-        plan.steps.append(Step(what, never, lambda: _write_settings(layout, added)))
+        plan.steps.append(Step(what, lambda: _write_settings(layout, added)))
 
 
 def _carry_folders(layout: Layout, node: UserNode, plan: Plan, *, is_trusted: bool) -> None:
@@ -63,7 +63,7 @@ def _carry_folders(layout: Layout, node: UserNode, plan: Plan, *, is_trusted: bo
         path = folder.path
         is_plain = path.is_dir() and path == path.resolve()
         if is_trusted and is_plain and node.folder.stat().st_uid in (0, path.stat().st_uid):
-            plan.steps.append(Step(f"give the service read-only access to {path}", never, partial(grant, folder)))
+            plan.steps.append(Step(f"give the service read-only access to {path}", partial(grant, folder)))
         else:
             plan.notes.append(f"to let the service read {path}: sudo ralnode watch add {shlex.quote(str(path))}")
 
@@ -100,7 +100,7 @@ def _carry_file(layout: Layout, node: UserNode, name: str, value: object, plan: 
         atomic_write(copy, file.read_bytes())
         os.chown(copy, *account.owner(layout))
 
-    plan.steps.append(Step(f"copy {file} to {copy}, which the service reads from now on", never, write))
+    plan.steps.append(Step(f"copy {file} to {copy}, which the service reads from now on", write))
     return str(copy)
 
 

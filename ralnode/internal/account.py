@@ -72,13 +72,9 @@ def group_id(layout: Layout) -> int | None:
     """Return the id of the group `ralnode`, or None unless both the group and the user exist."""
     for line in _lines(layout.at("/etc/group")):
         name, _password, number, *_ = [*line.split(":"), "", "", ""]
-        if name == USER and number.isdigit() and _has_user(layout):
+        if name == USER and number.isdigit() and any(user.name == USER for user in users(layout)):
             return int(number)
     return None
-
-
-def _has_user(layout: Layout) -> bool:
-    return any(user.name == USER for user in users(layout))
 
 
 def _lines(file: Path) -> list[str]:

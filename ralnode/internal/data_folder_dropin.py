@@ -66,7 +66,7 @@ def removing(place: Path) -> Step:
         if not any(place.parent.iterdir()):
             place.parent.rmdir()
 
-    return Step(f"remove {place}", lambda: not place.exists(), do)
+    return Step(f"remove {place}", do, lambda: not place.exists())
 
 
 def _lines(layout: Layout, config: Path) -> list[str]:

@@ -80,11 +80,8 @@ class Layout:
     def state_dir(self, unit: str) -> Path:
         return self.at("/var/lib") / unit.replace("@", "-", 1)
 
-    def runtime_dir(self, unit: str) -> Path:
-        return self.at("/run") / unit.replace("@", "-", 1)
-
     def control_socket(self, config: Path) -> Path:
-        return self.runtime_dir(self.unit_of(config)) / FILE_NAME
+        return self.at("/run") / self.unit_of(config).replace("@", "-", 1) / FILE_NAME
 
     @property
     def reader_socket(self) -> Path:
@@ -120,16 +117,11 @@ class Layout:
         """Map the name of each shipped text file to its installed path. The configuration is left out, because it
         belongs to the administrator.
         """
+        units = ["ralnode.service", "ralnode@.service", "ralnode-notify.socket", "ralnode-notify@.service"]
+        units += ["ralnode-reader.socket", "ralnode-reader.service", "ralnode-watch-upgrade.service"]
+        units += ["ralnode-offsite.service", "ralnode-offsite.timer"]
         return {
-            "ralnode.service": self.at("/etc/systemd/system/ralnode.service"),
-            "ralnode@.service": self.at("/etc/systemd/system/ralnode@.service"),
-            "ralnode-notify.socket": self.at("/etc/systemd/system/ralnode-notify.socket"),
-            "ralnode-notify@.service": self.at("/etc/systemd/system/ralnode-notify@.service"),
-            "ralnode-reader.socket": self.at("/etc/systemd/system/ralnode-reader.socket"),
-            "ralnode-reader.service": self.at("/etc/systemd/system/ralnode-reader.service"),
-            "ralnode-watch-upgrade.service": self.at("/etc/systemd/system/ralnode-watch-upgrade.service"),
-            "ralnode-offsite.service": self.at("/etc/systemd/system/ralnode-offsite.service"),
-            "ralnode-offsite.timer": self.at("/etc/systemd/system/ralnode-offsite.timer"),
+            **{name: self.at("/etc/systemd/system") / name for name in units},
             "ralnode.tmpfiles": self.at("/etc/tmpfiles.d/ralnode.conf"),
             "ralnode.1": self.at("/usr/local/share/man/man1/ralnode.1"),
             "ralnode.bash": self.at("/usr/local/share/bash-completion/completions/ralnode"),

@@ -17,8 +17,9 @@ class Step:
 
     what: str
     """The description for the user. It is printed after "would" or "done:"."""
-    is_done: Callable[[], bool]
-    do: Callable[[], None]
+    do: Callable[[], object]
+    is_done: Callable[[], bool] = lambda: False
+    """The test whether the change is in place. A step without one runs every time."""
     is_slow: bool = False
 
 
@@ -29,8 +30,4 @@ def write_step(place: Path, text: str) -> Step:
         place.parent.mkdir(parents=True, exist_ok=True)
         atomic_write(place, text.encode(), 0o644)
 
-    return Step(
-        f"write {place}",
-        lambda: place.is_file() and place.read_text(encoding="utf-8") == text,
-        write,
-    )
+    return Step(f"write {place}", write, lambda: place.is_file() and place.read_text(encoding="utf-8") == text)
