@@ -17,7 +17,7 @@ import json
 import re
 import tarfile
 from collections.abc import Iterator, Mapping
-from dataclasses import asdict, dataclass, field, fields
+from dataclasses import asdict, dataclass, fields
 from typing import Any, Final
 
 from ralnode.api import UsageError
@@ -72,14 +72,6 @@ class Contents:
     names: bytes = b""
 
 
-@dataclass(slots=True)
-class _Members:
-    """The members that have been read from an archive so far, and their total size."""
-
-    found: dict[str, bytes] = field(default_factory=dict)
-    size_bytes: int = 0
-
-
 def pack(contents: Contents) -> bytes:
     """Return the archive. Equal contents give equal bytes."""
     members = {_DATA + name: data for name, data in sorted(contents.files.items())}
@@ -92,14 +84,10 @@ def pack(contents: Contents) -> bytes:
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w", format=tarfile.PAX_FORMAT) as tar:
         for name, data in ((_MANIFEST, json.dumps(about, indent=1).encode() + b"\n"), *members.items()):
-            tar.addfile(_member(name, data, contents.about.made_unix_ms // 1000), io.BytesIO(data))
+            info = tarfile.TarInfo(name)
+            info.size, info.mode, info.mtime = len(data), 0o600, contents.about.made_unix_ms // 1000
+            tar.addfile(info, io.BytesIO(data))
     return out.getvalue()
-
-
-def _member(name: str, data: bytes, made: int) -> tarfile.TarInfo:
-    info = tarfile.TarInfo(name)
-    info.size, info.mode, info.mtime = len(data), 0o600, made
-    return info
 
 
 def unpack(archive: bytes) -> Contents:
@@ -117,17 +105,17 @@ def _read(archive: bytes) -> dict[str, bytes]:
     """Return the archive's members by name. Raises ValueError for a member that is repeated or no regular file, and if
     the archive exceeds a limit.
     """
-    members = _Members()
+    members, size_bytes = dict[str, bytes](), 0
     with tarfile.open(fileobj=io.BytesIO(archive), mode="r:") as tar:
         for info in tar:
-            members.size_bytes += info.size
-            is_plain = info.isreg() and not info.issparse() and info.size >= 0 and info.name not in members.found
-            if not is_plain or len(members.found) > FILES_MAX or members.size_bytes > ARCHIVE_BYTES_MAX:
+            size_bytes += info.size
+            is_plain = info.isreg() and not info.issparse() and info.size >= 0 and info.name not in members
+            if not is_plain or len(members) > FILES_MAX or size_bytes > ARCHIVE_BYTES_MAX:
                 raise ValueError(f"unexpected member {info.name[:80]!r}")
             file = tar.extractfile(info)
             assert file is not None, "it is a regular file"
-            members.found[info.name] = file.read()
-    return members.found
+            members[info.name] = file.read()
+    return members
 
 
 def _check_format(about: Any) -> None:

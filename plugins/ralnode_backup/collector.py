@@ -7,6 +7,7 @@ from __future__ import annotations
 import stat
 import time
 from collections.abc import Mapping
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -56,16 +57,12 @@ async def collect_offline(config: Config, plugins: PluginSet, environ: Mapping[s
         raise NotFoundError(f"there is no node in {folder}. Point to it with --data or [node] data_dir")
     async with store_alone(config, plugins, environ) as (identity, storage):
         state = await storage.load_state(PREFIX)
-        place = folder / FILE
-        names = NamespaceStore(
-            place if place.exists() else MEMORY, identity.id, config.node.name, bytes(4)
-        )  # none is made here
-        try:
+        database = folder / FILE if (folder / FILE).exists() else MEMORY  # a backup must not create the file
+        names = NamespaceStore(database, identity.id, config.node.name, bytes(4))
+        with closing(names):
             if has_gaps(names.table) and names.everything().is_lost:
                 raise incomplete_names()
             return collect(Origin(identity, folder, config), state, names.delta_for({}))
-        finally:
-            names.close()
 
 
 def incomplete_names() -> RefusedError:

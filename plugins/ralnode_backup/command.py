@@ -10,7 +10,7 @@ import sys
 from dataclasses import asdict, dataclass
 from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 from rich.text import Text
@@ -18,7 +18,6 @@ from rich.text import Text
 from ralnode.api import LocalError, UnavailableError, UsageError
 from ralnode.api.files import atomic_write
 from ralnode.api.quantities import format_size
-from ralnode.cli.client import NodeClient
 from ralnode.cli.context import global_options, load_config, load_plugins, node_client
 from ralnode.cli.lazy import load
 from ralnode.cli.option_checks import refuse_together
@@ -27,11 +26,9 @@ from ralnode.cli.ownership import owned_by_caller
 from ralnode.cli.path_arguments import file_path, local_path
 from ralnode.cli.text import clean, files
 from ralnode.control.protocol.frames import Tag
+from ralnode_backup.archive import pack, unpack
 from ralnode_backup.legacy_json import backup_keys
 from ralnode_backup.passphrase import read_passphrase
-
-if TYPE_CHECKING:
-    from ralnode_backup.archive import Contents
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +76,7 @@ def command(
     refuse_together(ctx, "--data", "--node")
     passphrase = read_passphrase(passphrase_file, ask=encrypt, twice=True)
     archive, was_running = _archive(ctx, data)
-    contents: Contents = load("ralnode_backup.archive", "unpack")(archive)
+    contents = unpack(archive)
     payload: bytes = load("ralnode_backup.encryption", "seal")(archive, passphrase) if passphrase else archive
     if output == Path("-"):
         sys.stdout.buffer.write(payload)
@@ -96,20 +93,14 @@ def _archive(ctx: typer.Context, data: Path | None) -> tuple[bytes, bool]:
     """Return the archive, and whether a running node made it."""
     if data is None:
         try:
-            return _download_archive(node_client(ctx)), True
+            frames = node_client(ctx).frames("/v1/backup")
+            return b"".join(frame.payload for frame in frames if frame.tag == Tag.DATA), True
         except UnavailableError:
             if global_options(ctx).socket or global_options(ctx).node:
                 raise
     config = load_config(ctx, {"node.data_dir": str(data.absolute()) if data else None})
-    plugins = load_plugins()
     collect = load("ralnode_backup.collector", "collect_offline")
-    contents: Contents = asyncio.run(collect(config, plugins, os.environ))
-    archive: bytes = load("ralnode_backup.archive", "pack")(contents)
-    return archive, False
-
-
-def _download_archive(client: NodeClient) -> bytes:
-    return b"".join(frame.payload for frame in client.frames("/v1/backup") if frame.tag == Tag.DATA)
+    return pack(asyncio.run(collect(config, load_plugins(), os.environ))), False
 
 
 def _output_path(output: Path | None, name: str, *, is_sealed: bool) -> Path:

@@ -10,7 +10,7 @@ import os
 import secrets
 import time
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -58,16 +58,14 @@ async def restore(
     assert folder is not None, "config.load fills it in"
     me = _identity_of(contents)
     _check_cluster(contents, config, environ)
-    moved_to = ""
     with DataDir(folder):
-        before = _node_in(folder)
-        if before and not force:
+        key_file = next((name for name in (KEY_FILE, SECRET_FILE) if (folder / name).exists()), "")
+        if key_file and not force:
             raise RefusedError(
-                f"there is already a node in {folder} ({before}). Nothing was changed. Choose another folder with --data; or use "
+                f"there is already a node in {folder} ({key_file}). Nothing was changed. Choose another folder with --data; or use "
                 "--force: then that node is moved aside within the folder"
             )
-        if _entries(folder):
-            moved_to = _move_aside(folder)
+        moved_to = _move_aside(folder) if _entries(folder) else ""
         _write_files(folder, contents)
     async with store_alone(config, plugins, environ) as (_identity, storage):
         await storage.save_state(contents.state)
@@ -75,7 +73,7 @@ async def restore(
         _restore_names(folder, me, config.node.name, contents)
     _give_to_owner(folder)
     copy = str(folder / CONFIG_COPY) if contents.config else ""
-    return Restored(str(folder), moved_to, copy, tuple(_changed_setting_warnings(contents, config, folder)))
+    return Restored(str(folder), moved_to, copy, tuple(_changed_setting_warnings(contents, config)))
 
 
 def _identity_of(contents: Contents) -> NodeId:
@@ -99,11 +97,6 @@ def _check_cluster(contents: Contents, config: Config, environ: Mapping[str, str
             "the join code or secret that is configured here belongs to another pool than this backup. Nothing was "
             "changed. Take it out of the configuration (join_code, secret_file, the service's credential)"
         )
-
-
-def _node_in(folder: Path) -> str:
-    """Return the name of a key file that shows that the folder has a node, or an empty string."""
-    return next((name for name in (KEY_FILE, SECRET_FILE) if (folder / name).exists()), "")
 
 
 def _entries(folder: Path) -> list[Path]:
@@ -135,27 +128,21 @@ def _write_files(folder: Path, contents: Contents) -> None:
     if contents.config:
         files[CONFIG_COPY] = contents.config
     for name, data in (*files.items(), (KEY_FILE, key)):
-        _write(folder / name, data)
-
-
-def _write(path: Path, data: bytes) -> None:
-    try:
-        atomic_write(path, data)
-    except OSError as error:
-        raise LocalError(
-            f"cannot write {path}: {error.strerror}. The backup is half restored; run restore again with --force"
-        ) from error
+        path = folder / name
+        try:
+            atomic_write(path, data)
+        except OSError as error:
+            raise LocalError(
+                f"cannot write {path}: {error.strerror}. The backup is half restored; run restore again with --force"
+            ) from error
 
 
 def _restore_names(folder: Path, me: NodeId, machine: str, contents: Contents) -> None:
     """Merge the backup into a new namespace with a new writer id, because peers may know later changes of the old
     writer. The merge is dated no earlier than the backup, because this machine's clock may not be set yet.
     """
-    names = NamespaceStore.in_folder(folder, me, machine, secrets.token_bytes(4))
-    try:
+    with closing(NamespaceStore.in_folder(folder, me, machine, secrets.token_bytes(4))) as names:
         names.merge(contents.names, max(time.time_ns() // 1_000_000, contents.about.made_unix_ms))
-    finally:
-        names.close()
 
 
 def _give_to_owner(folder: Path) -> None:
@@ -168,7 +155,7 @@ def _give_to_owner(folder: Path) -> None:
             os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
 
 
-def _changed_setting_warnings(contents: Contents, config: Config, folder: Path) -> list[str]:
+def _changed_setting_warnings(contents: Contents, config: Config) -> list[str]:
     """Return a warning for the node's name and for its group, if the configuration differs from the backup."""
     found, about = [], contents.about
     for key, before, now in (("name", about.name, config.node.name), ("group", about.group, config.node.group)):

@@ -7,6 +7,7 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
+from contextlib import nullcontext
 from dataclasses import asdict
 from datetime import datetime
 from pathlib import Path
@@ -22,11 +23,11 @@ from ralnode.cli.lazy import load
 from ralnode.cli.output import show
 from ralnode.cli.path_arguments import file_path, local_path
 from ralnode.cli.text import clean, count, files
+from ralnode_backup.archive import Contents, Manifest, unpack
 from ralnode_backup.legacy_json import backup_keys
 from ralnode_backup.passphrase import read_passphrase
 
 if TYPE_CHECKING:
-    from ralnode_backup.archive import Contents, Manifest
     from ralnode_backup.restore import Restored
 
 _FILE_BYTES_MAX: Final = GIB + 65_536
@@ -60,14 +61,10 @@ def command(
         raise RefusedError("a node is restored on its own machine; leave --node out")
     contents = _load_backup(file, passphrase_file)
     config = load_config(ctx, {"node.data_dir": str(data.absolute()) if data else None})
-    plugins = load_plugins()
     restore = load("ralnode_backup.restore", "restore")
-    done: Restored = asyncio.run(restore(contents, config, plugins, os.environ, force=force))
-    show(
-        ctx,
-        {**asdict(contents.about), **asdict(done), **backup_keys(ctx, contents)},
-        lambda _: _format(contents.about, done),
-    )
+    done: Restored = asyncio.run(restore(contents, config, load_plugins(), os.environ, force=force))
+    answer = asdict(contents.about) | asdict(done) | backup_keys(ctx, contents)
+    show(ctx, answer, lambda _: _format(contents.about, done))
 
 
 def _load_backup(file: Path, passphrase_file: Path | None) -> Contents:
@@ -78,8 +75,7 @@ def _load_backup(file: Path, passphrase_file: Path | None) -> Contents:
         raw = sealing.unseal(raw, read_passphrase(passphrase_file, ask=True, twice=False))
     elif passphrase_file is not None:
         raise UsageError(f"{file} is not encrypted; if it is the right file, leave --passphrase-file out")
-    contents: Contents = load("ralnode_backup.archive", "unpack")(raw)
-    return contents
+    return unpack(raw)
 
 
 def _read(file: Path) -> bytes:
@@ -87,11 +83,8 @@ def _read(file: Path) -> bytes:
     too large.
     """
     try:
-        if file == Path("-"):
-            raw = sys.stdin.buffer.read(_FILE_BYTES_MAX + 1)
-        else:
-            with file.open("rb") as opened:
-                raw = opened.read(_FILE_BYTES_MAX + 1)
+        with nullcontext(sys.stdin.buffer) if file == Path("-") else file.open("rb") as stream:
+            raw = stream.read(_FILE_BYTES_MAX + 1)
     except FileNotFoundError:
         raise NotFoundError(f"there is no file {file}. Nothing was changed") from None
     except OSError as error:

@@ -4,7 +4,6 @@ other plugins provide. It prints the effective configuration and all findings.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Annotated, Any, Final
@@ -17,13 +16,11 @@ from ralnode.api import ClusterStatus, ConfigError, PluginError, RalnodeError, U
 from ralnode.api.checks import Finding, Level
 from ralnode.api.problems import FILE_FAILING, READ_ONLY, UNREADABLE
 from ralnode.cli.client import NodeClient
-from ralnode.cli.context import load_config, node_client
+from ralnode.cli.context import load_config, load_plugins, node_client
 from ralnode.cli.output import grid, show
 from ralnode.cli.text import clean, count
 from ralnode.control.protocol.answers import ConfigAnswer, ConfigRow, format_value
 from ralnode.core.config.effective import Config
-from ralnode.core.plugins.finder import Where
-from ralnode.core.plugins.host import load as load_plugins
 from ralnode.core.plugins.selection import choose, effective
 from ralnode_doctor import announcements, clock, disk, peers, ports, problems, service, software, wording
 from ralnode_doctor.finding import Diagnosis, Target, bad, ok, warning
@@ -97,7 +94,7 @@ def _run_check(check: Callable[[Target], Iterable[Finding]], target: Target) -> 
 
 def _plugin_findings(status: ClusterStatus | None) -> Iterator[Finding]:
     """Run the checks that plugins offer through `provide_checks`. A failure ends only that plugin's checks."""
-    for hook in load_plugins(Where(os.environ)).check_hooks():
+    for hook in load_plugins().check_hooks():
         provide_checks: Any = hook.function
         try:
             for check in provide_checks() or ():
@@ -110,9 +107,8 @@ def _plugin_findings(status: ClusterStatus | None) -> Iterator[Finding]:
 
 def _local_rows(config: Config) -> tuple[ConfigRow, ...]:
     """Return the settings that a node would use with this configuration."""
-    found = load_plugins(Where(os.environ))
     try:
-        chosen = choose(found, config)
+        chosen = choose(load_plugins(), config)
     except PluginError:  # software.py reports this error
         chosen = None
     return tuple(ConfigRow(key, format_value(value), origin) for key, value, origin in effective(config, chosen))

@@ -34,11 +34,8 @@ def check(target: Target) -> Iterator[Finding]:
     yield _check_free_space(target, _existing(node.data_dir))
     yield from _check_key_files(node.data_dir)
     if node.sources_dir is not None and not os.access(node.sources_dir, os.R_OK | os.X_OK):
-        yield bad(
-            "sources",
-            f"{node.sources_dir} cannot be read",
-            "set [node] sources_dir to a folder that this user may read",
-        )
+        remedy = "set [node] sources_dir to a folder that this user may read"
+        yield bad("sources", f"{node.sources_dir} cannot be read", remedy)
 
 
 def writable(folder: Path) -> Finding:

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final
 
@@ -29,26 +29,19 @@ ROOTS_MAX: Final = 1000
 """The most roots in one CAR file. Each root becomes a name in the pool."""
 
 
+@dataclass
 class CarImport:
     """The import of one CAR file. `size_bytes` is the size of the file, or 0 if that is unknown; then no room is
     reserved beforehand.
     """
 
-    def __init__(
-        self,
-        writes: WritePath,
-        options: AddOptions,
-        size_bytes: int,
-        report: Report,
-        measurement: Measurement | None = None,
-    ) -> None:
-        self._measurement = measurement
-        self._writes = writes
-        self._options = options
-        self._size_bytes = size_bytes
-        self._report = report
-        self._reader = CarReader()
-        self._read_bytes = 0
+    writes: WritePath
+    options: AddOptions
+    size_bytes: int
+    report: Report
+    measurement: Measurement | None
+    _reader: CarReader = field(default_factory=CarReader, init=False)
+    _read_bytes: int = field(default=0, init=False)
 
     async def run(self, body: AsyncIterator[bytes]) -> list[Added]:
         """Store the blocks in one transaction, and return an add for each root.
@@ -69,19 +62,15 @@ class CarImport:
         roots = self._reader.roots or ()
         if not 0 < len(roots) <= ROOTS_MAX:
             raise UsageError(f"the CAR file names {len(roots)} roots; 1 to {ROOTS_MAX} can be added. Nothing was added")
-        name = self._options.name if len(roots) == 1 else ""
-        named = {root: replace(self._options, name=name or cid.to_text(root)) for root in roots}
-        size = (
-            replace(car_bound(self._size_bytes), measure=constant_measure(self._measurement))
-            if self._size_bytes
-            else None
-        )
-        async with await self._writes.begin(named[roots[0]].place, size, WriteOptions(reserves=True)) as transaction:
+        name = self.options.name if len(roots) == 1 else ""
+        named = {root: replace(self.options, name=name or cid.to_text(root)) for root in roots}
+        measure = constant_measure(self.measurement)
+        size = replace(car_bound(self.size_bytes), measure=measure) if self.size_bytes else None
+        async with await self.writes.begin(named[roots[0]].place, size, WriteOptions(reserves=True)) as transaction:
             await transaction.put(blocks, partial(self._report_stored, head_bytes))
             async for piece in pieces:
-                await transaction.put(
-                    await asyncio.to_thread(self._parse_blocks, piece), partial(self._report_stored, len(piece))
-                )
+                blocks = await asyncio.to_thread(self._parse_blocks, piece)
+                await transaction.put(blocks, partial(self._report_stored, len(piece)))
             self._reader.finish()
             await transaction.flush()
             return [await _add_for_root(transaction, root, options) for root, options in named.items()]
@@ -91,7 +80,7 @@ class CarImport:
 
     def _report_stored(self, size_bytes: int) -> None:
         self._read_bytes += size_bytes
-        self._report(Progress(self._read_bytes, self._size_bytes))
+        self.report(Progress(self._read_bytes, self.size_bytes))
 
 
 async def _add_for_root(transaction: WriteTransaction, root: bytes, options: AddOptions) -> Added:

@@ -74,7 +74,12 @@ def command(
     if output == Path("-"):
         _write_to_stdout(client, params)
         return
-    top = _describe_all(client) if everything else _describe_one(client, reference)
+    if everything:
+        top = ListingLine(
+            "everything", "", sum(each.size_bytes for each in client.ask(EntriesAnswer, "entries").entries)
+        )
+    else:
+        top = from_jsonable(ListingLine, next(iter(client.lines("GET", "/v1/list", params))))
     name = (top.path or reference).rpartition("/")[2] + ".car"
     target = (output or Path()) / name if output is None or output.is_dir() else output
     check_target(target, force=force)
@@ -82,15 +87,6 @@ def command(
         entry = unpack(client.frames("/v1/export", params), target, meter.advance, force=force)
     answer = Exported(str(target), entry.cid, target.stat().st_size)
     show(ctx, answer, lambda done: Text(f"{clean(done.path)}  {format_size(done.size_bytes)}  {done.root}"))
-
-
-def _describe_one(client: NodeClient, reference: str) -> ListingLine:
-    return from_jsonable(ListingLine, next(iter(client.lines("GET", "/v1/list", {"ref": reference}))))
-
-
-def _describe_all(client: NodeClient) -> ListingLine:
-    found = client.ask(EntriesAnswer, "entries").entries
-    return ListingLine("everything", "", sum(entry.size_bytes for entry in found))
 
 
 def _write_to_stdout(client: NodeClient, params: dict[str, Any]) -> None:

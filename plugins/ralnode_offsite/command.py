@@ -1,5 +1,5 @@
 """The command `ralnode offsite` and its subcommands. `run` makes a copy through run.py. The others read or change the
-pool's off-site record through the node's handler.py.
+pool's off-site record through the node's control command `offsite` (extension.py).
 """
 
 from __future__ import annotations

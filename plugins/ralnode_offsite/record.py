@@ -1,4 +1,4 @@
-"""Reads the pool's record of its off-site copy, and adds it to the status. extension.py and handler.py use this module.
+"""Reads the pool's record of its off-site copy, and adds it to the status. extension.py uses this module.
 
 The record is stored among the pool's settings, so every node can tell that the copy is overdue, even when the machine
 that makes it is dead. That problem never enters a node record: it belongs to no machine, and older nodes could not end
@@ -13,49 +13,32 @@ it.
 
 from __future__ import annotations
 
-import asyncio
 import re
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 from weakref import WeakKeyDictionary
 
-from ralnode.api import ClusterStatus, Health, NodeApi, RalnodeError
+from ralnode.api import ClusterStatus, Health
 from ralnode.api.offsite import OffsiteStatus
 from ralnode.api.problems import OFFSITE_OVERDUE, Problem
+from ralnode.internal.extension import NodeAccess
 
 OWNER: Final = "offsite"
-POLL_SECONDS: Final = 3.0
+_LOADED: Final = WeakKeyDictionary[NodeAccess, OffsiteStatus | None]()
+"""Each node's copy of the record, which its status and its command `offsite` share."""
 
 
-class OffsiteRecord:
-    """A node's cached copy of the off-site record."""
-
-    def __init__(self) -> None:
-        self.current: OffsiteStatus | None = None
-        """The record as of the last `load`. It is None if no copy has succeeded and none is expected."""
-
-    async def load(self, node: NodeApi) -> Mapping[str, str]:
-        """Read the record anew, and return its keys. Raises RalnodeError."""
-        values = await node.pool_settings(OWNER)
-        self.current = _parse(values)
-        return values
-
-    async def follow(self, node: NodeApi) -> None:
-        """Reload the record regularly until cancelled. While the namespace cannot be read, the last value stays."""
-        while True:
-            with suppress(RalnodeError):
-                await self.load(node)
-            await asyncio.sleep(POLL_SECONDS)
+async def load_record(node: NodeAccess) -> Mapping[str, str]:
+    """Read the record anew for `cached_record`, and return its keys. Raises RalnodeError."""
+    values = await node.api.pool_settings(OWNER)
+    _LOADED[node] = _parse(values)
+    return values
 
 
-_RECORDS: Final = WeakKeyDictionary[object, OffsiteRecord]()
-
-
-def record_of(node: object) -> OffsiteRecord:
-    """Return the one record that a node's status and its command `offsite` share."""
-    return _RECORDS.setdefault(node, OffsiteRecord())
+def cached_record(node: NodeAccess) -> OffsiteStatus | None:
+    """Return the record as of the last `load_record`, or None if no copy has succeeded and none is expected."""
+    return _LOADED.get(node)
 
 
 def _parse(values: Mapping[str, str]) -> OffsiteStatus | None:

@@ -29,7 +29,7 @@ class CarStream:
     """A parser for one CAR stream that should hold the DAG below `root`."""
 
     def __init__(self, root: bytes) -> None:
-        self._reader = CarReader()
+        self.reader = CarReader()
         self._expected: dict[bytes, int | None] = {cids.to_key(root): None}
         """The keys of the blocks that are still to come, each with the content size that its parent states, if any."""
         self._foreign_count = 0
@@ -41,11 +41,7 @@ class CarStream:
         """Return the DAG's blocks that this piece completes, in order. If this raises DagError, keep nothing of the
         piece.
         """
-        return [block for block in self._reader.feed(piece) if self._belongs(block)]
-
-    def finish(self) -> None:
-        """Check that the stream has ended between two blocks, and raise DagError if it was cut off."""
-        self._reader.finish()
+        return [block for block in self.reader.feed(piece) if self._belongs(block)]
 
     def _belongs(self, block: Block) -> bool:
         """Tell whether a block was expected, and if so expect its children. Raise DagError after too many unexpected

@@ -46,10 +46,10 @@ class GatewayClient:
 
     async def _car(self, root: BlockKey) -> AsyncGenerator[bytes, None]:
         pieces = self._client.car(root)
-        gatherer = _Gatherer(pieces)
+        joined = _join_pieces(pieces)
         try:
-            while gathered := await self._in_thread(gatherer.take):
-                yield gathered
+            while piece := await self._in_thread(lambda: next(joined, b"")):
+                yield piece
         except NoCarError:
             self._makes_cars = False
         finally:
@@ -63,30 +63,22 @@ class GatewayClient:
         return await asyncio.get_running_loop().run_in_executor(self._threads, work)
 
 
-class _Gatherer:
-    """Joins the small pieces of a stream into large ones. Data that arrived before a failure is returned before the
+def _join_pieces(pieces: Iterator[bytes]) -> Iterator[bytes]:
+    """Join the small pieces of a stream into large ones. Data that arrived before a failure is yielded before the
     failure is raised.
     """
-
-    def __init__(self, pieces: Iterator[bytes]) -> None:
-        self._pieces = pieces
-        self._failure: PeerError | None = None
-
-    def take(self) -> bytes:
-        """Return the next large piece, or empty bytes at the end."""
-        if self._failure is not None:
-            raise self._failure
-        gathered = bytearray()
-        try:
-            for piece in self._pieces:
-                gathered += piece
-                if len(gathered) >= PIECES_BYTES:
-                    break
-        except PeerError as error:
-            if not gathered:
-                raise
-            self._failure = error
-        return bytes(gathered)
+    joined = bytearray()
+    try:
+        for piece in pieces:
+            joined += piece
+            if len(joined) >= PIECES_BYTES:
+                yield bytes(joined)
+                joined.clear()
+    except PeerError:
+        if joined:
+            yield bytes(joined)
+        raise
+    yield bytes(joined)
 
 
 def _close(pieces: Generator[bytes, None, None]) -> None:

@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import aclosing
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final, NamedTuple, TypeVar
 
@@ -29,7 +29,6 @@ from ralnode.api import (
     UsageError,
 )
 from ralnode.api.limits import DAG_DEPTH_MAX
-from ralnode.core.limits import SILENT_SECONDS
 from ralnode.dag import cid as cids
 from ralnode.dag.errors import DagError, MissingBlockError
 from ralnode.dag.keys import LeafKeys
@@ -56,25 +55,18 @@ _INLINE_BYTES: Final = 4096
 T = TypeVar("T")
 
 
+@dataclass
 class Pull:
     """One pull of one DAG. The caller owns `client` and closes it."""
 
-    def __init__(
-        self,
-        writes: WritePath,
-        client: BlockClient,
-        options: AddOptions,
-        report: Report,
-        silent_seconds: float | None = SILENT_SECONDS,
-    ) -> None:
-        """Prepare a pull that fails when no block arrives for `silent_seconds`. Pass None if the client has its own
-        timeout.
-        """
-        self._writes = writes
-        self._client = client
-        self._options = options
-        self._report = report
-        self._silent_seconds = silent_seconds
+    writes: WritePath
+    client: BlockClient
+    options: AddOptions
+    report: Report
+    silent_seconds: float | None
+    """The time without any new block after which the pull fails, or None if the client has its own timeout."""
+
+    def __post_init__(self) -> None:
         self._transaction: WriteTransaction
         self._writing = asyncio.Lock()
         self._cars_left = CARS_BROKEN_MAX
@@ -94,11 +86,11 @@ class Pull:
         PeerError or RefusedError. Blocks that have arrived by then stay cached.
         """
         self._root, self._size_bytes = cids.to_key(root), size_bytes
-        options = replace(self._options, name=self._options.name or cids.to_text(root))
+        options = replace(self.options, name=self.options.name or cids.to_text(root))
         codec = cids.codec_of(root)
         if codec not in (cids.RAW, cids.DAG_PB):
             raise UsageError(f"{cids.to_text(root)} has codec {codec:#x}; only files and folders (UnixFS) can be added")
-        async with await self._writes.begin(options.place) as self._transaction:
+        async with await self.writes.begin(options.place) as self._transaction:
             try:
                 dag = await self._fetch(root)
             except DagError as error:
@@ -139,10 +131,10 @@ class Pull:
         """Store the root and all dag-pb blocks below it."""
         waiting, visited = [_Node(root, 0)], set[BlockKey]()
         in_flight = set[asyncio.Task[tuple[_Node, list[_Node]]]]()
-        count_max = self._writes.untrusted_bounds().interior_count
+        count_max = self.writes.untrusted_bounds().interior_count
         try:
             while waiting or in_flight:
-                at_once = self._client.at_once if len(waiting) < NODES_WAITING_MAX // 10 else 1
+                at_once = self.client.at_once if len(waiting) < NODES_WAITING_MAX // 10 else 1
                 found: list[tuple[_Node, list[_Node]]] = []
                 if waiting and len(in_flight) < at_once:
                     next_ones = [waiting.pop() for _ in range(min(len(waiting), at_once - len(in_flight), NODES_READ))]
@@ -177,7 +169,7 @@ class Pull:
         """Store a node, and as much of its subtree as a CAR brings. Return the node and its dag-pb children."""
         block = await self._fetch_car(node.key)
         if block is None:
-            block = await self._client.block(node.key)
+            block = await self.client.block(node.key)
             await self._admit_root(node.key, block)
             await self._store([Block(node.key, block)])
         return node, await _child_nodes(node, block)
@@ -186,7 +178,7 @@ class Pull:
         """Store a subtree from a CAR, and return its root block if that arrived. Blocks that are missing or bad are
         requested singly later.
         """
-        pieces = self._client.car(root) if self._cars_left > 0 and cids.codec_of(root) == cids.DAG_PB else None
+        pieces = self.client.car(root) if self._cars_left > 0 and cids.codec_of(root) == cids.DAG_PB else None
         if pieces is None:
             return None
         stream, block = CarStream(root), None
@@ -202,7 +194,7 @@ class Pull:
                             break
                     await self._store(blocks)
                 else:
-                    stream.finish()
+                    stream.reader.finish()
         except (PeerError, DagError):
             self._cars_left -= 1
         async with self._writing:
@@ -219,7 +211,7 @@ class Pull:
                 self._check_content(node.size_bytes)
             self._set_progress(self._done_bytes, node.size_bytes or sum(link.tsize for link in node.links()))
             size = WriteSize(self._total_bytes, self._total_bytes)
-            if not await self._writes.fits_unmeasured(self._transaction.destination, size):
+            if not await self.writes.fits_unmeasured(self._transaction.destination, size):
                 self._is_short_of_room, self._cars_left = True, 0
             await self._transaction.admit(size)
 
@@ -230,7 +222,7 @@ class Pull:
         for start in range(0, len(keys), BLOCKS_ASKED_MAX):
             some_keys, some_sizes = (each[start : start + BLOCKS_ASKED_MAX].tolist() for each in (keys, sizes))
             blocks = [HashedBlock(*each, 0, dag.content_bytes) for each in zip(some_keys, some_sizes, strict=True)]
-            tally.add(blocks, await self._writes.admission.measure_blocks(some_keys, some_sizes, copies))
+            tally.add(blocks, await self.writes.admission.measure_blocks(some_keys, some_sizes, copies))
             await asyncio.sleep(0)
         return tally.measurement
 
@@ -247,7 +239,7 @@ class Pull:
         try:
             async for key, stated_bytes in self._missing_leaves(leaves):
                 in_flight.add(asyncio.create_task(self._fetch_leaf(key, stated_bytes)))
-                if len(in_flight) >= self._client.at_once:
+                if len(in_flight) >= self.client.at_once:
                     await self._wait_for_any(in_flight)
             while in_flight:
                 await self._wait_for_any(in_flight)
@@ -275,7 +267,7 @@ class Pull:
         """Fetch and store one leaf, and check it against the size that its parent states. A stated size of 0 is
         ignored, since some tools write that for a file in a folder.
         """
-        block = await self._client.block(key)
+        block = await self.client.block(key)
         if stated_bytes and cids.codec_of(key) == cids.RAW and len(block) != stated_bytes:
             raise DagError(f"{cids.to_text(key)} has {len(block)} bytes, what links to it says {stated_bytes}")
         await self._store([Block(key, block)])
@@ -289,7 +281,7 @@ class Pull:
         done = set[asyncio.Task[T]]()
         while not done:
             count = self._received_count
-            done, _ = await asyncio.wait(in_flight, timeout=self._silent_seconds, return_when=asyncio.FIRST_COMPLETED)
+            done, _ = await asyncio.wait(in_flight, timeout=self.silent_seconds, return_when=asyncio.FIRST_COMPLETED)
             if not done and count == self._received_count:
                 raise UnavailableError(self._timeout_message())
         in_flight -= done
@@ -301,11 +293,11 @@ class Pull:
     def _timeout_message(self) -> str:
         if self._received_count:
             return (
-                f"nobody has sent any more of it for {self._silent_seconds:.0f} s. What came stays: run the same command again when "
+                f"nobody has sent any more of it for {self.silent_seconds:.0f} s. What came stays: run the same command again when "
                 "the machines that have it are online"
             )
         return (
-            f"nobody who can be reached has it (looked for {self._silent_seconds:.0f} s). Nothing was added. Is the IPFS node that has it running, "
+            f"nobody who can be reached has it (looked for {self.silent_seconds:.0f} s). Nothing was added. Is the IPFS node that has it running, "
             "and in this network? If so, name it: --from /ip4/ADDRESS/tcp/4001/p2p/PEER-ID"
         )
 
@@ -319,7 +311,7 @@ class Pull:
 
     def _set_progress(self, done_bytes: int, total_bytes: int) -> None:
         self._done_bytes, self._total_bytes = done_bytes, total_bytes
-        self._report(Progress(done_bytes, max(done_bytes, total_bytes) if total_bytes else 0))
+        self.report(Progress(done_bytes, max(done_bytes, total_bytes) if total_bytes else 0))
 
 
 class _Node(NamedTuple):

@@ -5,6 +5,7 @@ places that the user has named, either HTTP or the gateway plugin that speaks to
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Final
 
 from ralnode.api import BlockClient, BlockSource, UnavailableError, UsageError
@@ -26,14 +27,14 @@ KUBO: Final = "kubo+"
 PLACES_MAX: Final = 64
 
 
+@dataclass(frozen=True, slots=True)
 class Puller:
     """The starter of pulls for one node. `services` are the node's gateways, of which one may be a `BlockSource` that
     reaches IPFS nodes.
     """
 
-    def __init__(self, writes: WritePath, services: Sequence[object]) -> None:
-        self._writes = writes
-        self._services = services
+    writes: WritePath
+    services: Sequence[object]
 
     async def pull(
         self,
@@ -51,7 +52,7 @@ class Puller:
         """
         client, silent_seconds = self._client(root, places, insecure=insecure, dialled=dialled)
         try:
-            return await Pull(self._writes, client, options, report, silent_seconds).run(root, size_bytes)
+            return await Pull(self.writes, client, options, report, silent_seconds).run(root, size_bytes)
         finally:
             await client.close()
 
@@ -74,7 +75,7 @@ class Puller:
                     f"{redacted(place)[:200]!r} is not the address of an IPFS node; `ipfs id` prints it. It looks like "
                     "/ip4/192.168.1.10/tcp/4001/p2p/12D3Koo…, and a gateway like http://192.168.1.10:8080, by itself"
                 )
-        source = next((each for each in self._services if isinstance(each, BlockSource)), None)
+        source = next((each for each in self.services if isinstance(each, BlockSource)), None)
         if source is None:
             raise UnavailableError(
                 "this node cannot fetch from IPFS nodes: its gateway `libp2p` is off. Add it to `gateway` under [use] in ralnode.toml and "
