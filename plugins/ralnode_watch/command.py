@@ -192,13 +192,13 @@ def _watch(ctx: typer.Context, params: WatchParams) -> None:
             params = replace(params, to=Path(params.path).name)
     params = replace(params, path=path, moved_from=params.moved_from and _as_listed(known, params.moved_from))
     line = _watch_as_service(ctx, service, known, params) if service else _send(ctx, "add", params)
+    remarks = []
     if old and not params.moved_from:
         line = _wait_for_scan(ctx, line)
+        remarks = _describe_removed(line, old.removed_count)
     without = f", without {_format_exclusions(line)}" if _format_exclusions(line) else ""
-    sentences = [f"watching {line.path}; its files go to /{line.to}{without}"]
-    if old and not params.moved_from:
-        sentences += _describe_removed(line, old.removed_count)
-    show(ctx, line, lambda _: Group(*map(plain, sentences)))
+    headline = f"watching {line.path}; its files go to /{line.to}{without}"
+    show(ctx, line, lambda _: Group(*map(plain, [headline, *remarks])))
 
 
 def _wait_for_scan(ctx: typer.Context, line: FolderLine) -> FolderLine:

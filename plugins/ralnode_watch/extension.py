@@ -6,14 +6,17 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from pathlib import Path
+from weakref import WeakKeyDictionary
 
 from starlette.routing import Route
 
 from ralnode.api import NodeCommand
 from ralnode.api.problems import Problem
 from ralnode.internal.extension import NodeAccess, NodeExtension
+from ralnode_watch.folder import FolderWatcher
 from ralnode_watch.left_out_handler import LeftOutParams, left_out
-from ralnode_watch.problems import WatchProblems
+from ralnode_watch.model import FolderState
+from ralnode_watch.problems import problems_of
 from ralnode_watch.registry import FolderRegistry
 from ralnode_watch.routes import folder_routes
 
@@ -26,7 +29,8 @@ class WatchExtension(NodeExtension):
     def __init__(self, node: NodeAccess) -> None:
         super().__init__(node)
         self._registry = FolderRegistry(node)
-        self._problems = WatchProblems(lambda: node.watchers)
+        self._problems = WeakKeyDictionary[FolderWatcher, tuple[FolderState, list[Problem]]]()
+        """Each watcher's problems, cached until its state changes, since finding an example file is costly."""
 
     async def start(self, sources: Sequence[Path], *, no_sources: bool) -> None:
         await self._registry.start(sources, forgets_flags=no_sources)
@@ -38,4 +42,8 @@ class WatchExtension(NodeExtension):
         return folder_routes(self.node, self._registry)
 
     def problems(self) -> Iterable[Problem]:
-        return self._problems()
+        for watcher in self.node.watchers:
+            state = watcher.state()
+            if watcher not in self._problems or self._problems[watcher][0] is not state:
+                self._problems[watcher] = (state, list(problems_of(watcher)))
+            yield from self._problems[watcher][1]

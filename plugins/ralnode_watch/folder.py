@@ -15,6 +15,7 @@ from ralnode.api import RalnodeError
 from ralnode.api.filenames import escape_path
 from ralnode.api.workers import Workers
 from ralnode.core.process.logs import logger
+from ralnode.internal.extension import NodeAccess
 from ralnode.internal.folder_list import WatchedFolder
 from ralnode.internal.format1_seeds import Untouched, load_seeds, renamed_tops
 from ralnode.internal.grants import Grant, read_grants
@@ -22,7 +23,7 @@ from ralnode.localfs.model import FILE
 from ralnode_watch.backlog import RETRY_SECONDS
 from ralnode_watch.files import DirectFiles, DiskIdentity, FolderFiles, MissingError
 from ralnode_watch.model import FolderState, LeftOut, Reason, SavedState
-from ralnode_watch.publisher import NodeParts, Publisher
+from ralnode_watch.publisher import Publisher
 from ralnode_watch.reader.client import ReaderAddress, ReaderFiles
 from ralnode_watch.replication import ReplicationChecker
 from ralnode_watch.session import GATHER_SECONDS, MOUNT_SECONDS, Clock, WatchSession
@@ -45,7 +46,7 @@ class FolderWatcher:
     def __init__(
         self,
         folder: WatchedFolder,
-        node: NodeParts,
+        node: NodeAccess,
         *,
         is_new: bool = False,
         restores: bool = False,
@@ -138,13 +139,10 @@ class FolderWatcher:
             seconds = await self._step()
         except Exception as error:
             self._end_session()
+            problem = str(error)
             if not isinstance(error, RalnodeError):
                 logger("watch").debug("where it failed", exc_info=error)
-            problem = (
-                str(error)
-                if isinstance(error, RalnodeError)
-                else f"a bug in ralnode stops the watching of {self.folder.path}: {error!r}"
-            )
+                problem = f"a bug in ralnode stops the watching of {self.folder.path}: {error!r}"
             self._failure = FolderState(is_scanning=False, problem=problem, is_missing=isinstance(error, MissingError))
             seconds = MOUNT_SECONDS if self._failure.is_missing else RETRY_SECONDS
         if self.grant is not None:
@@ -196,24 +194,16 @@ class FolderWatcher:
         folder, index, run = self.folder, self._node.file_index, self._thread.run
         saved = SavedState(**(await run(partial(index.state, folder.index_key)) or {"is_adopting": not self._is_new}))
         seeds = await load_seeds(self._node.storage) if folder.has_seeds and saved.is_adopting else {}
-        if (
-            (saved.identity or seeds)
-            and saved.identity != disk.identity
-            and await run(partial(self.files.is_empty, b""))
-        ):
+        is_another_disk = bool(saved.identity or seeds) and saved.identity != disk.identity
+        if is_another_disk and await run(partial(self.files.is_empty, b"")):
             raise MissingError(
                 f"the watched folder {folder.path} is empty: is its disk mounted? If so, put any file into it. "
                 "What was stored stays"
             )
         untouched = await Untouched.find(seeds, folder.path, self._node.namespace, self._thread)
         saved.top_names |= {} if folder.to else renamed_tops(seeds)
-        await run(
-            partial(
-                index.forget_unseen,
-                folder.index_key,
-                await self._node.namespace.read(lambda names: names.table.version_vector()),
-            )
-        )
+        vector = await self._node.namespace.read(lambda names: names.table.version_vector())
+        await run(partial(index.forget_unseen, folder.index_key, vector))
         await run(partial(index.update, folder.index_key, state=asdict(saved)))
         self._is_new = False
         return Publisher(folder, self.files, saved, untouched, self._node, self._thread)
@@ -226,14 +216,9 @@ class FolderWatcher:
     def _log_new_warnings(self) -> None:
         """Log one warning for each kind of trouble, and repeat it only if the trouble has ended in between."""
         state = self.state()
-        polling = (
-            state.polling_reason
-            and f"cannot watch {self.folder.path}, scanning it from time to time instead: {state.polling_reason}"
-        )
-        troubles = {
-            *filter(None, (state.problem, polling)),
-            *(reason for reason in state.left_out if reason.is_problem),
-        }
+        polling = f"cannot watch {self.folder.path}, scanning it from time to time instead: {state.polling_reason}"
+        troubles = set(filter(None, (state.problem, state.polling_reason and polling)))
+        troubles.update(reason for reason in state.left_out if reason.is_problem)
         for trouble in sorted(troubles - self._logged):
             if isinstance(trouble, Reason):
                 first = next(each for each in self.left_out() if each.reason is trouble)

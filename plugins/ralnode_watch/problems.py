@@ -4,35 +4,17 @@ status.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterator
 from typing import Final
-from weakref import WeakKeyDictionary
 
 from ralnode.api.filenames import escape_path
 from ralnode.api.problems import LEFT_OUT, NEVER_COPIED, SCANNING, WAITING, WATCH_FAILED, WATCH_MISSING, Problem
 from ralnode_watch.folder import FolderWatcher
-from ralnode_watch.model import FolderState, LeftOut, Reason
+from ralnode_watch.model import LeftOut, Reason
 
 _KINDS: Final = {
     reason: NEVER_COPIED if reason is Reason.NEVER_COPIED else LEFT_OUT for reason in Reason if reason.is_problem
 }
-
-
-class WatchProblems:
-    """A callable that yields the problems of all watchers. It caches each watcher's problems until its state changes,
-    since finding an example file is costly.
-    """
-
-    def __init__(self, watchers: Callable[[], Iterable[FolderWatcher]]) -> None:
-        self._watchers = watchers
-        self._known = WeakKeyDictionary[FolderWatcher, tuple[FolderState, list[Problem]]]()
-
-    def __call__(self) -> Iterator[Problem]:
-        for watcher in self._watchers():
-            state = watcher.state()
-            if watcher not in self._known or self._known[watcher][0] is not state:
-                self._known[watcher] = (state, list(problems_of(watcher)))
-            yield from self._known[watcher][1]
 
 
 def problems_of(watcher: FolderWatcher) -> Iterator[Problem]:

@@ -8,27 +8,27 @@ content.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from functools import partial
-from typing import Final, Protocol
+from typing import Final
 
-from ralnode.api import LocalError, RalnodeError, Root, Storage, StorageFullError, with_remark
+from ralnode.api import LocalError, RalnodeError, Root, StorageFullError, with_remark
 from ralnode.api.filenames import escape_name
 from ralnode.api.limits import KIB, MIB
 from ralnode.api.workers import Workers
 from ralnode.blocks.block_listing import all_keys
-from ralnode.blocks.dag_index import DagIndex
-from ralnode.engine.pool_view import PoolView
+from ralnode.dag.profile import V1_2025
 from ralnode.files.ingest.file_index import FileIndex, IndexEntry, Presence, split_local
-from ralnode.files.ingest.ingest import Ingest
 from ralnode.files.ingest.model import AddOptions
 from ralnode.files.ingest.publish import new_file
-from ralnode.files.tree.access import NamespaceAccess
-from ralnode.files.write.transaction import WritePath
+from ralnode.files.write.commit import content_of
+from ralnode.internal.extension import NodeAccess
 from ralnode.internal.folder_list import WatchedFolder
 from ralnode.internal.format1_seeds import Untouched
+from ralnode.localfs.dag_assembly import DagAssembler
 from ralnode.localfs.file_identity import is_coarse
-from ralnode.localfs.hashing import FileChangedError
+from ralnode.localfs.hashing import JOB_BYTES, FileChangedError, Hasher, Span
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, IngestedFile, Item
 from ralnode.localfs.walk import ENTRY_BYTES, text_of
 from ralnode.namespace.model.policy import Policies
@@ -42,28 +42,10 @@ from ralnode_watch.model import DISPLACED, Candidate, LeftOut, Reason, SavedStat
 from ralnode_watch.privacy import WithheldError
 from ralnode_watch.reconcile import LocalFile, Move, Reconciler
 from ralnode_watch.scanner import digest_of
-from ralnode_watch.unchanged_files import find_unchanged
 
 COPIED_BYTES_MAX: Final = 256 * KIB
 """The size up to which a file is copied at once if there is room. That costs less than a link now and a copy later."""
 _SPARE_BYTES: Final = 8 * MIB
-
-
-class NodeParts(Protocol):
-    """The parts of a node that watching uses. `say` writes into the event log."""
-
-    storage: Storage
-    dag: DagIndex
-
-    @property
-    def engine(self) -> PoolView: ...
-
-    namespace: NamespaceAccess
-    writes: WritePath
-    ingest: Ingest
-    file_index: FileIndex
-
-    def say(self, level: str, text: str) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +58,7 @@ class Publisher:
     files: FolderFiles
     saved: SavedState
     untouched: Untouched
-    node: NodeParts
+    node: NodeAccess
     disk: Workers
 
     async def publish(self, batch: Sequence[Candidate]) -> list[LeftOut]:
@@ -154,7 +136,7 @@ class Publisher:
 
     async def _find_stored(self, items: Sequence[Item]) -> dict[Item, Content]:
         """Return the files whose content has not changed, and of which the pool has a copy under a live name."""
-        found = await self.disk.run(partial(find_unchanged, items, self.node.file_index, self.folder.index_key))
+        found = await self.disk.run(partial(_find_unchanged, items, self.node.file_index, self.folder.index_key))
         if not found:
             return {}
         live = await self.node.namespace.read(partial(live_paths, {each.root for each in found.values()}))
@@ -311,3 +293,34 @@ def _failure(item: Item, error: LocalError) -> LeftOut:
     if isinstance(error, FileChangedError) or isinstance(error.__cause__, FileNotFoundError | NotADirectoryError):
         return LeftOut(path, Reason.BUSY, "it changed while it was read; it is stored when the writing pauses")
     return LeftOut(path, Reason.UNREADABLE, getattr(error.__cause__, "strerror", None) or str(error))
+
+
+def _find_unchanged(items: Sequence[Item], index: FileIndex, key: str) -> dict[Item, Content]:
+    """Return the files that still have the content that the index has for their inode. This blocks while it hashes
+    them.
+
+    A rename, a chmod or the removal of an ACL gives a file a new change time, and so it is read again. A large file that
+    cannot be linked is hashed first, so that it is not copied into the pool a second time. `LocalMeasurer` cannot replace
+    this: it only decides whether an add fits, and the add would still store the blocks that the pool keeps on other
+    machines, and need room for them here.
+    """
+    files = [item for item in items if item.kind == FILE]
+    indexed = index.with_inodes(key, {item.stamp.inode for item in files})
+    digests = {entry.stamp[:3]: entry.digest for entry in indexed}  # by size, modification time and inode
+    found = {}
+    for item in (each for each in files if each.stamp[:3] in digests):
+        with suppress(LocalError):  # storing it fails too, and reports why
+            if (content := _hash(item)).root == digests[item.stamp[:3]]:
+                found[item] = content
+    return found
+
+
+def _hash(item: Item) -> Content:
+    """Chunk and hash a file without storing it, and return its content."""
+    hasher, assembly, size = Hasher(V1_2025, link=True), DagAssembler(V1_2025), item.stamp.size_bytes
+    for start in range(0, size, JOB_BYTES):
+        length = min(JOB_BYTES, size - start)
+        output = assembly.take(hasher.run([Span(item, start, length, start + length == size)]))
+    (ingested,) = output.ingested
+    assert ingested.built is not None and ingested.dag is not None
+    return content_of(ingested.built, ingested.dag)

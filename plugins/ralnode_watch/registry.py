@@ -18,6 +18,7 @@ from ralnode.api import LocalError, NotFoundError, RefusedError, UsageError
 from ralnode.files.tree.access import check_not_hidden
 from ralnode.internal.extension import NodeAccess
 from ralnode.internal.folder_list import WatchedFolder, read_folders, write_folders
+from ralnode.internal.format1_seeds import load_seeds
 from ralnode.localfs.excludes import check_syntax
 from ralnode.namespace.model.rows import Kind, folders_above
 from ralnode_watch.files import DirectFiles
@@ -25,7 +26,6 @@ from ralnode_watch.folder import FolderWatcher
 from ralnode_watch.folder_checks import check_apart, parse_target, real_path
 from ralnode_watch.messages import UnwatchParams, WatchParams
 from ralnode_watch.reader.client import ReaderAddress
-from ralnode_watch.sources import identify_sources, is_sources
 
 _FLAG_PREFIX: Final = "sources-"
 """The prefix of the ID of a folder that came from a repeated `--sources`. `--no-sources` forgets such folders."""
@@ -56,7 +56,7 @@ class FolderRegistry:
         for folder in saved or ():
             if forgets_flags and folder.id.startswith(_FLAG_PREFIX):
                 await self._forget(folder)
-            elif not is_sources(folder):
+            elif not _is_sources(folder):
                 self._node.watchers.append(self._watcher_for(folder))
         earlier = self._configured or data.sources()
         if forgets_flags or len(flags) == 1:
@@ -90,7 +90,7 @@ class FolderRegistry:
             if params.dry_run:
                 return watcher
             await watcher.save_is_new()
-            if params.moved_from and is_sources(folder):
+            if params.moved_from and _is_sources(folder):
                 await asyncio.to_thread(self._node.data.declare_sources, str(folder.path))
             await self._save(self._saved | {folder.id: folder})
             if old:
@@ -129,8 +129,8 @@ class FolderRegistry:
         if self._node.watchers and (same := await self._find(str(path))):
             self._node.say("warning", f"{path} is already watched, and still goes to /{same.folder.to} in the pool")
             return
-        known = next(filter(is_sources, self._saved.values()), None)
-        folder = await identify_sources(self._node, path, known, is_inherited=is_inherited)
+        known = next(filter(_is_sources, self._saved.values()), None)
+        folder = await _identify_sources(self._node, path, known, is_inherited=is_inherited)
         try:
             await asyncio.to_thread(check_apart, folder, [each.folder for each in self._node.watchers])
         except RefusedError as error:
@@ -267,3 +267,39 @@ def _absolute(text: str) -> Path:
     if not text.startswith("/") or "\0" in text:
         raise UsageError(f"{text[:200]!r} is not an absolute path")
     return Path(text)
+
+
+async def _identify_sources(
+    node: NodeAccess, path: Path, known: WatchedFolder | None, *, is_inherited: bool
+) -> WatchedFolder:
+    """Return the settings for the folder of `sources_dir` or a single `--sources`. It keeps the ID of `known` if it is that
+    folder, even after a move.
+
+    `is_inherited` means that the setting is older than the node's list of folders.
+    """
+    if known and known.path == path:
+        return known
+    names = await asyncio.to_thread(_names_in, path)
+    if known:
+        indexed = await asyncio.to_thread(node.file_index.children, known.index_key, b"")
+        if names & indexed.keys() or not (names or await asyncio.to_thread(_names_in, known.path)):
+            return replace(known, path=path)
+    seeded = set(map(os.fsencode, await load_seeds(node.storage)))
+    is_old = is_inherited or bool(seeded & names if names or known else seeded)
+    return WatchedFolder(
+        secrets.token_hex(8), path, includes_hidden=not is_old, follows_top_links=True, has_seeds=is_old
+    )
+
+
+def _is_sources(folder: WatchedFolder) -> bool:
+    """Tell whether a folder comes from `sources_dir` or a single `--sources`. Only that folder follows top-level
+    symbolic links.
+    """
+    return folder.follows_top_links
+
+
+def _names_in(path: Path) -> set[bytes]:
+    try:
+        return set(os.listdir(os.fsencode(path)))
+    except OSError:
+        return set()

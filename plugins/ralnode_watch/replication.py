@@ -23,10 +23,11 @@ from ralnode.engine.blockmap.block_rows import ABSENT, LINKED
 from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.blockmap.key_sets import distinct
 from ralnode.files.ingest.file_index import IndexEntry, Presence
+from ralnode.internal.extension import NodeAccess
 from ralnode.internal.folder_list import WatchedFolder
 from ralnode.localfs.model import FILE
 from ralnode_watch.model import DISPLACED, LeftOut, Reason
-from ralnode_watch.publisher import NodeParts, live_paths
+from ralnode_watch.publisher import live_paths
 
 _PAGE_ENTRIES: Final = 4096
 
@@ -38,7 +39,7 @@ class ReplicationChecker:
     """
 
     folder: WatchedFolder
-    node: NodeParts
+    node: NodeAccess
     disk: Workers
     _dropped: set[Root] = field(default_factory=set)
     """The contents whose links the store has just dropped, which the engine may not know yet."""
@@ -112,7 +113,7 @@ class ReplicationChecker:
         return True
 
 
-async def count_linked_only(node: NodeParts) -> int | None:
+async def count_linked_only(node: NodeAccess) -> int | None:
     """Count the contents, old versions included, that have linked blocks here and are not whole without them.
 
     This covers `add --link` as well as watched folders. Return None while the node does not know all its blocks.
@@ -129,7 +130,7 @@ async def count_linked_only(node: NodeParts) -> int | None:
 
 
 async def unlink_if_copied(
-    node: NodeParts, store: Storage, folder: Path, on_unlinked: Callable[[Sequence[BlockKey]], None]
+    node: NodeAccess, store: Storage, folder: Path, on_unlinked: Callable[[Sequence[BlockKey]], None]
 ) -> int | None:
     """Drop the store's links into a folder if no content needs a link. Return what `count_linked_only` has found."""
     count = await count_linked_only(node)

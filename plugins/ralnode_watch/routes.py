@@ -22,14 +22,7 @@ from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode.core.config.parsing import parse_request
 from ralnode.internal.extension import NodeAccess
 from ralnode_watch.folder import FolderWatcher
-from ralnode_watch.messages import (
-    FolderLine,
-    FoldersAnswer,
-    LinkedAnswer,
-    UnlinkParams,
-    UnwatchParams,
-    WatchParams,
-)
+from ralnode_watch.messages import FolderLine, FoldersAnswer, LinkedAnswer, UnlinkParams, UnwatchParams, WatchParams
 from ralnode_watch.registry import FolderRegistry
 from ralnode_watch.replication import unlink_if_copied
 

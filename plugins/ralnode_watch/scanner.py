@@ -62,33 +62,26 @@ class _Directory(NamedTuple):
     excludes: Excludes
 
 
+@dataclass
 class Scanner:
     """An incremental scan of one folder. It adds each directory to the inotify monitor, and must be replaced together
     with that monitor.
     """
 
-    def __init__(
-        self,
-        folder: WatchedFolder,
-        files: FolderFiles,
-        saved: SavedState,
-        index: FileIndex,
-        monitor: InotifyMonitor,
-        excludes: Excludes,
-    ) -> None:
-        self.queue: dict[bytes, None] = {b"": None}
-        """The directories that are still to be listed, with all below them, as an ordered set."""
-        self.is_first = True
-        """Whether the first full scan is still under way."""
-        self._folder = folder
-        self._files = files
-        self._saved = saved
-        self._index = index
-        self._monitor = monitor
-        self._given = excludes
-        self._known: dict[bytes, _Directory] = {}
-        self._types: dict[int, str] = {}
-        """The file system of each device."""
+    folder: WatchedFolder
+    files: FolderFiles
+    saved: SavedState
+    index: FileIndex
+    monitor: InotifyMonitor
+    excludes: Excludes
+    """The patterns that the user has given for the whole folder."""
+    queue: dict[bytes, None] = field(default_factory=lambda: {b"": None}, init=False)
+    """The directories that are still to be listed, with all below them, as an ordered set."""
+    is_first: bool = field(default=True, init=False)
+    """Whether the first full scan is still under way."""
+    _known: dict[bytes, _Directory] = field(default_factory=dict, init=False)
+    _types: dict[int, str] = field(default_factory=dict, init=False)
+    """The file system of each device."""
 
     def scan(self, paths: Iterable[bytes], gone: Collection[bytes], entries_max: int) -> ScanResult:
         """Examine `paths`, and then queued directories until `entries_max` entries were seen. The directories in `gone`
@@ -98,7 +91,7 @@ class Scanner:
         self._forget(gone, found)
         self._examine_paths(paths, found)
         if found.linked:
-            links = {each.path for each in self._index.with_inodes(self._folder.index_key, found.linked)}
+            links = {each.path for each in self.index.with_inodes(self.folder.index_key, found.linked)}
             self._examine_paths(links.difference(found.examined), found)
         while self.queue and entries_max > 0:
             entries_max -= 1 + self._list(self.queue.popitem()[0], found)
@@ -111,7 +104,7 @@ class Scanner:
             parent, name = split_local(path)
             found.examined.append(path)
             if parent in self._known:
-                self._examine(path, self._index.get(self._folder.index_key, path), found, recurses=False)
+                self._examine(path, self.index.get(self.folder.index_key, path), found, recurses=False)
             if name == IGNORE_FILE:
                 self.queue[parent] = None
 
@@ -136,7 +129,7 @@ class Scanner:
             found.left_out.append(_left_out(directory, error))
             return 0
         found.listed.add(directory)
-        entries = self._index.children(self._folder.index_key, directory)
+        entries = self.index.children(self.folder.index_key, directory)
         for name in names:
             path = join_local(directory, name)
             self._examine(path, entries.pop(path, None), found, recurses=True)
@@ -145,14 +138,14 @@ class Scanner:
 
     def _enter(self, directory: bytes, parent: _Directory | None, found: ScanResult) -> list[bytes]:
         """Watch a directory with inotify, load its exclude patterns, and return its names."""
-        self._monitor.watch(directory, self._files.watch)  # before the listing, so that nothing falls between the two
-        status, names = self._files.enter(directory)
+        self.monitor.watch(directory, self.files.watch)  # before the listing, so that nothing falls between the two
+        status, names = self.files.enter(directory)
         if parent is not None:
             self._check_mount(directory, is_mounted=status.st_dev != parent.device, is_empty=not names)
-            self._compare(directory, status, self._index.get(self._folder.index_key, directory), found)
-        excludes = parent.excludes if parent else self._given
+            self._compare(directory, status, self.index.get(self.folder.index_key, directory), found)
+        excludes = parent.excludes if parent else self.excludes
         if IGNORE_FILE in names:
-            excludes = excludes.with_file(directory, self._files.read_ignore_file(directory))
+            excludes = excludes.with_file(directory, self.files.read_ignore_file(directory))
         self._known[directory] = _Directory(status.st_dev, status.st_ino, status.st_mode, excludes)
         return names
 
@@ -160,11 +153,11 @@ class Scanner:
         """Keep the saved mount points up to date. Raise WithheldError for an rclone mount, and for a mount point whose
         disk is missing.
         """
-        name, mounts = os.fsdecode(directory), self._saved.mounts
+        name, mounts = os.fsdecode(directory), self.saved.mounts
         if (
             is_mounted
-            and not self._files.is_followed(directory)
-            and self._files.file_system_type(directory) == _POOL_MOUNT
+            and not self.files.is_followed(directory)
+            and self.files.file_system_type(directory) == _POOL_MOUNT
         ):
             raise WithheldError(
                 Reason.SPECIAL, "an rclone mount may be the pool itself; exclude it, or watch it separately"
@@ -196,15 +189,15 @@ class Scanner:
     def _stat(self, path: bytes) -> os.stat_result:
         """Return the status of an entry that is meant to be stored. Raises WithheldError and OSError."""
         try:
-            status = self._files.lstat(path)
+            status = self.files.lstat(path)
         except (OSError, WithheldError) as error:
             if not isinstance(error, FileNotFoundError | NotADirectoryError):
                 self._check_wanted(path, is_folder=True)
             raise
-        if not (stat.S_ISLNK(status.st_mode) and self._files.is_followed(path)):
+        if not (stat.S_ISLNK(status.st_mode) and self.files.is_followed(path)):
             self._check_wanted(path, is_folder=stat.S_ISDIR(status.st_mode))
             return status
-        place = self._folder.local(path)
+        place = self.folder.local(path)
         self._check_wanted(path, is_folder=not os.path.isfile(place))
         try:
             return os.stat(place)
@@ -217,9 +210,9 @@ class Scanner:
         is_excluded = self._known[parent].excludes.match(path, is_folder=is_folder)
         if is_excluded:
             raise WithheldError(Reason.EXCLUDED, "it matches an exclude")
-        if is_excluded is None and self._folder.includes_hidden and is_litter(name):
+        if is_excluded is None and self.folder.includes_hidden and is_litter(name):
             raise WithheldError(Reason.EXCLUDED, "it is litter that a system makes by itself")
-        if is_excluded is None and not self._folder.includes_hidden and name.startswith(b"."):
+        if is_excluded is None and not self.folder.includes_hidden and name.startswith(b"."):
             raise WithheldError(Reason.HIDDEN, "its name begins with a dot")
 
     def _compare(self, path: bytes, status: os.stat_result, entry: IndexEntry | None, found: ScanResult) -> None:
@@ -243,7 +236,7 @@ class Scanner:
         if not (self.is_first and is_coarse(status.st_ctime_ns)):
             return False
         if status.st_dev not in self._types:
-            self._types[status.st_dev] = self._files.file_system_type(path)
+            self._types[status.st_dev] = self.files.file_system_type(path)
         return self._types[status.st_dev] in _CARD_TYPES
 
     def _is_another(self, candidate: Candidate, entry: IndexEntry) -> bool:
@@ -258,11 +251,11 @@ class Scanner:
         """Return the candidate for an entry. Raise WithheldError if the pool cannot take its name or its type."""
         parts = path.split(b"/")
         try:
-            if check_path(self._saved.pool_path(self._folder, path)).startswith(HIDDEN):
+            if check_path(self.saved.pool_path(self.folder, path)).startswith(HIDDEN):
                 raise ValueError(f"names that begin with {HIDDEN} belong to ralnode")
             if len(parts) >= DEPTH_MAX:
                 raise ValueError(f"folders are more than {DEPTH_MAX} deep")
-            item, birth_ns = self._files.describe(path, status)
+            item, birth_ns = self.files.describe(path, status)
         except UsageError:
             raise WithheldError(Reason.SPECIAL, "it is a pipe, a socket or a device") from None
         except ValueError as error:
