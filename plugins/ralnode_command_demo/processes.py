@@ -19,7 +19,6 @@ import tempfile
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from types import TracebackType
 from typing import Final
 
 from ralnode.api import LocalError
@@ -163,9 +162,7 @@ class DemoCluster:
     def __enter__(self) -> DemoCluster:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *exc_info: object) -> None:
         for each in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
             signal.signal(each, signal.SIG_IGN)  # an impatient second Ctrl-C must not leave processes behind
         for node in self.nodes:
@@ -226,8 +223,7 @@ def free_ports(count: int) -> list[Ports]:
     with contextlib.ExitStack() as stack:
 
         def free(kind: int) -> int:
-            held = stack.enter_context(socket.socket(socket.AF_INET, kind))
-            return bind_somewhere(held)
+            return bind_somewhere(stack.enter_context(socket.socket(socket.AF_INET, kind)))
 
         tcp, udp = socket.SOCK_STREAM, socket.SOCK_DGRAM
         return [Ports(free(tcp), free(udp), free(tcp)) for _ in range(count)]

@@ -123,9 +123,8 @@ def format_taken(report: KuboReport) -> Text:
     if report.failed:
         lines.append(f"not taken: {_files(len(report.failed))}")
         lines += [f"  {clean(item.name)}: {clean(item.reason)}" for item in report.failed[:_SHOWN_MAX]]
-        lines += [f"  and {len(report.failed) - _SHOWN_MAX:,} more; --json lists all"] * (
-            len(report.failed) > _SHOWN_MAX
-        )
+        if len(report.failed) > _SHOWN_MAX:
+            lines.append(f"  and {len(report.failed) - _SHOWN_MAX:,} more; --json lists all")
     if report.keys:
         lines.append(
             f"not taken: {count(len(report.keys), 'IPNS key')} ({clean(', '.join(report.keys))}); `ipfs key export` saves them"

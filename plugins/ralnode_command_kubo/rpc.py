@@ -19,13 +19,7 @@ from typing import Any, Final
 from urllib.parse import urlencode, urlsplit
 
 from ralnode.api import RefusedError, UnavailableError, UsageError
-from ralnode.api.credentials import (
-    DENIED,
-    access_denied,
-    authorization_headers,
-    redacted,
-    without_credentials,
-)
+from ralnode.api.credentials import DENIED, access_denied, authorization_headers, redacted, without_credentials
 from ralnode.api.httpaddress import GatewayAddress
 from ralnode.api.paths import check_path
 from ralnode.dag import cid as cids
@@ -101,8 +95,7 @@ class Kubo:
 
     def items(self) -> list[Item]:
         """Return the top-level entries of the MFS and the pins, except pins of the empty folder and unnamed pins inside
-        the MFS. Raises
-        RalnodeError.
+        the MFS. Raises RalnodeError.
         """
         files = [self._measured(item) for item in _listed("files", self._files)]
         pins = [pin for kind in ("recursive", "direct") for pin in _listed(f"{kind} pins", partial(self._pins, kind))]

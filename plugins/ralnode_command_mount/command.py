@@ -14,8 +14,8 @@ import socket
 import stat
 import threading
 import time
+from contextlib import suppress
 from pathlib import Path
-from types import FrameType
 from typing import Annotated, Final
 
 import typer
@@ -103,7 +103,7 @@ def command(
     if all_users and os.geteuid() != 0:
         raise UsageError("only root can mount for all users. Nothing was changed. Run it with sudo")
     for each in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(each, _interrupt)
+        signal.signal(each, signal.default_int_handler)
     mount = PoolMount(target, os.environ, folder, is_read_only=read_only, is_for_all=all_users)
     mount.prepare()
     for name, place in mount.set_aside_unfinished():
@@ -123,7 +123,8 @@ def command(
         pass
     finally:
         mount.stop()
-        _remove_key(client, key)
+        with suppress(RalnodeError):  # the node has ended first: the next mount replaces the key
+            client.command("token", {"action": "remove", "name": key})
     if unsaved := mount.unsaved():
         raise LocalError(
             f"the pool does not have {count(len(unsaved), 'file')} yet, such as {clean(unsaved[0])}. They are in {mount.files}. "
@@ -179,13 +180,6 @@ def _new_key(client: NodeClient, name: str, folder: str, scope: str) -> dict[str
     raise UnavailableError('this node has no WebDAV: add "webdav" to [use] gateway in its configuration')
 
 
-def _remove_key(client: NodeClient, name: str) -> None:
-    try:
-        client.command("token", {"action": "remove", "name": name})
-    except RalnodeError:
-        return  # the node has ended first: the next mount replaces it
-
-
 def _key_name(target: Path) -> str:
     """Return a key name that shows the machine and the folder. A hash distinguishes `/mnt/a-b` from `/mnt/a/b`."""
     name = f"mount-{socket.gethostname()}{target}"
@@ -197,7 +191,3 @@ def _quoted(word: str) -> str:
     for each in ("\\", '"', "%", "$"):
         word = word.replace(each, ("\\" if each in '"\\' else each) + each)
     return f'"{word}"' if re.search(r"[\s'\"\\;]", word) else word
-
-
-def _interrupt(_number: int, _frame: FrameType | None) -> None:
-    raise KeyboardInterrupt

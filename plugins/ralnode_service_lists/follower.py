@@ -116,12 +116,9 @@ class Follower:
             return f"it cannot read the list {self.followed.where}: {self.trouble}"
         if self.problems:
             return f"{len(self.problems):,} of the files in {self.followed.where} cannot be fetched: ralnode sources"
-        unread_count = len(self._listed.problems)
-        return (
-            f"{unread_count:,} of the lines in {self.followed.where} cannot be read: ralnode sources"
-            if unread_count
-            else ""
-        )
+        if count := len(self._listed.problems):
+            return f"{count:,} of the lines in {self.followed.where} cannot be read: ralnode sources"
+        return ""
 
     async def _compare(self) -> _Compared:
         roots = await self._node.contents(self.followed.to)

@@ -55,9 +55,5 @@ def followed(status: ListStatus) -> Text:
 
 
 def unfollowed(was: ListStatus) -> Text:
-    stay = (
-        f" Its files stay in {clean(was.to)}; to remove them: ralnode rm {path_argument(clean(was.to))}"
-        if was.here_count
-        else ""
-    )
-    return Text(f"no longer following {clean(was.where)}.{stay}")
+    stay = f" Its files stay in {clean(was.to)}; to remove them: ralnode rm {path_argument(clean(was.to))}"
+    return Text(f"no longer following {clean(was.where)}.{stay if was.here_count else ''}")

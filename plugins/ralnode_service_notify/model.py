@@ -71,12 +71,9 @@ class AddParams:
 
 
 @dataclass(frozen=True, slots=True)
-class RemoveParams:
-    id: str
+class TargetParams:
+    """The parameters of the commands that remove or test one target."""
 
-
-@dataclass(frozen=True, slots=True)
-class TrialParams:
     id: str
 
 

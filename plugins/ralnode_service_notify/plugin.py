@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ralnode.api import NodeCommand, Provider, Service, hookimpl
-from ralnode_service_notify.model import SERVICE, AddParams, NotifyOptions, RemoveParams, TrialParams
+from ralnode_service_notify.model import SERVICE, AddParams, NotifyOptions, TargetParams
 from ralnode_service_notify.service import Notifications
 
 
@@ -18,6 +18,6 @@ def provide_node_commands() -> list[NodeCommand]:
     return [
         NodeCommand("notify_list", Notifications.overview, service=SERVICE, from_peer=True, from_page=True),
         NodeCommand("notify_add", Notifications.add, AddParams, service=SERVICE, from_peer=True),
-        NodeCommand("notify_remove", Notifications.remove, RemoveParams, service=SERVICE, from_peer=True),
-        NodeCommand("notify_test", Notifications.test, TrialParams, service=SERVICE, from_peer=True),
+        NodeCommand("notify_remove", Notifications.remove, TargetParams, service=SERVICE, from_peer=True),
+        NodeCommand("notify_test", Notifications.test, TargetParams, service=SERVICE, from_peer=True),
     ]

@@ -16,15 +16,7 @@ from ralnode.api import Context, NoOptions, NotFoundError, RalnodeError, Refused
 from ralnode_service_notify.courier import Courier
 from ralnode_service_notify.incidents import Due, Incidents, one_line
 from ralnode_service_notify.ledger import Ledger
-from ralnode_service_notify.model import (
-    AddParams,
-    Message,
-    NotifyOptions,
-    Overview,
-    RemoveParams,
-    TargetStatus,
-    TrialParams,
-)
+from ralnode_service_notify.model import AddParams, Message, NotifyOptions, Overview, TargetParams, TargetStatus
 from ralnode_service_notify.relay import deliver
 from ralnode_service_notify.targets import parse
 
@@ -138,7 +130,7 @@ class Notifications:
             self._node.note("info", f"notifications now go to {target.address}")
         return self._find(target_id)
 
-    async def remove(self, params: RemoveParams) -> TargetStatus:
+    async def remove(self, params: TargetParams) -> TargetStatus:
         """Remove a target for the whole pool."""
         await self._ledger.load()
         found = self._find(params.id)
@@ -146,7 +138,7 @@ class Notifications:
         self._node.note("info", f"notifications no longer go to {found.address}")
         return found
 
-    async def test(self, params: TrialParams) -> TargetStatus:
+    async def test(self, params: TargetParams) -> TargetStatus:
         """Send a test message from this node. Success clears the target's failure."""
         await self._ledger.load()
         target = self._ledger.targets.get(self._find(params.id).id)
