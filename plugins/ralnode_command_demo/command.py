@@ -9,6 +9,7 @@ import contextlib
 import signal
 import sys
 import threading
+from importlib.metadata import entry_points
 from pathlib import Path
 from types import FrameType
 from typing import Annotated, Final
@@ -17,7 +18,7 @@ import typer
 from rich.live import Live
 from rich.text import Text
 
-from ralnode.api import RalnodeError, UsageError
+from ralnode.api import RalnodeError, UnavailableError, UsageError
 from ralnode.api.quantities import format_size, parse_size
 from ralnode.cliapi.terminal import TextConsole, count, global_options, refuse_given, show_json
 from ralnode_command_demo.processes import DemoCluster
@@ -54,6 +55,8 @@ def command(
         size_bytes = parse_size(f"{data_size}MB" if data_size.replace(".", "", 1).isdecimal() else data_size)
     except ValueError as error:
         raise UsageError(f"--size: {error}") from error
+    if not entry_points(group="ralnode.extensions", name="watch"):
+        raise UnavailableError("the demo stores its files with the plugin watch, which is missing. Nothing was started")
     for each in _ENDING:
         signal.signal(each, _interrupt)
     with DemoCluster(folder) as cluster:

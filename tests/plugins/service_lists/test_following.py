@@ -319,3 +319,13 @@ async def test_nonsense_parameters_are_usage_errors(world: World, node: Node, fi
     for value in (None, -1, 1.5, [], {}, "\0", "\ud800", "x" * 100_000, "http://["):
         with pytest.raises(UsageError):
             await world.follow(node, **{field: value})
+
+
+async def test_without_the_import_plugin_each_file_of_a_list_names_that_plugin(world: World, node: Node) -> None:
+    del node.extensions.loaded["import"]
+    world.write(line("one", made(1)))
+    await world.follow(node)
+    await until(node.services.running("lists").warning)
+    assert [each.reason for each in (await status(node)).missing] == [
+        "the plugin import is missing. Nothing was fetched"
+    ]
