@@ -21,6 +21,7 @@ from ralnode.cli.output import grid, show
 from ralnode.cli.text import clean, count
 from ralnode.control.protocol.answers import ConfigAnswer, ConfigRow, format_value
 from ralnode.core.config.effective import Config
+from ralnode.core.plugins.host import PluginSet
 from ralnode.core.plugins.selection import choose, effective
 from ralnode_doctor import announcements, clock, disk, peers, ports, problems, service, software, wording
 from ralnode_doctor.finding import Diagnosis, Target, bad, ok, warning
@@ -70,8 +71,9 @@ def _examine(ctx: typer.Context) -> Diagnosis:
     with ThreadPoolExecutor(len(parts)) as pool:  # several of them wait for the network
         for found in pool.map(lambda part: _run_check(part.check, target), parts):
             findings += found
-    findings += _plugin_findings(status)
-    rows = running.rows if running else _local_rows(config)
+    plugins = load_plugins()
+    findings += _plugin_findings(plugins, status)
+    rows = running.rows if running else _local_rows(plugins, config)
     return Diagnosis(tuple(findings), rows, is_running=status is not None)
 
 
@@ -92,9 +94,9 @@ def _run_check(check: Callable[[Target], Iterable[Finding]], target: Target) -> 
         return [warning("node", str(error), "fix it, then run ralnode doctor again")]
 
 
-def _plugin_findings(status: ClusterStatus | None) -> Iterator[Finding]:
+def _plugin_findings(plugins: PluginSet, status: ClusterStatus | None) -> Iterator[Finding]:
     """Run the checks that plugins offer through `provide_checks`. A failure ends only that plugin's checks."""
-    for hook in load_plugins().check_hooks():
+    for hook in plugins.check_hooks():
         provide_checks: Any = hook.function
         try:
             for check in provide_checks() or ():
@@ -105,10 +107,10 @@ def _plugin_findings(status: ClusterStatus | None) -> Iterator[Finding]:
             yield warning("plugins", failure, "fix it, or remove it")
 
 
-def _local_rows(config: Config) -> tuple[ConfigRow, ...]:
+def _local_rows(plugins: PluginSet, config: Config) -> tuple[ConfigRow, ...]:
     """Return the settings that a node would use with this configuration."""
     try:
-        chosen = choose(load_plugins(), config)
+        chosen = choose(plugins, config)
     except PluginError:  # software.py reports this error
         chosen = None
     return tuple(ConfigRow(key, format_value(value), origin) for key, value, origin in effective(config, chosen))

@@ -61,3 +61,11 @@ def test_a_failing_hook_or_check_is_a_warning_and_other_plugins_still_run(diagno
     (failure,) = [each for each in findings if each.about == "plugins"]
     assert failure.level is Level.WARNING and "faulty failed" in failure.found
     assert TAPE_FINDING in findings
+
+
+@pytest.mark.parametrize("checks", ["[]\nimport no_such_module", "[]\nraise OSError('no')", "[]\nsys.exit(3)", "("])
+def test_a_plugin_that_cannot_be_imported_is_reported_once_and_other_plugins_still_run(diagnose, checks):
+    findings = diagnose(faulty=checks, tape=TAPE_CHECKS).findings
+    (failure,) = [each for each in findings if each.about == "plugins"]
+    assert failure.level is Level.WARNING and "faulty" in failure.found and "was refused" in failure.found
+    assert TAPE_FINDING in findings
