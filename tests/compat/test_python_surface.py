@@ -3,6 +3,8 @@
 `tests/support/python_surface.py` says how to record the next release.
 """
 
+import inspect
+import re
 import subprocess
 import sys
 from dataclasses import replace
@@ -138,6 +140,13 @@ def test_leaves_are_found_by_key() -> None:
 def test_the_comparison_tells_additions_from_breaks(was: str, compatible: str, broken: str) -> None:
     assert is_compatible(was, compatible)
     assert not is_compatible(was, broken)
+
+
+@pytest.mark.parametrize("package", [api, api.roles])
+def test_every_name_that_type_checkers_see_is_exported(package) -> None:
+    for module, name in re.findall(r"from (ralnode\.api\.\S+) import \w+ as (\w+)", inspect.getsource(package)):
+        assert name in package.__all__
+        assert getattr(package, name) == resolve(f"{module}:{name}")
 
 
 def test_importing_the_api_loads_no_adapter() -> None:
