@@ -79,11 +79,9 @@ class LanServer:
         self._trouble: LocalError | None = None
         self._plain: _Listener | None = None
         self._tls: _Listener | None = None
-        self._certificate = (
-            Certificate(options.tls_certificate, options.tls_key, f"the {name} gateway", log)
-            if options.tls_certificate
-            else None
-        )
+        self._certificate: Certificate | None = None
+        if options.tls_certificate:
+            self._certificate = Certificate(options.tls_certificate, options.tls_key, f"the {name} gateway", log)
         self._tls_trouble = ""
 
     @property
