@@ -75,9 +75,7 @@ class CarReader:
         """Raise DagError if the input was truncated."""
         if self.roots is None:
             raise DagError("this is no CAR file, or it is cut off near its beginning")
-        if self._skip_bytes or (self._buffer and self._data_bytes_left is None):
-            raise DagError("the CAR file is cut off")
-        if self._data_bytes_left:
+        if self._skip_bytes or self._data_bytes_left or (self._buffer and self._data_bytes_left is None):
             raise DagError("the CAR file is cut off")
 
     def _next_section(self) -> tuple[int, int] | None:

@@ -245,14 +245,12 @@ def _decode_text(text: str) -> bytes:
         return base58.decode(text)
     if text.startswith("b"):
         body = text[1:]
-        return base64.b32decode(body.upper() + "=" * (-len(body) % 8)) if body.islower() else _refuse("mixed case")
+        if not body.islower():
+            raise DagError("mixed case")
+        return base64.b32decode(body.upper() + "=" * (-len(body) % 8))
     if text.startswith("z"):
         return base58.decode(text[1:])
     return multibase.decode(text)
-
-
-def _refuse(why: str) -> bytes:
-    raise DagError(why)
 
 
 def _peer_multihash(cid: bytes) -> bytes:

@@ -42,11 +42,8 @@ def flat_leaves(block: bytes, leaf_count: int, size_bytes: int) -> tuple[list[by
     are_raw = all(
         block[len(before) + at :: width][:leaf_count].count(byte) == leaf_count for at, byte in enumerate(_RAW_PREFIX)
     )
-    return (
-        (keys, chunk_bytes)
-        if are_raw and block == b"".join((*links, b"\x0a", varint.encode(len(data)), data))
-        else None
-    )
+    is_flat = are_raw and block == b"".join((*links, b"\x0a", varint.encode(len(data)), data))
+    return (keys, chunk_bytes) if is_flat else None
 
 
 @lru_cache(maxsize=64)

@@ -75,22 +75,12 @@ def open_node(key: bytes, block: bytes) -> FsNode:
     if codec != cids.DAG_PB:
         raise DagError(f"codec {codec:#x} of {cids.to_text(key)} is not UnixFS")
     packed = pb.decode_packed(block)
-    plain = None if packed is not None else pb.decode(block)
-    message = unixfs.decode(packed.data if packed is not None else plain.data if plain is not None else b"")
-    size = len(message.data) + sum(message.blocksizes) if message.kind in (Kind.FILE, Kind.RAW) else 0
-    links = () if plain is None else plain.links
-    is_executable = message.kind == Kind.FILE and bool(message.mode & 0o100)
-    node = FsNode(
-        message.kind,
-        message.data,
-        size,
-        message.blocksizes,
-        message.fanout,
-        packed,
-        links,
-        message.mtime_ms,
-        is_executable,
-    )
+    links, fields = pb.decode(block) if packed is None else ((), packed.data)
+    message = unixfs.decode(fields)
+    kind, data, sizes = message.kind, message.data, message.blocksizes
+    size = len(data) + sum(sizes) if kind in (Kind.FILE, Kind.RAW) else 0
+    is_executable = kind == Kind.FILE and bool(message.mode & 0o100)
+    node = FsNode(kind, data, size, sizes, message.fanout, packed, links, message.mtime_ms, is_executable)
     _check(node, message)
     return node
 

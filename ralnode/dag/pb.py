@@ -67,19 +67,9 @@ class PackedLinks(NamedTuple):
 
 def encode_link(link: Link) -> bytes:
     """Encode one link. An empty name is written out (`12 00`), as all IPFS importers do."""
-    tsize = varint.encode(link.tsize)
-    body = b"".join(
-        (
-            b"\x0a",
-            varint.encode(len(link.cid)),
-            link.cid,
-            b"\x12",
-            varint.encode(len(link.name)),
-            link.name,
-            b"\x18",
-            tsize,
-        )
-    )
+    cid = b"\x0a" + varint.encode(len(link.cid)) + link.cid
+    name = b"\x12" + varint.encode(len(link.name)) + link.name
+    body = cid + name + b"\x18" + varint.encode(link.tsize)
     return b"\x12" + varint.encode(len(body)) + body
 
 

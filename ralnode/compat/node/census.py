@@ -188,10 +188,8 @@ async def _count(engine: PoolView, finder: BlockFinder, peers: Sequence[NodeId])
     table, positions = engine.table, {name: position for position, name in enumerate(engine.files.entries)}
     census, asked = Census(positions, _unlisted_counts(engine, positions)), list(peers)
     for rows in [table.all_rows()] if len(table) <= _ONE_PART_BLOCKS_MAX else table.parts():
-        contents, holdings = (
-            _contents_of(engine, rows, positions),
-            {engine.me.id: Holdings(rows.held == COPY, rows.held == LINKED)},
-        )
+        contents = _contents_of(engine, rows, positions)
+        holdings = {engine.me.id: Holdings(rows.held == COPY, rows.held == LINKED)}
         answers = await asyncio.gather(*(_ask(engine, finder, peer, rows.keys) for peer in asked))
         holdings |= {peer: answer for peer, answer in zip(asked, answers, strict=True) if answer is not None}
         asked = [peer for peer in asked if peer in holdings]
