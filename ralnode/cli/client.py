@@ -13,7 +13,6 @@ from copy import copy
 from http.client import HTTPConnection, HTTPException, HTTPResponse
 from pathlib import Path
 from threading import Thread
-from types import TracebackType
 from typing import Any, Final, TypeVar
 from urllib.parse import quote, urlencode
 
@@ -60,24 +59,19 @@ class NodeClient:
         self._node = node
 
     def on(self, node: str) -> NodeClient:
-        """Return a new client on the same sockets whose commands are forwarded to `node`."""
-        return NodeClient(self._sockets, node)
+        """Return a new client on the same sockets whose commands are forwarded to the node with this name or id."""
+        client = copy(self)
+        client._node = node
+        return client
+
+    for_node = on
 
     def command(self, name: str, params: Mapping[str, Any] | None = None, *, old_keys: bool = False) -> Any:
         """Send a control command and return its JSON answer, or raise its RalnodeError. `old_keys` adds the keys of
         release 5bd0c8b.
         """
         target = _target(f"/v1/command/{quote(name, safe='')}", {"node": self._node or None, "old_keys": old_keys})
-        body = json.dumps(params or {}).encode()
-        with closing(self._open(COMMAND_SECONDS_MAX)) as connection:
-            response = _request(connection, "POST", target, body)
-            return _json(_read_all(response))
-
-    def for_node(self, node: str) -> NodeClient:
-        """Return a client whose commands go through the same socket to the node with this name or id."""
-        client = copy(self)
-        client._node = node
-        return client
+        return self._post_json(target, params or {})
 
     def ask(self, answer: type[T], name: str, params: Mapping[str, Any] | None = None) -> T:
         """Send a control command and return its answer as the dataclass `answer`."""
@@ -86,8 +80,7 @@ class NodeClient:
     def post(self, path: str, params: Mapping[str, Any], table: Mapping[str, Any]) -> Any:
         """Post a JSON object to a route of the local node, and return the JSON answer."""
         self._refuse_other_node()
-        with closing(self._open(COMMAND_SECONDS_MAX)) as connection:
-            return _json(_read_all(_request(connection, "POST", _target(path, params), json.dumps(table).encode())))
+        return self._post_json(_target(path, params), table)
 
     def lines(self, method: str, path: str, params: Mapping[str, Any] | None = None) -> Iterator[dict[str, Any]]:
         """Yield the JSON lines of a route until the node ends the stream. An error line is raised."""
@@ -124,6 +117,11 @@ class NodeClient:
     def lender(self) -> FdSender:
         """Return an `FdSender` for the files of an upload. Keep it open until the upload has ended."""
         return FdSender(self._sockets)
+
+    def _post_json(self, target: str, table: Mapping[str, Any]) -> Any:
+        body = json.dumps(table).encode()
+        with closing(self._open(COMMAND_SECONDS_MAX)) as connection, _connection_errors():
+            return _json(_request(connection, "POST", target, body).read())
 
     def _open(self, timeout_seconds: float | None) -> UnixConnection:
         """Connect to the first socket on which a node listens. Raise RefusedError if this user may not connect, and
@@ -163,23 +161,19 @@ def _target(path: str, params: Mapping[str, Any] | None) -> str:
 
 
 def _request(connection: HTTPConnection, method: str, target: str, body: bytes | None = None) -> HTTPResponse:
-    try:
+    with _connection_errors():
         connection.request(method, target, body)
-    except OSError as error:
-        raise _connection_error(error) from error
     return _get_response(connection)
 
 
 def _get_response(connection: HTTPConnection) -> HTTPResponse:
     """Read the head of the response and return the response. Any status but 200 is raised as the error in its body."""
-    try:
+    with _connection_errors():
         response = connection.getresponse()
         if response.status == 503 and response.headers.get_content_type() != "application/json":
             raise UnavailableError("the node is busy with other commands; try again in a moment")
         if response.status != 200:
             raise decode_error(_json(response.read(READ_BYTES)))
-    except (OSError, HTTPException) as error:
-        raise _connection_error(error) from error
     return response
 
 
@@ -189,10 +183,8 @@ def _lines(response: HTTPResponse) -> Iterator[dict[str, Any]]:
     """
     rest = b""
     while True:
-        try:
+        with _connection_errors():
             data = response.read1(READ_BYTES)
-        except (OSError, HTTPException) as error:
-            raise _connection_error(error) from error
         *lines, rest = (rest + (data or b"\n")).split(b"\n")
         if len(rest) > LINE_BYTES_MAX:
             raise _connection_error(ValueError("a line of its answer is too long"))
@@ -205,20 +197,11 @@ def _lines(response: HTTPResponse) -> Iterator[dict[str, Any]]:
 
 
 def _read_some(response: HTTPResponse) -> bytes:
-    try:
+    with _connection_errors():
         data = response.read1(READ_BYTES)
-    except (OSError, HTTPException) as error:
-        raise _connection_error(error) from error
     if not data:
         raise UnavailableError("the node closed the connection too early. Try again")
     return data
-
-
-def _read_all(response: HTTPResponse) -> bytes:
-    try:
-        return response.read()
-    except (OSError, HTTPException) as error:
-        raise _connection_error(error) from error
 
 
 def _until_end(frames: Iterable[Frame]) -> Iterator[Frame]:
@@ -234,6 +217,15 @@ def _json(data: bytes) -> Any:
         return json.loads(data)
     except ValueError as error:
         raise PeerError(f"the node's answer is not JSON: {data[:80]!r}") from error
+
+
+@contextlib.contextmanager
+def _connection_errors() -> Iterator[None]:
+    """Raise a failure of the connection as UnavailableError."""
+    try:
+        yield
+    except (OSError, HTTPException) as error:
+        raise _connection_error(error) from error
 
 
 def _connection_error(error: Exception) -> RalnodeError:
@@ -258,9 +250,7 @@ class Upload:
         self._thread.start()
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         if self._thread.is_alive():
             with contextlib.suppress(OSError):
                 self._connection.shutdown(socket.SHUT_RDWR)

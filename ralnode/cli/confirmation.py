@@ -1,9 +1,11 @@
-"""Asks the user to confirm a change that cannot be undone, unless `--yes` was given."""
+"""Asks the user to confirm a change that cannot be undone, unless `--yes` was given. It also defines the options
+with which the user consents to a risky change.
+"""
 
 from __future__ import annotations
 
 import sys
-from typing import Any
+from typing import Annotated, Any
 
 import typer
 
@@ -11,6 +13,9 @@ from ralnode.api import RefusedError, UsageError
 from ralnode.cli.client import NodeClient
 from ralnode.cli.text import clean
 from ralnode.control.protocol.answers import ChangePreview
+
+Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
+OneCopy = Annotated[bool, typer.Option("--one-copy", help="Go ahead although some files will be on one machine only.")]
 
 
 def confirm(deed: str, more: str = "", *, yes: bool) -> None:

@@ -13,7 +13,6 @@ import shutil
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
-from types import TracebackType
 from typing import Final
 
 from ralnode.api import LocalError, PeerError, UnavailableError, UsageError
@@ -64,8 +63,7 @@ def unpack(
         with Unpacker(part, advanced, mode_refused, counted, owner_for(target)) as unpacker:
             for frame in frames:
                 unpacker.take(frame)
-            top = unpacker.whole()
-            unpacker.leave_folders()
+            top = unpacker.finish()
         if counted.unreadable and tally is None:
             raise UnavailableError(counted.unreadable[0].reason)
         check_target(target, force=force and top.kind != "directory")
@@ -119,31 +117,29 @@ class Unpacker:
         self._folders.append(("", os.open(self._part.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)))
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         if self._file is not None:
             os.close(self._file)
         for _, folder in reversed(self._folders):
             os.close(folder)
 
-    def whole(self) -> Entry:
-        """Return the top entry. Raise PeerError if the stream was empty or ended within a file."""
+    def finish(self) -> Entry:
+        """Close the open folders and return the top entry. Raise PeerError if the stream was empty or ended within a
+        file.
+        """
         if self._top is None or self._file is not None:
             raise PeerError("the node closed the connection too early. Nothing was written. Try again")
-        return self._top
-
-    def leave_folders(self) -> None:
-        """Finish the folders that are still open."""
         while len(self._folders) > 1:
             self._leave_folder()
+        return self._top
 
     def take(self, frame: Frame) -> None:
         """Write one frame. Raise PeerError if it is out of place, and UsageError for an unsafe name."""
         if frame.tag == Tag.ENTRY:
             self._entry(Entry.decode(frame.payload))
         elif frame.tag == Tag.DATA and self._file is not None:
-            self._write(frame.payload)
+            append_sparse(self._file, frame.payload)
+            self._advanced(len(frame.payload))
         elif frame.tag == Tag.FILE_END and self._file is not None:
             if self._mtime_ns:
                 os.utime(self._file, ns=(self._mtime_ns, self._mtime_ns))
@@ -219,11 +215,6 @@ class Unpacker:
                 raise
         if (os.fstat(descriptor).st_mode ^ mode) & 0o777:
             self._mode_refused(path)
-
-    def _write(self, data: bytes) -> None:
-        assert self._file is not None
-        append_sparse(self._file, data)
-        self._advanced(len(data))
 
 
 def _remove(part: Path) -> None:

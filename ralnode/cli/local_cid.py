@@ -5,8 +5,9 @@ nothing.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 from typing import Final
 
@@ -15,7 +16,7 @@ from ralnode.dag.profile import Profile
 from ralnode.dag.tree import TreeBuilder
 from ralnode.localfs.dag_assembly import DagAssembler
 from ralnode.localfs.hashing import JOB_BYTES, JOB_ITEMS, Hasher, Part, Span
-from ralnode.localfs.model import DIRECTORY, FILE, IngestedFile, Item
+from ralnode.localfs.model import DIRECTORY, FILE, Item
 from ralnode.localfs.walk import Selection, resolve, scan
 
 _THREADS: Final = 4
@@ -29,49 +30,36 @@ def built_of(
     """Hash a path and return the root of its DAG, calling `advanced` with each count of bytes done. Raise LocalError,
     NotFoundError or UsageError if it cannot be read.
     """
-    assembly, hasher, tree = DagAssembler(profile), Hasher(profile, link=profile.raw_leaves), _Tree(profile)
-    with ThreadPoolExecutor(_THREADS, thread_name_prefix="hash") as pool:
-        waiting: deque[Future[list[Part]]] = deque()
-        try:
-            for job in _jobs(scan(resolve(path), hidden=hidden, selection=selection), profile):
-                waiting.append(pool.submit(hasher.run, job))
-                if len(waiting) >= _JOBS_AHEAD:
-                    _take(assembly, tree, waiting.popleft().result(), advanced)
-            while waiting:
-                _take(assembly, tree, waiting.popleft().result(), advanced)
-        finally:
-            for left in waiting:
-                left.cancel()
-    return tree.finish()
+    assembler, tree, single_file = DagAssembler(profile), TreeBuilder(profile), None
+    with closing(_hash_items(scan(resolve(path), hidden=hidden, selection=selection), profile)) as results:
+        for parts in results:
+            for ingested in assembler.take(parts).ingested:
+                item = ingested.item
+                if item.kind == DIRECTORY:
+                    tree.add_directory(item.path)
+                    continue
+                built = ingested.built or make_symlink(profile, item.target)[0]
+                if item.path:
+                    tree.add(item.path, built)
+                else:
+                    single_file = built
+            advanced(sum(part.content_bytes for part in parts))
+    return single_file or tree.finish()[0]
 
 
-class _Tree:
-    """Collects hashed entries into the DAG of a folder, or keeps the single file."""
-
-    def __init__(self, profile: Profile) -> None:
-        self._profile = profile
-        self._builder = TreeBuilder(profile)
-        self._file: Built | None = None
-
-    def take(self, ingested: IngestedFile) -> None:
-        item = ingested.item
-        if item.kind == DIRECTORY:
-            self._builder.add_directory(item.path)
-            return
-        built = ingested.built or make_symlink(self._profile, item.target)[0]
-        if item.path:
-            self._builder.add(item.path, built)
-        else:
-            self._file = built
-
-    def finish(self) -> Built:
-        return self._file or self._builder.finish()[0]
-
-
-def _take(assembly: DagAssembler, tree: _Tree, parts: Sequence[Part], advanced: Callable[[int], None]) -> None:
-    for ingested in assembly.take(parts).ingested:
-        tree.take(ingested)
-    advanced(sum(part.content_bytes for part in parts))
+def _hash_items(items: Iterator[Item], profile: Profile) -> Generator[list[Part], None, None]:
+    """Hash the items in threads, and yield the result of each job in order. Closing cancels the waiting jobs."""
+    hasher, pool = Hasher(profile, link=profile.raw_leaves), ThreadPoolExecutor(_THREADS, thread_name_prefix="hash")
+    waiting: deque[Future[list[Part]]] = deque()
+    try:
+        for job in _jobs(items, profile):
+            waiting.append(pool.submit(hasher.run, job))
+            if len(waiting) >= _JOBS_AHEAD:
+                yield waiting.popleft().result()
+        while waiting:
+            yield waiting.popleft().result()
+    finally:
+        pool.shutdown(cancel_futures=True)
 
 
 def _jobs(items: Iterator[Item], profile: Profile) -> Iterator[list[Span]]:

@@ -17,23 +17,30 @@ from ralnode.api import NotFoundError, PeerError, UnavailableError
 from ralnode.api.finding import FoundPage, Search, UsagePage
 from ralnode.api.quantities import format_size
 from ralnode.api.tree_answers import ListingLine
+from ralnode.cli.client import NodeClient
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.render.files import when
 from ralnode.cli.text import argument, clean
 
+T = TypeVar("T")
 Page = TypeVar("Page", FoundPage, UsagePage)
+
+
+def ask_if_supported(client: NodeClient, answer: type[T], name: str, params: Mapping[str, Any], task: str) -> T:
+    """Send a control command. Raise UnavailableError, naming the `task`, if the node's release lacks that command."""
+    try:
+        return client.ask(answer, name, params)
+    except NotFoundError as error:
+        if not str(error).startswith("there is no command"):
+            raise
+        raise UnavailableError(f"that node runs an older ralnode, which cannot {task}. Upgrade it") from None
 
 
 def pages(ctx: typer.Context, answer: type[Page], name: str, params: Mapping[str, Any]) -> Iterator[Page]:
     """Send the control command `name` once for each page, and yield the pages."""
     client, start = node_client(ctx), ""
     while True:
-        try:
-            page = client.ask(answer, name, {**params, "start": start})
-        except NotFoundError as error:
-            if not str(error).startswith("there is no command"):
-                raise
-            raise UnavailableError("that node runs an older ralnode, which cannot do this. Upgrade it") from None
+        page = ask_if_supported(client, answer, name, {**params, "start": start}, "do this")
         yield page
         if not page.next:
             return

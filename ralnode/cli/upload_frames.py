@@ -10,6 +10,7 @@ from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from io import FileIO
+from itertools import islice
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -115,13 +116,8 @@ def _end(selection: Selection | None) -> Iterator[bytes]:
 
 def batches(items: Iterator[Item]) -> Iterator[list[Item]]:
     """Group items into lists of BATCH_ITEMS, one for each request to the node."""
-    batch: list[Item] = []
-    for item in items:
-        batch.append(item)
-        if len(batch) == BATCH_ITEMS:
-            yield batch
-            batch = []
-    if batch:
+    remaining = iter(items)
+    while batch := list(islice(remaining, BATCH_ITEMS)):
         yield batch
 
 

@@ -34,9 +34,6 @@ def headline() -> str:
         f"Python {platform.python_version()}{' (inside)' if is_frozen() else ''}",
         f"SQLite {sqlite3.sqlite_version}",
     ]
-    return f"ralnode {__version__}\n{', '.join([*parts, *glibc_in_words()])}"
-
-
-def glibc_in_words() -> list[str]:
-    found = glibc()
-    return [f"glibc {found}{' or newer' if is_frozen() else ''}"] if found else []
+    if found := glibc():
+        parts.append(f"glibc {found}{' or newer' if is_frozen() else ''}")
+    return f"ralnode {__version__}\n{', '.join(parts)}"

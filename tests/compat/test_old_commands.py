@@ -8,8 +8,8 @@ from xml.etree import ElementTree
 import pytest
 
 from ralnode.api import UsageError, qr
+from ralnode.cli.commands.invite import draw_qr
 from ralnode.cli.main import main
-from ralnode.cli.qr import draw_qr
 from ralnode.compat.api.planner import PlannerAdapter
 from ralnode_command_simulate.compat import check_options
 

@@ -12,6 +12,7 @@ from rich.text import Text
 
 from ralnode.api import UsageError
 from ralnode.api.quantities import format_size, parse_size
+from ralnode.cli.confirmation import OneCopy
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
 from ralnode.cli.render.nodes import bar
@@ -22,9 +23,7 @@ from ralnode.control.protocol.answers import CapacityAnswer
 def command(
     ctx: typer.Context,
     new: Annotated[list[str] | None, typer.Argument(metavar="[SIZE]", help="For example 500GB or 1.5 TiB.")] = None,
-    one_copy: Annotated[
-        bool, typer.Option("--one-copy", help="Go ahead although some files will be on one machine only.")
-    ] = False,
+    one_copy: OneCopy = False,
 ) -> None:
     """This is a hard limit on everything the node writes. If you set it to less than is used, other machines take over what is too
     much; until they have it, it stays here.

@@ -10,7 +10,7 @@ import typer
 from rich.text import Text
 
 from ralnode.api.quantities import format_size
-from ralnode.cli.confirmation import confirm_change
+from ralnode.cli.confirmation import OneCopy, Yes, confirm_change
 from ralnode.cli.context import node_client
 from ralnode.cli.option_checks import refuse_together
 from ralnode.cli.output import show
@@ -22,10 +22,8 @@ def command(
     ctx: typer.Context,
     undo: Annotated[bool, typer.Option("--undo", help="Put the machine back into use.")] = False,
     state: Annotated[bool, typer.Option("--state", help="Only show the progress.")] = False,
-    one_copy: Annotated[
-        bool, typer.Option("--one-copy", help="Go ahead although some files will be on one machine only.")
-    ] = False,
-    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")] = False,
+    one_copy: OneCopy = False,
+    yes: Yes = False,
 ) -> None:
     """It stays online meanwhile, and lets go of each block only once other machines have it. Then you can switch it off for good.
 

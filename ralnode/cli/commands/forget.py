@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from ralnode.cli.confirmation import confirm_change
+from ralnode.cli.confirmation import Yes, confirm_change
 from ralnode.cli.context import node_client
 from ralnode.cli.output import plain, show
 from ralnode.control.protocol.answers import ForgottenAnswer
@@ -15,7 +15,7 @@ from ralnode.control.protocol.answers import ForgottenAnswer
 def command(
     ctx: typer.Context,
     nodes: Annotated[list[str], typer.Argument(metavar="NODE…", help="Names or ids of machines that are offline.")],
-    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")] = False,
+    yes: Yes = False,
 ) -> None:
     """The others replace its copies at once, and it disappears from all lists. If it does come back, it is a member again, with
     everything on its disk.

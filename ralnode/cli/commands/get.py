@@ -127,6 +127,5 @@ def _target(reference: str, top: ListingLine, output: Path | None) -> Path:
 def _format(got: GetResult) -> Text:
     text = Text(f"{clean(got.path)}  {format_size(got.size_bytes)}")
     if got.modes_refused_count:
-        what = count(got.modes_refused_count, "file or folder", "files and folders")
-        text.append(f"\nThis file system did not keep the permissions of {what}.", "yellow")
+        text.append(f"\nThis file system did not keep the permissions of {files(got.modes_refused_count)}.", "yellow")
     return text

@@ -10,7 +10,7 @@ import typer
 from rich.console import RenderableType
 from rich.text import Text
 
-from ralnode.api import ClusterStatus, Health, NotFoundError, PeerError, UnavailableError, UsageError
+from ralnode.api import ClusterStatus, Health, PeerError, UsageError
 from ralnode.api.damaged import DamagedFile, DamagedPage
 from ralnode.api.finding import Search
 from ralnode.api.tree_answers import ListingLine, TrashAnswer
@@ -18,7 +18,7 @@ from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.output import show, show_json
-from ralnode.cli.paged_results import long_line, show_found
+from ralnode.cli.paged_results import ask_if_supported, long_line, show_found
 from ralnode.cli.render import files
 from ralnode.cli.text import clean
 from ralnode.control.protocol.answers import CidAnswer, EntriesAnswer, ListingAnswer
@@ -86,14 +86,7 @@ def _top(client: NodeClient, found: EntriesAnswer) -> RenderableType:
 def _damaged_pages(client: NodeClient, path: str) -> Iterator[DamagedPage]:
     start = ""
     while True:
-        try:
-            page = client.ask(DamagedPage, "damaged", {"path": path, "start": start})
-        except NotFoundError as error:
-            if not str(error).startswith("there is no command"):
-                raise
-            raise UnavailableError(
-                "that node runs an older ralnode, which cannot list damaged files. Upgrade it"
-            ) from None
+        page = ask_if_supported(client, DamagedPage, "damaged", {"path": path, "start": start}, "list damaged files")
         yield page
         if not page.next:
             return

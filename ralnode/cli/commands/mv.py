@@ -25,9 +25,5 @@ def command(
       ralnode mv holiday "holiday 2026"
       ralnode mv scan.pdf papers/     makes the folder if it is missing
     """
-    params = {"old": old, "new": new, "replaces": replace}
-    show(
-        ctx,
-        node_client(ctx).ask(MovedAnswer, "mv", params),
-        lambda done: plain(f"{done.old} is now {done.new}" + (done.warning and f". {done.warning}")),
-    )
+    answer = node_client(ctx).ask(MovedAnswer, "mv", {"old": old, "new": new, "replaces": replace})
+    show(ctx, answer, lambda done: plain(f"{done.old} is now {done.new}" + (done.warning and f". {done.warning}")))

@@ -4,23 +4,23 @@ this machine.
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 from typing import Annotated
 
 import typer
+from rich.console import Group, RenderableType
+from rich.text import Text
 
 from ralnode.api import PluginError, UnavailableError
-from ralnode.cli.context import global_options, load_config, node_client
+from ralnode.cli.context import global_options, load_config, load_plugins, node_client
 from ralnode.cli.option_checks import refuse_given, refuse_together
-from ralnode.cli.output import show
+from ralnode.cli.output import grid, show
 from ralnode.cli.path_arguments import file_path, local_path
 from ralnode.cli.planner_skeleton import write_planner
-from ralnode.cli.render import plugins as render
+from ralnode.cli.text import clean, count
 from ralnode.core.config.effective import Config
-from ralnode.core.plugins.finder import Refused, Where
+from ralnode.core.plugins.finder import Refused
 from ralnode.core.plugins.host import PluginsAnswer
-from ralnode.core.plugins.host import load as load_plugins
 from ralnode.core.plugins.selection import choose
 
 
@@ -49,7 +49,7 @@ def command(
         refuse_given(ctx, "--plugins-dir", "--node", because="a new plugin is written here, or to --into")
         write_planner(new or ["--into"], into or Path())
         return
-    show(ctx, _answer(ctx, tuple(plugins_dir or ())), render.whole)
+    show(ctx, _answer(ctx, tuple(plugins_dir or ())), _format)
 
 
 def _answer(ctx: typer.Context, extra: tuple[Path, ...]) -> PluginsAnswer:
@@ -64,9 +64,25 @@ def _answer(ctx: typer.Context, extra: tuple[Path, ...]) -> PluginsAnswer:
 
 def local_plugins(config: Config, extra: tuple[Path, ...] = ()) -> PluginsAnswer:
     """Report the plugins that a node with this configuration would find and use."""
-    found = load_plugins(Where(os.environ, extra))
+    found = load_plugins(extra)
     try:
         return found.report(choose(found, config).active)
     except PluginError as error:
         found.refused.append(Refused("[use]", "the configuration", str(error)))
         return found.report(frozenset())
+
+
+def _format(answer: PluginsAnswer) -> RenderableType:
+    """Render the table of plugins, followed by the refused ones."""
+    made = grid("NAME", "ROLE", "OFFERS", "", "VERSION", "ORIGIN", "SUMMARY")
+    for line in answer.plugins:
+        made.add_row(
+            clean(line.name), line.role, clean(", ".join(line.providers)),
+            Text("active", style="green") if line.active else Text("not used", style="dim"),
+            clean(line.version), clean(line.origin), clean(line.summary),
+        )  # fmt: skip
+    parts: list[RenderableType] = [made]
+    if answer.refused:
+        parts += [Text(), Text(f"{count(len(answer.refused), 'plugin')} refused:", style="bold red")]
+        parts += [Text(f"  {clean(r.name)} ({clean(r.origin)}): {clean(r.reason)}") for r in answer.refused]
+    return Group(*parts)

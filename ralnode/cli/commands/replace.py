@@ -9,19 +9,17 @@ from typing import Annotated
 import typer
 from rich.text import Text
 
+from ralnode.cli.confirmation import OneCopy
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
 from ralnode.cli.text import clean
 from ralnode.control.protocol.answers import ReplacedAnswer
-from ralnode.control.protocol.jsonable import from_jsonable
 
 
 def command(
     ctx: typer.Context,
     old: Annotated[str, typer.Argument(metavar="OLD", help="Name or id of the machine that this one replaces.")],
-    one_copy: Annotated[
-        bool, typer.Option("--one-copy", help="Go ahead although some files will be on one machine only.")
-    ] = False,
+    one_copy: OneCopy = False,
 ) -> None:
     """It gets the blocks that the old machine had, and nothing else has to move. If the old machine is still on, it hands them over;
     `ralnode status` says when you can switch it off. As with `drain`, the remaining machines must have room for two copies of everything.
@@ -32,7 +30,7 @@ def command(
       ralnode replace attic --node attic-new
     """
     params = {"node": old, "one_copy": True} if one_copy else {"node": old}  # older nodes refuse the unknown key
-    show(ctx, from_jsonable(ReplacedAnswer, node_client(ctx).command("replace", params)), _shown)
+    show(ctx, node_client(ctx).ask(ReplacedAnswer, "replace", params), _shown)
 
 
 def _shown(answer: ReplacedAnswer) -> Text:

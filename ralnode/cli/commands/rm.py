@@ -13,7 +13,7 @@ from ralnode.api.policy_text import undo_sentence
 from ralnode.api.quantities import format_size
 from ralnode.api.tree_answers import RemovedAnswer, TrashAnswer
 from ralnode.cli.answer_output import ask_and_show
-from ralnode.cli.confirmation import confirm
+from ralnode.cli.confirmation import Yes, confirm
 from ralnode.cli.context import node_client
 from ralnode.cli.output import plain, show
 from ralnode.cli.text import argument, clean, count
@@ -40,7 +40,7 @@ def command(
     uploads: Annotated[
         bool, typer.Option("--uploads", help="End unfinished uploads and free their room: to these paths, or all.")
     ] = False,
-    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")] = False,
+    yes: Yes = False,
 ) -> None:
     """You can bring them back with `ralnode undelete`, for as long as was set with `ralnode set --keep`. Without that it is
     30 days, or at least a week if room runs out. Original files that you added with --link or sources_dir are not touched.

@@ -13,7 +13,7 @@ from ralnode.api import NotFoundError, RefusedError, UsageError
 from ralnode.api.policy import PolicyChange
 from ralnode.api.policy_text import SETTINGS, format_loss, parse_setting
 from ralnode.api.tree_answers import PolicyAnswer, PolicyPreview
-from ralnode.cli.confirmation import confirm
+from ralnode.cli.confirmation import Yes, confirm
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
 from ralnode.cli.render.policy import settings
@@ -42,7 +42,7 @@ def command(
         typer.Option(metavar="SETTING", help="Remove a setting from this path, or `all`. Can be repeated."),
     ] = None,
     create: Annotated[bool, typer.Option("--create", help="Make the folder if it does not exist.")] = False,
-    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")] = False,
+    yes: Yes = False,
 ) -> None:
     """A setting holds for everything inside a folder that does not have its own, however the files get there. Without options,
     this shows the settings and where they come from. A shorter --keep deletes older trash for good, and asks first if there is any.

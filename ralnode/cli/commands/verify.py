@@ -118,35 +118,26 @@ def _format(answer: VerifyAnswer) -> Text:
 
 
 def _format_blocks(answer: VerifyAnswer) -> Text:
-    checked = f"{count(answer.checked_count, 'block')} ({format_size(answer.checked_bytes)})"
+    node, checked = clean(answer.node), f"{count(answer.checked_count, 'block')} ({format_size(answer.checked_bytes)})"
     if answer.state == "idle":
-        return Text(f"{clean(answer.node)}: {_last(answer)}; the next check starts in {_until(answer.due_unix_ms)}")
+        wait = format_duration(answer.due_unix_ms / 1000 - time.time())
+        return Text(f"{node}: {_last(answer)}; the next check starts in {wait}")
     if answer.state in ("running", "paused"):
         pause = "; paused, to continue: ralnode verify --resume" if answer.state == "paused" else ""
-        return Text(
-            f"{clean(answer.node)}: {checked} of {answer.total_count:,} checked so far, {answer.bad_count} bad{pause}"
-        )
+        return Text(f"{node}: {checked} of {answer.total_count:,} checked so far, {answer.bad_count} bad{pause}")
     if answer.state == "failed":
-        return Text(f"{clean(answer.node)}: failed after {checked}: {clean(answer.reason)}", style="red")
-    verb = "stopped after" if answer.state == "stopped" else "checked"
+        return Text(f"{node}: failed after {checked}: {clean(answer.reason)}", style="red")
+    head = f"{node}: {'stopped after' if answer.state == 'stopped' else 'checked'} {checked}"
     if not answer.bad_count and answer.names in _NAMES_FOUND:
-        return Text(f"{clean(answer.node)}: {verb} {checked}, none bad")
+        return Text(f"{head}, none bad")
     if not answer.bad_count:
-        return Text(f"{clean(answer.node)}: {verb} {checked}, all good", style="green")
-    return Text(
-        f"{clean(answer.node)}: {verb} {checked}, {answer.bad_count} bad; fetching them again from other machines"
-        + "".join(f"\n  {each}" for each in answer.bad),
-        style="bold red",
-    )
+        return Text(f"{head}, all good", style="green")
+    blocks = "".join(f"\n  {each}" for each in answer.bad)
+    return Text(f"{head}, {answer.bad_count} bad; fetching them again from other machines{blocks}", style="bold red")
 
 
 def _last(answer: VerifyAnswer) -> str:
     if not answer.ended_unix_ms:
         return "has not checked all blocks yet"
-    return (
-        f"checked all blocks {format_duration(time.time() - answer.ended_unix_ms / 1000)} ago, {answer.bad_count} bad"
-    )
-
-
-def _until(unix_ms: int) -> str:
-    return format_duration(unix_ms / 1000 - time.time())
+    age = format_duration(time.time() - answer.ended_unix_ms / 1000)
+    return f"checked all blocks {age} ago, {answer.bad_count} bad"

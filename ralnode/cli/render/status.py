@@ -57,15 +57,12 @@ def whole(status: ClusterStatus) -> RenderableType:
 def _footer(status: ClusterStatus) -> Text:
     """Render the last lines: pending copies, free space, addresses, who may read, and the scrub."""
     left = f"{format_size(status.deficit_bytes)} to copy" if status.deficit_bytes else ""
-    left += (
-        f", about {format_duration(status.seconds_left)}."
-        if left and status.seconds_left is not None
-        else "." * bool(left)
-    )
+    if left:
+        left += ".\n" if status.seconds_left is None else f", about {format_duration(status.seconds_left)}.\n"
     plan = "" if status.plan_agreement else " The machines are still working out which keeps what."
     page = next((node.page_url for node in status.nodes if node.is_me and node.page_url), "")
     return Text(
-        f"{left}{chr(10) if left else ''}{_room(status)}{plan}"
+        f"{left}{_room(status)}{plan}"
         + (f"\nStatus page: {clean(page)}" if page else "")
         + "".join(f"\n{clean(_gateway(each))}" for each in status.gateways if each.port)
         + f"\n{_readers(status)}"
