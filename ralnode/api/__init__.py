@@ -138,7 +138,7 @@ _MODULE_OF = {name: module for module, names in _LAZY_NAMES.items() for name in 
 
 if not TYPE_CHECKING:  # type checkers go by the `as` imports; given a `__getattr__`, they would take any name
     __all__ = [name for name in dir() if name[0].isupper() and name != "TYPE_CHECKING"]
-    __all__ += _MODULE_OF
+    __all__ += list(_MODULE_OF)
     restore(__name__)
     _find_former = globals()["__getattr__"]
 
