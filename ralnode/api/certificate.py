@@ -33,7 +33,7 @@ class Certificate:
         self._log = log
         self._stamp: tuple[int, ...] = ()
         self._latest: ssl.SSLContext | None = None
-        self._trouble = ""
+        self._last_error = ""
 
     async def open(self) -> ssl.SSLContext:
         """Return a context that presents whichever certificate was read last. Raises OSError."""
@@ -47,8 +47,8 @@ class Certificate:
             if self._read_stamp() != self._stamp:
                 await self._read()
         except OSError as error:
-            if str(error) != self._trouble:
-                self._trouble = str(error)
+            if str(error) != self._last_error:
+                self._last_error = str(error)
                 self._log.warning("%s keeps its old certificate, and tries again: %s", self._listener, error)
 
     async def follow(self) -> None:
@@ -61,7 +61,7 @@ class Certificate:
         stamp = self._read_stamp()
         self._latest = await asyncio.to_thread(load_tls, *self._paths)
         self.names = await asyncio.to_thread(_names_in, self._paths[0])
-        self._stamp, self._trouble = stamp, ""
+        self._stamp, self._last_error = stamp, ""
         return self._latest
 
     def _read_stamp(self) -> tuple[int, ...]:

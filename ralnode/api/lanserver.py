@@ -23,7 +23,7 @@ from ralnode.api.status import GatewayStatus
 HANDSHAKE_SECONDS: Final = 10.0
 LOOK_SECONDS: Final = 0.5
 """The interval between checks of the listen address and of the certificate's files."""
-_AGAIN_SECONDS: Final = 0.1
+_RETRY_SECONDS: Final = 0.1
 """The pause after a failed accept, which mostly means that too many files are open."""
 _LOOPBACK: Final = "127.0.0.1"
 _PORT_MAX: Final = 65_535
@@ -76,13 +76,13 @@ class LanServer:
         self._log = log
         self._host = ""
         self._port = options.port
-        self._trouble: LocalError | None = None
+        self._bind_error: LocalError | None = None
         self._plain: _Listener | None = None
         self._tls: _Listener | None = None
         self._certificate: Certificate | None = None
         if options.tls_certificate:
             self._certificate = Certificate(options.tls_certificate, options.tls_key, f"the {name} gateway", log)
-        self._tls_trouble = ""
+        self._last_tls_error = ""
 
     @property
     def url(self) -> str:
@@ -96,32 +96,32 @@ class LanServer:
         return GatewayStatus(self._host, plain.port if plain else 0, tls.port if tls else 0)
 
     async def start(self) -> None:
-        self._host, self._trouble = self._wanted_host(), None
+        self._host, self._bind_error = self._wanted_host(), None
         if not self._host:
             return
-        cure = f"Stop the program that uses that port, set [gateway.{self._name}] port, or leave {self._name!r} out of [use] gateway."
+        remedy = f"Stop the program that uses that port, set [gateway.{self._name}] port, or leave {self._name!r} out of [use] gateway."
         try:
-            listener = bind_port(self._host, self._port, f"the {self._name} gateway", cure)
+            listener = bind_port(self._host, self._port, f"the {self._name} gateway", remedy)
         except LocalError as error:
-            self._trouble = error
+            self._bind_error = error
             return
         self._plain = _Listener(listener, self._server, self._log)
         self._port = self._plain.port
-        await self._look_after_tls()
+        await self._maintain_tls()
 
     async def wait(self) -> None:
         """Follow changes of the address and the certificate until the port cannot be bound; then raise LocalError.
 
         A change of address ends all connections. Players and download tools resume by themselves.
         """
-        while self._trouble is None:
+        while self._bind_error is None:
             await asyncio.sleep(LOOK_SECONDS)
             if self._wanted_host() != self._host:
                 await self.stop()
                 await self.start()
             elif self._host:
-                await self._look_after_tls()
-        raise self._trouble
+                await self._maintain_tls()
+        raise self._bind_error
 
     async def stop(self) -> None:
         listeners = [each for each in (self._plain, self._tls) if each is not None]
@@ -130,21 +130,21 @@ class LanServer:
             await each.close()
         await self._server.close()
 
-    async def _look_after_tls(self) -> None:
+    async def _maintain_tls(self) -> None:
         """Open the TLS port, or refresh its certificate if it is open. Each error is logged once."""
         if self._certificate is None:
             return
         if self._tls is not None:
             await self._certificate.refresh()
             return
-        cure = f"Stop the program that uses that port, or set [gateway.{self._name}] tls_port"
+        remedy = f"Stop the program that uses that port, or set [gateway.{self._name}] tls_port"
         try:
             context = await self._certificate.open()
-            listener = bind_port(self._host, self._options.tls_port, f"the {self._name} gateway's port for TLS", cure)
-            self._tls, self._tls_trouble = _Listener(listener, self._server, self._log, context), ""
+            listener = bind_port(self._host, self._options.tls_port, f"the {self._name} gateway's port for TLS", remedy)
+            self._tls, self._last_tls_error = _Listener(listener, self._server, self._log, context), ""
         except (LocalError, OSError) as error:
-            if str(error) != self._tls_trouble:
-                self._tls_trouble = str(error)
+            if str(error) != self._last_tls_error:
+                self._last_tls_error = str(error)
                 self._log.warning("the %s gateway does without TLS, and tries again: %s", self._name, error)
 
 
@@ -174,14 +174,14 @@ class _Listener:
         self._listener = listener
         self._server = server
         self._log = log
-        self._greeting: dict[asyncio.Task[None], str] = {}
+        self._handshakes: dict[asyncio.Task[None], str] = {}
         """The tasks that are setting up a connection, each with its client as `client_of` names it."""
         self._accepting = asyncio.create_task(self._accept(), name=f"accept at port {self.port}")
 
     async def close(self) -> None:
         self._accepting.cancel()
-        await asyncio.sleep(0)  # a greeting that is cancelled before it begins would not close its socket
-        tasks = [self._accepting, *self._greeting]
+        await asyncio.sleep(0)  # a handshake that is cancelled before it begins would not close its socket
+        tasks = [self._accepting, *self._handshakes]
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
@@ -194,18 +194,18 @@ class _Listener:
                 client, address = await accept(self._listener)
             except OSError as error:
                 self._log.debug("no connection could be accepted at port %d: %s", self.port, error)
-                await asyncio.sleep(_AGAIN_SECONDS)
+                await asyncio.sleep(_RETRY_SECONDS)
                 continue
             who = client_of(address[0])
-            is_greedy = who and list(self._greeting.values()).count(who) >= CONNECTIONS_PER_CLIENT_MAX
+            is_greedy = who and list(self._handshakes.values()).count(who) >= CONNECTIONS_PER_CLIENT_MAX
             if is_greedy or not is_lan(address[0]):
                 client.close()
                 continue
-            task = loop.create_task(self._greet(client))
-            self._greeting[task] = who
-            task.add_done_callback(self._greeting.pop)
+            task = loop.create_task(self._handshake(client))
+            self._handshakes[task] = who
+            task.add_done_callback(self._handshakes.pop)
 
-    async def _greet(self, client: socket.socket) -> None:
+    async def _handshake(self, client: socket.socket) -> None:
         """Complete the TLS handshake, if there is one, and hand the connection to the server."""
         seconds = HANDSHAKE_SECONDS if self._tls else None
         try:

@@ -51,12 +51,12 @@ def mix64(value: int) -> int:
 
 def mixed(keys: Keys) -> Keys:
     """Return `mix64` of each key, in a new array. This spreads the keys evenly even if somebody chose their digests."""
-    made = keys ^ keys >> np.uint64(30)
-    made *= np.uint64(_MIX_1)
-    made ^= made >> np.uint64(27)
-    made *= np.uint64(_MIX_2)
-    made ^= made >> np.uint64(31)
-    return made
+    values = keys ^ keys >> np.uint64(30)
+    values *= np.uint64(_MIX_1)
+    values ^= values >> np.uint64(27)
+    values *= np.uint64(_MIX_2)
+    values ^= values >> np.uint64(31)
+    return values
 
 
 def node_salt(node_id: bytes) -> int:

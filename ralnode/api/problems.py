@@ -38,7 +38,7 @@ RUNNING_KINDS: Final = (*DISK_KINDS, UNREACHABLE, NAMES_STUCK, COPIES_LOST, NAME
 
 _ACCEPT: Final = "`ralnode verify --accept-loss` on that machine"
 _LIST: Final = "`ralnode watch left-out`"
-_WORDS: Final = {
+_TEXTS: Final = {
     WATCH_MISSING: ("watched folder is missing", "watched folders are missing", "mount its disk, or stop watching it with `ralnode watch remove`"),
     WATCH_FAILED: ("folder cannot be watched", "folders cannot be watched", "check its disk, and that the node's user may read it"),
     NEVER_COPIED: ("watched file was deleted before it was copied", "watched files were deleted before they were copied", f"put each file back, or remove it from the pool; {_LIST} shows how"),
@@ -61,8 +61,8 @@ _WORDS: Final = {
     OFFSITE_OVERDUE: ("off-site copy is overdue", "off-site copies are overdue", "see `ralnode offsite`, and `journalctl -u ralnode-offsite` on the machine that makes it; `ralnode offsite off` ends this warning"),
 }  # fmt: skip
 """The singular wording, the plural wording and the advice for each built-in kind."""
-KINDS: Final = tuple(_WORDS)
-_PLUGIN_WORDS: Final[dict[str, tuple[str, str, str]]] = {}
+KINDS: Final = tuple(_TEXTS)
+_PLUGIN_TEXTS: Final[dict[str, tuple[str, str, str]]] = {}
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +76,7 @@ class ProblemKind:
 
     def register(self) -> None:
         """Make the words known in this process, as loading the plugin does. The words of built-in kinds cannot change."""
-        _PLUGIN_WORDS[self.kind] = (self.singular, self.plural, self.advice)
+        _PLUGIN_TEXTS[self.kind] = (self.singular, self.plural, self.advice)
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,13 +97,13 @@ class Problem:
     @property
     def summary(self) -> str:
         """Return the count in words: `at least 3 watched files wait to be stored`."""
-        one, many, _ = self._words()
+        one, many, _ = self._texts()
         return f"{'at least ' * self.is_lower_bound}{self.count:,} {one if self.count == 1 else many}"
 
     @property
     def advice(self) -> str:
-        return self._words()[2]
+        return self._texts()[2]
 
-    def _words(self) -> tuple[str, str, str]:
+    def _texts(self) -> tuple[str, str, str]:
         unknown = (f"problem ({self.kind})", f"problems ({self.kind})", "run `ralnode doctor` on that machine")
-        return _WORDS.get(self.kind) or _PLUGIN_WORDS.get(self.kind, unknown)
+        return _TEXTS.get(self.kind) or _PLUGIN_TEXTS.get(self.kind, unknown)

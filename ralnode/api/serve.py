@@ -45,7 +45,7 @@ class TakingWatch:
         self._seconds = seconds
         self._pause_count = 0
         self._before = (0, 0)
-        self._look()
+        self._check_progress()
 
     def paused(self) -> None:
         """Record that writing was paused, so that a buffer that drained and refilled to the same size is no stall."""
@@ -54,12 +54,12 @@ class TakingWatch:
     def end(self) -> None:
         self._timer.cancel()
 
-    def _look(self) -> None:
+    def _check_progress(self) -> None:
         now = (self._transport.get_write_buffer_size(), self._pause_count)
         if now[0] and now == self._before:
             self._transport.abort()
         self._before = now
-        self._timer = asyncio.get_running_loop().call_later(self._seconds, self._look)
+        self._timer = asyncio.get_running_loop().call_later(self._seconds, self._check_progress)
 
 
 class _HeadJoiner:
@@ -293,8 +293,8 @@ def bind_port(host: str, port: int, what: str, cure: str) -> socket.socket:
 
 def load_tls(certificate: Path, key: Path | None = None) -> ssl.SSLContext:
     """Make a server's TLS context from PEM files. The certificate's file may hold the key too. Raises OSError."""
-    made = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    made.minimum_version = ssl.TLSVersion.TLSv1_2
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
     for path in filter(None, (certificate, key)):
         try:
             Path(path).open("rb").close()  # OpenSSL does not say which file it could not open
@@ -304,7 +304,7 @@ def load_tls(certificate: Path, key: Path | None = None) -> ssl.SSLContext:
                 "be able to read it; the service gets a file of root's by LoadCredential="
             ) from error
     try:
-        made.load_cert_chain(certificate, key, password=lambda: "")  # never ask on a terminal
+        context.load_cert_chain(certificate, key, password=lambda: "")  # never ask on a terminal
     except OSError as error:
         if getattr(error, "reason", "") in ("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH", "NO_CERTIFICATE_ASSIGNED"):
             raise OSError(
@@ -314,7 +314,7 @@ def load_tls(certificate: Path, key: Path | None = None) -> ssl.SSLContext:
             f"cannot use the certificate {certificate}: {error}. It must be a PEM file with its chain, and its key in it or in a file of its "
             "own, without a passphrase"
         ) from error
-    return made
+    return context
 
 
 def peer_of(transport: asyncio.Transport) -> str:

@@ -58,7 +58,7 @@ def build(line: CommandLine) -> typer.Typer:
         for name, command in load(PLUGIN_COMMANDS, "find_commands")(offered).items():
             if name in commands:
                 continue
-            target = _load_target(name, command, line) if loads_all or _is_asked_for(name, line) else None
+            target = _load_target(name, command, line) if loads_all or _is_invoked(name, line) else None
             if "." in name:
                 group = name.partition(".")[0]
                 _add_subcommand(commands.get(FORMER_NAMES.get(group, group)), targets.get(group), name, command, target)
@@ -79,7 +79,7 @@ def build(line: CommandLine) -> typer.Typer:
     return app
 
 
-def _is_asked_for(name: str, line: CommandLine) -> bool:
+def _is_invoked(name: str, line: CommandLine) -> bool:
     """Tell whether the line runs the command `name`, such as `mount` or `plan.simulate`."""
     words = name.split(".")
     return words[0] == line.word and all(each in line.rest for each in words)
@@ -110,7 +110,7 @@ def _load_target(name: str, command: CommandPlugin, line: CommandLine) -> Any:
     if name in CORE_COMMANDS:
         target = load(*command.target.split(":"))
     else:
-        target = load(PLUGIN_COMMANDS, "load_target")(name, command, is_required=_is_asked_for(name, line))
+        target = load(PLUGIN_COMMANDS, "load_target")(name, command, is_required=_is_invoked(name, line))
     if isinstance(target, typer.Typer):
         target = copy(target)  # plugins may add subcommands, and the module's own group must stay as it is
         target.registered_commands = list(target.registered_commands)

@@ -142,8 +142,8 @@ class NodeClient:
                 connection.close()
                 continue
             return connection
-        looked = " or ".join(map(str, self._sockets))
-        raise UnavailableError(f"no node is running here (looked at {looked}). Start one: ralnode run")
+        searched = " or ".join(map(str, self._sockets))
+        raise UnavailableError(f"no node is running here (looked at {searched}). Start one: ralnode run")
 
     def _refuse_other_node(self) -> None:
         if self._node:

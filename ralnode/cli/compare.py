@@ -21,10 +21,10 @@ def compare(frames: Iterable[Frame], original: Path) -> int:
     """Compare a download with `original`, and return the size of its files in bytes. Raise DifferenceError if they
     differ.
     """
-    came, size_bytes = _contents(frames)
-    made, _ = _contents(_packed(original))
-    for name in sorted(came.keys() | made.keys()):
-        if came.get(name) != made.get(name):
+    received, size_bytes = _contents(frames)
+    expected, _ = _contents(_packed(original))
+    for name in sorted(received.keys() | expected.keys()):
+        if received.get(name) != expected.get(name):
             raise DifferenceError(f"{original / name} did not come back as it was")
     return size_bytes
 

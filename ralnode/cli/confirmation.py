@@ -18,15 +18,15 @@ Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmat
 OneCopy = Annotated[bool, typer.Option("--one-copy", help="Go ahead although some files will be on one machine only.")]
 
 
-def confirm(deed: str, more: str = "", *, yes: bool) -> None:
-    """Ask whether to do `deed`, such as "remove photos", and exit if the answer is no. Raise UsageError without a
+def confirm(description: str, more: str = "", *, yes: bool) -> None:
+    """Ask whether to do `description`, such as "remove photos", and exit if the answer is no. Raise UsageError without a
     terminal.
     """
     if yes:
         return
     if not sys.stdin.isatty():
-        raise UsageError(f"this would {deed}; confirm with --yes. Nothing was changed")
-    if not typer.confirm(f"{deed[:1].upper()}{deed[1:]}?{more}", err=True):
+        raise UsageError(f"this would {description}; confirm with --yes. Nothing was changed")
+    if not typer.confirm(f"{description[:1].upper()}{description[1:]}?{more}", err=True):
         typer.echo("Nothing was changed", err=True)
         raise typer.Exit(1)
 

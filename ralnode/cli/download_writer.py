@@ -39,7 +39,7 @@ class Tally:
 def unpack(
     frames: Iterable[Frame],
     target: Path,
-    advanced: Callable[[int], None],
+    on_progress: Callable[[int], None],
     *,
     force: bool = False,
     mode_refused: Callable[[str], None] = lambda _path: None,
@@ -47,7 +47,7 @@ def unpack(
 ) -> Entry:
     """Write the file, link or folder that the frames describe as `target`, and return its top entry.
 
-    `advanced` is called with the size of every piece written, and `mode_refused` with the path of each entry whose
+    `on_progress` is called with the size of every piece written, and `mode_refused` with the path of each entry whose
     permissions the file system does not keep. Under sudo, `owner_for` decides who owns the result.
 
     Raise UsageError if `target` exists, unless `force` lets a file or link replace a file or link. Raise LocalError if
@@ -60,7 +60,7 @@ def unpack(
     check_target(target, force=force)
     part = target.parent / f".{target.name[:60]}.{secrets.token_hex(4)}{PART_SUFFIX}"
     try:
-        with Unpacker(part, advanced, mode_refused, counted, owner_for(target)) as unpacker:
+        with Unpacker(part, on_progress, mode_refused, counted, owner_for(target)) as unpacker:
             for frame in frames:
                 unpacker.take(frame)
             top = unpacker.finish()
@@ -94,7 +94,7 @@ class Unpacker:
     def __init__(
         self,
         part: Path,
-        advanced: Callable[[int], None],
+        on_progress: Callable[[int], None],
         mode_refused: Callable[[str], None],
         tally: Tally,
         owner: Owner | None,
@@ -104,7 +104,7 @@ class Unpacker:
         self._part = part
         self._mode_refused = mode_refused
         self._folder_modes: dict[str, int | None] = {}
-        self._advanced = advanced
+        self._on_progress = on_progress
         self._top: Entry | None = None
         self._folders: list[tuple[str, int]] = []
         """The path and descriptor of each open folder, from the folder that holds `part` down to the innermost one."""
@@ -139,7 +139,7 @@ class Unpacker:
             self._entry(Entry.decode(frame.payload))
         elif frame.tag == Tag.DATA and self._file is not None:
             append_sparse(self._file, frame.payload)
-            self._advanced(len(frame.payload))
+            self._on_progress(len(frame.payload))
         elif frame.tag == Tag.FILE_END and self._file is not None:
             if self._mtime_ns:
                 os.utime(self._file, ns=(self._mtime_ns, self._mtime_ns))

@@ -21,7 +21,7 @@ from ralnode.control.protocol.jsonable import to_jsonable
 
 T = TypeVar("T")
 
-UNWATCHED_COLUMNS: Final = 2000
+PIPED_COLUMNS: Final = 2000
 """The console's width if the output is no terminal. It exceeds any line, so that nothing is wrapped."""
 _PADDED_MAX: Final = 60
 """If the output is no terminal, a cell may widen its column up to this width, or to twice the column's median."""
@@ -78,19 +78,19 @@ def show_json(answer: Any) -> None:
 
 def console() -> Console:
     """Return a console for standard output. It wraps lines only on a terminal."""
-    is_watched = sys.stdout.isatty()
-    return TextConsole(soft_wrap=not is_watched, width=None if is_watched else UNWATCHED_COLUMNS)
+    is_terminal = sys.stdout.isatty()
+    return TextConsole(soft_wrap=not is_terminal, width=None if is_terminal else PIPED_COLUMNS)
 
 
 def grid(*columns: str, right: Collection[str] = ()) -> Table:
     """Return an empty table in the style of all commands. The columns named in `right` are aligned right."""
-    made = _Grid(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="dim")
+    table = _Grid(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="dim")
     for column in columns:
-        made.add_column(column, justify="right" if column in right else "left", overflow="fold")
-    return made
+        table.add_column(column, justify="right" if column in right else "left", overflow="fold")
+    return table
 
 
-def is_watched() -> bool:
+def can_show_progress() -> bool:
     """Tell whether standard error is a terminal, where somebody can see progress."""
     return sys.stderr.isatty()
 

@@ -21,14 +21,14 @@ from rich.progress import (
 
 from ralnode.api import UnavailableError
 from ralnode.cli.context import global_options
-from ralnode.cli.output import TextConsole, is_watched
+from ralnode.cli.output import TextConsole, can_show_progress
 from ralnode.cli.text import clean
 from ralnode.control.protocol.answers import AddedAnswer, AddProgress
 from ralnode.control.protocol.jsonable import from_jsonable
 
 
-def read_results(lines: Iterable[dict[str, Any]], told: Callable[[AddProgress], None]) -> Iterator[AddedAnswer]:
-    """Yield the results among the lines of an add's answer, and pass progress lines to `told`. Raise UnavailableError
+def read_results(lines: Iterable[dict[str, Any]], on_progress: Callable[[AddProgress], None]) -> Iterator[AddedAnswer]:
+    """Yield the results among the lines of an add's answer, and pass progress lines to `on_progress`. Raise UnavailableError
     if there is no result.
     """
     count = 0
@@ -37,7 +37,7 @@ def read_results(lines: Iterable[dict[str, Any]], told: Callable[[AddProgress], 
             count += 1
             yield from_jsonable(AddedAnswer, line["result"])
         else:
-            told(from_jsonable(AddProgress, line["progress"]))
+            on_progress(from_jsonable(AddProgress, line["progress"]))
     if not count:
         raise UnavailableError("the node stopped answering; see its log. Run the same command again to resume")
 
@@ -48,7 +48,7 @@ class Meter:
     def __init__(self, ctx: typer.Context, what: str, total_bytes: int | None) -> None:
         self._progress: Progress | None = None
         self._task = TaskID(0)
-        if is_watched() and not global_options(ctx).json:
+        if can_show_progress() and not global_options(ctx).json:
             self._progress = Progress(
                 TextColumn("{task.description}", markup=False), BarColumn(), DownloadColumn(), TransferSpeedColumn(),
                 TimeRemainingColumn(), console=TextConsole(stderr=True), transient=True,

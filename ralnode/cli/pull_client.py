@@ -71,10 +71,10 @@ class Pulls:
                 self._outcomes.put((job, RalnodeError(f"this is a bug in ralnode ({type(error).__name__}: {error})")))
 
     def _pull(self, job: Job) -> AddedAnswer:
-        def told(progress: AddProgress) -> None:
+        def on_progress(progress: AddProgress) -> None:
             job.done_bytes, job.total_bytes = progress.bytes_done, progress.bytes_total or job.total_bytes
             done_bytes, totals = sum(each.done_bytes for each in self._jobs), [each.total_bytes for each in self._jobs]
             self._meter.at(done_bytes, max(done_bytes, sum(totals)) or None, self._what if done_bytes else None)
 
         params = {**job.params, "places": self._places, "cid": job.root}
-        return next(read_results(self._client.lines("POST", "/v1/add-from", params), told))
+        return next(read_results(self._client.lines("POST", "/v1/add-from", params), on_progress))

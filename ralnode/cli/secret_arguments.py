@@ -23,11 +23,11 @@ def taken(given: str) -> str:
     if given == "-":
         return sys.stdin.readline().strip()
     with suppress(OSError, ValueError, IndexError):  # no /proc: not Linux
-        _blot_out(given.encode())
+        _overwrite(given.encode())
     return given
 
 
-def _blot_out(secret: bytes) -> None:
+def _overwrite(secret: bytes) -> None:
     """Overwrite `secret` in this process's memory, from which the kernel reads the command line."""
     fields = Path("/proc/self/stat").read_text(encoding="utf-8", errors="replace").rpartition(")")[2].split()
     start, end = int(fields[_ARGUMENTS_FIELD]), int(fields[_ARGUMENTS_FIELD + 1])

@@ -22,8 +22,8 @@ def measure(client: NodeClient, params: Mapping[str, Any], blocks: Iterable[Hash
     """Ask the node about all blocks, and return the parameters that tell it the result along with the upload."""
     tally, left = Tally(), iter(blocks)
     while some := list(islice(left, BLOCKS_ASKED_MAX)):
-        asked = {"blocks": [[each.short_key, each.size_bytes] for each in some]}
-        tally.add(some, client.post("/v1/add-blocks", params, asked)["new_bytes"])
+        request = {"blocks": [[each.short_key, each.size_bytes] for each in some]}
+        tally.add(some, client.post("/v1/add-blocks", params, request)["new_bytes"])
     return tally.measurement._asdict()
 
 
@@ -34,8 +34,8 @@ def file_blocks(
 
     A file that cannot be read is passed over here; sending it reports that.
     """
-    cut = {name: params.get(name) for name in ("chunk_size", "max_links", "raw_leaves")}
-    profile = choose(params.get("profile") or V1_2025.name, **cut)
+    overrides = {name: params.get(name) for name in ("chunk_size", "max_links", "raw_leaves")}
+    profile = choose(params.get("profile") or V1_2025.name, **overrides)
     hasher, numbers, large_files = Hasher(profile, link=False), count(), set[Stamp]()
     for batch in batches(items):
         files = [item for item in batch if item.kind == FILE]

@@ -30,9 +30,9 @@ def start(environ: Mapping[str, str]) -> bool:
         return False
     done = _systemctl("restart", UNIT)
     if done.returncode:
-        said = " ".join(done.stderr.split()) or f"exit code {done.returncode}"
+        reason = " ".join(done.stderr.split()) or f"exit code {done.returncode}"
         raise LocalError(
-            f"the pool's secret is saved, but the service does not start: {said}. See: journalctl -u ralnode -n 20"
+            f"the pool's secret is saved, but the service does not start: {reason}. See: journalctl -u ralnode -n 20"
         )
     return True
 
@@ -50,5 +50,5 @@ def chown_to_folder_owner(folder: Path) -> None:
                 os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
 
 
-def _systemctl(*words: str) -> subprocess.CompletedProcess[str]:
-    return system.run(["systemctl", *words], timeout=_START_SECONDS_MAX)
+def _systemctl(*arguments: str) -> subprocess.CompletedProcess[str]:
+    return system.run(["systemctl", *arguments], timeout=_START_SECONDS_MAX)

@@ -62,7 +62,9 @@ class Sender:
                 selection=selection,
             )
             lines = self._client.upload("/v1/add", asdict(found) | params, body)
-            answer = next(read_results(lines, lambda told: meter.at(told.bytes_done, told.bytes_total or None)))
+            answer = next(
+                read_results(lines, lambda progress: meter.at(progress.bytes_done, progress.bytes_total or None))
+            )
         if selection is None:
             return answer
         left_out = {each.path: each for each in (*answer.left_out, *selection.left_out)}

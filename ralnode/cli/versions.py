@@ -20,8 +20,8 @@ def glibc() -> str:
     returns the oldest version that it runs with.
     """
     if is_frozen():
-        paper = Path(str(getattr(sys, "_MEIPASS", ""))) / "share/glibc"
-        return paper.read_text().strip() if paper.is_file() else ""
+        record = Path(str(getattr(sys, "_MEIPASS", ""))) / "share/glibc"
+        return record.read_text().strip() if record.is_file() else ""
     try:
         return (os.confstr("CS_GNU_LIBC_VERSION") or "").removeprefix("glibc ")
     except (ValueError, OSError, AttributeError):

@@ -46,7 +46,7 @@ _V0_PREFIX: Final = b"\x12\x20"
 _V0_BYTES: Final = 34
 _RAW_PREFIX: Final = bytes((1, RAW, SHA2_256, 32))
 _DAG_PB_PREFIX: Final = bytes((1, DAG_PB, SHA2_256, 32))
-_LIFT: Final = bytes((1, DAG_PB))
+_V0_TO_V1_PREFIX: Final = bytes((1, DAG_PB))
 _PEER_PREFIX: Final = bytes.fromhex("002408011220")
 """The start of a peer id: an identity multihash of a libp2p PublicKey message with a 32-byte Ed25519 key."""
 
@@ -77,7 +77,7 @@ def make_like(prefix: bytes, data: bytes) -> bytes:
     """Return the key of `data` under a prefix, which is a CID without its digest as Bitswap sends it. Raises
     DagError.
     """
-    if prefix == _V0_PREFIX or prefix == b"\0" + _LIFT[1:] + _V0_PREFIX:
+    if prefix == _V0_PREFIX or prefix == b"\0" + _V0_TO_V1_PREFIX[1:] + _V0_PREFIX:
         prefix = _DAG_PB_PREFIX
     _, code, start, length = _header(prefix, 0)
     known_length, function = _HASHES.get(code, (-1, bytes))
@@ -133,7 +133,7 @@ def is_v0(cid: bytes) -> bool:
 
 def to_key(cid: bytes) -> bytes:
     """Return the CIDv1 that a block is known by. A CIDv0 becomes v1 dag-pb."""
-    return _LIFT + cid if is_v0(cid) else cid
+    return _V0_TO_V1_PREFIX + cid if is_v0(cid) else cid
 
 
 def to_v0(cid: bytes) -> bytes | None:

@@ -81,8 +81,8 @@ class TreeBuilder:
 
     def _close(self, blocks: list[Block]) -> None:
         done = self._open.pop()
-        built, made = build_directory(self._profile, done.links, done.content_bytes)
-        blocks += made
+        built, new_blocks = build_directory(self._profile, done.links, done.content_bytes)
+        blocks += new_blocks
         self._link(done.name, built)
 
     def _link(self, name: bytes, built: Built) -> None:

@@ -145,21 +145,21 @@ def _choose_format(query: Mapping[str, str], accept: str) -> tuple[Format, Mappi
     if wanted is not None:
         if wanted not in (Format.RAW, Format.CAR):
             raise GatewayError(406, f"format {wanted[:40]!r} is not served here; raw and car are")
-        return Format(wanted), _car_wish(types)
+        return Format(wanted), _car_parameters(types)
     for name, _ in types:
         if name in (RAW_TYPE, CAR_TYPE):
-            return Format.RAW if name == RAW_TYPE else Format.CAR, _car_wish(types)
+            return Format.RAW if name == RAW_TYPE else Format.CAR, _car_parameters(types)
     if any(name.startswith("application/vnd.ip") for name, _ in types):
         raise GatewayError(406, f"only {RAW_TYPE} and {CAR_TYPE} are served here")
     raise GatewayError(400, f"say what you want: ?format=raw or ?format=car, or Accept: {RAW_TYPE} or {CAR_TYPE}")
 
 
-def _car_wish(types: _Types) -> Mapping[str, str]:
+def _car_parameters(types: _Types) -> Mapping[str, str]:
     """Return the parameters of the first accepted CAR type that can be served, else of the first CAR type, else
     none.
     """
-    wishes = [parameters for name, parameters in types if name == CAR_TYPE]
-    return next((each for each in wishes if not any(_unmakeable(each, {}))), next(iter(wishes), {}))
+    accepted = [parameters for name, parameters in types if name == CAR_TYPE]
+    return next((each for each in accepted if not any(_unsupported(each, {}))), next(iter(accepted), {}))
 
 
 def _parse_accept(accept: str) -> _Types:
@@ -182,11 +182,11 @@ def _parse_quality(text: str) -> float:
 
 
 def _check_car_form(query: Mapping[str, str], accepted: Mapping[str, str]) -> None:
-    for name, value in _unmakeable(accepted, query):
+    for name, value in _unsupported(accepted, query):
         raise GatewayError(400, f"car-{name}={value[:20]} cannot be made; possible: {', '.join(_CAR_FORMS[name])}")
 
 
-def _unmakeable(accepted: Mapping[str, str], query: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+def _unsupported(accepted: Mapping[str, str], query: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     """Yield the requested CAR parameters that cannot be served. The query overrides `Accept`."""
     for name, values in _CAR_FORMS.items():
         value = query.get(f"car-{name}", accepted.get(name, values[0]))

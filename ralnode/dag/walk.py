@@ -94,15 +94,15 @@ def enumerate_dag(root: bytes, bounds: Bounds = Bounds(), *, strict: bool = Fals
 class _Frame:
     """An open interior node: its links from `position` on are still to be walked."""
 
-    __slots__ = ("ahead", "block_bytes", "looked_until", "node", "position")
+    __slots__ = ("ahead", "block_bytes", "node", "position", "prefetched_until")
 
     def __init__(self, node: FsNode, block_bytes: int) -> None:
         self.node = node
         self.block_bytes = block_bytes
         self.position = 0
-        self.looked_until = 0
+        self.prefetched_until = 0
         self.ahead: dict[int, bytes] = {}
-        """The blocks that were read ahead for children before `looked_until`, by position."""
+        """The blocks that were read ahead for children before `prefetched_until`, by position."""
 
 
 class _Enumeration:
@@ -142,8 +142,8 @@ class _Enumeration:
         if frame.position == 0 and self._bulk(node):
             frame.position = node.link_count
         while frame.position < node.link_count:
-            if frame.position == frame.looked_until:
-                yield from self._look_ahead(frame)
+            if frame.position == frame.prefetched_until:
+                yield from self._prefetch(frame)
             position = frame.position
             frame.position += 1
             block = frame.ahead.pop(position, None)
@@ -237,20 +237,20 @@ class _Enumeration:
         if packed.cids.startswith(_RAW_CID):
             self._dag.leaves.extend_packed(packed.cids, sizes)
         elif not self._strict and bool(_are_leaves(packed.tsizes, sizes).all()):
-            self._dag.leaves.extend_packed(_lifted(packed.cids, packed.width), packed.tsizes)
+            self._dag.leaves.extend_packed(_to_v1_keys(packed.cids, packed.width), packed.tsizes)
         else:
             return False
         self._check_leaf_count()
         return True
 
-    def _look_ahead(self, frame: _Frame) -> Walk[None]:
+    def _prefetch(self, frame: _Frame) -> Walk[None]:
         """Ask for the blocks of the next children that have to be read."""
         budget = _AHEAD_COUNT if self._ahead_bytes < _AHEAD_BYTES else 1
         wanted: list[int] = []
-        while frame.looked_until < frame.node.link_count and len(wanted) < budget:
-            if self._must_read(frame.node, frame.looked_until):
-                wanted.append(frame.looked_until)
-            frame.looked_until += 1
+        while frame.prefetched_until < frame.node.link_count and len(wanted) < budget:
+            if self._must_read(frame.node, frame.prefetched_until):
+                wanted.append(frame.prefetched_until)
+            frame.prefetched_until += 1
         if not wanted:
             return
         blocks = yield Need([cids.to_key(frame.node.link(position).cid) for position in wanted])
@@ -283,7 +283,7 @@ def _are_leaves(tsizes: npt.NDArray[np.int64], contents: npt.NDArray[np.int64]) 
     return np.asarray((frames >= 0) & (frames <= _LEAF_FRAME_BYTES_MAX), dtype=np.bool_)
 
 
-def _lifted(packed: bytes, width: int) -> bytes:
+def _to_v1_keys(packed: bytes, width: int) -> bytes:
     """Convert concatenated CIDs to concatenated keys, turning each CIDv0 into a CIDv1."""
     if width == KEY_BYTES:
         return packed

@@ -108,7 +108,7 @@ def command(
         raise UsageError("--name works with one path only; leave it out, or add the paths one by one")
     _refuse_together({"--move": move, "--keep-both": keep_both}, {"--replace": replace, "--mirror": mirror})
     _refuse_together({"--move": move}, {"--link": link})
-    cut = {
+    optional = {
         "profile": profile,
         "chunk_size": chunk_size,
         "max_links": max_links,
@@ -118,7 +118,7 @@ def command(
         "checksum": checksum or move or None,
     }
     given: dict[str, Any] = destination_params(name, to, copies, priority, replace=replace)
-    given |= {key: value for key, value in cut.items() if value is not None}
+    given |= {key: value for key, value in optional.items() if value is not None}
     pulled = plugin_options(given)
     client = node_client(ctx)
     if pulled is not None:
@@ -214,9 +214,9 @@ class _LocalAdd:
         """Raise LocalError if a file is missing from the pool, or an original could not be removed."""
         # After waiting, a script may go on to delete the whole folder.
         kinds = ("failed", "hidden", "data folder") if self.wait or self.move else ("failed",)
-        if lacking := sum(each.kind in kinds for answer in answers for each in answer.left_out):
+        if missing_count := sum(each.kind in kinds for answer in answers for each in answer.left_out):
             raise LocalError(
-                f"{count(lacking, 'file')} of it {'is' if lacking == 1 else 'are'} not in the pool, see above"
+                f"{count(missing_count, 'file')} of it {'is' if missing_count == 1 else 'are'} not in the pool, see above"
             )
         if kept := sum(len(answer.originals_kept) for answer in answers):
             raise LocalError(f"{count(kept, 'original')} could not be removed, see above")
@@ -235,7 +235,9 @@ def _print_left_out(left_out: Sequence[SkippedFile]) -> None:
         typer.echo(f"left out: {', '.join(map(clean, paths[:_EXAMPLES_MAX]))}{more} ({reason})", err=True)
 
 
-def await_copies(ctx: typer.Context, client: NodeClient, added: AddedAnswer, asked_copies: int | None = None) -> None:
+def await_copies(
+    ctx: typer.Context, client: NodeClient, added: AddedAnswer, requested_copies: int | None = None
+) -> None:
     """Wait until the nodes confirm the copies that were asked for, and the copies that each file's policy requires.
     Raise UnavailableError if there are too few machines or too little space for all of them.
     """
@@ -246,7 +248,7 @@ def await_copies(ctx: typer.Context, client: NodeClient, added: AddedAnswer, ask
                 found = client.ask(CopiesAnswer, "copies", {"path": added.path})
             except NotFoundError:
                 raise NotFoundError(f"{added.path} was removed while it was copied") from None
-            least = added.copies if found.is_complete is None else asked_copies or 0
+            least = added.copies if found.is_complete is None else requested_copies or 0
             if found.is_complete is not False and found.copies >= least:
                 return
             status, top = client.ask(ClusterStatus, "status"), added.path.partition("/")[0]
@@ -312,9 +314,9 @@ def _changes(answer: AddedAnswer) -> Iterator[str]:
         yield f"{count(answer.originals_removed_count, 'original')} removed"
     if answer.changed_count or (answer.new_count and answer.same_count):
         counts = (("new", answer.new_count), ("changed", answer.changed_count), ("unchanged", answer.same_count))
-        told = ", ".join(f"{number:,} {what}" for what, number in counts if number)
+        summary = ", ".join(f"{number:,} {what}" for what, number in counts if number)
         kept = f"; to see old versions: ralnode log {argument(answer.path)}" if answer.changed_count else ""
-        yield f"{told}{kept}" if answer.is_folder else kept.removeprefix("; ")
+        yield f"{summary}{kept}" if answer.is_folder else kept.removeprefix("; ")
     if answer.removed_count:
         yield f"{count(answer.removed_count, 'file')} moved to the trash: no longer in your folder"
     elif answer.missing_count:

@@ -55,13 +55,13 @@ def command(
       ralnode cid disk.iso --profile unixfs-v0-2015      like a plain `ipfs add`
     """
     refuse_given(ctx, "--node", because="this reads files on this machine")
-    cut = chosen(profile, chunk_size, max_links, raw_leaves)
+    chunking = chosen(profile, chunk_size, max_links, raw_leaves)
     for path in select_paths(exclude or (), paths):
         selection = Selection(Excludes.of(exclude or (), obeys_files=not no_ralignore))
         with Meter(ctx, path.name, None) as meter:
-            built = built_of(path, cut, meter.advance, hidden=hidden, selection=selection)
+            built = built_of(path, chunking, meter.advance, hidden=hidden, selection=selection)
         for each in selection.left_out:
             if each.kind == "failed":
                 raise LocalError(f"cannot hash {path / each.path}: {each.reason}. To leave it out: --exclude")
-        answer = CidOf(str(path), cid.to_text(built.cid), built.content_bytes, cut.name)
+        answer = CidOf(str(path), cid.to_text(built.cid), built.content_bytes, chunking.name)
         show(ctx, answer, lambda found: Text(found.cid + (f"  {clean(found.path)}" if len(paths) > 1 else "")))

@@ -43,8 +43,8 @@ def command(
     answer = client.ask(ClockAnswer, "clock", {})
     if confirm:
         if answer.can_confirm:  # otherwise the node refuses, and says why
-            deed = f"confirm that it is {_date(answer)} on {clean(answer.node)}"
-            confirmation.confirm(", and ".join([deed, *_consequences(answer)]), yes=yes)
+            action = f"confirm that it is {_date(answer)} on {clean(answer.node)}"
+            confirmation.confirm(", and ".join([action, *_consequences(answer)]), yes=yes)
         answer = client.ask(ClockAnswer, "clock", {"confirm": True, "unix_ms": answer.unix_ms})
     show(ctx, answer, _format)
 

@@ -60,7 +60,7 @@ def command(
     """
     if folder is not None and not folder.strip("/"):
         raise UsageError("--folder names no folder. Nothing was changed. For the whole pool, leave it out")
-    params = _asked(words or ["list"])
+    params = _parse_action(words or ["list"])
     if params["action"] != "add":
         refuse_given(ctx, "--scope", "--folder", "--days", because="only `key add` takes options")
     elif {"read", "write"} & set(scope or ()):
@@ -70,7 +70,7 @@ def command(
     ask_and_show(ctx, TokensAnswer, "token", params, partial(_format, written=written))
 
 
-def _asked(words: list[str]) -> dict[str, object]:
+def _parse_action(words: list[str]) -> dict[str, object]:
     """Turn the command's arguments into the parameters `action` and `name`. Raise UsageError for other words."""
     match words:
         case ["list"]:
@@ -85,7 +85,7 @@ def _format(answer: TokensAnswer, written: str = "") -> RenderableType:
     if answer.sign_in:
         lines = (line for each in answer.sign_in for line in (plain(f"{each.programs}:"), _fields(each), ""))
         return Group(*lines, plain(_ONE_ADDRESS), *(_protection(written) if written else ()))
-    return Text(clean(answer.secret)) if answer.secret else _listed(answer.tokens)
+    return Text(clean(answer.secret)) if answer.secret else _format_list(answer.tokens)
 
 
 def _protection(folder: str) -> tuple[Text, ...]:
@@ -103,18 +103,21 @@ def _fields(lines: SignInLines) -> Table:
     return table
 
 
-def _listed(tokens: tuple[TokenLine, ...]) -> Table | Text:
+def _format_list(tokens: tuple[TokenLine, ...]) -> Table | Text:
     if not tokens:
         return Text("no keys yet; create one: ralnode key add NAME")
     table = grid("NAME", "PERMISSIONS", "FOLDER", "EXPIRES")
     for token in tokens:
         table.add_row(
-            plain(token.name), plain(", ".join(token.scopes)), plain(token.folder), _end(token.expires_unix_ms)
+            plain(token.name),
+            plain(", ".join(token.scopes)),
+            plain(token.folder),
+            _format_expiry(token.expires_unix_ms),
         )
     return table
 
 
-def _end(unix_ms: int) -> str:
+def _format_expiry(unix_ms: int) -> str:
     if not unix_ms:
         return "never"
     until = time.strftime("%Y-%m-%d %H:%M", time.localtime(unix_ms / 1000))

@@ -38,13 +38,13 @@ def command(
     """
     match words or ["list"]:
         case ["add", path]:
-            ask_and_show(ctx, NewLinkAnswer, "link_add", {"path": path, **_expiry(expires)}, _added)
+            ask_and_show(ctx, NewLinkAnswer, "link_add", {"path": path, **_expiry(expires)}, _format_added)
         case ["list"] | ["remove", _] if expires is not None:
             raise UsageError("--expires goes only with add. Nothing was changed")
         case ["list"]:
-            ask_and_show(ctx, LinksAnswer, "link_list", {}, _listed)
+            ask_and_show(ctx, LinksAnswer, "link_list", {}, _format_list)
         case ["remove", link]:
-            ask_and_show(ctx, RemovedLinkAnswer, "link_remove", {"link": link}, _removed)
+            ask_and_show(ctx, RemovedLinkAnswer, "link_remove", {"link": link}, _format_removed)
         case _:
             raise UsageError("say one of: add PATH, list, remove ID")
 
@@ -56,28 +56,28 @@ def _expiry(text: str | None) -> dict[str, float]:
         raise UsageError(f"--expires: {error}. Nothing was changed") from None
 
 
-def _added(answer: NewLinkAnswer) -> RenderableType:
+def _format_added(answer: NewLinkAnswer) -> RenderableType:
     """Print the notes about a new link to standard error, and return only its URL, which scripts read."""
-    until = _moment(answer.expires_unix_ms)
-    told = f"This link opens {answer.path} as it is now, until {until}. To revoke it: ralnode link remove {answer.id}"
-    for line in filter(None, (told, answer.warning)):
+    until = _format_time(answer.expires_unix_ms)
+    notice = f"This link opens {answer.path} as it is now, until {until}. To revoke it: ralnode link remove {answer.id}"
+    for line in filter(None, (notice, answer.warning)):
         typer.echo(clean(line), err=True)
     return plain(answer.url)
 
 
-def _listed(answer: LinksAnswer) -> RenderableType:
+def _format_list(answer: LinksAnswer) -> RenderableType:
     if not answer.links:
         return plain("no links; create one: ralnode link add PATH")
     table = grid("ID", "EXPIRES", "OPENS")
     for link in answer.links:
         opens = link.path if link.is_there else f"nothing: {link.path} was changed, moved or deleted"
-        table.add_row(plain(link.id), plain(_moment(link.expires_unix_ms)), plain(opens))
+        table.add_row(plain(link.id), plain(_format_time(link.expires_unix_ms)), plain(opens))
     return table
 
 
-def _removed(answer: RemovedLinkAnswer) -> RenderableType:
+def _format_removed(answer: RemovedLinkAnswer) -> RenderableType:
     return plain(f"Revoked the link to {answer.path}. A machine that is offline follows when it meets the others.")
 
 
-def _moment(unix_ms: int) -> str:
+def _format_time(unix_ms: int) -> str:
     return time.strftime("%Y-%m-%d %H:%M", time.localtime(unix_ms / 1000))

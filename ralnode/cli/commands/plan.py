@@ -56,14 +56,14 @@ def _format_share(answer: PlanAnswer) -> RenderableType:
         f"Plan {answer.digest[:16] or '-'} by {clean(answer.planner)}; {agreement}."
     )
     figures = ("PLANNED", "MISSING", "TO LET GO", "BYTES")
-    made = grid("NAME", *figures, "WHY", right=figures)
+    table = grid("NAME", *figures, "WHY", right=figures)
     for line in answer.entries:
-        made.add_row(
+        table.add_row(
             clean(line.name), f"{line.planned_count:,}", f"{line.missing_count:,}", f"{line.extra_count:,}",
             format_size(line.planned_bytes), clean(line.why),
         )  # fmt: skip
     hint = Text("To explain one block: ralnode plan --why NAME BLOCK", style="dim")
-    return Group(head, Text(), made, Text(), hint)
+    return Group(head, Text(), table, Text(), hint)
 
 
 def _format_why(answer: WhyAnswer) -> RenderableType:

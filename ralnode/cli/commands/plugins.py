@@ -74,14 +74,14 @@ def local_plugins(config: Config, extra: tuple[Path, ...] = ()) -> PluginsAnswer
 
 def _format(answer: PluginsAnswer) -> RenderableType:
     """Render the table of plugins, followed by the refused ones."""
-    made = grid("NAME", "ROLE", "OFFERS", "", "VERSION", "ORIGIN", "SUMMARY")
+    table = grid("NAME", "ROLE", "OFFERS", "", "VERSION", "ORIGIN", "SUMMARY")
     for line in answer.plugins:
-        made.add_row(
+        table.add_row(
             clean(line.name), line.role, clean(", ".join(line.providers)),
             Text("active", style="green") if line.active else Text("not used", style="dim"),
             clean(line.version), clean(line.origin), clean(line.summary),
         )  # fmt: skip
-    parts: list[RenderableType] = [made]
+    parts: list[RenderableType] = [table]
     if answer.refused:
         parts += [Text(), Text(f"{count(len(answer.refused), 'plugin')} refused:", style="bold red")]
         parts += [Text(f"  {clean(r.name)} ({clean(r.origin)}): {clean(r.reason)}") for r in answer.refused]

@@ -30,10 +30,10 @@ def command(
       ralnode replace attic --node attic-new
     """
     params = {"node": old, "one_copy": True} if one_copy else {"node": old}  # older nodes refuse the unknown key
-    show(ctx, node_client(ctx).ask(ReplacedAnswer, "replace", params), _shown)
+    show(ctx, node_client(ctx).ask(ReplacedAnswer, "replace", params), _format)
 
 
-def _shown(answer: ReplacedAnswer) -> Text:
+def _format(answer: ReplacedAnswer) -> Text:
     new, old = clean(answer.node), clean(answer.old)
     if answer.was_live:
         return Text(

@@ -31,7 +31,7 @@ def command(
         list[str] | None, typer.Argument(metavar="[NODE…]", help="Machines that stay in the pool.")
     ] = None,
     everyone: Annotated[bool, typer.Option("--all", help="Keep all machines that are online.")] = False,
-    but: Annotated[
+    excluded: Annotated[
         list[str] | None,
         typer.Option("--except", metavar="NODE", help="Keep all machines that are online except this one."),
     ] = None,
@@ -49,12 +49,12 @@ def command(
     """
     if global_options(ctx).node:
         raise RefusedError("rotate works on this machine only; leave --node out")
-    if (bool(nodes) + everyone + bool(but)) > 1:
+    if (bool(nodes) + everyone + bool(excluded)) > 1:
         raise UsageError("use only one of these: names, --all, --except. Nothing was changed")
     client = node_client(ctx)
     known = _nodes(client)
     online = [node for node in known if not node.is_me and node.liveness is Liveness.ALIVE]
-    named = nodes or [node.id for node in _chosen(online, but or [], everyone=everyone)]
+    named = nodes or [node.id for node in _select_nodes(online, excluded or [], everyone=everyone)]
     answer = client.ask(RotatedAnswer, "rotate", {"nodes": named})
     late = _await_together(client, answer, next(node.started_unix_ms for node in known if node.is_me))
     show(ctx, answer, lambda found: _format(found, late))
@@ -64,15 +64,15 @@ def _nodes(client: NodeClient) -> Sequence[NodeStatus]:
     return client.ask(NodesAnswer, "nodes").nodes
 
 
-def _chosen(online: Sequence[NodeStatus], but: Sequence[str], *, everyone: bool) -> Sequence[NodeStatus]:
+def _select_nodes(online: Sequence[NodeStatus], excluded: Sequence[str], *, everyone: bool) -> Sequence[NodeStatus]:
     """Return the online nodes that get the new secret, asking about each if no option decides. Raise UsageError for an
-    unknown name in `but`, because after a typing mistake the machine to be shut out would stay a member.
+    unknown name in `excluded`, because after a typing mistake the machine to be shut out would stay a member.
     """
-    for word in but:
+    for word in excluded:
         if not any(word in (node.name, node.id) for node in online):
             raise UsageError(f"no other machine that is online is called {word!r}. Nothing was changed")
-    if everyone or but:
-        return [node for node in online if node.name not in but and node.id not in but]
+    if everyone or excluded:
+        return [node for node in online if node.name not in excluded and node.id not in excluded]
     if not online:
         return []
     if not sys.stdin.isatty():

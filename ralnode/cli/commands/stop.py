@@ -20,7 +20,7 @@ from ralnode.control.protocol.answers import StopAnswer
 
 GONE_SECONDS_MAX: Final = 12.0
 """The longest wait for the process to end: the 8 s that a shutdown may take, and a margin for a busy machine."""
-_LOOK_SECONDS: Final = 0.05
+_POLL_SECONDS: Final = 0.05
 
 
 def command(
@@ -90,7 +90,7 @@ def _poll(pid: int, seconds_max: float) -> bool:
             pass  # the process exists, and belongs to another user
         if _is_zombie(pid):
             return True
-        time.sleep(_LOOK_SECONDS)
+        time.sleep(_POLL_SECONDS)
     return False
 
 

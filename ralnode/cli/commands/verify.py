@@ -60,16 +60,16 @@ def command(
     """
     refuse_together(ctx, "--progress", "--pause", "--resume", "--stop", "--limit")
     client = node_client(ctx)
-    wishes = {"stop": stop, "pause": pause, "resume": resume, "progress": progress}
+    actions = {"stop": stop, "pause": pause, "resume": resume, "progress": progress}
     if accept_loss:
-        if any(wishes.values()) or background or limit is not None:
+        if any(actions.values()) or background or limit is not None:
             raise UsageError("--accept-loss takes no other option. Nothing was changed")
         show(ctx, _ask(client, {"action": "accept-loss"}), _format_accepted)
         return
-    if action := next((name for name, is_meant in wishes.items() if is_meant), ""):
+    if action := next((name for name, is_set in actions.items() if is_set), ""):
         answer = _ask(client, {"action": action})
     else:
-        answer = _ask(client, {"action": "start", "bytes_per_second": _parsed(limit)})
+        answer = _ask(client, {"action": "start", "bytes_per_second": _parse_limit(limit)})
         if not background:
             answer = _follow(ctx, client)
     show(ctx, answer, _format)
@@ -93,7 +93,7 @@ def _ask(client: NodeClient, params: dict[str, object]) -> VerifyAnswer:
     return client.ask(VerifyAnswer, "verify", {k: v for k, v in params.items() if v is not None})
 
 
-def _parsed(limit: str | None) -> int | None:
+def _parse_limit(limit: str | None) -> int | None:
     try:
         return None if limit is None else parse_size(limit)
     except ValueError as error:

@@ -50,30 +50,30 @@ def table(entries: Sequence[EntryStatus]) -> RenderableType:
     if not entries:
         return Text("nothing yet; add something with: ralnode add PATH", style="dim")
     has_health = any(entry.needs_attention for entry in entries)
-    made = grid("NAME", "FILES", "SIZE", "CHANGED", *["HEALTH"] * has_health, right=("FILES", "SIZE"))
+    rows = grid("NAME", "FILES", "SIZE", "CHANGED", *["HEALTH"] * has_health, right=("FILES", "SIZE"))
     for entry in entries:
-        made.add_row(
+        rows.add_row(
             clean(entry.name) + ("/" if entry.is_folder else ""), f"{entry.file_count:,}" if entry.is_folder else "",
             format_size(entry.size_bytes), when(entry.changed_unix_ms), *[health.word(entry.health)] * has_health,
         )  # fmt: skip
     has_damage = any(entry.health is Health.UNAVAILABLE for entry in entries)
-    return Group(made, Text(), Text(_DAMAGED_HINT, style="dim")) if has_damage else made
+    return Group(rows, Text(), Text(_DAMAGED_HINT, style="dim")) if has_damage else rows
 
 
 def listing(answer: ListingAnswer) -> RenderableType:
     """Render the entries of a folder, or a single file, as a table."""
     has_damage = any(line.unreadable_count for line in (answer.top, *answer.entries))
-    made = grid("NAME", "SIZE", "CHANGED", *["HEALTH"] * has_damage, right=("SIZE",))
+    rows = grid("NAME", "SIZE", "CHANGED", *["HEALTH"] * has_damage, right=("SIZE",))
     is_folder = answer.top.kind == "directory"
     for line in sorted(answer.entries, key=lambda line: natural(line.path)) if is_folder else (answer.top,):
         is_inner = line.kind == "directory"
         is_unknown = is_inner and not line.size_bytes and line.total_bytes is None
         size = "" if is_unknown else format_size(line.total_bytes or line.size_bytes)
-        mark = [Text(format_unreadable(line.unreadable_count, is_folder=is_inner), "red")] * has_damage
-        made.add_row(clean(line.path) + ("/" if is_inner else ""), size, when(line.mtime_unix_ms), *mark)
+        health_cell = [Text(format_unreadable(line.unreadable_count, is_folder=is_inner), "red")] * has_damage
+        rows.add_row(clean(line.path) + ("/" if is_inner else ""), size, when(line.mtime_unix_ms), *health_cell)
     if is_folder and not answer.entries:
         return Text("an empty folder", style="dim")
-    return Group(made, Text(), Text(_DAMAGED_HINT, style="dim")) if has_damage else made
+    return Group(rows, Text(), Text(_DAMAGED_HINT, style="dim")) if has_damage else rows
 
 
 def damaged(files: Sequence[DamagedFile]) -> Iterator[str]:
@@ -119,7 +119,7 @@ def log(answer: LogAnswer) -> RenderableType:
     """Render the latest changes of a path as a table, followed by the commands that restore an earlier state."""
     if not answer.versions:
         return plain(f"{answer.path} is a folder without files or old versions", "dim")
-    made = grid("WHEN", "WHAT", "NAME", "SIZE", "ON", right=("SIZE",))
+    rows = grid("WHEN", "WHAT", "NAME", "SIZE", "ON", right=("SIZE",))
     # The next page begins before the latest change's time, so all changes with that time are shown here.
     latest_count = sum(_changed_ms(line) == _changed_ms(answer.versions[0]) for line in answer.versions)
     shown = answer.versions[: max(_CHANGES_SHOWN, latest_count)]
@@ -127,7 +127,7 @@ def log(answer: LogAnswer) -> RenderableType:
         is_gone = not line.machine
         what = "permissions" if line.is_mode_change else line.what
         other = f" ({'now' if is_gone else 'was'} {clean(line.other)})" if line.other else ""
-        made.add_row(
+        rows.add_row(
             when(_changed_ms(line), "seconds"), what + ", held" * line.is_held, clean(line.path) + other,
             format_size(line.size_bytes), clean(line.machine),
         )  # fmt: skip
@@ -143,7 +143,7 @@ def log(answer: LogAnswer) -> RenderableType:
         hint += "\nA held version stays, however old, until a later one has its copies."
     if former := next((line.other for line in answer.versions if line.other and line.machine), ""):
         hint += f"\nVersions from before a renaming are under the old name: ralnode log {argument(former)}"
-    return Group(made, Text(), Text(hint, style="dim"))
+    return Group(rows, Text(), Text(hint, style="dim"))
 
 
 def _changed_ms(line: VersionLine) -> int:
@@ -170,10 +170,10 @@ def trash(answer: TrashAnswer, now_ms: int) -> RenderableType:
     if not answer.deleted:
         where = f" in {clean(answer.path)}" if answer.path else ""
         return Text(f"nothing was deleted{where} that can be brought back", style="dim")
-    made = grid("NAME", "FILES", "SIZE", "DELETED", "KEPT FOR", right=("FILES", "SIZE"))
+    rows = grid("NAME", "FILES", "SIZE", "DELETED", "KEPT FOR", right=("FILES", "SIZE"))
     for line in answer.deleted:
         left = format_duration(max(0, line.kept_until_unix_ms - now_ms) / 1000)
-        made.add_row(
+        rows.add_row(
             clean(line.path) + ("/" if line.is_folder else ""), f"{line.file_count:,}" if line.is_folder else "",
             format_size(line.size_bytes), when(line.deleted_unix_ms), left,
         )  # fmt: skip
@@ -183,4 +183,4 @@ def trash(answer: TrashAnswer, now_ms: int) -> RenderableType:
         f"Deleted files and old versions take up to {size}.\nTo bring one back: ralnode undelete NAME\n"
         f"To delete all of it for good: ralnode rm --trash{folder}"
     )
-    return Group(made, Text(), Text(total, style="dim"))
+    return Group(rows, Text(), Text(total, style="dim"))

@@ -38,26 +38,26 @@ def table(nodes: Sequence[NodeStatus], *, in_full: bool = False) -> Table:
         "VERSION": [node.version for node in nodes],
     }
     columns = {**figures, **where} if in_full else {name: cells for name, cells in figures.items() if any(cells)}
-    made = grid("MACHINE", "STATE", "USED OF CAPACITY", *columns, right=figures)
+    rows = grid("MACHINE", "STATE", "USED OF CAPACITY", *columns, right=figures)
     cells_of = {id(node): cells for node, *cells in zip(nodes, *columns.values(), strict=True)}
     for machine in listed(nodes):
         branches = [""]
         if len(machine.nodes) > 1:
-            _add_heading(made, machine)
+            _add_heading(rows, machine)
             branches = ["├ "] * (len(machine.nodes) - 1) + ["└ "]
         for branch, node in zip(branches, machine.nodes, strict=True):
             style = "" if node.liveness in (Liveness.ALIVE, Liveness.SUSPECT) else "dim"
             name = branch + clean(node.name) + (" *" if node.is_me else "")
             used = usage(node.used_bytes, node.capacity_bytes)
-            made.add_row(name, state(node), used, *map(clean, cells_of[id(node)]), style=style)
-    return made
+            rows.add_row(name, state(node), used, *map(clean, cells_of[id(node)]), style=style)
+    return rows
 
 
-def _add_heading(made: Table, machine: Machine) -> None:
+def _add_heading(rows: Table, machine: Machine) -> None:
     used = usage(sum(node.used_bytes for node in machine.nodes), sum(node.capacity_bytes for node in machine.nodes))
     is_partly_up = 0 < machine.online_count < len(machine.nodes)
     summary = Text(machine.summary, style="yellow" if is_partly_up else "")
-    made.add_row(clean(machine.name), summary, used, style="" if machine.online_count else "dim")
+    rows.add_row(clean(machine.name), summary, used, style="" if machine.online_count else "dim")
 
 
 def usage(used_bytes: int, capacity_bytes: int) -> str:

@@ -20,13 +20,13 @@ lines.
 """
 
 _WORST_FIRST: Final = list(reversed(Health))
-_TOLD_PART: Final = 10
+_TRASH_DIVISOR: Final = 10
 """The trash is mentioned if it is larger than the free space divided by this number."""
 
 
 def whole(status: ClusterStatus) -> RenderableType:
     """Render the complete output of `ralnode status`."""
-    needy = [entry for entry in status.entries if entry.needs_attention]
+    unhealthy = [entry for entry in status.entries if entry.needs_attention]
     busy = [Text(f"{clean(each.text)}: {each.done_count:,} of {each.total_count:,}.") for each in status.activities]
     parts: list[RenderableType] = [health.sentence(status)]
     parts += [line for line in busy if line.plain != status.sentence]
@@ -37,10 +37,10 @@ def whole(status: ClusterStatus) -> RenderableType:
         if text
     ]
     parts += [Text(), nodes.table(status.nodes), Text()]
-    if needy:
+    if unhealthy:
         files = load("ralnode.cli.render.files")
-        needy.sort(key=lambda entry: (_WORST_FIRST.index(entry.health), files.natural(entry.name)))
-        parts += [files.table(needy[:FILES_SHOWN_MAX]), Text()]
+        unhealthy.sort(key=lambda entry: (_WORST_FIRST.index(entry.health), files.natural(entry.name)))
+        parts += [files.table(unhealthy[:FILES_SHOWN_MAX]), Text()]
     if status.entries:
         size = format_size(sum(entry.size_bytes for entry in status.entries))
         parts.append(Text(f"{count(sum(entry.file_count for entry in status.entries), 'file')}, {size}: ralnode ls"))
@@ -62,18 +62,18 @@ def _footer(status: ClusterStatus) -> Text:
     plan = "" if status.plan_agreement else " The machines are still working out which keeps what."
     page = next((node.page_url for node in status.nodes if node.is_me and node.page_url), "")
     return Text(
-        f"{left}{_room(status)}{plan}"
+        f"{left}{_format_space(status)}{plan}"
         + (f"\nStatus page: {clean(page)}" if page else "")
         + "".join(f"\n{clean(_gateway(each))}" for each in status.gateways if each.port)
         + f"\n{_readers(status)}"
-        + (f"\n{check}" if (check := _check(status)) else ""),
+        + (f"\n{check}" if (check := _format_scrub(status)) else ""),
         style="dim",
     )
 
 
-def _room(status: ClusterStatus) -> str:
+def _format_space(status: ClusterStatus) -> str:
     """Say how much more can be stored, or why nothing can."""
-    if status.trash_bytes > status.storable_bytes // _TOLD_PART:
+    if status.trash_bytes > status.storable_bytes // _TRASH_DIVISOR:
         size = format_size(status.trash_bytes)
         trash = f" Deleted files and old versions take up to {size}: ralnode rm --trash removes them."
     else:
@@ -88,7 +88,7 @@ def _room(status: ClusterStatus) -> str:
     return f"There is no room for more files with {count(status.default_copies, 'copy', 'copies')}.{trash}"
 
 
-def _check(status: ClusterStatus) -> str:
+def _format_scrub(status: ClusterStatus) -> str:
     """Describe the running or the last scrub of this node's disk; there is no text before the first scrub."""
     check = status.check
     damaged = f", {check.bad_count:,} damaged" if check.bad_count else ""

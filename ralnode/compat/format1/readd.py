@@ -30,11 +30,11 @@ async def make_way(namespace: NamespaceAccess, added: Added, log_event: Callable
     place = added.place
     if "/" in place.path or place.replaces or place.keeps_both or not place.origin:
         return
-    seen, origin = await namespace.read(lambda txn: (txn.stat(place.path), txn.origin(place.path)))
-    old = seen.row.content if seen and seen.row else None
+    entry, origin = await namespace.read(lambda txn: (txn.stat(place.path), txn.origin(place.path)))
+    old = entry.row.content if entry and entry.row else None
     is_dag = old is not None and old.kind is Kind.DAG
     is_known = is_dag and is_same_origin(origin, place.origin)
-    if seen is None or not (is_known or origin == UNKNOWN_ORIGIN):
+    if entry is None or not (is_known or origin == UNKNOWN_ORIGIN):
         return
     files = await asyncio.to_thread(new_files, added.files)
     single = files[0].content.root if len(files) == 1 and not files[0].path else b""

@@ -70,8 +70,8 @@ class Format1Upgrade:
         catalogue = await asyncio.to_thread(read_catalogue, self._documents, identity)
         seeds, entries = _convert_seeds(await self._storage.load_state(SEED_PREFIX), catalogue)
         origins = {root: origin_of(me, watched, name) for root, name in entries.items() if watched}
-        news = await asyncio.to_thread(as_news, catalogue, me, origins, names.version_vector())
-        await asyncio.to_thread(names.merge, news, NEVER)  # this machine's clock may not be set yet
+        delta = await asyncio.to_thread(as_news, catalogue, me, origins, names.version_vector())
+        await asyncio.to_thread(names.merge, delta, NEVER)  # this machine's clock may not be set yet
         if catalogue.damaged_roots:
             await asyncio.to_thread(names.change, _mark_as_lost, time.time_ns() // 1_000_000)
         peers = [info for info in catalogue.nodes.values() if info.id != me.id]

@@ -157,9 +157,9 @@ class CensusTaker:
         """Return a census that covers the entries `names`, as far as they exist. Unless `fresh` is set, the census of a
         large pool may be out of date.
         """
-        asked_seconds = time.monotonic()
+        requested_seconds = time.monotonic()
         async with self._lock:
-            if self._last is not None and self._began_seconds > asked_seconds:  # taken while this request waited
+            if self._last is not None and self._began_seconds > requested_seconds:  # taken while this request waited
                 return self._last
             began, state, live = time.monotonic(), _state_of(engine), set(engine.live())
             if self._last is not None and live == self._live and not fresh:
@@ -186,15 +186,15 @@ async def _count(engine: PoolView, finder: BlockFinder, peers: Sequence[NodeId])
     later parts.
     """
     table, positions = engine.table, {name: position for position, name in enumerate(engine.files.entries)}
-    census, asked = Census(positions, _unlisted_counts(engine, positions)), list(peers)
+    census, responsive = Census(positions, _unlisted_counts(engine, positions)), list(peers)
     for rows in [table.all_rows()] if len(table) <= _ONE_PART_BLOCKS_MAX else table.parts():
         contents = _contents_of(engine, rows, positions)
         holdings = {engine.me.id: Holdings(rows.held == COPY, rows.held == LINKED)}
-        answers = await asyncio.gather(*(_ask(engine, finder, peer, rows.keys) for peer in asked))
-        holdings |= {peer: answer for peer, answer in zip(asked, answers, strict=True) if answer is not None}
-        asked = [peer for peer in asked if peer in holdings]
+        answers = await asyncio.gather(*(_ask(engine, finder, peer, rows.keys) for peer in responsive))
+        holdings |= {peer: answer for peer, answer in zip(responsive, answers, strict=True) if answer is not None}
+        responsive = [peer for peer in responsive if peer in holdings]
         await asyncio.to_thread(census.add, contents, holdings, engine.me.id)
-    return census, len(asked) == len(peers)
+    return census, len(responsive) == len(peers)
 
 
 def _unlisted_counts(engine: PoolView, positions: Mapping[str, int]) -> Numbers:

@@ -34,14 +34,14 @@ class FolderRoot(NamedTuple):
 
     entry: Entry
     text: str
-    made_seconds: float
+    computed_seconds: float
 
 
 async def find_roots(node: CompatAccess, names: Iterable[str], files_max: float = math.inf) -> dict[str, str]:
     """Map top-level names to their CIDs. Folders that would take more than `files_max` files in all are left out."""
     entries, known, found = node.engine.files.entries, node.compat.folder_roots, {}
     for name, root in list(known.items()):
-        if entries.get(name) is not root.entry or time.monotonic() > root.made_seconds + _KEPT_SECONDS:
+        if entries.get(name) is not root.entry or time.monotonic() > root.computed_seconds + _KEPT_SECONDS:
             del known[name]
     for entry in filter(None, map(entries.get, names)):
         if entry.root:
@@ -60,22 +60,24 @@ async def find_roots(node: CompatAccess, names: Iterable[str], files_max: float 
     return found
 
 
-async def resolve_source(node: CompatAccess, word: str) -> str:
-    """Return the top-level name whose CID is `word`. Return `word` unchanged if it is a name itself or matches nothing.
+async def resolve_source(node: CompatAccess, reference: str) -> str:
+    """Return the top-level name whose CID is `reference`. Return `reference` unchanged if it is a name itself or matches nothing.
     Raise UsageError if several names have that CID.
     """
     entries = node.engine.files.entries
-    if word in entries:
-        return word
+    if reference in entries:
+        return reference
     try:
-        key = cid.to_key(cid.parse(word))
+        key = cid.to_key(cid.parse(reference))
     except ValueError:
-        return word
+        return reference
     forms = (key, cid.to_v0(key))
     names = [entry.name for entry in entries.values() if entry.root in forms]
     if not names:
         folders = await find_roots(node, [entry.name for entry in entries.values() if not entry.root])
         names = [name for name, text in folders.items() if cid.parse(text) in forms]
     if len(names) > 1:
-        raise UsageError(f"{word} has {len(names):,} names; use one of them instead: {', '.join(sorted(names)[:5])}")
-    return names[0] if names else word
+        raise UsageError(
+            f"{reference} has {len(names):,} names; use one of them instead: {', '.join(sorted(names)[:5])}"
+        )
+    return names[0] if names else reference

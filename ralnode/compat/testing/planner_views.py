@@ -31,11 +31,11 @@ def make_source(
 def make_nodes(shares: Sequence[int], total_bytes: int, zones: Sequence[str] = ()) -> tuple[PlanNode, ...]:
     """Return one node per share, with that part of `total_bytes` as its capacity, sorted by id."""
     whole = max(1, sum(shares))
-    made = [
+    nodes = [
         PlanNode(node_id(number), total_bytes * share // whole, zones[number % len(zones)] if zones else "")
         for number, share in enumerate(shares)
     ]
-    return tuple(sorted(made, key=lambda node: node.id))
+    return tuple(sorted(nodes, key=lambda node: node.id))
 
 
 def make_view(
@@ -56,11 +56,11 @@ def with_holdings(view: SourceView, seed: int) -> SourceView:
     """Return the view with random holdings. They include a node and a source that the view lacks, and blocks beyond a
     source's end.
     """
-    dice = Random(seed)
+    rng = Random(seed)
     holdings: dict[NodeId, Mapping[Root, BlockSet]] = {}
     for node in view.nodes[::2]:
         holdings[node.id] = {
-            source.root: BlockSet(dice.getrandbits(source.leaf_count))
+            source.root: BlockSet(rng.getrandbits(source.leaf_count))
             for source in view.sources
             if 0 < source.leaf_count < 100_000
         }
