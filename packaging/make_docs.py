@@ -24,7 +24,7 @@ from typing import Any
 import typer
 
 from ralnode import __version__
-from ralnode.cli.arguments import hoist
+from ralnode.cli.arguments import split_line
 from ralnode.cli.assembly import COMPLETION_VARIABLE, build
 from ralnode.core.plugins.finder import Where
 from ralnode.core.plugins.host import load
@@ -79,7 +79,7 @@ def toml(value: Any) -> str:
 
 def man() -> str:
     os.environ[COMPLETION_VARIABLE] = "none"  # every word with its options, not only the one that was asked for
-    whole = typer.main.get_command(build(hoist([])))
+    whole = typer.main.get_command(build(split_line([])))
     lines = [
         f'.TH RALNODE 1 "" "ralnode {__version__}" "User Commands"', ".SH NAME",
         r"ralnode \- pool the spare disk space of the machines on your LAN", ".SH SYNOPSIS", r"ralnode [\fIOPTIONS\fR] \fICOMMAND\fR ...",

@@ -25,7 +25,7 @@ from starlette.routing import Route
 from ralnode.api import ClusterStatus, EventLine
 from ralnode.api.damaged import DamagedPage
 from ralnode.api.tree_answers import FileAnswer, FolderAnswer, LogAnswer, TrashAnswer
-from ralnode.cli.arguments import hoist
+from ralnode.cli.arguments import split_line
 from ralnode.cli.assembly import COMPLETION_VARIABLE, build
 from ralnode.core.config.schema import NodeOptions, UseOptions
 from ralnode.core.plugins.finder import Where
@@ -102,7 +102,7 @@ def one_line(text: str | None) -> str:
 
 def commands() -> Iterator[str]:
     os.environ.update(NO_PLUGINS | {COMPLETION_VARIABLE: "none"})  # loads every command, and only those built in
-    whole: Any = typer.main.get_command(build(hoist([])))
+    whole: Any = typer.main.get_command(build(split_line([])))
     yield "# Commands"
     yield " · ".join(f"[{name}](#ralnode-{name})" for name, _ in subcommands(whole))
     yield "These options go with every command:"

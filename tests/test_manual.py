@@ -19,7 +19,7 @@ from interop_recipes import DOCS, filled, recipe
 from releases import ROOT, Pool, write_tree
 from waits import wait_for
 
-from ralnode.cli.arguments import hoist
+from ralnode.cli.arguments import split_line
 from ralnode.cli.assembly import build
 from ralnode.cli.main import main
 from ralnode.cliapi import CLUSTER
@@ -115,7 +115,7 @@ def typed_arguments(page):
 
 def parse(command, arguments):
     """Take a command line apart as the program does, without running it."""
-    line = hoist(arguments)
+    line = split_line(arguments)
     context = command.make_context("ralnode", list(line.options) or ["--debug"])
     words = list(line.rest)
     while words and words[0] in getattr(command, "commands", {}):
@@ -163,7 +163,7 @@ def test_the_help_lists_commands_under_pool_and_offers_key_for_token(capsys):
 def whole_command_line():
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("_RALNODE_COMPLETE", "none")  # loads every command
-        return typer.main.get_command(build(hoist([])))
+        return typer.main.get_command(build(split_line([])))
 
 
 EXAMPLES = [text for page in PAGES for text in blocks(page, "toml") if not text.startswith("[project")]

@@ -53,7 +53,7 @@ def import_from_kubo(
         return None
     if ctx.params["file"] is not None or ctx.params["name"]:
         raise UsageError("--from-kubo takes everything under its own name; leave FILE.car and --name out")
-    report = take_over(ctx, node_client(ctx), Kubo.at(secret_arguments.taken(kubo)), params)
+    report = take_over(ctx, node_client(ctx), Kubo.at(secret_arguments.read_secret(kubo)), params)
     show(ctx, report, format_taken)
     if report.failed:
         raise typer.Exit(1)

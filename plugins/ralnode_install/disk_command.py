@@ -19,7 +19,7 @@ from rich.console import Group, RenderableType
 from ralnode.api import LocalError, RefusedError, UsageError
 from ralnode.api.limits import CAPACITY_BYTES_MIN
 from ralnode.api.quantities import format_size
-from ralnode.cli.commands.capacity import parsed
+from ralnode.cli.commands.capacity import parse_capacity
 from ralnode.cli.confirmation import confirm
 from ralnode.cli.context import global_options
 from ralnode.cli.output import grid, plain, show, show_json
@@ -101,7 +101,7 @@ def add(
       sudo ralnode disk add /mnt/disk2
       sudo ralnode disk add /mnt/usb --capacity 500GB --name red
     """
-    capacity_bytes = None if capacity is None else parsed(capacity)
+    capacity_bytes = None if capacity is None else parse_capacity(capacity)
     if capacity_bytes is not None and capacity_bytes < CAPACITY_BYTES_MIN:
         raise UsageError(f"--capacity must be at least {format_size(CAPACITY_BYTES_MIN)}; add a unit, as in 500GB")
     with _as_root(ctx, f"add {folder}"), _one_at_a_time():

@@ -1,5 +1,5 @@
 """Defines the global options, which every command accepts, and splits them from the rest of a command line. main.py
-calls `hoist` for every line, so this module imports nothing heavy.
+calls `split_line` for every line, so this module imports nothing heavy.
 
 Users write `ralnode status --json` as often as `ralnode --json status`. Both work because the global options are moved
 to the front before typer sees the line.
@@ -40,7 +40,7 @@ class CommandLine:
         return self.rest[0] if self.rest and not self.rest[0].startswith("-") else None
 
 
-def hoist(arguments: Sequence[str]) -> CommandLine:
+def split_line(arguments: Sequence[str]) -> CommandLine:
     """Split the global options from the rest of the line. Everything after `--` stays in the rest."""
     options: list[str] = []
     rest: list[str] = []

@@ -23,7 +23,7 @@ Exclude = Annotated[
 NoRalignore = Annotated[bool, typer.Option("--no-ralignore", help="Do not obey .ralignore files.")]
 
 
-def chosen(name: str, chunk_size: str | None, max_links: int | None, raw_leaves: bool | None) -> Profile:
+def choose_profile(name: str, chunk_size: str | None, max_links: int | None, raw_leaves: bool | None) -> Profile:
     """Return the named profile with these overrides. Raise UsageError for an unknown name or an invalid value."""
     try:
         return choose(name, chunk_size=chunk_size, max_links=max_links, raw_leaves=raw_leaves)

@@ -24,7 +24,7 @@ _JOBS_AHEAD: Final = 8
 """The most hashing jobs, of JOB_BYTES each, that are in flight at once."""
 
 
-def built_of(
+def hash_path(
     path: Path, profile: Profile, advanced: Callable[[int], None], *, hidden: bool, selection: Selection | None = None
 ) -> Built:
     """Hash a path and return the root of its DAG, calling `advanced` with each count of bytes done. Raise LocalError,

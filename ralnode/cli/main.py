@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import typer
 
-from ralnode.cli.arguments import hoist
+from ralnode.cli.arguments import split_line
 from ralnode.cli.assembly import PLUGIN_COMMANDS, build
 from ralnode.cli.command_table import RESERVED
 from ralnode.cli.lazy import load
@@ -43,7 +43,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run one command line and return its exit code. Errors that a user can cause are printed, not raised."""
     os.environ.setdefault(*ONE_THREAD)
     os.environ.setdefault(*SMALL_PAGES)
-    line = hoist(sys.argv[1:] if arguments is None else arguments)
+    line = split_line(sys.argv[1:] if arguments is None else arguments)
     try:
         command, words = typer.main.get_command(build(line)), [*line.options, *line.rest]
         refuse_repeated(command, words)
@@ -70,7 +70,7 @@ def _reader_is_gone() -> int:
 
 def entry() -> Any:
     """Run the command line, or a daemon that `--NAME FOLDER` names, and end the process."""
-    line = hoist(sys.argv[1:])
+    line = split_line(sys.argv[1:])
     is_daemon_line = len(sys.argv) == 3 and not line.options and line.rest[0].startswith("--")
     if is_daemon_line and (daemon := load(PLUGIN_COMMANDS, "find_daemon")(line.rest[0].removeprefix("--"))):
         sys.exit(daemon(Path(line.rest[1])))

@@ -19,7 +19,7 @@ from ralnode.api.quantities import format_size
 from ralnode.api.tree_answers import ListingLine
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import global_options, node_client
-from ralnode.cli.render.files import when
+from ralnode.cli.render.files import format_time
 from ralnode.cli.text import argument, clean
 
 T = TypeVar("T")
@@ -82,7 +82,7 @@ def short_line(line: ListingLine) -> str:
 def long_line(line: ListingLine) -> str:
     """Format an entry's size, time and path. The columns have fixed widths, since later pages are not known yet."""
     size = "" if line.kind == "directory" and not line.size_bytes else format_size(line.size_bytes)
-    return f"{size:>9}  {when(line.mtime_unix_ms):<16}  {short_line(line)}"
+    return f"{size:>9}  {format_time(line.mtime_unix_ms):<16}  {short_line(line)}"
 
 
 def _fields(line: ListingLine) -> dict[str, Any]:

@@ -16,7 +16,7 @@ has their end.
 """
 
 
-def taken(given: str) -> str:
+def read_secret(given: str) -> str:
     """Return a secret argument and overwrite it in the process's command line. For `-`, read a line of standard input
     instead.
     """

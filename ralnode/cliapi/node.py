@@ -26,4 +26,4 @@ def render_status(status: ClusterStatus) -> RenderableType:
 
 def render_path(client: NodeClient, path: str, root: str) -> RenderableType:
     """Render a file or folder as `ralnode show` does, with `root` as its CID. Raises RalnodeError."""
-    return files.one(replace(client.ask(FileAnswer, "show", {"path": path}), root=root))
+    return files.details(replace(client.ask(FileAnswer, "show", {"path": path}), root=root))

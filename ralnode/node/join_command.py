@@ -17,13 +17,13 @@ from rich.text import Text
 from ralnode.api import RefusedError, UnavailableError
 from ralnode.api.machines import by_host, unit_of_copies
 from ralnode.cli.client import NodeClient
-from ralnode.cli.commands.capacity import parsed
+from ralnode.cli.commands.capacity import parse_capacity
 from ralnode.cli.commands.stop import wait_until_gone
 from ralnode.cli.context import data_dir, global_options, node_client
 from ralnode.cli.lazy import load
 from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show
-from ralnode.cli.secret_arguments import taken
+from ralnode.cli.secret_arguments import read_secret
 from ralnode.cli.text import clean, count, files
 from ralnode.control.protocol.answers import NodesAnswer
 
@@ -79,10 +79,10 @@ def command(
       ralnode join ral1abc… --again    after ralnode rotate on another machine
     """
     refuse_given(ctx, "--node", because="run this on the machine that is to join")
-    pasted = " ".join(taken(word) for word in code if word not in ("sudo", "ralnode", "join"))
+    pasted = " ".join(read_secret(word) for word in code if word not in ("sudo", "ralnode", "join"))
     found: JoinCode = load("ralnode.identity.join_code", "JoinCode").decode(pasted)
     folder = data_dir(ctx)
-    capacity_bytes = parsed(capacity) if capacity else 0
+    capacity_bytes = parse_capacity(capacity) if capacity else 0
     state = _join(ctx, found, folder, again=again)
     if capacity_bytes and state == "told":
         node_client(ctx).command("capacity", {"capacity_bytes": capacity_bytes})

@@ -19,7 +19,7 @@ from ralnode.api.quantities import format_size
 from ralnode.cli.context import global_options, load_config, load_plugins
 from ralnode.cli.lazy import load
 from ralnode.cli.path_arguments import local_path
-from ralnode.cli.secret_arguments import taken
+from ralnode.cli.secret_arguments import read_secret
 from ralnode.cli.text import clean
 from ralnode.control.protocol.socket_path import node_socket
 
@@ -97,7 +97,7 @@ def command(
     config = load_config(ctx, {**{f"node.{key}": value for key, value in flags.items()}, "use.planner": planner})
     assert config.node.data_dir is not None, "config.load fills it in"
     if join:  # kept, so that the next `ralnode run` needs no code
-        code: JoinCode = load("ralnode.identity.join_code", "JoinCode").decode(taken(join))
+        code: JoinCode = load("ralnode.identity.join_code", "JoinCode").decode(read_secret(join))
         load("ralnode.identity.last_start", "check_data_dir")(config, os.environ)
         current = load("ralnode.identity.identity", "successor")(config.node.data_dir, code.secret)
         load("ralnode.node.join_command", "store")(config.node.data_dir, replace(code, secret=current))

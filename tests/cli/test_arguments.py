@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ralnode.cli.arguments import hoist
+from ralnode.cli.arguments import split_line
 
 
 @pytest.mark.parametrize(
@@ -24,5 +24,5 @@ from ralnode.cli.arguments import hoist
     ],
 )
 def test_global_options_are_moved_to_the_front(line: str, options: str, rest: str, word: str | None) -> None:
-    found = hoist(line.split())
+    found = split_line(line.split())
     assert (found.options, found.rest, found.word) == (tuple(options.split()), tuple(rest.split()), word)

@@ -38,13 +38,13 @@ STATUS = ClusterStatus("", Health.HEALTHY, "id", "g", "p", "", True, (), (), 0, 
 )
 def test_the_status_tells_how_far_it_is_or_when_it_was_last(check: CheckStatus, line: str) -> None:
     console = Console(width=300, file=io.StringIO(), record=True)
-    console.print(status.whole(replace(STATUS, check=check)))
+    console.print(status.overview(replace(STATUS, check=check)))
     assert line in console.export_text().splitlines()
 
 
 def test_before_the_first_one_the_status_says_nothing_of_it() -> None:
     console = Console(width=300, file=io.StringIO(), record=True)
-    console.print(status.whole(STATUS))
+    console.print(status.overview(STATUS))
     assert "checked" not in console.export_text()
 
 
@@ -52,7 +52,7 @@ def test_the_status_lists_only_files_that_need_attention() -> None:
     fine = EntryStatus("fine", 10**6, 1, 2, Health.TOO_FEW_MACHINES, is_folder=False, changed_unix_ms=0)
     lost = [replace(fine, name=f"lost {number}", health=Health.UNAVAILABLE) for number in range(12)]
     console = Console(width=80, file=io.StringIO(), record=True)
-    console.print(status.whole(replace(STATUS, entries=(fine, *reversed(lost)))))
+    console.print(status.overview(replace(STATUS, entries=(fine, *reversed(lost)))))
     lines = console.export_text().splitlines()
     assert [line.split("  ")[0] for line in lines if "unavailable" in line] == [f"lost {number}" for number in range(5)]
     assert "13 files, 13.0 MB: ralnode ls" in lines
@@ -61,7 +61,7 @@ def test_the_status_lists_only_files_that_need_attention() -> None:
 def test_the_status_does_not_send_people_to_the_trash_for_machines_that_are_off() -> None:
     console = Console(width=300, file=io.StringIO(), record=True)
     nodes = (node("attic"), node("cellar", liveness=Liveness.DEAD))
-    console.print(status.whole(replace(STATUS, nodes=nodes, trash_bytes=10**6)))
+    console.print(status.overview(replace(STATUS, nodes=nodes, trash_bytes=10**6)))
     assert "Too few machines are online for 2 copies of new files.\n" in console.export_text()
 
 
@@ -103,12 +103,12 @@ def test_the_log_leads_to_a_version_that_lasted_a_moment_and_to_the_former_name(
 
 
 def test_what_go_sends_for_no_date_can_be_shown() -> None:
-    assert files.when(-62_135_596_800_000) == ""
+    assert files.format_time(-62_135_596_800_000) == ""
 
 
 def test_where_no_second_machine_is_on_the_status_promises_no_room() -> None:
     console = Console(width=300, file=io.StringIO(), record=True)
-    console.print(status.whole(STATUS))
+    console.print(status.overview(STATUS))
     assert "There is no room for more files with 2 copies." in console.export_text()
 
 
@@ -125,7 +125,7 @@ def test_what_is_not_known_is_not_called_nothing() -> None:
     silent = NodeStatus("x", "desk", False, Liveness.DEAD, "", 10**9, 5, "", "", "", "", 24, 0, 24, 0, 0, 0.0, None)
     unknown = replace(silent, name="lap", liveness=Liveness.ALIVE, activity="online", capacity_bytes=0)
     console = Console(width=300, file=io.StringIO(), record=True)
-    console.print(status.whole(replace(STATUS, nodes=(silent, unknown))))
+    console.print(status.overview(replace(STATUS, nodes=(silent, unknown))))
     desk, lap = (
         next(line for line in console.export_text(clear=False).splitlines() if line.startswith(name))
         for name in ("desk", "lap")

@@ -7,7 +7,7 @@ import typer
 from home_nodes import Home
 
 from ralnode.api import UsageError
-from ralnode.cli.arguments import hoist
+from ralnode.cli.arguments import split_line
 from ralnode.cli.assembly import COMPLETION_VARIABLE, build
 from ralnode.cli.client import NodeClient
 from ralnode.cli.command_table import CORE_COMMANDS
@@ -74,7 +74,7 @@ def test_no_option_of_any_command_drops_the_first_of_two_values_without_a_word(m
             yield from single_options(subcommand, [*words, name])
 
     monkeypatch.setenv(COMPLETION_VARIABLE, "all commands")
-    program = typer.main.get_command(build(hoist([])))
+    program = typer.main.get_command(build(split_line([])))
     options = list(single_options(program, []))
     assert {*CORE_COMMANDS, *(name for name in builtin_commands() if "." not in name)} <= program.commands.keys()
     assert sum(words[0] in CORE_COMMANDS for words, _ in options if words) > 40  # bundled plugins may be absent

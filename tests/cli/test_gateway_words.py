@@ -11,7 +11,7 @@ import pytest
 from rich.console import Console
 
 from ralnode.api import ClusterStatus, GatewayStatus, Health
-from ralnode.cli.render.status import whole
+from ralnode.cli.render.status import overview
 
 STATUS = ClusterStatus(
     "All is well.",
@@ -34,7 +34,7 @@ STATUS = ClusterStatus(
 
 def shown(*gateways: GatewayStatus) -> str:
     console = Console(width=300, file=io.StringIO(), record=True)
-    console.print(whole(replace(STATUS, gateways=gateways)))
+    console.print(overview(replace(STATUS, gateways=gateways)))
     return console.export_text()
 
 

@@ -80,7 +80,7 @@ def test_room_is_counted_by_machine() -> None:
 def test_two_disks_are_not_the_two_machines_that_new_files_need() -> None:
     alone = status(*NAS, disk("attic", "b", liveness=Liveness.DEAD), storable_bytes=0)
     assert room(alone).reasons == ("Each copy needs its own machine, and only 1 machine is online.",)
-    assert "Too few machines are online for 2 copies of new files." in printed(render.whole(alone))
+    assert "Too few machines are online for 2 copies of new files." in printed(render.overview(alone))
 
 
 def test_a_pool_on_one_machine_counts_its_disks() -> None:

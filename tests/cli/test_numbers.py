@@ -15,7 +15,7 @@ import pytest
 import typer
 
 from ralnode.api import ConfigError, RalnodeError
-from ralnode.cli.arguments import hoist
+from ralnode.cli.arguments import split_line
 from ralnode.cli.assembly import build
 from ralnode.cli.client import NodeClient
 from ralnode.cli.failure import SOFTWARE_FAULT
@@ -138,7 +138,7 @@ def _try_the_command_line(node: NodeProcess) -> None:
         for key, value in node.cli.environment().items():
             patch.setenv(key, value)
         patch.setenv("_RALNODE_COMPLETE", "all")
-        whole = typer.main.get_command(build(hoist([])))
+        whole = typer.main.get_command(build(split_line([])))
         patch.delenv("_RALNODE_COMPLETE")
         options = list(_numeric_options(whole))
         assert len(options) > 20

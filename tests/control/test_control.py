@@ -25,7 +25,7 @@ from ralnode.api import (
     UsageError,
 )
 from ralnode.cli.client import NodeClient, UnixConnection
-from ralnode.cli.local_cid import built_of
+from ralnode.cli.local_cid import hash_path
 from ralnode.cli.upload_frames import pack, survey
 from ralnode.control.protocol.frames import Entry, Frame, Tag, encode
 from ralnode.control.protocol.jsonable import from_jsonable
@@ -295,7 +295,7 @@ async def test_an_uploaded_folder_comes_back_the_same(client: NodeClient, node: 
     top = tree(tmp_path)
     lines = await upload(client, top, copies=3, priority=4)
     result = lines[-1]["result"]
-    expected = built_of(top, V1_2025, lambda _: None, hidden=False)
+    expected = hash_path(top, V1_2025, lambda _: None, hidden=False)
     entry = node.engine.files.entries["t"]
     assert (entry.copies, entry.is_folder, entry.size_bytes) == (3, True, result["size_bytes"])
     assert (await off_loop(lambda: client.command("cid", {"path": "t"})))["cid"] == cid.to_text(expected.cid)
@@ -309,7 +309,7 @@ async def test_the_profile_decides_the_cid(client: NodeClient, node: ControlNode
     node.storage.capacity_bytes = 10**8
     top = tree(tmp_path) / "deep/er/large"
     lines = await upload(client, top, profile=profile)
-    assert lines[-1]["result"]["root"] == cid.to_text(built_of(top, choose(profile), lambda _: None, hidden=False).cid)
+    assert lines[-1]["result"]["root"] == cid.to_text(hash_path(top, choose(profile), lambda _: None, hidden=False).cid)
 
 
 async def test_progress_is_told_and_never_goes_back(client: NodeClient, node: ControlNode, tmp_path: Path) -> None:

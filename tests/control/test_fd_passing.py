@@ -18,7 +18,7 @@ import pytest
 from ralnode.api import LocalError, UsageError
 from ralnode.cli.client import NodeClient
 from ralnode.cli.fd_passing import FdSender
-from ralnode.cli.local_cid import built_of
+from ralnode.cli.local_cid import hash_path
 from ralnode.cli.upload_frames import LENT_BYTES_MIN, Survey, pack, survey
 from ralnode.control.fd_receiver import LENT_MAX, FdReceiver
 from ralnode.control.protocol.frames import Entry, Frame, Tag, encode
@@ -103,7 +103,7 @@ async def test_a_lent_tree_becomes_the_same_as_a_sent_one_and_is_not_sent(
         (tmp_path / "t" / "deep" / str(size_bytes)).write_bytes(Random(size_bytes).randbytes(size_bytes))
     (tmp_path / "t" / "link").symlink_to("deep")
     result, sent_bytes = await off_loop(lambda: send_lent(client, tmp_path / "t"))
-    whole = built_of(tmp_path / "t", V1_2025, lambda _: None, hidden=False)
+    whole = hash_path(tmp_path / "t", V1_2025, lambda _: None, hidden=False)
     made = await off_loop(lambda: client.command("cid", {"path": "x"}))
     assert (made["cid"], result["size_bytes"]) == (cid.to_text(whole.cid), sum(sizes))
     assert sent_bytes < sum(size for size in sizes if size < LENT_BYTES_MIN) + 10_000
@@ -132,7 +132,7 @@ async def test_an_upload_goes_on_with_a_lent_file(
         while not (offset := (await off_loop(lambda: client.post("/v1/add-offsets", {}, files)))["offsets"][0]):
             await asyncio.sleep(0.02)
     result, _ = await off_loop(lambda: send_lent(client, top, offset))
-    assert result["root"] == cid.to_text(built_of(top, V1_2025, lambda _: None, hidden=False).cid)
+    assert result["root"] == cid.to_text(hash_path(top, V1_2025, lambda _: None, hidden=False).cid)
     assert result["reused_bytes"] == offset
 
 
@@ -157,7 +157,7 @@ async def test_a_tree_is_added_by_reference_also_one_of_more_files_than_may_be_l
     result = await off_loop(lambda: link(client, top))
     assert result["is_linked"]
     assert (await off_loop(lambda: client.command("cid", {"path": "x"})))["cid"] == cid.to_text(
-        built_of(top, V1_2025, lambda _: None, hidden=False).cid
+        hash_path(top, V1_2025, lambda _: None, hidden=False).cid
     )
     assert node.storage.usage().linked_bytes > 5 * MIB
     assert (await off_loop(lambda: link(client, top)))["reused_bytes"] == result["size_bytes"]
@@ -209,7 +209,7 @@ async def test_the_file_that_was_opened_is_read_whatever_lies_at_its_name_now(
     secret, mine = tmp_path / "secret", tmp_path / "mine"
     secret.write_bytes(b"s" * MIB)
     mine.write_bytes(b"m" * MIB)
-    root = cid.to_text(built_of(mine, V1_2025, lambda _: None, hidden=False).cid)
+    root = cid.to_text(hash_path(mine, V1_2025, lambda _: None, hidden=False).cid)
     mtime_ns = mine.stat().st_mtime_ns
     with client.lender() as lender, opened(mine) as descriptor:
         token = bytes.fromhex(await off_loop(lambda: lender.lend(descriptor)))

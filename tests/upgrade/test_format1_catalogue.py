@@ -6,7 +6,7 @@ from hashlib import blake2b, sha256
 import pytest
 
 from ralnode.api import NodeInfo
-from ralnode.compat.format1.rows import as_news, path_for
+from ralnode.compat.format1.rows import as_delta, path_for
 from ralnode.engine.cluster.hybrid_clock import unix_ms_of
 from ralnode.engine.cluster.signed_records import SIGNED_PREFIX
 from ralnode.engine.encoding import dagcbor
@@ -52,7 +52,7 @@ def upgrade():
     def upgraded(machine, state):
         me = NodeInfo(FakeIdentity(machine).id, machine, 0)
         names = stack.enter_context(closing(NamespaceStore(MEMORY, me.id, machine, b"test")))
-        names.merge(as_news(read_catalogue(state, AUTHOR), me, {}, {}), NEVER)
+        names.merge(as_delta(read_catalogue(state, AUTHOR), me, {}, {}), NEVER)
         return names
 
     with ExitStack() as stack:

@@ -34,11 +34,11 @@ def command(
       ralnode capacity 500GB
       ralnode capacity 2TB --node attic
     """
-    params = {"capacity_bytes": parsed(" ".join(new)), "one_copy": one_copy} if new else {}
+    params = {"capacity_bytes": parse_capacity(" ".join(new)), "one_copy": one_copy} if new else {}
     show(ctx, node_client(ctx).ask(CapacityAnswer, "capacity", params), _format)
 
 
-def parsed(text: str) -> int:
+def parse_capacity(text: str) -> int:
     """Parse a size such as `500G` into bytes. Raise UsageError if it is malformed."""
     try:
         return parse_size(text)

@@ -10,9 +10,18 @@ import typer
 from rich.text import Text
 
 from ralnode.api import LocalError
-from ralnode.cli.chunk_options import ChunkSize, Exclude, Hidden, MaxLinks, NoRalignore, ProfileName, RawLeaves, chosen
+from ralnode.cli.chunk_options import (
+    ChunkSize,
+    Exclude,
+    Hidden,
+    MaxLinks,
+    NoRalignore,
+    ProfileName,
+    RawLeaves,
+    choose_profile,
+)
 from ralnode.cli.exclude_checks import select_paths
-from ralnode.cli.local_cid import built_of
+from ralnode.cli.local_cid import hash_path
 from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show
 from ralnode.cli.path_arguments import file_path
@@ -55,11 +64,11 @@ def command(
       ralnode cid disk.iso --profile unixfs-v0-2015      like a plain `ipfs add`
     """
     refuse_given(ctx, "--node", because="this reads files on this machine")
-    chunking = chosen(profile, chunk_size, max_links, raw_leaves)
+    chunking = choose_profile(profile, chunk_size, max_links, raw_leaves)
     for path in select_paths(exclude or (), paths):
         selection = Selection(Excludes.of(exclude or (), obeys_files=not no_ralignore))
         with Meter(ctx, path.name, None) as meter:
-            built = built_of(path, chunking, meter.advance, hidden=hidden, selection=selection)
+            built = hash_path(path, chunking, meter.advance, hidden=hidden, selection=selection)
         for each in selection.left_out:
             if each.kind == "failed":
                 raise LocalError(f"cannot hash {path / each.path}: {each.reason}. To leave it out: --exclude")

@@ -80,7 +80,7 @@ def _top(client: NodeClient, found: EntriesAnswer) -> RenderableType:
         status = client.ask(ClusterStatus, "status")
         if status.health is not Health.HEALTHY or status.trash_bytes:
             return Text(clean(status.sentence))
-    return files.table(sorted(found.entries, key=lambda entry: files.natural(entry.name)))
+    return files.table(sorted(found.entries, key=lambda entry: files.natural_key(entry.name)))
 
 
 def _damaged_pages(client: NodeClient, path: str) -> Iterator[DamagedPage]:

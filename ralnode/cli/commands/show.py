@@ -22,4 +22,4 @@ def command(
       ralnode show holiday
       ralnode show holiday/pictures/a.jpg
     """
-    show(ctx, node_client(ctx).ask(FileAnswer, "show", {"path": path}), files.one)
+    show(ctx, node_client(ctx).ask(FileAnswer, "show", {"path": path}), files.details)

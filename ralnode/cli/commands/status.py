@@ -38,7 +38,7 @@ def command(
         _check(ctx)
         return
     if not watch:
-        ask_and_show(ctx, ClusterStatus, "status", {}, render.whole)
+        ask_and_show(ctx, ClusterStatus, "status", {}, render.overview)
         return
     if global_options(ctx).node:
         raise UsageError("--watch shows the node on this machine; leave --node out, or leave --watch out")
@@ -67,9 +67,9 @@ def _watch(ctx: typer.Context) -> None:
             show_json(line)
     elif not out.is_terminal:
         for status in statuses:
-            out.print(render.whole(status))
+            out.print(render.overview(status))
     else:
         with load("rich.live", "Live")(console=out, screen=True, auto_refresh=False) as live:
             for status in statuses:
-                live.update(render.whole(status), refresh=True)
+                live.update(render.overview(status), refresh=True)
     raise UnavailableError("the node has stopped")

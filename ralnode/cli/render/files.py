@@ -32,12 +32,12 @@ _PADDED_MAX: Final = 60
 _DAMAGED_HINT: Final = "To see which machines the damaged files need: ralnode ls --damaged"
 
 
-def natural(name: str) -> list[tuple[int, int, str]]:
+def natural_key(name: str) -> list[tuple[int, int, str]]:
     """Return a sort key that ignores case and puts `photo 9` before `photo 10`."""
     return [(0, int(part), "") if part.isdecimal() else (1, 0, part.casefold()) for part in re.split(r"(\d+)", name)]
 
 
-def when(unix_ms: int, timespec: str = "minutes") -> str:
+def format_time(unix_ms: int, timespec: str = "minutes") -> str:
     """Format a time in this machine's time zone; return an empty string for 0 or an impossible time."""
     try:
         return datetime.fromtimestamp(unix_ms / 1000).isoformat(" ", timespec) if unix_ms else ""
@@ -54,7 +54,7 @@ def table(entries: Sequence[EntryStatus]) -> RenderableType:
     for entry in entries:
         rows.add_row(
             clean(entry.name) + ("/" if entry.is_folder else ""), f"{entry.file_count:,}" if entry.is_folder else "",
-            format_size(entry.size_bytes), when(entry.changed_unix_ms), *[health.word(entry.health)] * has_health,
+            format_size(entry.size_bytes), format_time(entry.changed_unix_ms), *[health.label(entry.health)] * has_health,
         )  # fmt: skip
     has_damage = any(entry.health is Health.UNAVAILABLE for entry in entries)
     return Group(rows, Text(), Text(_DAMAGED_HINT, style="dim")) if has_damage else rows
@@ -65,12 +65,12 @@ def listing(answer: ListingAnswer) -> RenderableType:
     has_damage = any(line.unreadable_count for line in (answer.top, *answer.entries))
     rows = grid("NAME", "SIZE", "CHANGED", *["HEALTH"] * has_damage, right=("SIZE",))
     is_folder = answer.top.kind == "directory"
-    for line in sorted(answer.entries, key=lambda line: natural(line.path)) if is_folder else (answer.top,):
+    for line in sorted(answer.entries, key=lambda line: natural_key(line.path)) if is_folder else (answer.top,):
         is_inner = line.kind == "directory"
         is_unknown = is_inner and not line.size_bytes and line.total_bytes is None
         size = "" if is_unknown else format_size(line.total_bytes or line.size_bytes)
         health_cell = [Text(format_unreadable(line.unreadable_count, is_folder=is_inner), "red")] * has_damage
-        rows.add_row(clean(line.path) + ("/" if is_inner else ""), size, when(line.mtime_unix_ms), *health_cell)
+        rows.add_row(clean(line.path) + ("/" if is_inner else ""), size, format_time(line.mtime_unix_ms), *health_cell)
     if is_folder and not answer.entries:
         return Text("an empty folder", style="dim")
     return Group(rows, Text(), Text(_DAMAGED_HINT, style="dim")) if has_damage else rows
@@ -96,14 +96,14 @@ def damaged_summary(path: str, file_count: int) -> str:
     )
 
 
-def one(answer: FileAnswer) -> RenderableType:
+def details(answer: FileAnswer) -> RenderableType:
     """Render a file or folder in detail, with a line for each machine that holds any of it."""
     holds = f" in {count(answer.file_count, 'file')}" if answer.is_folder else ""
     state = Health(answer.health) if answer.health else Health.CHECKING
     head = Text.assemble(
-        (clean(answer.path), "bold"), "  ", health.word(state), "\n",
+        (clean(answer.path), "bold"), "  ", health.label(state), "\n",
         f"size     {format_size(answer.size_bytes)}{holds}, {count(answer.leaf_count, 'block')}\n",
-        f"added    {when(answer.changed_unix_ms)}\n",
+        f"added    {format_time(answer.changed_unix_ms)}\n",
         *((f"CID      {answer.root}\n",) if answer.root else ()),
     )  # fmt: skip
     holders = grid("MACHINE", "COPIES, FROM BEGINNING TO END", "CAN SEND")
@@ -128,7 +128,7 @@ def log(answer: LogAnswer) -> RenderableType:
         what = "permissions" if line.is_mode_change else line.what
         other = f" ({'now' if is_gone else 'was'} {clean(line.other)})" if line.other else ""
         rows.add_row(
-            when(_changed_ms(line), "seconds"), what + ", held" * line.is_held, clean(line.path) + other,
+            format_time(_changed_ms(line), "seconds"), what + ", held" * line.is_held, clean(line.path) + other,
             format_size(line.size_bytes), clean(line.machine),
         )  # fmt: skip
     name, then = argument(answer.path), _time_to_restore(answer).replace(" ", "T")
@@ -136,7 +136,7 @@ def log(answer: LogAnswer) -> RenderableType:
     if len(answer.versions) > _CHANGES_SHOWN:
         # The suggested time must be earlier, also if more changes share one time than are shown.
         next_ms = min(_changed_ms(answer.versions[_CHANGES_SHOWN]), _changed_ms(answer.versions[0]) - 1)
-        hint = f"Earlier changes: ralnode log {name}@{when(next_ms, 'milliseconds').replace(' ', 'T')}\n{hint}"
+        hint = f"Earlier changes: ralnode log {name}@{format_time(next_ms, 'milliseconds').replace(' ', 'T')}\n{hint}"
     if latest_count >= _CHANGES_ANSWERED:
         hint = f"That moment may have more changes. To see all files: ralnode ls -R {name}\n{hint}"
     if any(line.is_held for line in shown):
@@ -156,13 +156,13 @@ def _time_to_restore(answer: LogAnswer) -> str:
     or the moment before the latest removal or replacement in a folder.
     """
     if answer.until_unix_ms:
-        return when(answer.until_unix_ms, "milliseconds")
+        return format_time(answer.until_unix_ms, "milliseconds")
     ended_ms = max(line.ended_unix_ms for line in answer.versions)
     if ended_ms and any(line.path != answer.path for line in answer.versions):
-        return when(ended_ms - 1, "milliseconds")  # any earlier time would undo changes to its other files too
+        return format_time(ended_ms - 1, "milliseconds")  # any earlier time would undo changes to its other files too
     older = next((line for line in answer.versions if line.ended_unix_ms), answer.versions[0])
     is_brief = older.born_unix_ms // 1000 == older.ended_unix_ms // 1000  # NAME@SECOND means the end of that second
-    return when(older.born_unix_ms, "milliseconds" if is_brief else "seconds")
+    return format_time(older.born_unix_ms, "milliseconds" if is_brief else "seconds")
 
 
 def trash(answer: TrashAnswer, now_ms: int) -> RenderableType:
@@ -175,7 +175,7 @@ def trash(answer: TrashAnswer, now_ms: int) -> RenderableType:
         left = format_duration(max(0, line.kept_until_unix_ms - now_ms) / 1000)
         rows.add_row(
             clean(line.path) + ("/" if line.is_folder else ""), f"{line.file_count:,}" if line.is_folder else "",
-            format_size(line.size_bytes), when(line.deleted_unix_ms), left,
+            format_size(line.size_bytes), format_time(line.deleted_unix_ms), left,
         )  # fmt: skip
     folder = f" {argument(answer.path)}" if answer.path and answer.folder_bytes is not None else ""
     size = format_size(answer.size_bytes if answer.folder_bytes is None else answer.folder_bytes)

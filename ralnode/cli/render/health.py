@@ -29,6 +29,6 @@ def sentence(status: ClusterStatus) -> Text:
     return Text.assemble((f" {status.health.value} ", f"{COLOURS[status.health]} reverse"), " ", clean(status.sentence))
 
 
-def word(health: Health) -> Text:
+def label(health: Health) -> Text:
     """Render the name of a health state in its colour."""
     return Text(health.value, style=COLOURS[health])

@@ -24,7 +24,7 @@ _TRASH_DIVISOR: Final = 10
 """The trash is mentioned if it is larger than the free space divided by this number."""
 
 
-def whole(status: ClusterStatus) -> RenderableType:
+def overview(status: ClusterStatus) -> RenderableType:
     """Render the complete output of `ralnode status`."""
     unhealthy = [entry for entry in status.entries if entry.needs_attention]
     busy = [Text(f"{clean(each.text)}: {each.done_count:,} of {each.total_count:,}.") for each in status.activities]

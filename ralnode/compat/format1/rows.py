@@ -44,7 +44,7 @@ def _shorten(text: str, size_bytes: int) -> str:
     return text.encode()[:size_bytes].decode(errors="ignore")
 
 
-def as_news(catalogue: OldCatalogue, me: NodeInfo, origins: Mapping[Root, str], seen: Mapping[Writer, int]) -> bytes:
+def as_delta(catalogue: OldCatalogue, me: NodeInfo, origins: Mapping[Root, str], seen: Mapping[Writer, int]) -> bytes:
     """Return the catalogue as a delta for a namespace with the version vector `seen`. Merging the delta twice changes
     nothing.
 

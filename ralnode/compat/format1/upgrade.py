@@ -15,7 +15,7 @@ from typing import Final
 
 from ralnode.api import Identity, NodeId, NodeInfo, Root, Storage
 from ralnode.api.migrations import require_space
-from ralnode.compat.format1.rows import as_news, path_for
+from ralnode.compat.format1.rows import as_delta, path_for
 from ralnode.dag import cid
 from ralnode.engine.health.headline import listed
 from ralnode.identity.data_dir import DataDir
@@ -70,7 +70,7 @@ class Format1Upgrade:
         catalogue = await asyncio.to_thread(read_catalogue, self._documents, identity)
         seeds, entries = _convert_seeds(await self._storage.load_state(SEED_PREFIX), catalogue)
         origins = {root: origin_of(me, watched, name) for root, name in entries.items() if watched}
-        delta = await asyncio.to_thread(as_news, catalogue, me, origins, names.version_vector())
+        delta = await asyncio.to_thread(as_delta, catalogue, me, origins, names.version_vector())
         await asyncio.to_thread(names.merge, delta, NEVER)  # this machine's clock may not be set yet
         if catalogue.damaged_roots:
             await asyncio.to_thread(names.change, _mark_as_lost, time.time_ns() // 1_000_000)
