@@ -69,7 +69,7 @@ def test_the_log_shows_how_to_bring_back_the_version_before() -> None:
     console = Console(width=300, file=io.StringIO(), record=True)
     old = VersionLine("a", HOUR_MS, 2 * HOUR_MS, 9 * HOUR_MS, "added", 1, "attic", "")
     console.print(files.log(LogAnswer("a", (replace(old, born_unix_ms=2 * HOUR_MS, ended_unix_ms=0), old))))
-    assert f"undelete a@{files.when(HOUR_MS).replace(' ', 'T')}" in console.export_text()
+    assert f"undelete a@{files.format_time(HOUR_MS).replace(' ', 'T')}" in console.export_text()
 
 
 def test_the_log_of_a_folder_leads_to_the_moment_before_its_latest_loss() -> None:

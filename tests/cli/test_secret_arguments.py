@@ -11,8 +11,8 @@ import pytest
 CODE = "ral1qqqsecret"
 PROGRAM = """
 import sys
-from ralnode.cli.secret_arguments import taken
-print(taken(sys.argv[2]))
+from ralnode.cli.secret_arguments import read_secret
+print(read_secret(sys.argv[2]))
 print(open("/proc/self/cmdline").read().replace(chr(0), " "))
 """
 

@@ -39,7 +39,7 @@ def overview(status: ClusterStatus) -> RenderableType:
     parts += [Text(), nodes.table(status.nodes), Text()]
     if unhealthy:
         files = load("ralnode.cli.render.files")
-        unhealthy.sort(key=lambda entry: (_WORST_FIRST.index(entry.health), files.natural(entry.name)))
+        unhealthy.sort(key=lambda entry: (_WORST_FIRST.index(entry.health), files.natural_key(entry.name)))
         parts += [files.table(unhealthy[:FILES_SHOWN_MAX]), Text()]
     if status.entries:
         size = format_size(sum(entry.size_bytes for entry in status.entries))
