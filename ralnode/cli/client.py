@@ -250,7 +250,7 @@ class Upload:
         self._thread.start()
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, *_error: object) -> None:
         if self._thread.is_alive():
             with contextlib.suppress(OSError):
                 self._connection.shutdown(socket.SHUT_RDWR)

@@ -117,7 +117,7 @@ class Unpacker:
         self._folders.append(("", os.open(self._part.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)))
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, *_error: object) -> None:
         if self._file is not None:
             os.close(self._file)
         for _, folder in reversed(self._folders):

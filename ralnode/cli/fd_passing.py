@@ -40,7 +40,7 @@ class FdSender:
             connection.close()
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, *_error: object) -> None:
         if self._connection is not None:
             self._connection.close()
             self._connection = None
