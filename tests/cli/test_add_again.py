@@ -22,7 +22,7 @@ def here(node: NodeProcess, tmp_path: Path) -> Cli:
     return type(node.cli)(node.cli.program, tmp_path, node.socket)
 
 
-def said(result: Result) -> list[str]:
+def output(result: Result) -> list[str]:
     """The lines, but the one about the machines that are lacking: the node is alone. Whether a file that was written a moment ago
     counts as "already here" depends on how fast this machine is."""
     out = re.sub(r", \d+ B already here", "", result.out)
@@ -34,18 +34,18 @@ def test_a_folder_that_changed_is_brought_up_to_date(here: Cli) -> None:
     trip.mkdir()
     for name in ("a", "b", "c"):
         (trip / name).write_text(f"{name} one")
-    assert said(here.ok("add", "trip")) == ["added trip  3 files, 15 B"]
-    assert said(here.ok("add", "trip")) == ["unchanged: trip  3 files, 15 B"]
+    assert output(here.ok("add", "trip")) == ["added trip  3 files, 15 B"]
+    assert output(here.ok("add", "trip")) == ["unchanged: trip  3 files, 15 B"]
     (trip / "a").write_text("a two")
     (trip / "b").unlink()
     (trip / "d").write_text("d one")
-    assert said(here.ok("add", "trip")) == [
+    assert output(here.ok("add", "trip")) == [
         "updated trip  3 files, 15 B",
         "1 new, 1 changed, 1 unchanged; to see old versions: ralnode log trip",
         "1 file is no longer in your folder, but stays in trip; to remove it: --mirror",
     ]
     assert here.ok("cat", "trip/b").out == "b one"
-    assert said(here.ok("add", "trip", "--mirror")) == [
+    assert output(here.ok("add", "trip", "--mirror")) == [
         "updated trip  3 files, 15 B",
         "1 file moved to the trash: no longer in your folder",
     ]
@@ -59,7 +59,7 @@ def test_the_version_before_is_shown_and_comes_back(here: Cli) -> None:
     note.write_text("one")
     here.ok("add", "note")
     note.write_text("two!")
-    assert said(here.ok("add", "note")) == ["updated note  4 B", "to see old versions: ralnode log note"]
+    assert output(here.ok("add", "note")) == ["updated note  4 B", "to see old versions: ralnode log note"]
     log = here.ok("log", "note", "--json").json["versions"]
     assert [(line["what"], line["size_bytes"]) for line in log] == [("changed", 4), ("added", 3)]
     assert here("get", "note@yesterday", "-o", "old").code == 66

@@ -173,9 +173,9 @@ def test_two_of_four_die_and_everything_else_is_saved(pool: Pool) -> None:
     assert {f"home/{each['path']}" for each in got.json["unreadable"]} == lost
     on_disk = (each for each in (cli.home / "home").rglob("*") if each.is_file())
     assert {str(each.relative_to(cli.home)): each.read_bytes() for each in on_disk} == saved
-    said = cli("get", "home/photos")
-    assert said.code == 69 and f"photos is incomplete: saved {30 - len(lost_photos)} files" in said.err
-    assert {f"home/photos/{name}" for name in re.findall("not saved: (.*?): .*offline", said.err)} == lost_photos
+    output = cli("get", "home/photos")
+    assert output.code == 69 and f"photos is incomplete: saved {30 - len(lost_photos)} files" in output.err
+    assert {f"home/photos/{name}" for name in re.findall("not saved: (.*?): .*offline", output.err)} == lost_photos
 
     assert cli("export", "home/small").code == 69 and not list(cli.home.glob("*small.car*"))
     assert asyncio.run(look_at_page(pool.first, lost)) == saved

@@ -39,7 +39,7 @@ def plugin(monkeypatch, tmp_path):
     "line",
     ["key", "du", "find", pytest.param("offsite", marks=pytest.mark.needs_plugin("offsite")), "notify", "link up"],
 )
-def test_the_plugin_keeps_a_word_that_was_free_in_the_releases(line, capsys):
+def test_the_plugin_keeps_a_name_that_was_free_in_the_releases(line, capsys):
     assert main(line.split()) == 0
     assert capsys.readouterr() == ("theirs\n", "")
 
@@ -56,7 +56,7 @@ def test_the_help_lists_what_runs_and_names_the_way_to_the_built_in_command(caps
 
 
 @pytest.mark.parametrize("word", ["status", "set"])
-def test_other_words_stay_built_in(word, capsys):
+def test_other_commands_stay_built_in(word, capsys):
     assert main([word, "--help"]) == 0
     out, err = capsys.readouterr()
     assert "Example" in out

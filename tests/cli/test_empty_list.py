@@ -18,7 +18,7 @@ IN_TRASH = "No files but those in the trash."
 
 
 @pytest.mark.parametrize(
-    ("health", "trash_bytes", "sentence", "said"),
+    ("health", "trash_bytes", "sentence", "expected"),
     [
         (Health.CHECKING, 0, WAITING, WAITING),
         (Health.HEALTHY, 0, "No files yet.", "nothing yet; add something with: ralnode add PATH"),
@@ -26,7 +26,7 @@ IN_TRASH = "No files but those in the trash."
     ],
 )
 def test_a_node_that_waits_for_the_names_or_has_trash_does_not_call_the_pool_empty(
-    monkeypatch: pytest.MonkeyPatch, health: Health, trash_bytes: int, sentence: str, said: str
+    monkeypatch: pytest.MonkeyPatch, health: Health, trash_bytes: int, sentence: str, expected: str
 ) -> None:
     status = SimpleNamespace(health=health, trash_bytes=trash_bytes, sentence=sentence)
     answers = {"entries": EntriesAnswer(()), "status": status}
@@ -35,4 +35,4 @@ def test_a_node_that_waits_for_the_names_or_has_trash_does_not_call_the_pool_emp
         monkeypatch.setattr(module, "node_client", lambda _ctx: client)
     app = typer.Typer()
     app.command()(ls.command)
-    assert CliRunner().invoke(app, [], catch_exceptions=False).output.strip() == said
+    assert CliRunner().invoke(app, [], catch_exceptions=False).output.strip() == expected

@@ -123,10 +123,14 @@ def test_the_watched_folder_is_remembered_until_it_is_to_be_forgotten(cli: Cli, 
     photos = machines[1] / "photos"
     photos.mkdir()
     watching = re.escape(f"watching {photos}") + "\n"
-    for flags, said in ((["--sources", str(photos)], watching), ([], watching), (["--no-sources"], "To keep a folder")):
+    for flags, output in (
+        (["--sources", str(photos)], watching),
+        ([], watching),
+        (["--no-sources"], "To keep a folder"),
+    ):
         one = Terminal(cli, machines[0], "run", *flags)
         try:
-            one.until(said)
+            one.until(output)
         finally:
             one.close()
 

@@ -25,7 +25,7 @@ def page(node) -> str:
         return answer.read().decode()
 
 
-def test_every_documented_metric_is_told_by_a_node_with_its_kind_labels_and_help(page: str, node, tmp_path) -> None:
+def test_a_node_exports_every_documented_metric_with_its_kind_labels_and_help(page: str, node, tmp_path) -> None:
     (tmp_path / "file").write_bytes(bytes(300_000))
     node.cli.ok("add", tmp_path / "file")
     families = {each.name: each for each in text_string_to_metric_families(page)}

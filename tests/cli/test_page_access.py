@@ -93,7 +93,7 @@ def test_a_token_for_gateways_is_valid_on_all_machines_until_it_is_removed(
     assert again != made["secret"]
 
 
-def test_these_words_are_for_the_machine_itself(new_node: Callable[..., NodeProcess]) -> None:
+def test_these_commands_are_for_the_machine_itself(new_node: Callable[..., NodeProcess]) -> None:
     one = new_node("--name", "one", "--capacity", "100MB")
     two = new_node("--name", "two", "--capacity", "100MB", "--join", one.cli.ok("invite").out.strip())
     two.wait_for(lambda: len(two.ask("nodes")["nodes"]) == 2)

@@ -39,7 +39,7 @@ def test_who_may_read_is_decided_once_for_all_machines(new_node: Callable[..., N
     assert readers(own) == "members"
     assert "own decides by itself" in one.cli.ok("share", "--node", "own").out
     one.wait_for(lambda: not one.cli.ok("share", "--json").json["unheard"])
-    said = two.cli.ok("share", "--json", "members").json
-    assert (said["node_readers"], said["unheard"]) == ("members", "")
+    output = two.cli.ok("share", "--json", "members").json
+    assert (output["node_readers"], output["unheard"]) == ("members", "")
     one.wait_for(lambda: readers(one) == "members")
     assert "members" in one.cli("share", "everyone").err

@@ -311,7 +311,7 @@ def test_a_sources_json_brings_exactly_what_it_lists(here: Cli) -> None:
     assert [each["state"] for each in here.ok("sources", "import", "--json").json["sources"]] == ["already there"] * 4
 
 
-def test_a_sources_json_that_does_not_fit_its_files_is_told(here: Cli) -> None:
+def test_a_sources_json_that_does_not_fit_its_files_is_reported(here: Cli) -> None:
     (here.home / "a").write_text("a changed file")
     wrong = {"Name": "a", "Cid": "bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku", "Size": 14}
     missing = {"Name": "b", "Cid": "bafkreifzjut3te2nhyekklss27nh3k72ysco7y32koao5eei66wof36n5e", "Size": 11}
@@ -509,9 +509,9 @@ def test_the_hint_of_undelete_restores_a_folder_exactly(here: Cli, tmp_path: Pat
     here.ok("add", "./-was")
     then = datetime.now(UTC).isoformat()
     here.ok("mv", "--", "-was/key", "-was/key.locked")
-    said = here.ok("undelete", "--", f"-was@{then}").out
-    assert "1 later file left in place: -was/key.locked" in said
-    done = json.loads(here.ok("--json", *said.rpartition("ralnode ")[2].split()).out)
+    output = here.ok("undelete", "--", f"-was@{then}").out
+    assert "1 later file left in place: -was/key.locked" in output
+    done = json.loads(here.ok("--json", *output.rpartition("ralnode ")[2].split()).out)
     assert done["trashed_paths"] == ["-was/key.locked"]
     assert "without files" in here.ok("log", "--", "-was/empty").out
     here.ok("get", "-o", "got", "--", "-was")

@@ -23,7 +23,7 @@ HEAVY = ["numpy", "cryptography", "starlette", "uvicorn", "rich", "aiosqlite", "
          "multiformats", "pluggy", "inotify_simple", "ralnode.api", "ralnode.node", "http.client"]  # fmt: skip
 
 
-def test_help_lists_every_word_with_its_summary(cli: Cli) -> None:
+def test_help_lists_every_command_with_its_summary(cli: Cli) -> None:
     result = cli.ok("--help")
     for word in CORE_COMMANDS:
         assert f"  {word} " in result.out
@@ -39,7 +39,7 @@ def test_help_imports_nothing_heavy(line: list[str], needed: list[str], tmp_path
     assert done.stdout.splitlines()[-1] == str(needed)
 
 
-def test_the_version_is_told(cli: Cli) -> None:
+def test_the_version_is_printed(cli: Cli) -> None:
     first, second = cli.ok("--version").out.splitlines()
     versions = cli.ok("version", "--json").json
     assert first == f"ralnode {versions['ralnode']}"
@@ -157,7 +157,7 @@ def test_sources_json_is_written_as_the_proof_of_concept_did(cli: Cli) -> None:
     assert '"Name":"sub"' in listed
 
 
-WORD_PLUGIN = '''
+COMMAND_PLUGIN = '''
 """Adds words."""
 import typer
 from ralnode.api import hookimpl
@@ -184,21 +184,21 @@ def plugins(cli: Cli) -> Path:
     return folder
 
 
-def test_a_plugin_adds_a_word(cli: Cli, plugins: Path) -> None:
-    (plugins / "ralnode_words.py").write_text(WORD_PLUGIN)
+def test_a_plugin_adds_a_command(cli: Cli, plugins: Path) -> None:
+    (plugins / "ralnode_words.py").write_text(COMMAND_PLUGIN)
     assert cli.ok("greet", "you").out == "hello you\n"
     assert "Say hello." in cli.ok("--help").out
     assert cli.ok("greet", "--help").out.startswith("Usage: ralnode greet")
 
 
-def test_a_plugin_cannot_take_over_a_built_in_word(cli: Cli, plugins: Path) -> None:
-    (plugins / "ralnode_words.py").write_text(WORD_PLUGIN)
+def test_a_plugin_cannot_take_over_a_built_in_command(cli: Cli, plugins: Path) -> None:
+    (plugins / "ralnode_words.py").write_text(COMMAND_PLUGIN)
     assert cli("status").code == 69
     assert "'status': there is a built-in one" in cli.ok("greet", "you").err
 
 
-def test_a_broken_plugin_is_named_and_harms_no_other_word(cli: Cli, plugins: Path) -> None:
-    (plugins / "ralnode_words.py").write_text(WORD_PLUGIN)
+def test_a_broken_plugin_is_named_and_harms_no_other_command(cli: Cli, plugins: Path) -> None:
+    (plugins / "ralnode_words.py").write_text(COMMAND_PLUGIN)
     (plugins / "ralnode_broken.py").write_text("raise SystemExit('no')")
     result = cli.ok("greet", "you")
     assert result.out == "hello you\n"
@@ -252,7 +252,7 @@ def test_doctor_finds_what_is_bad_and_ends_with_1(cli: Cli) -> None:
 
 
 @pytest.mark.needs_plugin("doctor")
-def test_doctor_tells_a_broken_configuration(cli: Cli) -> None:
+def test_doctor_reports_a_broken_configuration(cli: Cli) -> None:
     config(cli, "[node]\ncapacty = '1GB'\n")
     result = cli("doctor")
     assert result.code == 1

@@ -139,7 +139,7 @@ def test_simulations_get_old_planners_adapted(home: Home) -> None:
     assert set(copies_of(view.blocks, shares_of(planners["mirror"], view))) == {5}
 
 
-def test_rarest_is_substituted_and_that_is_said(tmp_path: Path) -> None:
+def test_rarest_is_substituted_with_a_warning(tmp_path: Path) -> None:
     environ, said = {"HOME": str(tmp_path), "RALNODE_PLUGINS": "planner_rarest"}, []
     tables = {"planner": {"rarest": {"batch_percent": 5}}}
     plugins, config = load(Where(environ)), replace(load_config(environ, {"use.planner": "rarest"}), tables=tables)

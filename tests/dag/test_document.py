@@ -49,7 +49,7 @@ def test_a_path_leads_to_the_first_link(codec: int, path: list[str], target: byt
     [b"x"], [b"map", b"x"], [b"text", b"0"], [b"text", b"length"], [b"list", b"2"], [b"list", b"-1"], [b"list", b"+1"], [b"list", b" 1"],
     [b"list", b"1" * 5000], [b"list", "١".encode()], [b"map", b"\xff"], [b"list", b""], [b"map", b"__class__"],
 ])  # fmt: skip
-def test_a_path_that_leads_nowhere_is_told(codec: int, path: list[bytes]) -> None:
+def test_a_path_that_leads_nowhere_is_reported(codec: int, path: list[bytes]) -> None:
     root, blocks = stored(codec, DOCUMENT)
     with pytest.raises(PathError, match="there is no"):
         run(next_link(root, path), blocks.get)
