@@ -13,8 +13,6 @@ from typing import Final, TypeAlias
 import numpy as np
 import numpy.typing as npt
 
-from ralnode.dag import varint
-
 Range: TypeAlias = tuple[int, int]
 """A half-open range (start, stop) of leaf indexes."""
 
@@ -160,7 +158,11 @@ def _encode_ranges(ranges: list[Range], size_limit: int) -> bytes | None:
     """Encode ranges as alternating varints of gap and length. Return None if that takes `size_limit` bytes or more."""
     out, at = bytearray(), 0
     for start, stop in ranges:
-        out += varint.encode(start - at) + varint.encode(stop - start)
+        for value in (start - at, stop - start):
+            while value > 0x7F:
+                out.append(value & 0x7F | 0x80)
+                value >>= 7
+            out.append(value)
         at = stop
         if len(out) >= size_limit:
             return None
