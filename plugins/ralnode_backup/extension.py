@@ -35,7 +35,7 @@ class BackupExtension(NodeExtension):
         """Send the archive as the frames of one file. Raises RefusedError if the namespace is incomplete."""
         parse_query(NoOptions, query, "backup")
         node = self.node
-        if node.engine.files.is_lost and await node.namespace_db.read(lambda txn: has_gaps(txn.table)):
+        if node.engine.content_set.is_lost and await node.namespace_db.read(lambda txn: has_gaps(txn.table)):
             raise incomplete_names()
         state = await node.storage.load_state(PREFIX)
         names = await node.namespace_db.delta_for({})

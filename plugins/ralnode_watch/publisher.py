@@ -129,7 +129,7 @@ class Publisher:
         await self.disk.run(
             partial(self.node.file_index.update, self.folder.index_key, entries, moved, asdict(self.saved))
         )
-        if unnamed := [dag for root, dag in dags if self.node.engine.files.get(root) is None]:
+        if unnamed := [dag for root, dag in dags if self.node.engine.content_set.get(root) is None]:
             await self.node.writes.committer.discard(all_keys(unnamed).short_keys())
         await self._warn_of_outside_links([each.item for each in group if each.item.kind == SYMLINK])
         return failures

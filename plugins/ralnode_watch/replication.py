@@ -105,7 +105,7 @@ class ReplicationChecker:
         """Read a content's first and last linked block, so that the store notices if their file has gone. Return
         whether it has.
         """
-        storage, source = self.node.storage, self.node.engine.files.get(root)
+        storage, source = self.node.storage, self.node.engine.content_set.get(root)
         with suppress(NotFoundError):
             keys = list(await self.node.dag.leaf_keys(source)) if source else []
             linked = [key for key, held in zip(keys, await storage.held(keys), strict=True) if held is Held.LINKED]
@@ -121,7 +121,7 @@ async def count_linked_only(node: NodeAccess) -> int | None:
     table = node.engine.table
     if not node.engine.is_listed():
         return None
-    roots, count = [each.root for each in node.engine.files.all()] if table.count(LINKED) else [], 0
+    roots, count = [each.root for each in node.engine.content_set.all()] if table.count(LINKED) else [], 0
     for start in range(0, len(roots), _PAGE_ENTRIES):
         linked = _having(table, {root for root in roots[start : start + _PAGE_ENTRIES] if root in table}, LINKED)
         count += len(linked - await node.namespace.copies.whole(linked))

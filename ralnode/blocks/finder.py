@@ -151,7 +151,7 @@ class BlockFinder:
     ) -> list[bytes]:
         found, failure = await self._hedge.read(wanted.keys, from_store, from_others)
         if missing := [key for key in wanted.keys if found.get(key) is None]:
-            wanted = replace(wanted, source=self._engine.files.get(root)) if root else wanted
+            wanted = replace(wanted, source=self._engine.content_set.get(root)) if root else wanted
             reason = self._unavailable_reason(wanted, missing)
             if failure is not None:
                 reason = f"{_cannot_read(wanted, missing)}: no other machine has sent it, and here {str(failure).rstrip('.')}"

@@ -90,7 +90,7 @@ class ListCache:
                     lists = self._frames.popleft()
                     self._end = await self._write(self._path, self._end, lists)
                     self._saved_count += len(lists.roots)
-                if self._saved_count > 2 * len(self._engine.files) + FRAME_FILES:
+                if self._saved_count > 2 * len(self._engine.content_set) + FRAME_FILES:
                     await self._compact()
 
     def _add(self, root: Root, leaves: Leaves, interior: Keys) -> None:
@@ -118,7 +118,7 @@ class ListCache:
 
     async def _compact(self) -> None:
         """Rewrite the file without duplicates and without contents that no longer exist."""
-        new, end, count, files = self._path.with_suffix(".new"), 0, 0, self._engine.files
+        new, end, count, files = self._path.with_suffix(".new"), 0, 0, self._engine.content_set
         are_due = files.known.flags.copy()
         try:
             async for lists, _ in self._read():

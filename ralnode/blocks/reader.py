@@ -231,7 +231,9 @@ class Reader:
     def _source_of(self, root: Root) -> Source | None:
         """Return the pool's content with this root, whichever CID version it was added or requested with."""
         forms = (root, cids.to_key(root), cids.to_v0(cids.to_key(root)))
-        return next((found for form in forms if form and (found := self._engine.files.get(form)) is not None), None)
+        return next(
+            (found for form in forms if form and (found := self._engine.content_set.get(form)) is not None), None
+        )
 
 
 class CurrentTree:

@@ -49,7 +49,7 @@ class ReplicaCounter:
 
         A peer counts only if it answers and has merged the version vector `seen`, which defaults to this node's.
         """
-        seen = self._engine.seen() if seen is None else seen
+        seen = self._engine.version_vector() if seen is None else seen
         table = self._engine.table
         leaves = {root: keys for root, keys in table.leaves_by_root(roots).items() if len(keys)}
         if not leaves:

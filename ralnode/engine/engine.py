@@ -40,7 +40,7 @@ from ralnode.engine.state import Change, EngineState
 _ABSENCES: Final = b"catalogue/absences"
 """The name of the state document that records how long this node has waited for each offline node."""
 _CLOCK_REPORT_SECONDS: Final = 10.0
-_LOOK_SECONDS: Final = 86_400.0
+_ORPHAN_SCAN_SECONDS: Final = 86_400.0
 """The interval between two scans of the store for replicas that belong to no content."""
 _SETTLING_SECONDS: Final = 30.0
 """The time that a starting node gets to meet its peers. Until then it releases no surplus replica and reports no block
@@ -207,7 +207,7 @@ class Engine(PoolView):
         effects += self._replicator.schedule(now)
         effects += self._contents.free_unused_blocks(now)
         if now.seconds >= self._contents.orphan_scan_at and not state.indexer.is_checking and not state.interiors.count:
-            self._contents.orphan_scan_at = now.seconds + _LOOK_SECONDS
+            self._contents.orphan_scan_at = now.seconds + _ORPHAN_SCAN_SECONDS
             effects.append(ev.ListCopies())
         if now.seconds >= state.sync_scheduler.wake_at:
             effects += state.anti_entropy.begin(now)
@@ -252,10 +252,10 @@ class Engine(PoolView):
         if now.seconds < planning.wake_at:
             return []
         is_partial = self._state.content_set.is_partial or self._state.indexer.is_checking
-        if not self._state.table.is_swept or (is_partial and planning.is_large and planning.made is not None):
+        if not self._state.table.is_swept or (is_partial and planning.is_large and planning.active_plan is not None):
             planning.put_off(now)
             return []
-        may_use_rule = planning.is_large and not self._record.lacking_feature(PLACING_RULES)
+        may_use_rule = planning.is_large and not self._record.members_without_feature(PLACING_RULES)
         return planning.begin(self._state.me.id, self._planned_infos(), now, may_use_rule=may_use_rule)
 
     def _planned_infos(self) -> Mapping[NodeId, NodeInfo]:
@@ -272,10 +272,10 @@ class Engine(PoolView):
             state.log.add(
                 now, "error", f"planner {self.options.planner} failed: {event.reason}; the last plan stays in force"
             )
-        elif state.planning.made is not None and event.outcome is not None:
+        elif state.planning.active_plan is not None and event.outcome is not None:
             counts, sizes = zip((0, 0), *(each.gained for each in event.outcome.placed), strict=True)
             entries, gained = dict(state.content_set.entries), (sum(counts), sum(sizes))
-            state.plan_changes.record_adoption(state.planning.made, entries, state.table.figures(), now, gained)
+            state.plan_changes.record_adoption(state.planning.active_plan, entries, state.table.figures(), now, gained)
             state.wake_releaser(now)
             state.losses.planned(now)
             self._cluster.compare_plans(now)

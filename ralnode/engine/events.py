@@ -104,9 +104,9 @@ class NamesChanged:
     """The part of `gone` that a user has deleted for good. Its blocks are deleted instead of becoming cache."""
     entries: Mapping[str, Entry | None] = field(default_factory=dict)
     """The top-level names that have changed. None means that the name is gone."""
-    seen: Mapping[bytes, int] = field(default_factory=dict)
+    version_vector: Mapping[bytes, int] = field(default_factory=dict)
     """The namespace's version vector."""
-    mark: bytes = b""
+    vector_digest: bytes = b""
     """The namespace's vector digest."""
     latest_ms: int = 0
     """The latest time of a change."""

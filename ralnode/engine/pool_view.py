@@ -34,7 +34,7 @@ class PoolView:
         self._record = record
         self.table: Final = state.table
         """The block table. Readers must not change it."""
-        self.files: Final = state.content_set
+        self.content_set: Final = state.content_set
         """The contents that the pool keeps. Readers must not change them."""
         self.clocks: Final = state.clocks
         """The judge of which dates can be trusted."""
@@ -52,7 +52,7 @@ class PoolView:
         self.is_listed = contents.is_listed
         self.problems = record.problems
         self.copies = record.copies
-        self.lacking_feature = record.lacking_feature
+        self.members_without_feature = record.members_without_feature
         self.status = status.status
 
     @property
@@ -76,9 +76,9 @@ class PoolView:
         return self._state.membership.all()
 
     @property
-    def made(self) -> ActivePlan | None:
+    def active_plan(self) -> ActivePlan | None:
         """The plan in force with its inputs, or None before the first plan."""
-        return self._state.planning.made
+        return self._state.planning.active_plan
 
     @property
     def plan_moves(self) -> Sequence[Moves]:
@@ -120,9 +120,9 @@ class PoolView:
         """The features that the cluster has activated."""
         return self._state.node_records.features.active
 
-    def seen(self) -> Mapping[bytes, int]:
+    def version_vector(self) -> Mapping[bytes, int]:
         """Return the version vector of this node's namespace."""
-        return self.files.seen
+        return self.content_set.version_vector
 
     def holders_of(self, keys: Keys) -> list[list[Peer]]:
         """Return, for each block, the live peers to which the plan assigns it."""
@@ -144,7 +144,7 @@ class PoolView:
 
     def author_of(self, root: Root) -> Peer | None:
         """Return the node that added a content, if it is live. It has the blocks that others have not fetched yet."""
-        source = self.files.get(root)
+        source = self.content_set.get(root)
         is_live = self._state.membership.is_live
         return self.peer(source.author) if source is not None and is_live(source.author) else None
 

@@ -113,7 +113,7 @@ class Admin:
             is_joining = self._node.settings.known_peers or self._node.data.hints()
             if is_joining and len(self._node.engine.ever_met()) == 1:
                 raise RefusedError(f"{purpose} must wait until this machine has met the others. Nothing was changed")
-            if lacking := self._node.engine.lacking_feature(feature):
+            if lacking := self._node.engine.members_without_feature(feature):
                 raise RefusedError(
                     f"{purpose} needs a newer ralnode on {', '.join(lacking)}. Nothing was changed. Upgrade it there, or "
                     "use `ralnode forget` for a machine that is gone for good"

@@ -116,15 +116,15 @@ class Api:
                 yield
 
     def find(self, root: Root) -> Source | None:
-        files = self._node.engine.files
+        files = self._node.engine.content_set
         return next((found for form in _cid_forms(root) if (found := files.get(form)) is not None), None)
 
     def sources(self) -> Sequence[Source]:
         """List the contents that have a name now."""
-        return [source for source in self._node.engine.files.all() if source.entries]
+        return [source for source in self._node.engine.content_set.all() if source.entries]
 
     async def roots(self) -> Sequence[Root]:
-        files = self._node.engine.files
+        files = self._node.engine.content_set
         numbers = files.known.numbers()
         return [*files.roots.at(numbers[files.are_named(numbers)]), *await self._node.folders.roots()]
 
@@ -378,7 +378,7 @@ class Peers:
         return self._node.meters.served(self._interior(root))
 
     async def _interior(self, root: Root) -> AsyncIterator[Sequence[Block]]:
-        source = self._node.engine.files.get(root)
+        source = self._node.engine.content_set.get(root)
         if source is None:
             raise NotFoundError(f"no file here has the content {cid.to_text(root)}")
         async for blocks in self._node.dag.interior(source):

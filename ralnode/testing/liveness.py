@@ -38,7 +38,7 @@ def unequal_views(nodes: Sequence[SimulatedNode], gone: Sequence[SimulatedNode])
         problem = unequal_names(node, first)
         if problem:
             return problem
-        mine, theirs = node.engine.made, first.engine.made
+        mine, theirs = node.engine.active_plan, first.engine.active_plan
         if mine is None or theirs is None or mine.digest != theirs.digest:
             return f"{node.name} plans otherwise than {first.name}"
         if lost.intersection(mine.holders):
@@ -51,10 +51,10 @@ def unequal_names(node: SimulatedNode, other: SimulatedNode) -> str:
     for one in (node, other):
         names = one.names.names.everything()
         entries = {name: entry for name, entry in names.entries.items() if entry is not None}
-        if (names.mark, entries) != (one.engine.files.mark, one.engine.files.entries):
+        if (names.vector_digest, entries) != (one.engine.content_set.vector_digest, one.engine.content_set.entries):
             return f"the engine of {one.name} does not know its own names"
         if {source.root: _kept(source) for source in names.sources} != {
-            s.root: _kept(s) for s in one.engine.files.all()
+            s.root: _kept(s) for s in one.engine.content_set.all()
         }:
             return f"the engine of {one.name} does not know its own files"
     if node.names.names.vector_digest() != other.names.names.vector_digest():
@@ -62,7 +62,7 @@ def unequal_names(node: SimulatedNode, other: SimulatedNode) -> str:
     mine, theirs = (sorted(each.disk.table.rows("1"), key=lambda row: row.id) for each in (node, other))
     if mine != theirs or node.tree() != other.tree():
         return f"{node.name} and {other.name} have different tables of names"
-    shown = (node.engine.files.entries.values(), other.engine.files.entries.values())
+    shown = (node.engine.content_set.entries.values(), other.engine.content_set.entries.values())
     differing = sorted(set(shown[0]) ^ set(shown[1]), key=lambda entry: entry.name)
     return f"{node.name} and {other.name} show different files and folders: {differing}" if differing else ""
 
@@ -83,10 +83,12 @@ def unequal_records(nodes: Sequence[SimulatedNode]) -> str:
 def unfinished(world: World, nodes: Sequence[SimulatedNode]) -> str:
     """Check L2 for each node: it has every planned block that a live node can serve, as far as it has space."""
     servable = {key for node in nodes if node.lie is Lie.NONE for key in node.disk.stored()}
-    servable |= {key for node in nodes for source in node.engine.files.all() for key in _linked(world, node, source)}
+    servable |= {
+        key for node in nodes for source in node.engine.content_set.all() for key in _linked(world, node, source)
+    }
     for node in nodes:
         engine, table = node.engine, node.engine.table
-        if engine.made is None or not table.is_planned:
+        if engine.active_plan is None or not table.is_planned:
             return f"{node.name} has no plan for what is there now"
         if (
             not engine.me.room_bytes
@@ -94,7 +96,7 @@ def unfinished(world: World, nodes: Sequence[SimulatedNode]) -> str:
             and room_bytes(node) > 2 * SWAP_BYTES_MIN
         ):
             return f"{node.name} has room again, and does not offer it yet"
-        for source in engine.files.all():
+        for source in engine.content_set.all():
             interior = world.contents.of(source.root).interior
             if source.root not in table and servable.issuperset(interior):
                 return f"{node.name} still lacks the interior nodes of {source.name}"

@@ -182,7 +182,7 @@ class Safety:
             going.difference_update(contents.of(root).leaves, contents.of(root).interior)
         if going:
             raise self._violation("S1", node, f"deletes {len(going)} blocks of what no user has deleted for good")
-        for kept in node.engine.files.all():
+        for kept in node.engine.content_set.all():
             content = contents.of(kept.root)
             if kept.root in node.engine.table and not set(keys).isdisjoint((*content.leaves, *content.interior)):
                 raise self._violation("S1", node, f"deletes blocks of {kept.name}, which is there")
@@ -228,7 +228,7 @@ class Safety:
     def _copies_to_leave(self, node: Watched, root: Root) -> int:
         """Return how many copies of a file's blocks must stay elsewhere. If the file is new to the node, its author's copy is enough."""
         assert self.world is not None
-        known = node.engine.files.get(root)
+        known = node.engine.content_set.get(root)
         if known is None or root not in node.engine.table or self.world.has_lost:
             return 1
         return min(2, known.copies, node.engine.least_copies)
@@ -314,11 +314,11 @@ class Safety:
             if self._now < self._awake_since.get(node.id, 0.0) + TRUTH_SECONDS:
                 continue
             status = node.engine.status(self.world.clock.now())
-            entries = node.engine.files.entries
+            entries = node.engine.content_set.entries
             unsafe = {
                 name
                 for root in lacking
-                for name in node.engine.files.entries_with([root])
+                for name in node.engine.content_set.entries_with([root])
                 & entries.keys()  # a deleted version may ask for more copies than they do
                 if any(recent[key] < min(entries[name].copies, len(up)) for key in self.world.contents.of(root).leaves)
             }
@@ -371,7 +371,7 @@ class Safety:
 
     def _copies_of(self, root: Root) -> int:
         """Return the lowest replica count that a running node wants for a content, or 0 if none knows it."""
-        known = [node.engine.files.get(root) for node in self.nodes.values() if node.is_up]
+        known = [node.engine.content_set.get(root) for node in self.nodes.values() if node.is_up]
         return min((source.copies for source in known if source is not None), default=0)
 
     def _name_of(self, root: Root) -> str:
@@ -396,4 +396,4 @@ def _in_short(event: Event) -> object:
 def _state(engine: Engine, now: Instant) -> object:
     """Return the engine's visible state that a packet could change."""
     held = engine.table.all_rows().held.tobytes()
-    return list(engine.members), engine.files.turn, engine.nodes(), held, engine.made
+    return list(engine.members), engine.content_set.turn, engine.nodes(), held, engine.active_plan

@@ -45,9 +45,9 @@ class SimulatedNames:
         """Run the expiry tasks that are due, and repeat that for as long as the node runs."""
         node, now = self._node, self._node.now
         if (dates := node.engine.clocks.trusted_dates(now)) is not None:
-            for task in self._expiry.due(node.engine.files, dates, now):
+            for task in self._expiry.due(node.engine.content_set, dates, now):
                 self._changed(task(self.names), by_user=False)
-            self._expiry.done(node.engine.files, dates)
+            self._expiry.done(node.engine.content_set, dates)
         node.later(node.world.timings.expiry_seconds, self.expire_regularly)
 
     def expire_trash(self, until_ms: int) -> None:

@@ -453,7 +453,7 @@ class SimulatedNode:
     def claim_falsely(self, root: Root) -> None:
         """Claim every block of this content from now on."""
         self.false_claims.add(root)
-        source = self.engine.files.get(root)
+        source = self.engine.content_set.get(root)
         if source is not None:
             self.list_blocks([source])
 

@@ -70,7 +70,7 @@ class Half:
     async def __aenter__(self) -> Half:
         await self.storage.open(lambda keys: None)
         node: Any = SimpleNamespace(storage=self.storage, dag=self.dag, meters=Meters(self.storage), is_open=False)
-        node.engine, node.bandwidth = SimpleNamespace(files=self._files), None
+        node.engine, node.bandwidth = SimpleNamespace(content_set=self._files), None
         await self.transport.start(Peers(node))
         return self
 

@@ -150,7 +150,7 @@ async def test_copies_wait_for_the_limit_while_names_and_reads_pass(tmp_path, mo
 
 
 async def assert_requests_of_636bb0d_are_told_apart(node, peer):
-    (source,) = node.engine.files.all()
+    (source,) = node.engine.content_set.all()
     keys = np.sort(node.engine.table.leaves_of(source.root))
     assert node.peers.limited_blocks(peer, keys[::-1], is_copy=None) is None
     assert node.peers.limited_blocks(bytes(32), keys, is_copy=None) is None

@@ -97,7 +97,7 @@ class FakeTransport:
 class FakeEngine:
     """An engine that only says which nodes the plan assigns each block to."""
 
-    files: ContentSet
+    content_set: ContentSet
     transport: FakeTransport
     planned: dict[int, list[NodeId]]
     """The planned holders of each block, by short key."""

@@ -256,7 +256,7 @@ class FakeControl:
         await self._node.namespace.change(partial(write_settings, owner=owner, changes=changes))
 
     def find(self, root: Root) -> Source | None:
-        return self._node.engine.files.get(root)
+        return self._node.engine.content_set.get(root)
 
     async def changes(self) -> AsyncIterator[None]:
         for _ in range(self.change_count):

@@ -296,7 +296,7 @@ async def test_an_uploaded_folder_comes_back_the_same(client: NodeClient, node: 
     lines = await upload(client, top, copies=3, priority=4)
     result = lines[-1]["result"]
     expected = hash_path(top, V1_2025, lambda _: None, hidden=False)
-    entry = node.engine.files.entries["t"]
+    entry = node.engine.content_set.entries["t"]
     assert (entry.copies, entry.is_folder, entry.size_bytes) == (3, True, result["size_bytes"])
     assert (await off_loop(lambda: client.command("cid", {"path": "t"})))["cid"] == cid.to_text(expected.cid)
     found = entries_of(await frames_of(client, "/v1/read", ref="t"))
@@ -356,7 +356,7 @@ async def test_an_upload_that_breaks_off_publishes_nothing_and_goes_on_later(
 
     with pytest.raises(OSError, match="cable"):
         await off_loop(lambda: list(client.upload("/v1/add", sums, broken())))
-    assert set(node.engine.files.entries) == {"film", "book"}
+    assert set(node.engine.content_set.entries) == {"film", "book"}
 
     files = {
         "files": [[str(top), size, top.stat().st_mtime_ns]],
@@ -396,11 +396,11 @@ async def test_an_upload_that_breaks_off_publishes_nothing_and_goes_on_later(
 async def test_a_malformed_upload_is_refused_and_publishes_nothing(
     client: NodeClient, node: ControlNode, frames: list[Frame], says: str
 ) -> None:
-    before = list(node.engine.files.all())
+    before = list(node.engine.content_set.all())
     params = {"name": "x", "content_bytes": 100, "entry_count": 1}
     with pytest.raises(UsageError, match=says):
         await off_loop(lambda: list(client.upload("/v1/add", params, map(encode, frames))))
-    assert list(node.engine.files.all()) == before
+    assert list(node.engine.content_set.all()) == before
 
 
 async def test_a_slow_disk_slows_the_client(client: NodeClient, node: ControlNode, tmp_path: Path) -> None:
@@ -469,7 +469,7 @@ async def test_each_root_of_a_car_becomes_a_source(client: NodeClient, node: Con
     car = encode_header([one, two]) + encode_section(one, b"one") + encode_section(two, b"two")
     results = await bring(client, car, name="ignored for several")
     assert [result["path"] for result in results] == [cid.to_text(one), cid.to_text(two)]
-    assert {source.root for source in node.engine.files.all()} >= {one, two}
+    assert {source.root for source in node.engine.content_set.all()} >= {one, two}
 
 
 def node_car(levels: int, links_of: Callable[[bytes, int], tuple[list[pb.Link], bytes]]) -> bytes:
@@ -529,10 +529,10 @@ async def test_a_bad_car_is_refused_and_publishes_nothing(
     client: NodeClient, node: ControlNode, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("ralnode.blocks.dag_index.STRANGE_REVISITS_MAX", 2000)
-    before = list(node.engine.files.all())
+    before = list(node.engine.content_set.all())
     with pytest.raises(UsageError):
         await bring(client, bad_cars()[name])
-    assert list(node.engine.files.all()) == before
+    assert list(node.engine.content_set.all()) == before
     assert node.storage.usage().reserved_bytes == 0
 
 

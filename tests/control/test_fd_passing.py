@@ -226,12 +226,12 @@ async def test_a_lent_file_that_is_not_what_was_announced_is_refused(
     top = tmp_path / "f"
     top.write_bytes(bytes(3 * MIB))
     size, mtime_ns = 3 * MIB + size_change, top.stat().st_mtime_ns + mtime_change
-    before = list(node.engine.files.all())
+    before = list(node.engine.content_set.all())
     with client.lender() as lender, opened(top) as descriptor:
         token = bytes.fromhex(await off_loop(lambda: lender.lend(descriptor)))
         with pytest.raises(LocalError, match="changed"):
             await off_loop(lambda: send(client, one_file(size, token, mtime_ns), Survey(size, 0, 1)))
-    assert list(node.engine.files.all()) == before
+    assert list(node.engine.content_set.all()) == before
 
 
 @pytest.mark.parametrize("what", ["/dev/zero", "folder", "pipe"])
@@ -310,7 +310,7 @@ async def test_hanging_up_ends_the_add(
     async with asyncio.timeout(10):
         while any("run_asgi" in str(task.get_coro()) for task in asyncio.all_tasks()):
             await asyncio.sleep(0.01)
-    assert "x" not in node.engine.files.entries
+    assert "x" not in node.engine.content_set.entries
 
 
 async def test_no_more_are_taken_than_the_node_may_have_open(

@@ -22,11 +22,11 @@ else:
 
 async def test_the_view_is_the_one_the_plan_in_force_was_made_from(node: ControlNode) -> None:
     found = from_jsonable(ViewAnswer, json.loads(json.dumps(await run(node, "plan_view", {}))))
-    assert node.engine.made is not None
-    view = node.engine.made.view
+    assert node.engine.active_plan is not None
+    view = node.engine.active_plan.view
     names = {info.id: info.name for info in node.engine.nodes()}
     assert found.names == tuple(names[n.id] for n in view.nodes)
-    assert (found.nodes, found.sources) == (view.nodes, tuple(node.engine.files.all()))
+    assert (found.nodes, found.sources) == (view.nodes, tuple(node.engine.content_set.all()))
     assert found.sources
 
 
@@ -42,7 +42,7 @@ class Unplanned:
     compat = ControlAdapter()
 
     class engine:  # noqa: N801
-        made = None
+        active_plan = None
 
 
 async def test_a_node_without_a_plan_says_so() -> None:

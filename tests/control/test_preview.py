@@ -28,7 +28,7 @@ async def preview(asked: ControlNode, action: str, **params: Any) -> ChangePrevi
 
 
 async def test_a_preview_changes_nothing(node: ControlNode, other: ControlNode) -> None:
-    before = (node.engine.me, list(node.engine.files.all()), node.storage.usage())
+    before = (node.engine.me, list(node.engine.content_set.all()), node.storage.usage())
     for action, params in (
         ("remove", {"path": "film"}),
         ("capacity", {"capacity_bytes": 200_000_000}),
@@ -37,7 +37,7 @@ async def test_a_preview_changes_nothing(node: ControlNode, other: ControlNode) 
     ):
         found = await preview(node, action, **params)
         assert found.lines and not found.refusal
-    assert (node.engine.me, list(node.engine.files.all()), node.storage.usage()) == before
+    assert (node.engine.me, list(node.engine.content_set.all()), node.storage.usage()) == before
     assert not node.stops
 
 
@@ -96,8 +96,8 @@ async def test_a_capacity_below_what_is_used_would_be_refused(node: ControlNode)
 
 def planned(node: ControlNode) -> set[str]:
     """Names of the machines that its plan gives blocks to."""
-    assert node.engine.made is not None
-    return {info.name for info in node.engine.nodes() if info.id in node.engine.made.holders}
+    assert node.engine.active_plan is not None
+    return {info.name for info in node.engine.nodes() if info.id in node.engine.active_plan.holders}
 
 
 async def test_draining_takes_a_node_out_of_plans_and_can_be_undone(node: ControlNode, other: ControlNode) -> None:
@@ -156,7 +156,9 @@ async def test_a_new_machine_takes_over_the_share_of_an_old_one_which_is_drained
     node.meets(other)
     assert node.engine.me.draining and other.engine.me.replaces == node.identity.id
     assert planned(node) == planned(other) == {"cellar"}
-    assert other.engine.made.view.me == node.identity.id, "so that no block moves but from the old one to the new one"
+    assert other.engine.active_plan.view.me == node.identity.id, (
+        "so that no block moves but from the old one to the new one"
+    )
     assert other.engine.table.all_rows().rank.all() and not node.engine.table.all_rows().rank.any()
 
 

@@ -64,7 +64,7 @@ def test_an_entry_has_changed_when_its_content_or_its_copies_have() -> None:
 
 def test_the_changes_of_a_node_are_those_of_all_its_writers() -> None:
     files = ContentSet()
-    files.take(NamesChanged(seen={ANN + b"0001": 3, ANN + b"0002": 4, BOB + b"0001": 5}))
+    files.take(NamesChanged(version_vector={ANN + b"0001": 3, ANN + b"0002": 4, BOB + b"0001": 5}))
     assert (files.number_of(ANN), files.number_of(BOB), files.number_of(b"?")) == (7, 5, 0)
 
 
@@ -95,7 +95,7 @@ sources = st.builds(
 
 
 @given(st.lists(sources | roots, max_size=60))
-def test_contents_come_back_from_their_packed_form_as_they_were_told(history) -> None:
+def test_contents_come_back_from_their_packed_form_as_they_went_in(history) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(files_module, "_UNPACKED_MAX", 1)
         patch.setattr(packed_arrays, "_PAGE_ITEMS", 3)

@@ -118,9 +118,11 @@ class DrivenEngine:
         self.changes += bool(come or gone)
         entries: dict[str, Entry | None] = {each.name: None for each in gone}
         entries |= {each.name: Entry(each.name, each.size_bytes, 1, each.copies, 5, is_folder=False) for each in come}
-        seen, mark = {self.identity.id + b"0000": self.changes}, b"%016d" % self.changes
+        seen, digest = {self.identity.id + b"0000": self.changes}, b"%016d" % self.changes
         roots = tuple(each.root for each in gone)
-        return replace(ev.NamesChanged(come, roots, entries=entries, seen=seen, mark=mark), **facts)
+        return replace(
+            ev.NamesChanged(come, roots, entries=entries, version_vector=seen, vector_digest=digest), **facts
+        )
 
     def add(self, source: Source = FILM, held: int = LINKED, first: int = 0) -> list[ev.Effect]:
         """A user adds it here."""
@@ -196,7 +198,7 @@ def test_who_has_lost_its_table_of_names_keeps_all_copies_until_it_has_it_again(
     assert [pull.peer.id for pull in driven.of(ev.PullNames, effects)] == [ANN.id]
     driven.send_event(driven.names(FILM, blocks=(listed(),)))
     assert not driven.of(ev.ReleaseBlocks, driven.send_event(ev.CopiesListed(strays))), "ann knows more"
-    driven.send_event(driven.names(mark=b"m" * 16))
+    driven.send_event(driven.names(vector_digest=b"m" * 16))
     driven.send_event(ev.NamesPulled(ANN.id))
     (let_go,) = driven.of(ev.ReleaseBlocks, driven.send_event(ev.CopiesListed(strays)))
     assert let_go.keys.tolist() == [77]
@@ -212,7 +214,7 @@ def test_tables_that_differ_are_fetched_once_at_a_time_and_equal_ones_never() ->
             driven.of(ev.PullNames, driven.send_event(ev.SyncRequested(1, ANN.id, Address("10.0.0.2", 5), body)))
         )
 
-    assert hear(driven.engine.files.mark) == 0
+    assert hear(driven.engine.content_set.vector_digest) == 0
     assert [hear(b"1" * 16), hear(b"1" * 16), hear(b"2" * 16)] == [1, 0, 0]
     (again,) = driven.of(ev.PullNames, driven.send_event(ev.NamesPulled(ANN.id)))
     assert again.peer.id == ANN.id, "it has said something new meanwhile"
@@ -320,11 +322,11 @@ def test_before_the_first_plan_even_a_new_source_waits_for_the_others_to_be_met(
 def test_a_failing_planner_leaves_the_last_plan_in_force_and_is_asked_again() -> None:
     driven = DrivenEngine()
     driven.plan()
-    made = driven.engine.made
+    made = driven.engine.active_plan
     driven.add()
     (second,) = driven.of(ev.ComputePlan, driven.wait(3))
     driven.send_event(ev.PlanComputed(second.epoch, None, 0.1, "it divided by zero"))
-    assert driven.engine.made is made
+    assert driven.engine.active_plan is made
     assert any("divided by zero" in line.text for line in driven.engine.events)
     assert driven.of(ev.ComputePlan, driven.wait(61))
 
@@ -374,7 +376,7 @@ def test_a_malformed_exchange_is_refused_and_changes_nothing() -> None:
     (reply,) = driven.of(ev.ReplySync, effects)
     assert reply.request == 7
     assert reply.refusal
-    assert list(driven.engine.files.all()) == [FILM]
+    assert list(driven.engine.content_set.all()) == [FILM]
 
 
 def test_a_member_that_sends_bad_records_all_the_time_does_not_fill_the_log() -> None:

@@ -31,7 +31,7 @@ def test_a_have_request_survives_encoding(keys: set[int], seen: dict[bytes, int]
     body = encode_request(HaveRequest(np.array(sorted(keys), np.uint64), seen))
     found = decode_request(body)
     assert is_request(body)
-    assert (found.keys.tolist(), found.seen) == (sorted(keys), seen)
+    assert (found.keys.tolist(), found.version_vector) == (sorted(keys), seen)
 
 
 @given(st.lists(st.tuples(st.booleans(), st.booleans())), st.booleans())

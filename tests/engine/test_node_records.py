@@ -182,7 +182,7 @@ def test_a_late_record_of_a_forgotten_node_does_not_bring_it_back(three: list[Au
     st.randoms(use_true_random=False),
 )
 @settings(deadline=None)
-def test_what_was_said_last_counts_everywhere_however_it_travels(
+def test_a_choice_made_last_counts_everywhere_however_it_travels(
     acts: list[tuple[int, int, str]], order: random.Random
 ) -> None:
     authors = [Author(name) for name in ("ann", "bob", "eve")]

@@ -61,7 +61,7 @@ def test_only_what_enough_others_have_becomes_cache() -> None:
     s = Scenario()
     asked = s.begin()
     assert [peer.id for peer, _ in asked] == [ANN, BOB, ZOE]
-    assert all(question.seen == SEEN for _, question in asked)
+    assert all(question.version_vector == SEEN for _, question in asked)
     s.answer(asked, [0, 1], [1, 2], [])
     assert s.commit() == [1]
     assert not s.begin(1000), "one batch at a time"

@@ -4,7 +4,7 @@ import pytest
 
 from ralnode.api import Instant, Usage
 from ralnode.api.limits import GIB, MIB
-from ralnode.engine.placement.space_offer import Intake, SpaceOffer, lacking_bytes, quantised
+from ralnode.engine.placement.space_offer import Intake, SpaceOffer, quantised, shortfall_bytes
 
 
 def measured(
@@ -64,8 +64,8 @@ def test_a_rounded_room_is_never_more_and_at_most_two_percent_less(room_bytes: i
 
 
 def test_copies_that_find_no_place_are_counted_with_no_node_keeping_a_block_twice() -> None:
-    assert lacking_bytes([100, 100], 100, 200) == 0
-    assert lacking_bytes([1000, 50], 100, 200) == 50
+    assert shortfall_bytes([100, 100], 100, 200) == 0
+    assert shortfall_bytes([1000, 50], 100, 200) == 50
 
 
 def test_the_pause_after_a_refusal_doubles_and_is_short_again_after_a_good_hour() -> None:

@@ -168,11 +168,13 @@ def test_no_changed_message_of_a_member_is_more_than_refused(talk: tuple[Cluster
     liar, good = Liar(c, rng), list(of_kind(sent, kind))
     refused = 0
     for _ in range(MESSAGES):
-        known = node.engine.files.turn, node.engine.nodes()
+        known = node.engine.content_set.turn, node.engine.nodes()
         effects = hear(c, node, liar.changed(rng.choice(good)))
         if any(isinstance(effect, ev.ReplySync) and effect.refusal for effect in effects):
             refused += 1
-            assert known == (node.engine.files.turn, node.engine.nodes()), "a refused message has changed something"
+            assert known == (node.engine.content_set.turn, node.engine.nodes()), (
+                "a refused message has changed something"
+            )
     if kind is ev.SyncRequested:
         assert MESSAGES // 10 < refused < MESSAGES, "else nothing was tried"
 

@@ -90,7 +90,7 @@ def test_a_copy_that_ran_alone_stops_when_the_two_can_meet(four: Cluster) -> Non
     assert four.world.counters["gave up"] == 1
 
 
-def test_two_that_cannot_reach_each_other_are_told_by_the_others(four: Cluster) -> None:
+def test_two_that_cannot_reach_each_other_are_warned_by_the_others(four: Cluster) -> None:
     copy = four.copy_of("n1", known=[four["n0"].transport_address])
     four.network.cut(copy.gossip_address, four["n1"].gossip_address, both=True)
     for _ in range(4):

@@ -24,14 +24,14 @@ def test_a_machine_that_is_off_holds_a_feature_back_until_it_is_forgotten(parts)
     c = cluster(1, 3, parts)
     c.run(15)
     upgrade(c, "n0")
-    assert c["n0"].engine.lacking_feature("next") == ["n1", "n2"]
+    assert c["n0"].engine.members_without_feature("next") == ["n1", "n2"]
     upgrade(c, "n1")
     c.crash("n2")
     c.run(60)
-    assert c["n0"].engine.lacking_feature("next") == ["n2"]
+    assert c["n0"].engine.members_without_feature("next") == ["n2"]
     c["n0"].forget(c["n2"])
     c.run(1)
-    assert c["n0"].engine.lacking_feature("next") == []
+    assert c["n0"].engine.members_without_feature("next") == []
 
 
 def test_an_activation_outlives_the_machine_where_it_was_made(parts):
@@ -63,15 +63,15 @@ def test_an_outdated_node_that_returns_counts_for_no_copies_until_it_is_upgraded
     c.restart("n2")
     c.run(120)
     assert not liveness.copies_missing(c.world, [c["n0"], c["n1"]])
-    assert c["n2"].id not in {*c["n1"].engine.made.holders, *c["n1"].engine.live()}
+    assert c["n2"].id not in {*c["n1"].engine.active_plan.holders, *c["n1"].engine.live()}
     assert "too old for this pool" in status(c, "n1").nodes[2].warning
     assert "Upgrade ralnode on n2" in status(c, "n1").sentence
     assert status(c, "n2").health is Health.AT_RISK
     assert "Upgrade ralnode on this machine" in status(c, "n2").sentence
     c.add_source("n2", 5, name="meanwhile")
     c.run(30)
-    assert "meanwhile" not in c["n0"].engine.files.entries
+    assert "meanwhile" not in c["n0"].engine.content_set.entries
     upgrade(c, "n2")
     c.settle()
-    assert "meanwhile" in c["n0"].engine.files.entries
-    assert c["n2"].id in c["n1"].engine.made.holders
+    assert "meanwhile" in c["n0"].engine.content_set.entries
+    assert c["n2"].id in c["n1"].engine.active_plan.holders

@@ -34,7 +34,7 @@ def test_a_rule_is_used_only_while_every_member_knows_rules(parts):
         c["n2"].options = replace(options, features=features)
         c.restart("n2")
         c.settle()
-        assert [node.engine.made.rule is not None for node in c.up()[:2]] == [is_by_rule] * 2
+        assert [node.engine.active_plan.rule is not None for node in c.up()[:2]] == [is_by_rule] * 2
 
 
 def test_shards_that_a_planner_has_are_not_swept_before_it_has_answered(parts):

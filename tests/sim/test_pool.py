@@ -201,7 +201,7 @@ def test_one_that_asks_without_end_is_answered_and_stops_nobody(parts: Parts) ->
     shrinks.resize(60 * MIB)
     keys = shrinks.engine.table.all_rows().keys
     for number in range(2000):
-        body = have.encode_request(have.HaveRequest(keys, dict(hostile.engine.seen())))
+        body = have.encode_request(have.HaveRequest(keys, dict(hostile.engine.version_vector())))
         shrinks.exchanges.requested((1 << 50) + number, hostile, body)
         c.run(0.05)
     held = shrinks.engine.table.all_rows().held

@@ -20,7 +20,7 @@ def test_a_file_that_wants_more_copies_while_one_is_being_released_gets_them_aft
     content = c.world.contents.of(film.root)
     assert c["n0"].add(replace(content, source=replace(film, copies=2)), "the same film")
     c.run(0.1)
-    assert leaver.engine.files.get(film.root).copies == 2
+    assert leaver.engine.content_set.get(film.root).copies == 2
     assert c.world.counters["blocks_let_go"] == let_go_count, "the disk is still at work"
     c.run(1)
     assert c.world.counters["blocks_let_go"] > let_go_count

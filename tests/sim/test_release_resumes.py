@@ -9,7 +9,7 @@ from ralnode.testing.simulation import OPTIONS, NodeSpec, cluster
 from ralnode.testing.world import Parts
 
 
-def test_a_drain_ends_when_peers_return_that_have_no_news(parts: Parts) -> None:
+def test_a_drain_ends_when_peers_return_that_have_no_updates(parts: Parts) -> None:
     options = replace(OPTIONS, repair_grace_seconds=600.0, repair_grace_last_copy_seconds=600.0)
     c = cluster(1, [NodeSpec(100 * MIB)] * 3, parts, options=options)
     c.run(5)

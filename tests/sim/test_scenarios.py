@@ -21,7 +21,7 @@ pytestmark = pytest.mark.slow
 
 def names(node_cluster: Cluster, node: str) -> list[str]:
     """Of files and folders, as people see them there."""
-    return sorted(node_cluster[node].engine.files.entries)
+    return sorted(node_cluster[node].engine.content_set.entries)
 
 
 def copies(c: Cluster, source_name: str) -> list[int]:
@@ -315,7 +315,7 @@ def test_more_than_fits_is_refused_before_anything_changes(parts: Parts) -> None
     assert c.add_source("n0", 600) is None
     assert c["n0"].disk.used_bytes == 0
     c.settle()
-    assert not len(c["n1"].engine.files)
+    assert not len(c["n1"].engine.content_set)
 
 
 def test_in_scarcity_everything_gets_one_copy_before_anything_gets_two(parts: Parts) -> None:
@@ -544,7 +544,9 @@ def test_who_leaves_for_good_is_replaced_without_a_grace(six: Cluster) -> None:
     six.settle()
     six["n1"].leave()
     six.run(15)
-    assert all(node.engine.made is not None and six["n1"].id not in node.engine.made.holders for node in six.up())
+    assert all(
+        node.engine.active_plan is not None and six["n1"].id not in node.engine.active_plan.holders for node in six.up()
+    )
     six.settle()
     assert min(copies(six, "film")) >= 2
 

@@ -50,7 +50,7 @@ def four(parts: Parts) -> Cluster:
 
 
 def film(c: Cluster) -> Source:
-    return next(iter(c["n0"].engine.files.all()))
+    return next(iter(c["n0"].engine.content_set.all()))
 
 
 def broken(rule: str) -> Any:
@@ -110,7 +110,7 @@ def test_s1_a_file_that_only_a_lost_disk_knew_keeps_nothing(parts: Parts) -> Non
     c.crash("n0", lose_disk=True)
     assert c["n1"].erase("old")
     c.run(10)
-    assert not any(len(node.engine.files) or node.disk.stored() for node in c.up())
+    assert not any(len(node.engine.content_set) or node.disk.stored() for node in c.up())
 
 
 def test_s3_a_disk_above_its_quota_is_noticed(four: Cluster) -> None:
@@ -158,7 +158,7 @@ def test_s10_gives_a_copy_that_is_lost_just_as_the_last_one_is_made_its_own_time
     three.add_source("n2", 8, name="film", copies=3)
     three.run(45)
     three.heal()
-    leaves = three.world.contents.of(next(iter(three["n2"].engine.files.all())).root).leaves
+    leaves = three.world.contents.of(next(iter(three["n2"].engine.content_set.all())).root).leaves
     for _ in range(6000):
         if not three["n0"].disk.has_all(leaves):
             three.run(0.01)
@@ -319,7 +319,7 @@ def test_what_was_answered_outlives_a_crash(parts: Parts) -> None:
     c.crash("n0")
     c.run(5)
     c.restart("n0")
-    assert list(c["n0"].tree()) == list(c["n0"].engine.files.entries) == ["in time"]
+    assert list(c["n0"].tree()) == list(c["n0"].engine.content_set.entries) == ["in time"]
     c.settle()
 
 

@@ -45,7 +45,7 @@ def test_the_others_keep_two_copies_and_the_status_stays_at_risk_until_it_is_rea
 
     pool.world.refused_dials.clear()
     pool.settle()
-    assert pool["far"].id in pool["ann"].engine.made.holders
+    assert pool["far"].id in pool["ann"].engine.active_plan.holders
     assert status(pool, "ann").health is Health.HEALTHY
 
 
@@ -64,10 +64,10 @@ def test_a_machine_that_one_member_can_reach_keeps_its_share(pool):
     pool.add_source("ann", 30)
     refuse_connections(pool, "far", "ann")
     pool.run(150)
-    assert all(len(node.engine.made.holders) == 3 for node in pool.up())
+    assert all(len(node.engine.active_plan.holders) == 3 for node in pool.up())
     pool.crash("bob")
     pool.run(150)
-    assert pool["ann"].engine.made.holders == (pool["ann"].id,), "only live members count"
+    assert pool["ann"].engine.active_plan.holders == (pool["ann"].id,), "only live members count"
 
 
 @pytest.mark.parametrize("old", ["bob", "far"])
@@ -79,4 +79,4 @@ def test_the_rule_waits_until_every_live_member_supports_it(pool, old):
     pool.run(30)
     refuse_connections(pool, "far", "ann", "bob")
     pool.run(150)
-    assert all(len(node.engine.made.holders) == 3 for node in pool.up())
+    assert all(len(node.engine.active_plan.holders) == 3 for node in pool.up())

@@ -45,7 +45,7 @@ def pool_with_history(hosts, parts):
 def test_a_machine_with_a_wrong_clock_is_named_and_changes_no_row(hosts, offset_ms, at_start, parts):
     c = pool_with_history(hosts, parts)
     wrong, right = c.up()[: hosts.count("a")], c.up()[hosts.count("a") :]
-    history, date_ms = rows_of(right[0]), right[0].engine.files.expired_ms
+    history, date_ms = rows_of(right[0]), right[0].engine.content_set.expired_ms
     c.partition([node.name for node in wrong], [node.name for node in right])
     for node in wrong:
         node.skew_ms = offset_ms
@@ -66,7 +66,7 @@ def test_a_machine_with_a_wrong_clock_is_named_and_changes_no_row(hosts, offset_
         node.skew_ms = 0
     c.settle()
     for node in c.up():
-        assert (rows_of(node), node.engine.files.expired_ms) == (history, date_ms)
+        assert (rows_of(node), node.engine.content_set.expired_ms) == (history, date_ms)
         assert "clock" not in node.engine.status(node.now).sentence
 
 
@@ -100,7 +100,7 @@ def test_a_node_that_has_run_on_confirms_the_time_of_its_restarted_sibling(parts
     c.run(70)
     c.settle()
     assert "from the future" in c["n1"].tree()
-    assert c["n0"].engine.files.latest_ms <= c["n0"].now.unix_ms
+    assert c["n0"].engine.content_set.latest_ms <= c["n0"].now.unix_ms
 
 
 class WithWrongDates(ChaosSchedule):
@@ -137,5 +137,5 @@ def test_history_and_dates_outlast_wrong_clocks_among_other_accidents(seed, part
         for row, (born, ended, until) in history.items():
             assert rows[row][0] == born, faults.log
             assert rows[row][1:] == (ended, until) or ended > node.now.unix_ms, faults.log
-        assert node.engine.files.expired_ms <= node.now.unix_ms, faults.log
+        assert node.engine.content_set.expired_ms <= node.now.unix_ms, faults.log
         assert not node.engine.clock_fault(node.now), faults.log

@@ -81,4 +81,4 @@ def states(node: Node, source: Source) -> set[int]:
 
 
 def know_each_other(*nodes: Node) -> bool:
-    return all(len(node.engine.live()) == len(nodes) and node.engine.made for node in nodes)
+    return all(len(node.engine.live()) == len(nodes) and node.engine.active_plan for node in nodes)

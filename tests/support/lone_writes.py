@@ -25,10 +25,10 @@ class NoSettings:
 def lone_writes(storage, index, names=None):
     """Return a write path. Without `names` it cannot commit."""
     engine = SimpleNamespace(
-        seen=dict,
-        made=None,
+        version_vector=dict,
+        active_plan=None,
         table=BlockTable(),
-        files=ContentSet(),
+        content_set=ContentSet(),
         is_listed=lambda: False,
         left_out=lambda _now: [],
         nodes=list,

@@ -45,7 +45,7 @@ async def check_all_but_blocks(node, commit, secrets):
     found = [(entry.name.partition("from attic")[0], entry.copies) for entry in status.entries]
     assert sorted(found) == sorted(COPIES[commit].items())
     assert (status.me, node.settings.capacity_bytes) == (secrets["node"], 300_000_000)
-    assert not node.engine.files.is_lost
+    assert not node.engine.content_set.is_lost
     accounts = Accounts(node.data.path)
     accounts.load()
     assert await accounts.is_password("admin", PASSWORD)
@@ -203,7 +203,7 @@ async def test_the_file_of_a_damaged_record_keeps_its_blocks_and_is_named_by_cid
             db.execute("REPLACE INTO state VALUES(?, ?)", (name, document.replace(b"paper.pdf", b"paper.pdg")))
     for _start in range(2):
         async with opened(machine) as node:
-            assert node.engine.files.is_lost, "else blocks of no file are given up"
+            assert node.engine.content_set.is_lost, "else blocks of no file are given up"
             assert await whole(node, root) == b"pinned"
     assert f"ralnode get {root}" in caplog.text
 
@@ -212,7 +212,7 @@ async def test_an_upgraded_folder_that_was_browsed_is_not_doubled_by_adding_it_a
     machine = pool.machine("attic", gateway="pinning", joins=False)
     unpack(FORMAT_1, machine)
     async with opened(machine) as node:
-        before = set(node.engine.files.entries)
+        before = set(node.engine.content_set.entries)
         await node.api.tree.list("album")
         await add(node, write_tree(machine.folder / "album", NEW_ALBUM))
-        assert set(node.engine.files.entries) == before
+        assert set(node.engine.content_set.entries) == before

@@ -83,17 +83,17 @@ async def _plan_sources(node: CompatAccess, plan: answers.PlanAnswer) -> list[Js
 
 async def _linked_at(node: CompatAccess, why: answers.WhyAnswer) -> list[str]:
     """Name the nodes that can serve the block without holding a replica."""
-    source = node.engine.files.get(cid.parse(why.root))
+    source = node.engine.content_set.get(cid.parse(why.root))
     keys = [(await node.dag.leaf_keys(source))[why.index]] if source else []
     return [why.node, *why.there] if Held.LINKED in await node.storage.held(keys) else list(why.there)
 
 
 def _view_nodes(node: CompatAccess, view: answers.ViewAnswer) -> list[Json]:
-    assert node.engine.made is not None, "the view is that of the plan in force"
+    assert node.engine.active_plan is not None, "the view is that of the plan in force"
     capacities = {info.id: info.capacity_bytes for info in node.engine.nodes()}
     return [
         to_jsonable(each) | {"name": name, "capacity_bytes": capacities.get(holder, each.room_bytes)}
-        for each, name, holder in zip(view.nodes, view.names, node.engine.made.holders, strict=True)
+        for each, name, holder in zip(view.nodes, view.names, node.engine.active_plan.holders, strict=True)
     ]
 
 

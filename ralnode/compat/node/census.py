@@ -178,14 +178,14 @@ class CensusTaker:
 def _state_of(engine: PoolView) -> object:
     """Summarise everything that changes when files or copies do."""
     table, reports = engine.table, [(each.report, each.copy_bytes, each.used_bytes) for each in engine.nodes()]
-    return engine.files.turn, table.files_sum, table.figures(), table.count(ABSENT), reports
+    return engine.content_set.turn, table.files_sum, table.figures(), table.count(ABSENT), reports
 
 
 async def _count(engine: PoolView, finder: BlockFinder, peers: Sequence[NodeId]) -> tuple[Census, bool]:
     """Take a census, and return it with whether all peers have answered. A peer that fails once is not asked about
     later parts.
     """
-    table, positions = engine.table, {name: position for position, name in enumerate(engine.files.entries)}
+    table, positions = engine.table, {name: position for position, name in enumerate(engine.content_set.entries)}
     census, responsive = Census(positions, _unlisted_counts(engine, positions)), list(peers)
     for rows in [table.all_rows()] if len(table) <= _ONE_PART_BLOCKS_MAX else table.parts():
         contents = _contents_of(engine, rows, positions)
@@ -201,17 +201,17 @@ def _unlisted_counts(engine: PoolView, positions: Mapping[str, int]) -> Numbers:
     """Count, for each entry, the leaves of files whose blocks are not known yet. With very many files, estimate from a
     sample.
     """
-    numbers, counts = engine.files.known.numbers(), np.zeros(len(positions), np.int64)
+    numbers, counts = engine.content_set.known.numbers(), np.zeros(len(positions), np.int64)
     numbers = numbers[~engine.table.listed.flags[numbers]]
     step = 1 + len(numbers) // SMALL_POOL_BLOCKS_MAX
-    for source in engine.files.at(numbers[::step]):
+    for source in engine.content_set.at(numbers[::step]):
         counts[[positions[name] for name in source.entries if name in positions]] += step * source.leaf_count
     return counts
 
 
 def _contents_of(engine: PoolView, rows: Rows, positions: Mapping[str, int]) -> Contents:
     places, files = engine.table.users_of(rows)
-    at, entries = engine.files.by_entry(files, positions)
+    at, entries = engine.content_set.by_entry(files, positions)
     order = np.lexsort((places[at], files[at], entries))
     return Contents(rows.keys, rows.rank > 0, places[at][order], np.bincount(entries, minlength=len(positions)))
 

@@ -207,7 +207,7 @@ async def report_leftovers(node: CompatAccess, params: LeftoversParams) -> Json:
 
 async def _count_leftovers(node: CompatAccess) -> Leftovers:
     copies = await node.storage.copies()
-    if not node.engine.is_listed() or node.engine.files.is_lost:
+    if not node.engine.is_listed() or node.engine.content_set.is_lost:
         raise UnavailableError("this node does not know the blocks of all files yet; try again in a moment")
     keys, sizes = node.engine.table.unused_among(copies), list[int]()
     for start in range(0, len(keys), _READ_BLOCKS_MAX):

@@ -33,7 +33,7 @@ async def translate_request(node: CompatAccess, name: str, params: Mapping[str, 
         params["path"] = params.pop("source")
     if isinstance(params.get("path"), str):
         params["path"] = await resolve_source(node, params["path"])
-        entry, index = node.engine.files.entries.get(params["path"]), params.get("index")
+        entry, index = node.engine.content_set.entries.get(params["path"]), params.get("index")
         if name == "plan_why" and entry and entry.is_folder and type(index) is int and index >= 0:
             params["path"], params["index"] = await node.namespace.read(
                 partial(_find_block, folder=entry.name, index=index)

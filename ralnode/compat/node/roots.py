@@ -39,7 +39,7 @@ class FolderRoot(NamedTuple):
 
 async def find_roots(node: CompatAccess, names: Iterable[str], files_max: float = math.inf) -> dict[str, str]:
     """Map top-level names to their CIDs. Folders that would take more than `files_max` files in all are left out."""
-    entries, known, found = node.engine.files.entries, node.compat.folder_roots, {}
+    entries, known, found = node.engine.content_set.entries, node.compat.folder_roots, {}
     for name, root in list(known.items()):
         if entries.get(name) is not root.entry or time.monotonic() > root.computed_seconds + _KEPT_SECONDS:
             del known[name]
@@ -64,7 +64,7 @@ async def resolve_source(node: CompatAccess, reference: str) -> str:
     """Return the top-level name whose CID is `reference`. Return `reference` unchanged if it is a name itself or matches nothing.
     Raise UsageError if several names have that CID.
     """
-    entries = node.engine.files.entries
+    entries = node.engine.content_set.entries
     if reference in entries:
         return reference
     try:

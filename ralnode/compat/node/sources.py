@@ -50,8 +50,8 @@ async def show_source(node: CompatAccess, params: SourceParams) -> Json:
     census = await node.compat.census.take(engine, node.finder, names=[name]) if described else None
     if census is None or name not in census.positions:
         raise NotFoundError(f"no source is called {name[:200]!r} (`ralnode ls` shows all)")
-    numbers, position, holders = engine.files.known.numbers(), census.positions[name], []
-    numbers = numbers[engine.files.by_entry(numbers, {name: 0})[0]]
+    numbers, position, holders = engine.content_set.known.numbers(), census.positions[name], []
+    numbers = numbers[engine.content_set.by_entry(numbers, {name: 0})[0]]
     is_listed = bool(engine.table.listed.flags[numbers].all())
     for info in engine.nodes():
         owned, linked = (int(c[info.id][position]) if info.id in c else 0 for c in (census.owned, census.linked))
@@ -68,7 +68,7 @@ async def show_source(node: CompatAccess, params: SourceParams) -> Json:
         )
     sums = dict.fromkeys(("leaf_bytes", "interior_count", "interior_bytes"), 0)
     for start in range(0, len(numbers), _SOURCES_AT_ONCE):
-        contents = list(engine.files.at(numbers[start : start + _SOURCES_AT_ONCE]))
+        contents = list(engine.content_set.at(numbers[start : start + _SOURCES_AT_ONCE]))
         sums = {key: total + sum(getattr(each, key) for each in contents) for key, total in sums.items()}
         await asyncio.sleep(0)
     return {"status": described[0], **sums, "priority": (await node.policies.at(name)).priority, "holders": holders}

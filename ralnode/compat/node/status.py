@@ -58,7 +58,7 @@ async def status_keys(node: CompatAccess, status: ClusterStatus) -> Json:
 @command("sources_page", from_page=True)
 async def page_sources(node: CompatAccess, params: SourcesPageParams) -> Json:
     """Return `status_keys` with one page of the sources, for /api/v1/status."""
-    folders = [each.name for each in node.engine.files.entries.values() if not each.root] if params.words else []
+    folders = [each.name for each in node.engine.content_set.entries.values() if not each.root] if params.words else []
     roots, status = await find_roots(node, folders, LISTING_FILES_MAX), node.status()
     found = [each for each in status.entries if _matches(each, each.root or roots.get(each.name, ""), params)]
     keys = await status_keys(node, replace(status, entries=tuple(found[params.offset :][: params.limit])))

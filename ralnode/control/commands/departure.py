@@ -22,7 +22,7 @@ from ralnode.control.protocol.params import CapacityParams, DrainParams, Replace
 from ralnode.control.protocol.wire import decode_answer, encode
 from ralnode.dag import cid
 from ralnode.engine.blockmap.block_rows import COPY
-from ralnode.engine.placement.space_offer import lacking_bytes
+from ralnode.engine.placement.space_offer import shortfall_bytes
 from ralnode.engine.pool_view import PoolView
 
 _PLAN_WAIT_SECONDS: Final = 10.0
@@ -102,7 +102,7 @@ async def _drain_replaced(node: ControlAccess, old: NodeId, *, one_copy: bool) -
     engine, deadline = node.engine, time.monotonic() + _PLAN_WAIT_SECONDS
     request = encode("drain", {"draining": True, "one_copy": one_copy})
     while True:
-        info, plan = engine.node(old), engine.made
+        info, plan = engine.node(old), engine.active_plan
         has_same_plan = info is not None and plan is not None and info.report.digest == plan.digest
         try:
             decode_answer(await node.transport.command(engine.peer(old), request))
@@ -132,7 +132,7 @@ def lacking_room(engine: PoolView, room_bytes: int) -> tuple[str, bool]:
     """Return why not all replicas fit if this node offers only `room_bytes` (empty if they do), and whether one replica
     of everything still fits.
     """
-    made = engine.made
+    made = engine.active_plan
     if engine.is_loading:
         raise UnavailableError(
             f"{engine.me.name} is still loading its list of files. Nothing was changed; try again in a minute"
@@ -143,8 +143,8 @@ def lacking_room(engine: PoolView, room_bytes: int) -> tuple[str, bool]:
     before, after = map(engine.machines().rooms, (rooms, rooms | {engine.me.id: room_bytes}))
     demand = engine.table.demand
     block_bytes, copy_bytes = demand.wanted_bytes(1), demand.wanted_bytes(min(2, len(before)))
-    lacking = lacking_bytes(after, block_bytes, copy_bytes)
-    if lacking <= lacking_bytes(before, block_bytes, copy_bytes):
+    lacking = shortfall_bytes(after, block_bytes, copy_bytes)
+    if lacking <= shortfall_bytes(before, block_bytes, copy_bytes):
         return "", True
     if (homeless := block_bytes - sum(after)) > 0:
         return f"{format_size(homeless)} would have no place: the other machines have no room for it", False

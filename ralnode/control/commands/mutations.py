@@ -183,7 +183,7 @@ async def verify(node: ControlAccess, params: VerifyParams) -> answers.VerifyAns
     elif params.action == "resume":
         job.resume()
     elif params.action == "accept-loss":
-        if not node.engine.files.is_lost and not node.engine.files.differing_count:
+        if not node.engine.content_set.is_lost and not node.engine.content_set.differing_count:
             raise RefusedError(f"no names are missing on {node.engine.me.name}. Nothing was changed")
         await node.namespace_db.accept_loss()
         node.say("warning", "the owner has accepted the loss of names: blocks of no known file may now be freed")

@@ -71,7 +71,7 @@ async def copies(node: ControlAccess, params: PathParams) -> answers.CopiesAnswe
     """Ask all machines whether each file at a path has the copies that its own policy wants."""
     path = (await node.namespace.stat(params.path)).path
     wanted = await node.writes.destinations.wanted_copies(path)
-    least, is_complete = await node.writes.copies.count(wanted, node.engine.seen())
+    least, is_complete = await node.writes.copies.count(wanted, node.engine.version_vector())
     return answers.CopiesAnswer(path, least, max(wanted.values(), default=0), is_complete)
 
 

@@ -45,7 +45,7 @@ async def plan(node: ControlAccess, _params: Nothing) -> answers.PlanAnswer:
 async def plan_why(node: ControlAccess, params: WhyParams) -> answers.WhyAnswer:
     engine, made = node.engine, _plan_in_force(node.engine)
     seen = await node.namespace.stat(params.path)
-    source = engine.files.get(seen.row.content.root) if seen.row is not None else None
+    source = engine.content_set.get(seen.row.content.root) if seen.row is not None else None
     if source is None:
         raise UsageError(f"{seen.path} is a folder; name one file in it")
     if not 0 <= params.index < source.leaf_count:
@@ -78,26 +78,26 @@ async def plan_view(node: ControlAccess, _params: Nothing) -> answers.ViewAnswer
     engine, made = node.engine, _plan_in_force(node.engine)
     names = {info.id: info.name for info in engine.nodes()}
     held_by = tuple(names.get(holder, "") for holder in made.holders)
-    return answers.ViewAnswer(engine.me.planner, made.view.nodes, held_by, tuple(engine.files.all()))
+    return answers.ViewAnswer(engine.me.planner, made.view.nodes, held_by, tuple(engine.content_set.all()))
 
 
 def _plan_in_force(engine: PoolView) -> ActivePlan:
-    if engine.made is None:
+    if engine.active_plan is None:
         raise UnavailableError(
             "there is no plan yet: the node has just started, or its planner failed (ralnode status)"
         )
-    return engine.made
+    return engine.active_plan
 
 
 async def _count_by_entry(engine: PoolView) -> list[tuple[Entry, list[int]]]:
     """Return five figures for each top-level entry: its distinct blocks, the blocks planned for this node, their bytes,
     the planned blocks that are missing here, and the replicas that are here but not planned.
     """
-    entries = [entry for _, entry in sorted(engine.files.entries.items())]
+    entries = [entry for _, entry in sorted(engine.content_set.entries.items())]
     positions, sums = {entry.name: at for at, entry in enumerate(entries)}, np.zeros((len(entries), 5), np.int64)
     for part in engine.table.parts():
         places, files = engine.table.users_of(part)
-        at, owners = engine.files.by_entry(files, positions)
+        at, owners = engine.content_set.by_entry(files, positions)
         pairs = distinct(places[at] << 32 | owners)
         rows = part[pairs >> 32]
         planned, is_copy = rows.rank > 0, rows.held == COPY

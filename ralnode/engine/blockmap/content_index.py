@@ -80,8 +80,8 @@ class ContentIndex:
         them.
         """
         state = self._state
-        made = state.planning.made
-        if not state.indexer.is_checking and made is not None and made.version >= self.checked_version:
+        plan = state.planning.active_plan
+        if not state.indexer.is_checking and plan is not None and plan.version >= self.checked_version:
             return None
         done, left = state.indexer.checked_count, len(state.indexer.unchecked) + state.content_set.is_loading
         return Activity("Checking this node's files", max(done, int(not left)), max(done + left, 1))
@@ -156,7 +156,7 @@ class ContentIndex:
         is_whole = (
             len(state.content_set)
             and not state.content_set.is_lost
-            and (not others or any(state.peer_digests.get(node) == state.content_set.mark for node in others))
+            and (not others or any(state.peer_digests.get(node) == state.content_set.vector_digest for node in others))
         )
         if state.indexer.is_busy or state.interiors.count or not is_whole:
             self.orphan_scan_at = now.seconds + _RETRY_SECONDS

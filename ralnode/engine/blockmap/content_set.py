@@ -52,9 +52,9 @@ class ContentSet:
         self.entries: dict[str, Entry] = {}
         self.keys: Mapping[str, GivenKey] = {}
         """The access keys for programs, by name."""
-        self.seen: Mapping[bytes, int] = {}
+        self.version_vector: Mapping[bytes, int] = {}
         """The namespace's version vector."""
-        self.mark = b""
+        self.vector_digest = b""
         """The namespace's vector digest."""
         self.latest_ms = 0
         """The latest time of a change."""
@@ -153,11 +153,12 @@ class ContentSet:
                 self.entries[name] = entry
         if changed.keys is not None:
             self.keys = changed.keys
-        self.seen, self.mark, self.latest_ms = changed.seen, changed.mark, changed.latest_ms
+        self.version_vector, self.vector_digest = changed.version_vector, changed.vector_digest
+        self.latest_ms = changed.latest_ms
         self.expired_ms, self.differing_count = changed.expired_ms, changed.differing_count
         self.is_lost, self.is_all_lost = changed.is_lost or changed.is_incomplete, changed.is_lost
         self._numbers.clear()
-        for writer, number in self.seen.items():
+        for writer, number in self.version_vector.items():
             self._numbers[writer[:32]] = self._numbers.get(writer[:32], 0) + number
 
     def number_of(self, node: NodeId) -> int:

@@ -130,7 +130,7 @@ class AntiEntropy:
             unix_ms=max(0, now.unix_ms),
             run=self.run,
             run_seconds=self.run_seconds(now),
-            names=self._content_set.mark,
+            names=self._content_set.vector_digest,
         )
 
     # --- messages in ------------------------------------------------------------------------------------------------

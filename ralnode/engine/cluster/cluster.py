@@ -231,15 +231,15 @@ class Cluster:
             request = have.decode_request(event.body)
         except ValueError as error:
             raise PeerError(f"the question about blocks is malformed: {error}") from error
-        seen = request.seen or {}
-        is_behind = any(number > state.content_set.seen.get(writer, 0) for writer, number in seen.items())
+        seen = request.version_vector or {}
+        is_behind = any(number > state.content_set.version_vector.get(writer, 0) for writer, number in seen.items())
         if is_behind:
             state.anti_entropy.has_more(event.peer, now)
         answer = state.releaser.answer(request, event.peer, is_behind=is_behind)
         if has_failed(state.usage):
             nothing = np.zeros_like(answer.copies)
             answer = replace(answer, copies=nothing, there=nothing if state.usage.unreadable_reason else answer.there)
-        if state.indexer.is_checking and request.seen is None:  # it may have more than it knows yet
+        if state.indexer.is_checking and request.version_vector is None:  # it may have more than it knows yet
             answer = replace(answer, is_behind=True)
         reply = ev.ReplySync(event.request, have.encode_response(answer))
         return [reply, *self._hurry(event.peer, now, is_behind=is_behind)] if request.is_urgent else [reply]
@@ -297,7 +297,7 @@ class Cluster:
         self.clones.heard(peer, result.body.run, now.seconds)
         effects = self._records_changed(result.merged, now)
         self._state.peer_digests[peer] = result.body.names
-        if result.body.names == self._state.content_set.mark:
+        if result.body.names == self._state.content_set.vector_digest:
             self._state.failed_delta_pulls.clear(peer)
         return effects + self._pull(peer) + self._clock_compared(peer, result.body, now)
 
@@ -307,7 +307,8 @@ class Cluster:
         """
         state = self._state
         digest = state.peer_digests.get(peer, b"")
-        if peer in self._pulling or digest in (b"", state.content_set.mark) or state.node_records.is_outdated(peer):
+        is_different = digest not in (b"", state.content_set.vector_digest)
+        if not is_different or peer in self._pulling or state.node_records.is_outdated(peer):
             return []
         self._pulling[peer] = digest
         return [ev.PullNames(state.membership.peer(peer))]

@@ -73,7 +73,7 @@ class LocalRecord:
             return "fetching metadata"
         if state.fetcher.is_busy:
             return "downloading"
-        if state.planning.is_busy or state.planning.made is None:
+        if state.planning.is_busy or state.planning.active_plan is None:
             return "picking blocks"
         return "online"
 
@@ -119,7 +119,7 @@ class LocalRecord:
                 infos[node] = NodeInfo(node, name, 0, addresses=addresses, activity="online")
         return sorted(infos.values(), key=lambda info: (info.name, info.id))
 
-    def lacking_feature(self, feature: str) -> list[str]:
+    def members_without_feature(self, feature: str) -> list[str]:
         """Name the members that are not known to support a feature. Offline members count unless they are drained."""
         state = self._state
         members = (

@@ -129,9 +129,9 @@ class StatusBuilder:
     def _names_awaited(self) -> list[str]:
         """Name the live peers that have a namespace, as long as this node has seen no change at all."""
         state = self._state
-        if state.content_set.seen:
+        if state.content_set.version_vector:
             return []
-        uninformative = (None, b"", state.content_set.mark)
+        uninformative = (None, b"", state.content_set.vector_digest)
         others = state.membership.live_others()
         return sorted(state.name(each) for each in others if state.peer_digests.get(each) not in uninformative)
 

@@ -45,7 +45,7 @@ class PlanChanges:
 
     def record_adoption(
         self,
-        made: ActivePlan,
+        plan: ActivePlan,
         files: Mapping[str, Entry],
         figures: Figures,
         now: Instant,
@@ -57,8 +57,8 @@ class PlanChanges:
         the number of blocks and of bytes added to its share.
         """
         before = self._before
-        self._before = (made, files, figures)
-        if before is not None and before[0].digest == made.digest:
+        self._before = (plan, files, figures)
+        if before is not None and before[0].digest == plan.digest:
             return
         planned_before = before[2].planned_count if before else 0
         self.moves.append(Moves(*gained, max(0, planned_before + gained[0] - figures.planned_count)))
@@ -66,10 +66,10 @@ class PlanChanges:
             PlanChange(
                 unix_ms=now.unix_ms,
                 planner=self._planner,
-                digest=made.digest.hex(),
+                digest=plan.digest.hex(),
                 reasons=("this node has started",)
                 if before is None
-                else self._reasons(before[0], before[1], made, files),
+                else self._reasons(before[0], before[1], plan, files),
                 planned_count=figures.planned_count,
                 missing_count=figures.missing_count,
                 missing_bytes=figures.missing_bytes,

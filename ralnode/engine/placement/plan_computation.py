@@ -21,7 +21,7 @@ from ralnode.engine.blockmap.columns import plain
 from ralnode.engine.blockmap.snapshot import Placed, Snapshot
 from ralnode.engine.placement.plan_totals import Totals, add_totals, totals_of
 from ralnode.engine.placement.replica_ranks import ranked
-from ralnode.engine.placement.space_offer import lacking_bytes
+from ralnode.engine.placement.space_offer import shortfall_bytes
 
 _DEMAND_BITS: Final = 8
 """The precision of the sizes for which a rule is made: they are rounded up to about 1/256 of the pool's content."""
@@ -145,4 +145,4 @@ def _is_acceptable(totals: Totals, view: View, demand: Demand) -> bool:
         return False
     rooms = [room for room in host_rooms(view.nodes) if room > 0]
     wanted_bytes = demand.wanted_bytes(len(rooms))
-    return sum(totals.loads) >= wanted_bytes or lacking_bytes(rooms, demand.wanted_bytes(1), wanted_bytes) > 0
+    return sum(totals.loads) >= wanted_bytes or shortfall_bytes(rooms, demand.wanted_bytes(1), wanted_bytes) > 0

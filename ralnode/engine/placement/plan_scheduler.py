@@ -80,7 +80,7 @@ class PlanScheduler:
         stalls: StallDetector,
         content_set: ContentSet,
     ) -> None:
-        self.made: ActivePlan | None = None
+        self.active_plan: ActivePlan | None = None
         """The plan in force, or None before the first plan."""
         self.epoch = 0
         self.is_busy = False
@@ -110,12 +110,12 @@ class PlanScheduler:
 
     @property
     def digest(self) -> bytes:
-        return self.made.digest if self.made else b""
+        return self.active_plan.digest if self.active_plan else b""
 
     @property
     def holders(self) -> Sequence[NodeId]:
         """Return the nodes of the active plan, in the order by which its owner columns refer to them."""
-        return self.made.holders if self.made else ()
+        return self.active_plan.holders if self.active_plan else ()
 
     @property
     def is_large(self) -> bool:
@@ -137,7 +137,7 @@ class PlanScheduler:
         """
         self.again(now)
         self._is_for_files = True
-        if self.made is not None:
+        if self.active_plan is not None:
             settled_at = self._files_at + self._options.debounce_seconds
             self._due_at = min(self._due_at, max(now.seconds + self._options.urgent_seconds, settled_at))
             if now.seconds < self._hurried_until:
@@ -178,17 +178,17 @@ class PlanScheduler:
         self._due_at = _NEVER
         nodes, holders = self.nodes(infos, now)
         may_use_rule = may_use_rule and not self._options.needs_files
-        made, digest = self.made, self._digest(nodes, holders, may_use_rule=may_use_rule)
-        if made is not None and (made.view.nodes, made.holders) != (nodes, holders):
-            made = None
-        if made is not None and now.seconds < self._rested_at:
+        active, digest = self.active_plan, self._digest(nodes, holders, may_use_rule=may_use_rule)
+        if active is not None and (active.view.nodes, active.holders) != (nodes, holders):
+            active = None
+        if active is not None and now.seconds < self._rested_at:
             self._due_at = self._rested_at
             return []
         files = self._view_files() if self._options.needs_files else ()
         if (
-            made is not None
-            and (made.version, made.digest) == (self._table.version, digest)
-            and [source for source, _ in made.view.files] == [source for source, _ in files]
+            active is not None
+            and (active.version, active.digest) == (self._table.version, digest)
+            and [source for source, _ in active.view.files] == [source for source, _ in files]
         ):
             return []
         self.epoch += 1
@@ -201,7 +201,7 @@ class PlanScheduler:
             planned_as.get(me, _NOT_PLANNED), nodes, NO_ROWS.blocks if self.is_large else snapshot.blocks(), files
         )
         self._pending_plan = ActivePlan(view, holders, digest, snapshot.demand, snapshot.version)
-        return [ComputePlan(self.epoch, view, Task(snapshot, may_use_rule, made.rule if made else None))]
+        return [ComputePlan(self.epoch, view, Task(snapshot, may_use_rule, active.rule if active else None))]
 
     def computed(self, event: PlanComputed, now: Instant) -> bool:
         """Put a computed plan into force. Return False if the planner failed; the previous plan then stays in force."""
@@ -213,7 +213,7 @@ class PlanScheduler:
             self._due_at = min(self._due_at, now.seconds + _RETRY_SECONDS)
             return False
         self._hurry_allowed_at = now.seconds + 3 * event.seconds
-        self.made = replace(pending_plan, rule=outcome.rule)
+        self.active_plan = replace(pending_plan, rule=outcome.rule)
         self._table.take_plan(pending_plan.version, outcome.placed, outcome.totals, is_whole=outcome.is_whole)
         self._given = frozenset(pending_plan.holders[place] for place in outcome.given)
         is_expensive = outcome.rule is None and pending_plan.demand.block_count > SMALL_POOL_BLOCKS_MAX

@@ -140,7 +140,7 @@ def _offer(room_bytes: int, interior_bytes: int) -> int:
     return max(0, room_bytes - interior_bytes - max(SWAP_BYTES_MIN, room_bytes // SWAP_PARTS))
 
 
-def lacking_bytes(rooms: list[int], block_bytes: int, copy_bytes: int) -> int:
+def shortfall_bytes(rooms: list[int], block_bytes: int, copy_bytes: int) -> int:
     """Return how many bytes of replicas do not fit into machines with these rooms, given that no machine keeps a block
     twice.
 

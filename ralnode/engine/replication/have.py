@@ -27,12 +27,12 @@ Flags = npt.NDArray[np.bool_]
 
 @dataclass(frozen=True, slots=True)
 class HaveRequest:
-    """A request that asks which of the ascending `keys` a peer holds. `seen` is the asker's version vector, and is sent
+    """A request that asks which of the ascending `keys` a peer holds. `version_vector` is the asker's version vector, and is sent
     only for a release.
     """
 
     keys: Keys
-    seen: Mapping[bytes, int] | None = None
+    version_vector: Mapping[bytes, int] | None = None
     is_urgent: bool = False
     """A write waits for these names and copies. Older releases ignore it, and get them at their usual pace."""
 
@@ -46,7 +46,7 @@ class HaveResponse:
     there: Flags
     """A flag for each block that the peer can send: replicas, cached blocks and linked blocks."""
     is_behind: bool = False
-    """Whether the peer lacks changes that the asker has seen, and so confirms nothing. For a request without `seen`,
+    """Whether the peer lacks changes that the asker has seen, and so confirms nothing. For a request without `version_vector`,
     the peer is still checking its store after a start.
     """
 
@@ -58,7 +58,9 @@ def is_request(body: bytes) -> bool:
 
 def encode_request(request: HaveRequest) -> bytes:
     seen = (
-        None if request.seen is None else b"".join(_VECTOR_ENTRY.pack(*each) for each in sorted(request.seen.items()))
+        None
+        if request.version_vector is None
+        else b"".join(_VECTOR_ENTRY.pack(*each) for each in sorted(request.version_vector.items()))
     )
     urgent = [True] if request.is_urgent else []
     return dagcbor.encode([VERSION, TYPE_HAVE, request.keys.astype(">u8").tobytes(), seen, *urgent])

@@ -140,7 +140,7 @@ class ReplicaReleaser:
         those blocks. With `is_behind` this node lacks namespace changes that the asker has, and confirms no replica.
         """
         held = self._table.held_of(request.keys)
-        withdrawn = self._withdrawn(request.keys, is_yielding=request.seen is not None and self.me < asker)
+        withdrawn = self._withdrawn(request.keys, is_yielding=request.version_vector is not None and self.me < asker)
         return HaveResponse((held == COPY) & ~withdrawn & (not is_behind), held != ABSENT, is_behind)
 
     def _withdrawn(self, keys: Keys, *, is_yielding: bool) -> Flags:
@@ -168,12 +168,12 @@ class ReplicaReleaser:
         self,
         live: Sequence[Peer],
         nodes: Sequence[NodeId],
-        seen: Mapping[bytes, int],
+        version_vector: Mapping[bytes, int],
         now_seconds: float,
         machines: Machines = NO_SHARING,
     ) -> list[tuple[Peer, HaveRequest]]:
         """Withdraw a batch of surplus replicas, and return the have requests to send. `nodes` are those of the plan in
-        force, and `seen` is the current version vector.
+        force, and `version_vector` is the current version vector.
         """
         if self._batch is not None or now_seconds < self._at or not self._table.is_planned:
             return []
@@ -190,7 +190,7 @@ class ReplicaReleaser:
         start = self._rng.randrange(max(0, len(rows) - BATCH_KEYS) + 1)
         rows = rows[start : start + BATCH_KEYS]
         needed, copies = self._needed(rows, others), rows.copies.astype(np.int64)
-        request, number = HaveRequest(rows.keys, dict(seen)), self._next_number
+        request, number = HaveRequest(rows.keys, dict(version_vector)), self._next_number
         self._next_number += 1
         self._batch = _Batch(number, request, copies, needed, np.ones(len(rows), bool), machines, now_seconds)
         self._batch.waiting = {peer.id for peer in peers if peer.id is not None}

@@ -16,9 +16,11 @@ from ralnode.engine.blockmap.block_rows import ABSENT, CACHED, COPY
 from ralnode.engine.blockmap.key_sets import distinct
 from ralnode.engine.events import Effect
 from ralnode.engine.health.headline import listed
-from ralnode.engine.placement.space_offer import Intake, lacking_bytes
+from ralnode.engine.placement.space_offer import Intake, shortfall_bytes
 from ralnode.engine.replication import have
 from ralnode.engine.replication.eviction_poll import EvictionPoll
+from ralnode.engine.replication.fetch_scheduler import FetchScheduler
+from ralnode.engine.replication.release import ReplicaReleaser
 from ralnode.engine.state import Change, EngineState
 
 _RECENT_AUTHOR_MS: Final = 600_000
@@ -49,7 +51,7 @@ class Replicator:
         live, holders = state.membership.live_peers(), state.planning.holders
         by_id = {peer.id: peer for peer in live if peer.id is not None}
         effects: list[Effect] = list(state.interiors.schedule(state.content_set.at, by_id, now.seconds))
-        if state.planning.made is not None and not state.indexer.is_checking:
+        if state.planning.active_plan is not None and not state.indexer.is_checking:
             since = now.unix_ms - _RECENT_AUTHOR_MS
             state.recent_authors = {node: at for node, at in state.recent_authors.items() if at > since}
             was_full = bool(state.fetcher.full_reason)
@@ -62,7 +64,8 @@ class Replicator:
             effects += state.releaser.commit(now.seconds, is_certain=is_certain)
             is_cut_off = state.me.id in state.cut_off
             if now.seconds >= self.settled_at and not state.usage.read_only_reason and not is_cut_off:
-                asked = state.releaser.begin(live, holders, state.content_set.seen, now.seconds, state.machines())
+                vector = state.content_set.version_vector
+                asked = state.releaser.begin(live, holders, vector, now.seconds, state.machines())
                 effects += self._send_have_requests(asked)
             effects += self._send_have_requests(state.losses.schedule(now))
         self.retry_at = min(
@@ -111,16 +114,20 @@ class Replicator:
         except (PeerError, ValueError) as error:
             self._state.log.warn_about_peer(now, f"{event.seen_at}: {error}")
         else:
-            (self._state.fetcher if request.seen is None else self._state.releaser).answered(peer.id, request, answer)
+            self._sender_of(request).answered(peer.id, request, answer)
             self._state.losses.census.answered(request, answer, now.seconds)
         self.have_ended(event.question, now)
 
     def have_ended(self, number: int, now: Instant) -> None:
         peer, request = self._have_requests.pop(number, (None, None))
         if peer is not None and peer.id is not None and request is not None:
-            (self._state.fetcher if request.seen is None else self._state.releaser).unanswered(peer.id, request)
+            self._sender_of(request).unanswered(peer.id, request)
             self._state.losses.census.answered(request, None, now.seconds)
         self.is_due = True
+
+    def _sender_of(self, request: have.HaveRequest) -> FetchScheduler | ReplicaReleaser:
+        """Return the component that may be waiting for the response. Only a release sends a version vector."""
+        return self._state.fetcher if request.version_vector is None else self._state.releaser
 
     def cancel_requests(self, peer: NodeId, now: Instant) -> list[Effect]:
         """Cancel all requests to a dead peer, so that another holder can be asked at once."""
@@ -214,9 +221,9 @@ class Replicator:
 
     def _can_be_spared(self) -> bool:
         """Tell whether the other nodes that are online have room for as many copies as the plan has."""
-        made, machines, demand = self._state.planning.made, self._state.machines(), self._state.table.demand
-        if made is None:
+        plan, machines, demand = self._state.planning.active_plan, self._state.machines(), self._state.table.demand
+        if plan is None:
             return False
-        offers = zip(made.holders, made.view.nodes, strict=True)
+        offers = zip(plan.holders, plan.view.nodes, strict=True)
         rooms = machines.rooms({node: each.room_bytes for node, each in offers if self._state.membership.is_live(node)})
-        return not lacking_bytes(rooms, demand.wanted_bytes(1), demand.wanted_bytes(machines.count(made.holders)))
+        return not shortfall_bytes(rooms, demand.wanted_bytes(1), demand.wanted_bytes(machines.count(plan.holders)))

@@ -70,7 +70,8 @@ class FormerNames:
 
     async def _is_known_to_all(self) -> bool:
         """Wait until the members that are online have merged all changes so far, and tell whether every member has."""
-        engine, seen, deadline = self._engine, dict(self._engine.seen()), time.monotonic() + _CONFIRMING_SECONDS
+        engine, seen = self._engine, dict(self._engine.version_vector())
+        deadline = time.monotonic() + _CONFIRMING_SECONDS
         unaware = {each.id for each in engine.nodes() if engine.liveness(each.id) is not Liveness.LEFT} - {engine.me.id}
         while unaware.intersection(engine.live()) and time.monotonic() < deadline:
             answers = await self._finder.who_has(np.zeros(1, np.uint64), seen, is_urgent=True)

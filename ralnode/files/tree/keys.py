@@ -38,7 +38,7 @@ class ProgramKeys:
 
     def all(self) -> Mapping[str, ProgramKey]:
         """Return the keys by name. Leave out rows with an invalid name or an unknown scope."""
-        given = self._engine.files.keys
+        given = self._engine.content_set.keys
         if given is not self._given:
             good = {name: key for name, key in given.items() if _NAME.fullmatch(name) and key.scope in SCOPES}
             self._given, self._derived = given, {name: self._key(name, key) for name, key in good.items()}

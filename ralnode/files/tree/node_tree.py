@@ -152,7 +152,7 @@ class NodeTree:
         return path if path.isascii() else await self._namespace.reader.resolve(path)
 
     async def is_folder(self, path: str) -> bool:
-        if (entry := self._engine.files.entries.get(path)) is not None:
+        if (entry := self._engine.content_set.entries.get(path)) is not None:
             return entry.is_folder
         try:
             return (await self.stat(path)).is_folder
@@ -188,7 +188,7 @@ class NodeTree:
 
     async def room(self) -> Room:
         """Return the size of the pool's files, and how much more content fits if old trash is evicted."""
-        used_bytes = sum(entry.size_bytes for entry in self._engine.files.entries.values())
+        used_bytes = sum(entry.size_bytes for entry in self._engine.content_set.entries.values())
         status = self._engine.status(self._now())
         # a single node keeps only one replica
         live = [node for node in status.nodes if node.liveness is Liveness.ALIVE]

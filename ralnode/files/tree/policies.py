@@ -95,7 +95,7 @@ class PathPolicies:
     async def set(self, path: str, change: PolicyChange, *, makes_folder: bool = False) -> PolicyAnswer:
         path = await self._namespace.reader.resolve(path)
         _check(path, change)
-        has_key = any(is_within(key.folder, path) for key in self._engine.files.keys.values())
+        has_key = any(is_within(key.folder, path) for key in self._engine.content_set.keys.values())
         is_there = await self._namespace.read(partial(ReadTransaction.stat, path=path))
         if not (is_there or makes_folder or has_key or await self._namespace.expander.is_within(path)):
             raise NotFoundError(f"{await self._namespace.reader.not_found_error(path)}. To make this folder: --create")

@@ -35,7 +35,7 @@ from ralnode.core.clock import clock
 from ralnode.core.limits import ROOM_SECONDS
 from ralnode.dag import cid as cids
 from ralnode.engine.blockmap.block_rows import COPY
-from ralnode.engine.placement.space_offer import lacking_bytes
+from ralnode.engine.placement.space_offer import shortfall_bytes
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.commit import Committer
 from ralnode.files.write.destination import Destination
@@ -143,7 +143,7 @@ class Admission:
         """Tell whether the active plan lacks room for some replicas. The result is cached, so this is cheap enough for
         every small file.
         """
-        made = self._engine.made
+        made = self._engine.active_plan
         if made is not None and made is not self._overcommitted[0]:
             self._overcommitted = made, bool(self._shortfall(demand=made.demand)[0])
         return self._overcommitted[1]
@@ -154,7 +154,7 @@ class Admission:
         An offer dips between the deletion of blocks and the return of their space. Such a dip must neither refuse a
         write nor evict trash.
         """
-        made, now, offers = self._engine.made, time.monotonic(), {}
+        made, now, offers = self._engine.active_plan, time.monotonic(), {}
         for node in made.view.nodes if made else ():
             info = self._engine.node(node.id)
             key = node.id, info.capacity_bytes if info else 0  # a new capacity counts at once
@@ -167,7 +167,7 @@ class Admission:
         )
 
     def _has_peers(self) -> bool:
-        return self._engine.made is not None and len(self._engine.made.view.nodes) > 1
+        return self._engine.active_plan is not None and len(self._engine.active_plan.view.nodes) > 1
 
     def new_sizes(self, keys: Keys, sizes: npt.ArrayLike, copies: int) -> npt.NDArray[np.int64]:
         """Return the bytes that each block adds to the pool, per copy, if it is kept with `copies` copies.
@@ -208,7 +208,7 @@ class Admission:
         demand = self._engine.table.demand if demand is None else demand
         block_bytes = demand.wanted_bytes(1) + sum(size for size, _ in extra)
         copy_bytes = demand.wanted_bytes(len(rooms)) + sum(size * min(copies, len(rooms)) for size, copies in extra)
-        if not (unplaced := lacking_bytes(rooms, block_bytes, copy_bytes)):
+        if not (unplaced := shortfall_bytes(rooms, block_bytes, copy_bytes)):
             return 0, 0
         return unplaced, bytes_to_free(rooms, block_bytes, copy_bytes, unplaced)
 
@@ -433,7 +433,7 @@ class Admission:
         here = (Held.COPY,) if margin_bytes else (Held.COPY, Held.CACHED)  # cache may have gone since the first attempt
         absent = {block.key: block for block, how in zip(blocks, held, strict=True) if how not in here}
         size_bytes = _stored_bytes(list(absent.values())) + margin_bytes
-        may_leave = self._engine.files.trash_bytes or self._may_grow() or self._spiller.has_blocks()
+        may_leave = self._engine.content_set.trash_bytes or self._may_grow() or self._spiller.has_blocks()
         full_disk_seconds = _SETTLED_SECONDS if may_leave else 2 * ROOM_SECONDS
         while True:
             if self._has_peers():
@@ -534,7 +534,7 @@ class Admission:
 
     async def make_room_for_copies(self, path: str) -> None:
         """End idle uploads and evict old trash, if that gives every replica of the committed files a place."""
-        if not (self._engine.files.trash_bytes or self._spiller.has_blocks()):
+        if not (self._engine.content_set.trash_bytes or self._spiller.has_blocks()):
             return
         if (to_free := self._shortfall()[1]) and await self._can_free(to_free, path, with_staged=False):
             await self._expire_trash()
@@ -594,10 +594,10 @@ class Admission:
 
     async def _expire_trash(self) -> bool:
         """Delete the trash that has expired, and return whether there was any."""
-        before = self._engine.files.trash_bytes
+        before = self._engine.content_set.trash_bytes
         if before:
             await self._trash.expire()
-        return self._engine.files.trash_bytes < before
+        return self._engine.content_set.trash_bytes < before
 
     async def _is_freeing(self) -> bool:
         """Tell whether recently deleted files still have replicas in the store, whose space will be free soon."""

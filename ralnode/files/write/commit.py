@@ -103,7 +103,7 @@ class Committer:
             short = cids.short_keys(found)
             unneeded = short[self._guard.free(short) & ~self.uncommitted.are_needed(short)]
             unused = engine.table.unused_among(unneeded)
-            are_files_known = engine.is_listed() and not engine.files.is_lost
+            are_files_known = engine.is_listed() and not engine.content_set.is_lost
             chosen = set(unused.tolist())
             with self._guard.removing(unused):
                 going = [key for key in found if cids.short_key(key) in chosen]

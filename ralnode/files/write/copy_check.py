@@ -58,8 +58,12 @@ class CopyCheck:
         files.
         """
         engine = self._engine
-        reports = (engine.node(node) for node in (engine.made.holders if engine.made else ()) if node != engine.me.id)
-        digest = engine.made.digest if engine.made else None
+        reports = (
+            engine.node(node)
+            for node in (engine.active_plan.holders if engine.active_plan else ())
+            if node != engine.me.id
+        )
+        digest = engine.active_plan.digest if engine.active_plan else None
         return engine.table.is_planned and all(each and each.report.digest == digest for each in reports)
 
     async def _have_interiors(self, wanted: Mapping[Root, int]) -> bool:
@@ -70,7 +74,7 @@ class CopyCheck:
         if self._plans_agree():
             return True
         for root, copies in wanted.items():
-            source = engine.files.get(root)
+            source = engine.content_set.get(root)
             if source is not None and source.interior_count and copies > 1:
                 interior = (await self._index.dag(source)).interior
                 peers = await self._finder.peers_with(interior[len(interior) - 1])  # the last one sent

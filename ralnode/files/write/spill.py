@@ -183,7 +183,7 @@ class Spiller:
 
     def has_leftovers(self) -> bool:
         """Tell whether parts of ended writes still take room."""
-        return any(map(self._is_over, self._engine.files.parts()))
+        return any(map(self._is_over, self._engine.content_set.parts()))
 
     async def run(self) -> None:
         """Erase the parts of ended writes until cancelled. This includes parts left by an earlier run of the node that
@@ -191,7 +191,7 @@ class Spiller:
         """
         while True:
             await self._wait_for_agreement()
-            for name in {_folder_of(part) for part in self._engine.files.parts() if self._is_over(part)}:
+            for name in {_folder_of(part) for part in self._engine.content_set.parts() if self._is_over(part)}:
                 with suppress(RalnodeError):  # a wrong clock, a full disk: it is tried again
                     await self._names.remove(partial(WriteBatch.erase, path=name))
             with suppress(TimeoutError):
@@ -215,9 +215,9 @@ class Spiller:
         deleted.
         """
         deadline = time.monotonic() + _AGREEMENT_SECONDS
-        while self._engine.files.parts() and time.monotonic() < deadline:
+        while self._engine.content_set.parts() and time.monotonic() < deadline:
             table, me = self._engine.table, self._engine.me.id
-            are_known = all(part.root in table for part in self._engine.files.parts() if part.author == me)
+            are_known = all(part.root in table for part in self._engine.content_set.parts() if part.author == me)
             if are_known and table.is_planned and not self._engine.copies().disagreeing:
                 return
             await asyncio.sleep(ROOM_SECONDS)

@@ -44,7 +44,7 @@ class SyncCommitter:
         spiller: Spiller,
         admission: Admission,
     ) -> None:
-        self._acks = ReplicaAcks(copies, engine.seen)
+        self._acks = ReplicaAcks(copies, engine.version_vector)
         self._names = names
         self._copies = copies
         self._committer = committer

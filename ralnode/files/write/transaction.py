@@ -526,7 +526,7 @@ class WritePath:
 
     def untrusted_bounds(self) -> Bounds:
         """Return the limits for walking a DAG from outside the pool, which may be as large as the pool."""
-        rooms = [node.room_bytes for node in self.engine.made.view.nodes] if self.engine.made else []
+        rooms = [node.room_bytes for node in self.engine.active_plan.view.nodes] if self.engine.active_plan else []
         return untrusted_bounds(max(self.storage.usage().capacity_bytes, sum(rooms)))
 
     def unfinished(self, folder: str = "") -> list[UnfinishedUpload]:

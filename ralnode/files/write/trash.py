@@ -77,9 +77,9 @@ class Trash:
             now = self._clock()
             if (dates := self._engine.clocks.trusted_dates(now)) is None:
                 return
-            for task in self._expiry.due(self._engine.files, dates, now):
+            for task in self._expiry.due(self._engine.content_set, dates, now):
                 await self._namespace_db.run_expiry_task(task)
-            self._expiry.done(self._engine.files, dates)
+            self._expiry.done(self._engine.content_set, dates)
         await self.release_holds()
         if await self._namespace_db.read(lambda txn: retention.overdue(txn.table, now.unix_ms)):
             await self._namespace_db.remove(lambda batch: batch.evict(retention.overdue(batch.table, now.unix_ms)))
@@ -108,7 +108,7 @@ class Trash:
         members = count(
             each.id for each in engine.nodes() if not each.draining and engine.liveness(each.id) is not Liveness.LEFT
         )
-        sources = (engine.files.get(row.content.root) for hold in holds for row in hold.versions)
+        sources = (engine.content_set.get(row.content.root) for hold in holds for row in hold.versions)
         wanted = {source.root: max(1, min(source.copies, members)) for source in sources if source}
         confirmed = await self._confirm(
             {root: copies for root, copies in wanted.items() if copies <= count(engine.live())}
@@ -159,7 +159,7 @@ class Trash:
 
     async def advice(self) -> str:
         """Return the sentence for a refused write that says how large the trash is and what emptying it would free."""
-        files = self._engine.files
+        files = self._engine.content_set
         if files.trash_bytes and self._advised_turn != files.turn:
             turn = files.turn
             roots = await self._namespace_db.read(lambda txn: retention.largest_trash(txn.table, _ADVISED_MAX))
@@ -172,7 +172,7 @@ class Trash:
 
     async def _victims(self, path: str) -> Sequence[retention.Victim]:
         now = self._clock()
-        if not self._engine.files.trash_bytes or self._engine.clocks.trusted_dates(now) is None:
+        if not self._engine.content_set.trash_bytes or self._engine.clocks.trusted_dates(now) is None:
             return []
         if self._engine.is_freeing_paused:  # the trash would go without freeing any room
             return []
@@ -186,7 +186,7 @@ class Trash:
         the same rows.
         """
         engine = self._engine
-        made, copies = engine.made, engine.copies()
+        made, copies = engine.active_plan, engine.copies()
         lacks_room = bool(copies.unplaced_bytes) and not copies.disagreeing and engine.table.is_planned
         # Do not evict trash for a shortage that the planner causes, or a disk that may be back in a minute.
         lacks_room &= not copies.is_crowded and not any(
@@ -211,4 +211,4 @@ def bytes_to_free(rooms: Sequence[int], block_bytes: int, copy_bytes: int, unpla
 
 def planned_host_count(engine: PoolView) -> int:
     """Return the number of hosts in the active plan, and at least 1."""
-    return max(1, len(host_rooms(engine.made.view.nodes))) if engine.made else 1
+    return max(1, len(host_rooms(engine.active_plan.view.nodes))) if engine.active_plan else 1

@@ -51,9 +51,9 @@ class IntegrityGuard:
         """Return the space that a lone node cannot give up to the namespace. With peers it is 0, since replicas can
         move away.
         """
-        usage, made = self._engine.usage, self._engine.made
+        usage, made = self._engine.usage, self._engine.active_plan
         is_alone = made is not None and len(made.view.nodes) == 1
-        return usage.used_bytes - usage.cache_bytes - self._engine.files.trash_bytes if is_alone else 0
+        return usage.used_bytes - usage.cache_bytes - self._engine.content_set.trash_bytes if is_alone else 0
 
     def _needed_bytes(self) -> int:
         """Return the capacity that the namespace requires if that is more than the node has, or else 0."""
@@ -68,7 +68,7 @@ class IntegrityGuard:
 
     def problems(self) -> Iterator[Problem]:
         """Yield the namespace's current problems, for the node record."""
-        files = self._engine.files
+        files = self._engine.content_set
         if self._namespace_db.is_damaged.is_set():
             yield Problem(NAMES_DAMAGED, is_transient=True)
         if needed_bytes := self._needed_bytes():
@@ -84,15 +84,15 @@ class IntegrityGuard:
         Returns "good", "repaired", or "incomplete" if names are still missing.
         """
         await self._namespace_db.check()
-        was_damaged, differing_count = self._namespace_db.is_damaged.is_set(), self._engine.files.differing_count
+        was_damaged, differing_count = self._namespace_db.is_damaged.is_set(), self._engine.content_set.differing_count
         await self._repair()
         await self._namespace_db.is_checked.wait()
         for node in self._engine.live():
             if node != self._engine.me.id:
                 await self._compare(node)
-        if self._engine.files.is_lost:
+        if self._engine.content_set.is_lost:
             return "incomplete"
-        return "repaired" if was_damaged or self._engine.files.differing_count > differing_count else "good"
+        return "repaired" if was_damaged or self._engine.content_set.differing_count > differing_count else "good"
 
     async def repair_when_damaged(self) -> None:
         """Finish the check that the start has put off, and then repair whatever damage shows, until cancelled."""
@@ -118,7 +118,7 @@ class IntegrityGuard:
     async def _repair(self) -> None:
         async with self._repairing:
             if self._namespace_db.is_damaged.is_set():
-                await self._namespace_db.repair(self._engine.files, self._log_event)
+                await self._namespace_db.repair(self._engine.content_set, self._log_event)
                 await self._folders.load()
 
     async def compare_after_starts(self) -> None:

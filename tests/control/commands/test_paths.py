@@ -167,7 +167,7 @@ async def test_a_folder_whose_path_no_other_machine_would_take_is_added_all_the_
         await publish(attic, odd, name="fine")
         with pytest.raises(UsageError, match="the priority"):
             await publish(attic, odd, name="urgent", priority=500)
-        await until(lambda: "fine" in cellar.engine.files.entries)
+        await until(lambda: "fine" in cellar.engine.content_set.entries)
 
 
 async def test_a_folder_with_files_that_have_no_blocks_stays_as_it_came(attic: Node) -> None:
@@ -295,15 +295,15 @@ async def test_a_node_without_any_block_of_it_brings_a_file_back(home: Home, att
     async with home.node("cellar") as cellar, home.node("shed") as shed:
         await until(lambda: know_each_other(attic, cellar, shed))
         await add(attic, tmp_path / "film", SIZE_BYTES)
-        (film,) = attic.engine.files.all()
+        (film,) = attic.engine.content_set.all()
         await until(lambda: all(film.root in node.engine.table for node in (attic, cellar, shed)))
         await run(attic, "rm", "film")
-        await until(lambda: not shed.engine.files.entries)
+        await until(lambda: not shed.engine.content_set.entries)
         keys = shed.engine.table.leaves_of(film.root)
         await shed.storage.delete(await shed.storage.find(keys))
         await run(shed, "undelete", "film")
         assert await whole(shed, "film") == (tmp_path / "film").read_bytes()
-        await until(lambda: "film" in attic.engine.files.entries)
+        await until(lambda: "film" in attic.engine.content_set.entries)
         assert COPY in attic.engine.table.held_of(keys) or COPY in cellar.engine.table.held_of(keys)
 
 
@@ -316,7 +316,7 @@ async def test_moving_copies_no_block_and_replaces_nothing_unasked(attic: Node, 
     await publish(attic, tmp_path / "film")
     stored = attic.storage.usage().block_count
     await run(attic, "mv", old="photos", new="albums")
-    assert attic.engine.files.entries["albums"].copies == 3
+    assert attic.engine.content_set.entries["albums"].copies == 3
     assert (await run(attic, "mv", old="film", new="albums"))["new"] == "albums/film", "into a folder, as mv does it"
     with pytest.raises(RefusedError, match=r"albums/b\.jpg is there already"):
         await run(attic, "mv", old="albums/a.jpg", new="albums/b.jpg")

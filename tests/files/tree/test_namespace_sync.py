@@ -72,7 +72,7 @@ async def test_what_one_lacks_comes_in_as_many_pieces_as_it_needs(
     await asyncio.gather(*(two.machine.put(f"file {number}") for number in range(50)))
     assert await one.pull() == ""
     assert await one.machine.paths() == await two.machine.paths()
-    assert one.machine.files.mark == two.machine.files.mark
+    assert one.machine.files.vector_digest == two.machine.files.vector_digest
     assert one.wire.count >= 5
     one.wire.count = 0
     assert await one.pull() == ""

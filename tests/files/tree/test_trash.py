@@ -38,7 +38,7 @@ class Bench:
         )
         self.clocks.start(b"", machine.now)
         engine = SimpleNamespace(
-            files=machine.files, clocks=self.clocks, made=None, table=BlockTable(), is_freeing_paused=False
+            content_set=machine.files, clocks=self.clocks, active_plan=None, table=BlockTable(), is_freeing_paused=False
         )
         self.engine = engine
         self.table = engine.table

@@ -40,11 +40,11 @@ async def test_a_lone_node_evicts_trash_only_for_content_that_has_come_and_will_
             await node.tree.stage(noise(31), path="new", size_bytes=31 * MB)
         with pytest.raises(ConnectionResetError):
             await node.tree.stage(noise(2, breaks=True), path="new", size_bytes=22 * MB)
-        assert node.engine.files.trash_bytes == 20 * MB
+        assert node.engine.content_set.trash_bytes == 20 * MB
         await put(node, "sized", 12, path="sized", size_bytes=12 * MB)
-        assert node.engine.files.trash_bytes == 10 * MB
+        assert node.engine.content_set.trash_bytes == 10 * MB
         await put(node, "unsized", 10)
-        assert node.engine.files.trash_bytes == 0
+        assert node.engine.content_set.trash_bytes == 0
 
 
 async def test_an_interrupted_add_yields_its_room(tmp_path):
@@ -58,9 +58,9 @@ async def test_an_interrupted_add_yields_its_room(tmp_path):
 async def test_copies_that_the_pool_cannot_honour_are_refused(tmp_path, monkeypatch):
     home = Home(tmp_path)
     async with home.node("large", "60 MB") as large, home.node("small", "20 MB") as small:
-        await until(lambda: know_each_other(large, small) and len(large.engine.made.holders) == 2)
+        await until(lambda: know_each_other(large, small) and len(large.engine.active_plan.holders) == 2)
         with monkeypatch.context() as patch, pytest.raises(RefusedError, match="newer ralnode on small"):
-            patch.setattr(large.engine, "lacking_feature", lambda _feature: ["small"])
+            patch.setattr(large.engine, "members_without_feature", lambda _feature: ["small"])
             await large.api.add(Content("a", MB, copies=1, folder="films"), noise(0, breaks=True))
         with pytest.raises(StorageFullError, match="for 2 copies"):
             await large.api.add(Content("a", 22 * MB, copies=2), noise(22))
@@ -86,7 +86,7 @@ async def test_sync_publishes_nothing_that_was_not_copied_and_covers_copies_and_
         monkeypatch.setattr("ralnode.files.write.sync._TIMEOUT_SECONDS", 0)
         with pytest.raises(UnavailableError, match="Nothing was changed"):
             await put(ann, "db/b", 1)
-        assert await whole(ann, "db/b") == old and not ann.engine.files.parts()
+        assert await whole(ann, "db/b") == old and not ann.engine.content_set.parts()
 
 
 async def test_of_uploads_that_fill_a_node_together_only_as_many_are_refused_as_must_be(tmp_path):
@@ -129,7 +129,7 @@ async def test_a_disk_that_fills_between_writing_and_committing_blocks_refuses_t
 async def test_a_disk_that_another_program_has_filled_refuses_at_once_and_is_named(tmp_path, monkeypatch, options):
     home = Home(tmp_path)
     async with home.node("ann") as ann, home.node("bob") as bob:
-        await until(lambda: know_each_other(ann, bob) and len(ann.engine.made.holders) == 2)
+        await until(lambda: know_each_other(ann, bob) and len(ann.engine.active_plan.holders) == 2)
         with monkeypatch.context() as patch:
             patch.setattr(ann.store._dir, "free_bytes", lambda: (0, 10**12))
             await ann.store.measure()
@@ -158,7 +158,7 @@ async def test_parts_that_together_exceed_a_quota_take_no_trash_from_other_folde
         await node.tree.stage(noise(16), **part)
         with pytest.raises(StorageFullError, match="quota of db"):
             await node.tree.stage(noise(16), **part, earlier_bytes=16 * MB)
-        assert node.engine.files.trash_bytes == 20 * MB
+        assert node.engine.content_set.trash_bytes == 20 * MB
 
 
 async def send(node, path, data):
@@ -171,9 +171,11 @@ async def send(node, path, data):
 async def test_an_image_whose_blocks_are_mostly_on_peers_can_be_updated(tmp_path):
     home, image = Home(tmp_path), bytearray(os.urandom(30 * MB))
     async with home.node("ann", "22 MB") as ann, home.node("bob", "45 MB") as bob, home.node("cy", "45 MB") as cy:
-        await until(lambda: know_each_other(ann, bob, cy) and len(ann.engine.made.holders) == 3)
+        await until(lambda: know_each_other(ann, bob, cy) and len(ann.engine.active_plan.holders) == 3)
         await send(bob, "image", image)
-        await until(lambda: all(each.status().health == "healthy" and each.engine.files.entries for each in (ann, cy)))
+        await until(
+            lambda: all(each.status().health == "healthy" and each.engine.content_set.entries for each in (ann, cy))
+        )
         image[:7] = b"changed"
         await send(ann, "image", image)
         assert await whole(ann, "image") == image
@@ -189,7 +191,7 @@ async def test_a_measured_add_takes_only_the_trash_that_its_new_blocks_need(tmp_
         image.write_bytes(os.urandom(20 * MB) + old)
         with pytest.raises(StorageFullError, match="are missing"):
             await add(node, image)
-        assert node.engine.files.trash_bytes == 12 * MB
+        assert node.engine.content_set.trash_bytes == 12 * MB
         image.write_bytes(os.urandom(5 << 20) + old[5 << 20 :])
         await add(node, image)
         assert sum(await asyncio.gather(*(is_kept(node, name) for name in "abc"))) in (1, 2)

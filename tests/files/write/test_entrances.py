@@ -63,7 +63,11 @@ class SharedPool:
                 registry = FolderRegistry(small)
                 stack.push_async_callback(registry.close)
                 await registry.start([folder / "watched"])
-            await until(lambda: all(node.engine.made and len(node.engine.made.holders) == 3 for node in self.nodes))
+            await until(
+                lambda: all(
+                    node.engine.active_plan and len(node.engine.active_plan.holders) == 3 for node in self.nodes
+                )
+            )
             self.doors = await asyncio.to_thread(Entrances, NodeClient([folder / "sock"]), ports, folder)
             ready.set_result(None)
             await self.stop.wait()
@@ -129,12 +133,14 @@ class Case:
         again.
         """
         self.pool.until(
-            lambda node: not (node.writes.open or node.engine.files.parts() or node.storage.usage().reserved_bytes)
+            lambda node: (
+                not (node.writes.open or node.engine.content_set.parts() or node.storage.usage().reserved_bytes)
+            )
         )
         assert self.pool.doors.read(self.path) == self.old
         assert len(self.pool.run(self.node.tree.versions(self.path))) == 1
         self.pool.run(self.node.writes.admission.drop_interrupted())
-        free_bytes = self.node.storage.usage().room_bytes - self.node.engine.files.trash_bytes - MB
+        free_bytes = self.node.storage.usage().room_bytes - self.node.engine.content_set.trash_bytes - MB
         wait_for(lambda: self.pool.run(self.node.writes.admission.fits_here(free_bytes)), 20)
 
 
@@ -168,7 +174,7 @@ def test_a_file_may_be_larger_than_the_node(case):
     case.set(copies=2)
     data = case.write(21 * MB)
     assert case.await_copies()["copies"] >= 2
-    case.pool.until(lambda node: not node.engine.files.parts())
+    case.pool.until(lambda node: not node.engine.content_set.parts())
     assert case.pool.doors.read(case.path) == data
 
 
@@ -178,7 +184,7 @@ def test_the_oldest_trash_gives_way_and_no_more(case, trash_is_old):
     data = case.write(6 * MB)
     assert case.await_copies()["copies"] == 3
     assert case.pool.doors.read(case.path) == data
-    assert case.node.engine.files.trash_bytes // MB == 1
+    assert case.node.engine.content_set.trash_bytes // MB == 1
 
 
 def test_a_full_pool_refuses_and_keeps_trash_that_would_not_help(case, trash_is_old, monkeypatch):
@@ -189,7 +195,7 @@ def test_a_full_pool_refuses_and_keeps_trash_that_would_not_help(case, trash_is_
     with pytest.raises(StorageFullError, match=r"no room for .* 3 copies.*trash holds 1.0 MB; `ralnode rm --trash`"):
         case.write(22 * MB)
     case.assert_unchanged()
-    assert case.node.engine.files.trash_bytes == MB
+    assert case.node.engine.content_set.trash_bytes == MB
 
 
 def test_repeated_blocks_and_zeros_need_no_room_and_cost_no_trash(case, trash_is_old):

@@ -52,7 +52,7 @@ async def test_an_update_that_exceeds_its_quota_takes_no_trash(tmp_path, options
         await make_trash(node, 14)
         with pytest.raises(StorageFullError, match="quota of a"):
             await put(node, "a/image", image[:MIB] + noise(11), **options)
-        assert node.engine.files.trash_bytes == 14 * MIB
+        assert node.engine.content_set.trash_bytes == 14 * MIB
 
 
 async def test_an_update_that_exceeds_its_quota_ends_no_idle_upload(tmp_path):
@@ -80,22 +80,22 @@ async def test_an_add_whose_copied_files_exceed_a_quota_takes_no_trash(tmp_path,
         (folder / "new").write_bytes(noise(12))
         with pytest.raises(StorageFullError, match="quota of a"):
             await add(node, folder.parent)
-        assert node.engine.files.trash_bytes == 14 * MIB
+        assert node.engine.content_set.trash_bytes == 14 * MIB
         await set_quota(node, limited, 25)
         await add(node, folder.parent)
-        assert node.engine.files.trash_bytes == 0
+        assert node.engine.content_set.trash_bytes == 0
 
 
 async def test_a_write_under_sync_that_exceeds_its_quota_takes_no_trash_for_its_copies(tmp_path):
     home = Home(tmp_path)
     async with home.node("ann", "90 MB") as ann, home.node("bob", "36 MB") as bob:
-        await until(lambda: know_each_other(ann, bob) and len(ann.engine.made.holders) == 2)
+        await until(lambda: know_each_other(ann, bob) and len(ann.engine.active_plan.holders) == 2)
         await ann.policies.set("a", {"quota_bytes": 15 * MIB, "sync": 1}, makes_folder=True)
         await put(ann, "a/image", noise(10))
         await make_trash(ann, 14)
         with pytest.raises(StorageFullError, match="quota of a"):
             await put(ann, "a/image", noise(10))
-        assert ann.engine.files.trash_bytes == 14 * MIB
+        assert ann.engine.content_set.trash_bytes == 14 * MIB
 
 
 async def test_an_update_takes_trash_only_if_all_its_rest_then_fits(tmp_path):
@@ -104,7 +104,7 @@ async def test_an_update_takes_trash_only_if_all_its_rest_then_fits(tmp_path):
         await make_trash(node, 4)
         with pytest.raises(StorageFullError, match="are missing"):
             await put(node, "image", image[:MIB] + noise(21))
-        assert node.engine.files.trash_bytes == 4 * MIB
+        assert node.engine.content_set.trash_bytes == 4 * MIB
         await put(node, "image", changed := noise(1) + image[MIB:])
         assert await whole(node, "image") == changed
 
@@ -123,7 +123,7 @@ async def test_uploads_that_count_on_the_same_trash_do_not_waste_it(tmp_path):
         await has_begun.wait()
         with pytest.raises(StorageFullError):
             await put(node, "film", noise(20))
-        assert node.engine.files.trash_bytes == 26 * MIB
+        assert node.engine.content_set.trash_bytes == 26 * MIB
         may_go_on.set()
         assert (await node.tree.put("other", [await other])).size_bytes == 20 * MIB
 

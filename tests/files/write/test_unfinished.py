@@ -97,7 +97,7 @@ async def test_no_upload_gives_way_across_quotas(tmp_path, idle, other):
 async def test_every_machine_shows_an_upload_and_can_end_it(tmp_path):
     home = Home(tmp_path)
     async with home.node("ann", "30 MB") as ann, home.node("bob", "30 MB") as bob:
-        await until(lambda: know_each_other(ann, bob) and len(ann.engine.made.holders) == 2)
+        await until(lambda: know_each_other(ann, bob) and len(ann.engine.active_plan.holders) == 2)
         parts, other = await upload(ann, "b/x", 4), await upload(ann, "c/x", 1)
         await until(lambda: bob.status().upload_bytes == 5 * MIB)
         listed = (await run(bob, "usage", {}))["uploads"]
@@ -119,7 +119,7 @@ async def test_every_machine_shows_an_upload_and_can_end_it(tmp_path):
 async def test_in_a_pool_an_idle_upload_gives_way_to_a_write_and_to_its_copies(tmp_path, writer):
     home = Home(tmp_path)
     async with home.node("ann", "40 MB") as ann, home.node("bob", "40 MB") as bob:
-        await until(lambda: know_each_other(ann, bob) and len(ann.engine.made.holders) == 2)
+        await until(lambda: know_each_other(ann, bob) and len(ann.engine.active_plan.holders) == 2)
         abandoned = await upload(ann, "b/x", 20)
         let_an_hour_pass(ann)
         node = {"ann": ann, "bob": bob}[writer]

@@ -71,7 +71,7 @@ async def test_a_node_whose_disk_has_gone_says_so_and_creates_nothing(home, tmp_
             await a.api.command("mv", {"old": "letter", "new": "note"})
             for attempt in (
                 a.namespace_db.check(),
-                a.namespace_db.repair(a.engine.files, print),
+                a.namespace_db.repair(a.engine.content_set, print),
                 a.admin.set_draining(False),
             ):
                 with pytest.raises(DiskGoneError):

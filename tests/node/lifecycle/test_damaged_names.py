@@ -26,7 +26,7 @@ COUNT = 100
 @pytest.fixture
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Home:
     monkeypatch.setattr(engine, "_SETTLING_SECONDS", 0.5)
-    monkeypatch.setattr(engine, "_LOOK_SECONDS", 0.3)  # for copies that no file has
+    monkeypatch.setattr(engine, "_ORPHAN_SCAN_SECONDS", 0.3)  # for copies that no file has
     monkeypatch.setattr("ralnode.engine.blockmap.content_index._RETRY_SECONDS", 0.3)
     monkeypatch.setattr(integrity_guard, "_LOOK_SECONDS", 0.3)
     monkeypatch.setattr(integrity_guard, "_RETRY_SECONDS", 0.3)
@@ -42,7 +42,7 @@ def album(tmp_path: Path) -> Path:
 
 
 def photos(node: Node) -> int:
-    return entry.file_count if (entry := node.engine.files.entries.get("album")) else 0
+    return entry.file_count if (entry := node.engine.content_set.entries.get("album")) else 0
 
 
 def problems(node: Node) -> set[str]:
@@ -81,7 +81,7 @@ async def test_a_flipped_number_removes_nothing_on_a_node_that_returns(home: Hom
     async with home.node("a") as a:
         assert photos(a) == COUNT - 1 and problems(a) == {NAMES_MISSING}
         async with home.node("b", **beside(a)) as b:
-            await until(lambda: "note" in b.engine.files.entries and not problems(a) and not problems(b))
+            await until(lambda: "note" in b.engine.content_set.entries and not problems(a) and not problems(b))
             assert photos(a) == photos(b) == COUNT
             assert await whole(a, "album/photo-036") == b"photo 36"
             assert not await b.namespace_db.read(lambda txn: txn.deleted("", 10))

@@ -39,7 +39,11 @@ async def pool(tmp_path: Path) -> AsyncIterator[list[Node]]:
         home.node("bob", "130 MB") as bob,
     ):
         nodes = [small, ann, bob]
-        await until(lambda: all(node.engine.made is not None and len(node.engine.made.holders) == 3 for node in nodes))
+        await until(
+            lambda: all(
+                node.engine.active_plan is not None and len(node.engine.active_plan.holders) == 3 for node in nodes
+            )
+        )
         yield nodes
 
 
@@ -55,13 +59,13 @@ async def test_a_film_goes_in_through_a_machine_that_is_smaller(pool: list[Node]
     film, small = tmp_path / "film", pool[0]
     film.write_bytes(b"".join([piece async for piece in pieces(FILM_BYTES)]))
     adding = asyncio.create_task(small.ingest.add_path(film, AddOptions()))
-    await until(lambda: any(node.engine.files.parts() for node in pool[1:]))
-    assert not any(node.engine.files.entries for node in pool), "nobody is shown a part"
+    await until(lambda: any(node.engine.content_set.parts() for node in pool[1:]))
+    assert not any(node.engine.content_set.entries for node in pool), "nobody is shown a part"
     await small.publish(await adding)
     usage = small.storage.usage()
     assert usage.used_bytes <= usage.capacity_bytes
-    await until(lambda: all(node.status().health == "healthy" and node.engine.files.entries for node in pool))
-    await until(lambda: not any(node.engine.files.parts() for node in pool))
+    await until(lambda: all(node.status().health == "healthy" and node.engine.content_set.entries for node in pool))
+    await until(lambda: not any(node.engine.content_set.parts() for node in pool))
     await until(lambda: sum(node.engine.table.figures().copy_bytes for node in pool) == 2 * FILM_BYTES)
     for node in pool:
         assert await whole(node, "film") == film.read_bytes()
@@ -73,7 +77,7 @@ async def test_an_upload_that_breaks_off_leaves_nothing_behind(pool: list[Node])
 
     with pytest.raises(ConnectionResetError):
         await pool[0].ingest.add_tree("film", entries(), uploaded_totals(FILM_BYTES, 1), AddOptions())
-    await until(lambda: not any(node.engine.files.parts() for node in pool))
+    await until(lambda: not any(node.engine.content_set.parts() for node in pool))
     await until(lambda: not any(len(node.engine.table) for node in pool))
 
 
@@ -85,7 +89,7 @@ async def test_what_all_machines_together_have_no_room_for_is_refused_at_once(po
             file.write(b"block %d" % number)
     with pytest.raises(StorageFullError, match="are missing for 2 copies of it"):
         await pool[0].ingest.add_path(film, AddOptions())
-    assert not pool[0].engine.files.parts()
+    assert not pool[0].engine.content_set.parts()
 
 
 async def test_an_add_that_needs_all_machines_waits_for_one_that_restarts(tmp_path: Path) -> None:
@@ -93,10 +97,10 @@ async def test_an_add_that_needs_all_machines_waits_for_one_that_restarts(tmp_pa
     film.write_bytes(b"".join([piece async for piece in pieces(FILM_BYTES)]))
     async with home.node("ann", "60 MB") as ann, home.node("bob", "60 MB"):
         async with home.node("cat", "60 MB"):
-            await until(lambda: ann.engine.made is not None and len(ann.engine.made.holders) == 3)
+            await until(lambda: ann.engine.active_plan is not None and len(ann.engine.active_plan.holders) == 3)
             adding = asyncio.create_task(ann.ingest.add_path(film, AddOptions()))
-            await until(ann.engine.files.parts)
-        await until(lambda: ann.engine.made is not None and len(ann.engine.made.holders) == 2)
+            await until(ann.engine.content_set.parts)
+        await until(lambda: ann.engine.active_plan is not None and len(ann.engine.active_plan.holders) == 2)
         await asyncio.wait([adding], timeout=3)
         assert not adding.done()
         async with home.node("cat", "60 MB"):
@@ -110,7 +114,7 @@ async def test_an_add_that_broke_off_is_not_in_the_way_of_the_next(tmp_path: Pat
         async for piece in pieces(FILM_BYTES):
             yield piece
         if breaks:
-            await until(ann.engine.files.parts)
+            await until(ann.engine.content_set.parts)
             raise ConnectionResetError
 
     async def entries(*, breaks: bool) -> AsyncIterator[UploadEntry]:
@@ -118,7 +122,7 @@ async def test_an_add_that_broke_off_is_not_in_the_way_of_the_next(tmp_path: Pat
 
     home = Home(tmp_path / "home")
     async with home.node("ann", "60 MB") as ann, home.node("bob", "60 MB"), home.node("cat", "60 MB"):
-        await until(lambda: ann.engine.made is not None and len(ann.engine.made.holders) == 3)
+        await until(lambda: ann.engine.active_plan is not None and len(ann.engine.active_plan.holders) == 3)
         totals = uploaded_totals(FILM_BYTES, 1)
         with pytest.raises(ConnectionResetError):
             await ann.ingest.add_tree("film", entries(breaks=True), totals, AddOptions())

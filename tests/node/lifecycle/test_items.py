@@ -175,7 +175,7 @@ async def test_a_file_that_was_asked_for_here_is_seen_to_change_on_another_machi
         await until(lambda: know_each_other(ann, bob))
         for content in (b"old", b"new"):
             await write(ann.api.tree, "home/a", content)
-            await until(lambda: ann.engine.seen() == bob.engine.seen())
+            await until(lambda: ann.engine.version_vector() == bob.engine.version_vector())
             assert await read(bob.api.tree, await bob.api.tree.stat("home/a")) == content
 
 
@@ -267,7 +267,7 @@ async def test_a_file_keeps_its_blocks_when_its_upload_is_cancelled_while_the_na
     putting.cancel()
     await asyncio.wait([putting])
     go_on.set()
-    await until(lambda: "film" in node.engine.files.entries)
+    await until(lambda: "film" in node.engine.content_set.entries)
     dag = await node.dag.walk((await node.api.tree.stat("film")).cid)
     assert set(await node.storage.held([*dag.interior, *dag.leaves])) == {Held.COPY}
 
@@ -362,7 +362,7 @@ async def test_an_upload_may_be_larger_than_this_machine(tmp_path: Path) -> None
             await write(small.api.tree, "home/small", b"x")
             item = await small.api.tree.put("home/film", [await small.api.tree.stage(_film(size_bytes))])
             assert item.size_bytes == size_bytes
-            await until(lambda: not any(node.engine.files.parts() for node in (small, ann, bob)))
+            await until(lambda: not any(node.engine.content_set.parts() for node in (small, ann, bob)))
             assert await whole(bob, "home/film") == b"".join([piece async for piece in _film(size_bytes)])
 
 
@@ -390,7 +390,7 @@ async def test_parts_that_have_come_go_to_other_machines_when_room_is_needed(tmp
         parts = [await small.api.tree.stage(_film(2 * MIB, number)) for number in range(14)]
         parts += await asyncio.gather(*(small.api.tree.stage(_film(2 * MIB, number)) for number in range(14, 26)))
         await small.api.tree.put("film", parts)
-        await until(lambda: "film" in bob.engine.files.entries)
+        await until(lambda: "film" in bob.engine.content_set.entries)
         assert await whole(bob, "film") == b"".join([piece for n in range(26) async for piece in _film(2 * MIB, n)])
 
 

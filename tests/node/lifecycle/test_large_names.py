@@ -27,7 +27,7 @@ def home(tmp_path: Path) -> Home:
 
 
 def files(node: Node, name: str) -> int:
-    return entry.file_count if (entry := node.engine.files.entries.get(name)) else 0
+    return entry.file_count if (entry := node.engine.content_set.entries.get(name)) else 0
 
 
 def problems(node: Node) -> set[str]:
@@ -95,7 +95,7 @@ async def fill_with_long_names(node: Node, name: str, count: int) -> None:
 
 async def measured(node: Node) -> Usage:
     await until(
-        lambda: node.engine.made is not None and node.engine.usage.used_bytes == node.storage.usage().used_bytes
+        lambda: node.engine.active_plan is not None and node.engine.usage.used_bytes == node.storage.usage().used_bytes
     )
     return node.engine.usage
 

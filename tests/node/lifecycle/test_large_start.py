@@ -32,7 +32,7 @@ def home(tmp_path, monkeypatch):
         monkeypatch.setattr(module, "PART_CONTENTS_MAX", 7)
     monkeypatch.setattr(list_cache, "FRAME_FILES", 10)
     monkeypatch.setattr(list_cache, "RANGE_BLOCKS", 50)
-    for name in ("_SETTLING_SECONDS", "_LOOK_SECONDS"):
+    for name in ("_SETTLING_SECONDS", "_ORPHAN_SCAN_SECONDS"):
         monkeypatch.setattr(engine, name, 0.3)
     monkeypatch.setattr("ralnode.engine.blockmap.content_index._RETRY_SECONDS", 0.3)
     return Home(tmp_path / "home")
@@ -114,20 +114,24 @@ async def test_saved_lists_do_not_stand_for_blocks_that_have_gone(home, tmp_path
         await until(
             lambda: know_each_other(a, b) and b.status().health is Health.HEALTHY and saved_count(home, "b") == COUNT
         )
-        one, other, *_ = b.engine.files.all()
+        one, other, *_ = b.engine.content_set.all()
         gone = [cid.to_key(one.root), (await b.dag.leaf_keys(other))[0]]
         await b.storage.delete(gone)
-        digest = b.engine.made.digest
+        digest = b.engine.active_plan.digest
     async with home.node("b") as b:
         await until(
-            lambda: b.engine.made and b.status().health is not Health.CHECKING and not b.engine.files.is_loading
+            lambda: (
+                b.engine.active_plan
+                and b.status().health is not Health.CHECKING
+                and not b.engine.content_set.is_loading
+            )
         )
-        await until(lambda: one.root not in b.engine.table and b.engine.made.digest != digest)
+        await until(lambda: one.root not in b.engine.table and b.engine.active_plan.digest != digest)
         assert b.engine.table.count(COPY) == (COUNT - 1) * BLOCKS - 1
         async with home.node("a", **{"node.known_peers": f"127.0.0.1:{b.transport.port}"}):
             await until(lambda: b.status().health is Health.HEALTHY and b.engine.table.count(COPY) == COUNT * BLOCKS)
             assert None not in await b.storage.get_many(gone)
-            assert b.engine.made.rule is not None
+            assert b.engine.active_plan.rule is not None
 
 
 async def test_while_contents_are_loaded_files_are_read_and_written_and_nothing_is_freed(home, tmp_path, monkeypatch):

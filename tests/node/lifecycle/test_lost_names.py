@@ -47,7 +47,7 @@ def overwrite(folder: Path) -> None:
 @pytest.fixture
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Home:
     monkeypatch.setattr(engine, "_SETTLING_SECONDS", 0.5)
-    monkeypatch.setattr(engine, "_LOOK_SECONDS", 0.3)  # for copies that no file has
+    monkeypatch.setattr(engine, "_ORPHAN_SCAN_SECONDS", 0.3)  # for copies that no file has
     monkeypatch.setattr("ralnode.engine.blockmap.content_index._RETRY_SECONDS", 0.3)
     return Home(tmp_path / "home")
 
@@ -59,12 +59,12 @@ async def test_a_lost_table_comes_back_from_the_others_and_no_copy_goes_meanwhil
     async with home.node("a") as a, home.node("b") as b:
         await until(lambda: know_each_other(a, b))
         await add(a, tmp_path / "film", SIZE_BYTES)
-        await until(lambda: "film" in b.engine.files.entries)
+        await until(lambda: "film" in b.engine.content_set.entries)
         copies = await a.storage.copies()
     assert len(copies) > 1
     harm(home.path / "a")
     async with home.node("a") as a:
-        assert a.engine.files.is_lost and not a.engine.files.entries
+        assert a.engine.content_set.is_lost and not a.engine.content_set.entries
         assert any("list of files was lost" in line.text for line in a.engine.events)
         shutil.copy(tmp_path / "film", tmp_path / "same")
         await add(a, tmp_path / "same")
@@ -74,8 +74,10 @@ async def test_a_lost_table_comes_back_from_the_others_and_no_copy_goes_meanwhil
         await until(lambda: a.core_loop.turn_count > turns + 10)
         assert np.isin(copies, await a.storage.copies()).all()
         async with home.node("b", **{"node.known_peers": f"127.0.0.1:{a.transport.port}"}) as b:
-            await until(lambda: set(a.engine.files.entries) == set(b.engine.files.entries) == {"film", "new"})
-            assert not a.engine.files.is_lost
+            await until(
+                lambda: set(a.engine.content_set.entries) == set(b.engine.content_set.entries) == {"film", "new"}
+            )
+            assert not a.engine.content_set.is_lost
             assert await whole(a, "film") == (tmp_path / "film").read_bytes()
     is_kept = harm not in (remove, empty)
     assert len(list((home.path / "a").glob("names-damaged-*.db"))) == is_kept
@@ -86,7 +88,7 @@ async def test_a_torn_table_keeps_its_rows(home: Home, tmp_path: Path) -> None:
         await add(a, tmp_path / "film", SIZE_BYTES)
     tear(home.path / "a")
     async with home.node("a") as a:
-        assert not a.engine.files.is_lost
+        assert not a.engine.content_set.is_lost
         assert await whole(a, "film") == (tmp_path / "film").read_bytes()
 
 
@@ -107,12 +109,14 @@ async def test_the_table_of_another_node_goes_on_under_a_new_writer(home: Home, 
     async with home.node("a") as a, home.node("b") as b:
         await until(lambda: know_each_other(a, b))
         await add(a, tmp_path / "film", SIZE_BYTES)
-        await until(lambda: "film" in b.engine.files.entries)
+        await until(lambda: "film" in b.engine.content_set.entries)
     shutil.copy(home.path / "a" / FILE, home.path / "b" / FILE)
     async with home.node("a") as a, home.node("b", **{"node.known_peers": f"127.0.0.1:{a.transport.port}"}) as b:
         await add(a, tmp_path / "one", 1000)
         await add(b, tmp_path / "two", 1000)
-        await until(lambda: set(a.engine.files.entries) == set(b.engine.files.entries) == {"film", "one", "two"})
+        await until(
+            lambda: set(a.engine.content_set.entries) == set(b.engine.content_set.entries) == {"film", "one", "two"}
+        )
 
 
 async def test_the_table_of_names_counts_in_the_capacity(home: Home, tmp_path: Path) -> None:

@@ -44,14 +44,14 @@ def may_check(monkeypatch: pytest.MonkeyPatch) -> Iterator[threading.Event]:
 async def test_an_unchecked_table_is_read_but_sends_no_news_and_frees_no_block(home: Home, may_check) -> None:
     async with home.node("a") as a, home.node("b", **{"node.known_peers": f"127.0.0.1:{a.transport.port}"}) as b:
         assert await whole(a, "album/one") == b"one"
-        assert a.engine.files.is_lost and not a.problems.current()
+        assert a.engine.content_set.is_lost and not a.problems.current()
         news = asyncio.create_task(a.namespace_db.delta_for({}))
         await until(lambda: know_each_other(a, b) and b.namespace_sync.is_busy)
         assert (b.status().health, b.status().sentence) == (Health.CHECKING, "Waiting for the list of files from a.")
         assert not news.done()
         may_check.set()
-        await until(lambda: "album" in b.engine.files.entries)
-        assert await news and not a.engine.files.is_lost
+        await until(lambda: "album" in b.engine.content_set.entries)
+        assert await news and not a.engine.content_set.is_lost
     assert not (home.path / "a" / salvage.UNCHECKED_FILE).exists()
 
 
@@ -62,11 +62,11 @@ async def test_damage_that_the_later_check_finds_is_repaired(home: Home, may_che
     with closing(sqlite3.connect(home.path / "a" / FILE)) as table, table:
         table.execute(f"UPDATE rows SET {damage} WHERE name = 'two'")
     async with home.node("a") as a:
-        await until(lambda: len(a.engine.files) or a.namespace_db.is_damaged.is_set())
+        await until(lambda: len(a.engine.content_set) or a.namespace_db.is_damaged.is_set())
         assert a.engine.is_loading
         may_check.set()
         await until(lambda: [each.kind for each in a.problems.current()] == [NAMES_MISSING])
-        assert await whole(a, "album/one") == b"one" and a.engine.files.is_lost
+        assert await whole(a, "album/one") == b"one" and a.engine.content_set.is_lost
         assert any((home.path / "a").glob("names-damaged-*"))
 
 

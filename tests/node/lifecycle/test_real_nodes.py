@@ -24,7 +24,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Home:
 
 
 def content(node: Node, name: str) -> Source:
-    return next(source for source in node.engine.files.all() if source.name == name)
+    return next(source for source in node.engine.content_set.all() if source.name == name)
 
 
 def are_healthy(*nodes: Node) -> bool:
@@ -37,14 +37,16 @@ async def test_three_nodes_share_a_file_and_give_it_back_after_one_has_gone(home
             await until(lambda: know_each_other(a, b, c))
             await add(a, tmp_path / "film", SIZE_BYTES)
             film, data = content(a, "film"), (tmp_path / "film").read_bytes()
-            await until(lambda: all("film" in node.engine.files.entries and are_healthy(node) for node in (a, b, c)))
+            await until(
+                lambda: all("film" in node.engine.content_set.entries and are_healthy(node) for node in (a, b, c))
+            )
             await until(lambda: COPY not in states(a, film) or COPY in states(b, film) & states(c, film))
             assert await whole(c, "film") == data
             assert (await b.api.command("nodes", {}, "c"))["nodes"]
         await until(lambda: len(b.engine.live()) == 2)
         assert await whole(c, "film") == data
         await b.api.command("rm", {"path": "film", "now": True})
-        await until(lambda: not c.engine.files.entries)
+        await until(lambda: not c.engine.content_set.entries)
         await until(lambda: c.storage.usage().block_count == 0 == b.storage.usage().block_count)
 
 
@@ -53,7 +55,7 @@ async def test_a_node_comes_back_with_what_it_had(home: Home, tmp_path: Path) ->
         await add(a, tmp_path / "film", SIZE_BYTES)
         film, me = content(a, "film"), a.engine.me.id
     async with home.node("a") as a:
-        assert (a.engine.me.id, list(a.engine.files.all())) == (me, [film])
+        assert (a.engine.me.id, list(a.engine.content_set.all())) == (me, [film])
         await until(lambda: states(a, film) == {COPY})
 
 
@@ -105,7 +107,9 @@ async def test_a_drained_machine_ends_empty_and_leaves_the_cluster_when_it_stops
             await until(lambda: know_each_other(a, b, c))
             await add(a, tmp_path / "film", SIZE_BYTES)
             film, me = content(a, "film"), a.engine.me.id
-            await until(lambda: all("film" in node.engine.files.entries and are_healthy(node) for node in (a, b, c)))
+            await until(
+                lambda: all("film" in node.engine.content_set.entries and are_healthy(node) for node in (a, b, c))
+            )
             assert not (await a.api.command("drain", {"draining": True}))["is_done"]
             async with asyncio.timeout(60):
                 while not (await a.api.command("drain", {}))["is_done"]:
@@ -122,7 +126,7 @@ async def test_less_capacity_than_is_used_moves_blocks_to_others_or_is_refused(h
         await until(lambda: know_each_other(a, b, c))
         for number in range(4):
             await add(a, tmp_path / f"film {number}", SIZE_BYTES)
-        await until(lambda: all(len(node.engine.files.entries) == 4 and are_healthy(node) for node in (a, b, c)))
+        await until(lambda: all(len(node.engine.content_set.entries) == 4 and are_healthy(node) for node in (a, b, c)))
         used_bytes = a.storage.usage().used_bytes - a.storage.usage().cache_bytes
         assert used_bytes > 20_000_000
         await a.api.command("capacity", {"capacity_bytes": 20_000_000})
@@ -148,7 +152,7 @@ async def test_a_new_machine_takes_over_from_an_old_one(home: Home, tmp_path: Pa
             await until(lambda: b.engine.is_drained)
             assert states(a, film) == states(c, film) == {COPY}
             # Draining needs a's word that it has the blocks, not its plan: each node plans by its own timer.
-            await until(lambda: set(a.engine.made.holders) == {a.engine.me.id, c.engine.me.id})
+            await until(lambda: set(a.engine.active_plan.holders) == {a.engine.me.id, c.engine.me.id})
             assert states(a, film) == {COPY}
 
 

@@ -25,7 +25,7 @@ async def test_nothing_deleted_comes_back_and_nothing_added_since_is_lost(
             await until(lambda: know_each_other(a, b))
             for name in ("kept", "removed", "erased", "changed"):
                 await add(a, tmp_path / name, 1_000_000)
-            await until(lambda: len(b.engine.files.entries) == 4)
+            await until(lambda: len(b.engine.content_set.entries) == 4)
             backup = collect(Origin(a.identity, a.data.path, a.config), {}, await a.namespace_db.delta_for({}))
             assert backup.about.file_count == 4
             await a.api.command("rm", {"path": "removed"})
@@ -34,15 +34,20 @@ async def test_nothing_deleted_comes_back_and_nothing_added_since_is_lost(
             await add(a, tmp_path / "changed")
             await add(a, tmp_path / "added", 1_000_000)
             there = {"kept", "changed", "added"}
-            await until(lambda: set(b.engine.files.entries) == there and b.engine.files.mark == a.engine.files.mark)
-            await until(lambda: all(states(b, each) == {COPY} for each in b.engine.files.all() if each.entries))
+            await until(
+                lambda: (
+                    set(b.engine.content_set.entries) == there
+                    and b.engine.content_set.vector_digest == a.engine.content_set.vector_digest
+                )
+            )
+            await until(lambda: all(states(b, each) == {COPY} for each in b.engine.content_set.all() if each.entries))
             config, plugins = a.config, a.plugins
         shutil.rmtree(home.path / "a")
         await restore(backup, config, plugins, {}, force=False)
         async with home.node("a") as a:
             await add(a, tmp_path / "after", 1000)
             there.add("after")
-            await until(lambda: set(a.engine.files.entries) == set(b.engine.files.entries) == there)
+            await until(lambda: set(a.engine.content_set.entries) == set(b.engine.content_set.entries) == there)
             for node in (a, b):
                 for name in there:
                     assert await whole(node, name) == (tmp_path / name).read_bytes()

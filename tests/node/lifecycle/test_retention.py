@@ -34,7 +34,7 @@ async def test_a_version_is_held_while_a_member_that_is_off_lacks_its_successor(
         await add(attic, tmp_path / "two", 1000, name="plan", replaces=True)
         assert await held(attic) == 1
         async with home.node("cellar") as cellar:
-            await until(lambda: len(cellar.engine.files) == 2 and is_healthy(attic, cellar))
+            await until(lambda: len(cellar.engine.content_set) == 2 and is_healthy(attic, cellar))
             assert await held(attic) == 0
 
 
@@ -49,9 +49,9 @@ async def test_trash_older_than_a_week_gives_way_to_a_repair(tmp_path, monkeypat
             for number in range(6):
                 await add(b, tmp_path / f"old{number}", 5_000_000)
                 await b.api.command("rm", {"path": f"old{number}"})
-            await until(lambda: len(a.engine.files) == 7 and is_healthy(a, b, c), 90)
-        await until(lambda: len(a.engine.made.holders) == 2 and is_healthy(a, b), 90)
-        kept = {source.name for source in a.engine.files.all()}
+            await until(lambda: len(a.engine.content_set) == 7 and is_healthy(a, b, c), 90)
+        await until(lambda: len(a.engine.active_plan.holders) == 2 and is_healthy(a, b), 90)
+        kept = {source.name for source in a.engine.content_set.all()}
         assert {"film", "old5"} <= kept
         assert "old0" not in kept
         assert any("left the trash early: old0" in line.text for node in (a, b) for line in node.status().events)
@@ -67,6 +67,6 @@ async def test_trash_that_no_machine_has_stops_neither_freeing_nor_a_green_statu
         await attic.namespace_db.change(lambda w: (w.put("lost/large", large), w.put("lost/small", content(1))))
         await attic.api.command("rm", {"path": "lost"})
         await add(attic, tmp_path / "film", 30_000_000)
-        await until(lambda: "film" in cellar.engine.files.entries and is_healthy(attic, cellar))
+        await until(lambda: "film" in cellar.engine.content_set.entries and is_healthy(attic, cellar))
         await attic.api.command("rm", {"path": "film", "now": True})
         await until(lambda: not any(node.storage.usage().block_count for node in (attic, cellar)))

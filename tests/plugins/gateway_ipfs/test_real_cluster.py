@@ -125,7 +125,7 @@ async def test_the_cid_of_a_folder_works_on_every_node_and_when_it_was_evicted(t
         b = await start(stack, tmp_path / "b", "100 MB", join_code(a), port := free_port())
         await until(lambda: len(a.engine.live()) == 2 == len(b.engine.live()), 100)
         await add(a, tmp_path / "photos")
-        await until(lambda: "photos" in b.engine.files.entries, 100)
+        await until(lambda: "photos" in b.engine.content_set.entries, 100)
         text = (await a.api.command("cid", {"path": "photos"}))["cid"]
         url, root = f"http://127.0.0.1:{port}", cids.parse(text)
         blocks = [root, *(link.cid for link in pb.decode(await a.storage.get(root) or b"").links)]
@@ -153,7 +153,7 @@ async def test_a_folder_that_came_by_its_cid_becomes_files_when_somebody_writes_
         text = (await a.api.command("cid", {"path": "photos"}))["cid"]
         for name in ("one", "two", "three"):
             await a.api.pull([f"http://127.0.0.1:{port}"], cids.parse(text), f"came/{name}")
-        await until(lambda: a.engine.files.mark == b.engine.files.mark, 100)
+        await until(lambda: a.engine.content_set.vector_digest == b.engine.content_set.vector_digest, 100)
 
         async def names(path: str) -> list[str]:
             return [listed.name async for listed in (await b.api.open(path)).entries()]

@@ -101,7 +101,7 @@ async def test_tags_and_cors_rules_reach_other_machines_and_go_with_the_bucket(c
         assert (await s3.get_bucket_tagging(Bucket="b"))["TagSet"] == [{"Key": "b", "Value": "2"}]
         assert (await s3.get_bucket_cors(Bucket="b"))["CORSRules"] == rules
         assert [each["Key"] for each in (await s3.list_objects_v2(Bucket="b"))["Contents"]] == ["k"]
-        await until(lambda: ann.engine.seen() == bob.engine.seen())
+        await until(lambda: ann.engine.version_vector() == bob.engine.version_vector())
         for path in ("b", "b/k"):
             assert (await bob.api.tree.stat(path)).facts == (await ann.api.tree.stat(path)).facts
         await s3.delete_object(**FILE)

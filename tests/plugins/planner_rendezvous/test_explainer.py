@@ -49,7 +49,7 @@ def test_a_zone_that_is_passed_over_is_named() -> None:
     assert not any("is in zone attic" in line for line in lines)
 
 
-def test_a_pull_is_said() -> None:
+def test_a_bias_is_explained() -> None:
     view = make_view([1, 1, 2, 4, 4, 8], make_blocks(1, 400), 2.05)
     shown = [line for block in range(400) for line in why(view, block)]
     assert any("times nearer, since it has room that others lack" in line for line in shown)

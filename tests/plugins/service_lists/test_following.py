@@ -107,7 +107,7 @@ async def test_what_is_listed_comes_and_changes_with_the_list(world: World, node
     assert await names(node) == {"one", "two", "album"}
     assert await whole(node, "films/one") == one.content
     world.write(line("one", new), line("two", two))
-    await until(lambda: new.root in node.engine.files)
+    await until(lambda: new.root in node.engine.content_set)
     await here(node, 2)
     assert await whole(node, "films/one") == new.content
     assert [version.cid for version in await node.api.tree.versions("films/one")][:2] == [

@@ -147,7 +147,7 @@ async def test_a_file_counts_as_uncopied_after_its_disk_was_away(tmp_path):
         await lab.store({"film": random.Random(1).randbytes(12_000_000)})
         engine, away = lab.node.engine, lab.path.rename(tmp_path / "away")
         await until(engine.is_listed)
-        (film,) = engine.files.all()
+        (film,) = engine.content_set.all()
         await lab.node.storage.get_many(list(await lab.node.dag.leaf_keys(film)))
         await until(lambda: LINKED not in states(lab.node, film))
         away.rename(lab.path)

@@ -176,7 +176,7 @@ async def test_it_runs_by_itself(lab):
     task = asyncio.create_task(watcher.run())
     await until(lambda: not watcher.state().is_scanning)
     lab.write("new/photo", b"p")
-    await until(lambda: "new" in lab.node.engine.files.entries)
+    await until(lambda: "new" in lab.node.engine.content_set.entries)
     task.cancel()
     await asyncio.wait([task])
     assert await lab.pool() == {"new/photo": b"p"}

@@ -186,7 +186,10 @@ class Life:
         assert others == dict.fromkeys(self.pipes, "special"), self.log[-30:]
         engine = self.lab.node.engine
         await until(
-            lambda: engine.is_listed() and all(LINKED not in states(self.lab.node, each) for each in engine.files.all())
+            lambda: (
+                engine.is_listed()
+                and all(LINKED not in states(self.lab.node, each) for each in engine.content_set.all())
+            )
         )
 
 

@@ -166,7 +166,7 @@ async def test_two_machines_keep_their_different_directories_of_one_name_apart(t
     async with home.node("attic") as attic, home.node("cellar") as cellar:
         one, other = Lab(attic, tmp_path / "1"), Lab(cellar, tmp_path / "2")
         await one.store({"docs/a": b"1", "shared/a": b"same"})
-        await until(lambda: len(cellar.engine.files.entries) == 2)
+        await until(lambda: len(cellar.engine.content_set.entries) == 2)
         await other.store({"docs/a": b"2", "shared/a": b"same"})
         other.start()
         await other.store({"docs/b": b"3"})
