@@ -95,7 +95,7 @@ class _HeadJoiner:
 
 
 class _HeadLimitedProtocol(HttpToolsProtocol):
-    """An HTTP connection that limits the time and size of a request's head. compat/api/httpserver.py extends it too.
+    """An HTTP connection that limits the time and size of a request's head. httpserver.py extends it too.
 
     It closes if the client sends nothing or sends a head too slowly. A head that is too large gets status 431 first.
     """

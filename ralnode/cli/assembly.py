@@ -51,10 +51,7 @@ def build(line: CommandLine) -> typer.Typer:
         commands |= load(PLUGIN_COMMANDS, "find_builtin")(word)
     targets = {name: _load_target(name, each, line) for name, each in commands.items() if loads_all or name == word}
     listed, offered = list(commands), typer.Typer()
-    needs_plugins = (
-        _needs_subcommands(line, commands[word], targets[word]) if word in commands else _needs_listing(line)
-    )
-    if needs_plugins:
+    if _needs_plugins(line, commands.get(word), targets.get(word)):
         for name, command in load(PLUGIN_COMMANDS, "find_commands")(offered).items():
             if name in commands:
                 continue
@@ -85,15 +82,14 @@ def _is_invoked(name: str, line: CommandLine) -> bool:
     return words[0] == line.word and all(each in line.rest for each in words)
 
 
-def _needs_listing(line: CommandLine) -> bool:
-    """Tell whether a line without a built-in command needs the plugins' declarations. `--version` needs them only to
+def _needs_plugins(line: CommandLine, command: CommandPlugin | None, target: Any) -> bool:
+    """Tell whether the line needs the declarations of all plugins. `command` is its built-in command, if it has one.
+
+    A built-in group needs them to run or list a subcommand that a plugin may have added. `--version` needs them only to
     warn about third-party plugins.
     """
-    return line.rest != ("--version",) or load(PLUGIN_COMMANDS, "may_have_third_party_plugins")(os.environ)
-
-
-def _needs_subcommands(line: CommandLine, command: CommandPlugin, target: Any) -> bool:
-    """Tell whether the line runs or lists a subcommand that a plugin may have added to the group `target`."""
+    if command is None:
+        return line.rest != ("--version",) or load(PLUGIN_COMMANDS, "may_have_third_party_plugins")(os.environ)
     if not (isinstance(command, BuiltinCommand) and isinstance(target, typer.Typer)):
         return False
     following = line.rest[1] if len(line.rest) > 1 else "-"

@@ -20,8 +20,7 @@ if TYPE_CHECKING:
 
 
 def global_options(ctx: typer.Context) -> GlobalOptions:
-    found = ctx.find_object(GlobalOptions)
-    return found or GlobalOptions()
+    return ctx.find_object(GlobalOptions) or GlobalOptions()
 
 
 def load_config(ctx: typer.Context, flags: Mapping[str, Any] | None = None) -> Config:

@@ -11,8 +11,10 @@ from contextlib import closing
 from pathlib import Path
 from typing import Final
 
+from ralnode.api import UsageError
 from ralnode.dag.build import Built, make_symlink
-from ralnode.dag.profile import Profile
+from ralnode.dag.errors import DagError
+from ralnode.dag.profile import Profile, choose
 from ralnode.dag.tree import TreeBuilder
 from ralnode.localfs.dag_assembly import DagAssembler
 from ralnode.localfs.hashing import JOB_BYTES, JOB_ITEMS, Hasher, Part, Span
@@ -22,6 +24,14 @@ from ralnode.localfs.walk import Selection, resolve, scan
 _THREADS: Final = 4
 _JOBS_AHEAD: Final = 8
 """The most hashing jobs, of JOB_BYTES each, that are in flight at once."""
+
+
+def choose_profile(name: str, chunk_size: str | None, max_links: int | None, raw_leaves: bool | None) -> Profile:
+    """Return the named profile with these overrides. Raise UsageError for an unknown name or an invalid value."""
+    try:
+        return choose(name, chunk_size=chunk_size, max_links=max_links, raw_leaves=raw_leaves)
+    except DagError as error:
+        raise UsageError(str(error)) from error
 
 
 def hash_path(

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from importlib.metadata import distributions, entry_points
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import typer
 
@@ -138,7 +138,7 @@ def _ask_plugins(offered: typer.Typer) -> Any:
     plugins = load("ralnode.core.plugins.host", "load")(where, builtin=False)
     plugins.register_commands(offered)
     for each in offered.registered_commands:
-        each.name = _command_name(each)
+        each.name = each.name or cast("Any", each.callback).__name__.lower().replace("_", "-")  # as typer does
     return plugins
 
 
@@ -153,11 +153,6 @@ def may_have_third_party_plugins(environ: Mapping[str, str]) -> bool:
     installed = entry_points()
     points = (point for group in ("ralnode.plugins", COMMAND_GROUP) for point in installed.select(group=group))
     return any(not (each and each.name == "ralnode") for each in {point.dist for point in points})
-
-
-def _command_name(command: Any) -> str:
-    """Return a command's name; if none was given, derive it from the function as typer does."""
-    return str(command.name or command.callback.__name__.lower().replace("_", "-"))
 
 
 def warn(text: str) -> None:

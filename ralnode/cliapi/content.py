@@ -9,10 +9,10 @@ from typing import Any
 
 import typer
 
-from ralnode.cli.chunk_options import ChunkSize, MaxLinks, ProfileName, RawLeaves, choose_profile
+from ralnode.cli.chunk_options import ChunkSize, MaxLinks, ProfileName, RawLeaves
 from ralnode.cli.client import NodeClient
 from ralnode.cli.compare import compare
-from ralnode.cli.local_cid import hash_path
+from ralnode.cli.local_cid import choose_profile, hash_path
 from ralnode.cli.pull_client import Job, Pulls
 from ralnode.cli.upload import Sender
 from ralnode.control.protocol.answers import AddedAnswer

@@ -72,20 +72,15 @@ class _Plan:
             if codec in document.LINKED:
                 link = document.enter(document.decode(codec, block), names)
                 if link is None:
-                    return cid, block
+                    break
                 cid = link
-                block = yield from self.read(cid)
-                continue
-            if codec not in (cids.RAW, cids.DAG_PB):
-                raise PathError("not UnixFS")
-            name = names.popleft()
-            node = open_node(cids.to_key(cid), block)
-            if node.kind == Kind.SHARD:
-                cid = yield from self.look_up(node, name)
-            elif node.kind == Kind.DIRECTORY:
-                cid = _entry(node, name)
+            elif codec in (cids.RAW, cids.DAG_PB):
+                node, name = open_node(cids.to_key(cid), block), names.popleft()
+                if node.kind not in (Kind.SHARD, Kind.DIRECTORY):
+                    raise PathError("not a directory")
+                cid = (yield from self.look_up(node, name)) if node.kind == Kind.SHARD else _entry(node, name)
             else:
-                raise PathError("not a directory")
+                raise PathError("not UnixFS")
             block = yield from self.read(cid)
         return cid, block
 

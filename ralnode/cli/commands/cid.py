@@ -10,18 +10,9 @@ import typer
 from rich.text import Text
 
 from ralnode.api import LocalError
-from ralnode.cli.chunk_options import (
-    ChunkSize,
-    Exclude,
-    Hidden,
-    MaxLinks,
-    NoRalignore,
-    ProfileName,
-    RawLeaves,
-    choose_profile,
-)
+from ralnode.cli.chunk_options import ChunkSize, Exclude, Hidden, MaxLinks, NoRalignore, ProfileName, RawLeaves
 from ralnode.cli.exclude_checks import select_paths
-from ralnode.cli.local_cid import hash_path
+from ralnode.cli.local_cid import choose_profile, hash_path
 from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show
 from ralnode.cli.path_arguments import file_path

@@ -73,11 +73,10 @@ def _footer(status: ClusterStatus) -> Text:
 
 def _format_space(status: ClusterStatus) -> str:
     """Say how much more can be stored, or why nothing can."""
+    trash = ""
     if status.trash_bytes > status.storable_bytes // _TRASH_DIVISOR:
         size = format_size(status.trash_bytes)
         trash = f" Deleted files and old versions take up to {size}: ralnode rm --trash removes them."
-    else:
-        trash = ""
     if status.storable_bytes:
         return f"About {format_size(status.storable_bytes)} more can be stored.{trash}"
     if len(status.nodes) == 1 and status.default_copies > 1:
