@@ -137,19 +137,13 @@ class DemoCluster:
 
     def __init__(self, parent: Path | None) -> None:
         self.folder = Path(tempfile.mkdtemp(prefix="ralnode-demo-", dir=parent))
+        self.files = self.folder / "made"
+        """The folder in which the sample files are generated."""
+        self.seeded = self.folder / "files"
+        """The folder that the first node watches. It is empty until `seed` is called."""
         self.nodes: list[DemoNode] = []
         self._code = new_join_code()
         self._group = f"demo-{secrets.token_hex(4)}"
-
-    @property
-    def files(self) -> Path:
-        """The folder in which the sample files are generated."""
-        return self.folder / "made"
-
-    @property
-    def seeded(self) -> Path:
-        """The folder that the first node watches. It is empty until `seed` is called."""
-        return self.folder / "files"
 
     @property
     def running(self) -> list[DemoNode]:

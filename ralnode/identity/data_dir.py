@@ -16,7 +16,7 @@ import stat
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, closing, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -82,9 +82,9 @@ class DataDir:
     def __init__(self, path: Path, disk_timeout_seconds: float = DISK_TIMEOUT_SECONDS) -> None:
         self.path = path
         self._disk_timeout_seconds = disk_timeout_seconds
-        self._folder: OpenFolder | None = None
+        self._held = ExitStack()
+        """The lock file and the open folder, which are closed together."""
         self._writing = threading.Lock()
-        self._lock: int | None = None
         self._facts: dict[str, Any] = {}
         self.notes: list[str] = []
         """Warnings for the user about faults that were found while the folder was opened."""
@@ -101,22 +101,19 @@ class DataDir:
             self._acquire()
             refuse_if_moved(self.path)
             self._facts = self._read()
-            self._watch()
+            folder = self._held.enter_context(closing(OpenFolder(self.path)))
+            self.monitor = FolderMonitor(folder, self._disk_timeout_seconds)
+            self._node_file, self._ballast_files = self.monitor.file(NODE_FILE), self.monitor.file("ballast")
+            self._node_file.retry = partial(asyncio.to_thread, self._write)
             self.is_first_start = not (self.path / BOOT_FILE).exists() and "boot_nonce" not in self._facts
         except BaseException as error:
-            self._release()
+            self._held.close()
             if isinstance(error, OSError):
                 raise LocalError(
                     f"cannot use the data directory {self.path}: {error.strerror}. Nothing was changed. {_remedy(error)}"
                 ) from error
             raise
         return self
-
-    def _watch(self) -> None:
-        self._folder = OpenFolder(self.path)
-        self.monitor = FolderMonitor(self._folder, self._disk_timeout_seconds)
-        self._node_file, self._ballast_files = self.monitor.file(NODE_FILE), self.monitor.file("ballast")
-        self._node_file.retry = partial(asyncio.to_thread, self._write)
 
     def __exit__(self, *exc_info: object) -> None:
         """Write the reserve files for the next start as far as the disk allows, and unlock the folder."""
@@ -126,7 +123,7 @@ class DataDir:
                 os.posix_fallocate(file.fileno(), 0, _RESERVE_BYTES)
         if self._keeps_ballast:
             self.refill_ballast(leaves_room=False)
-        self._release()
+        self._held.close()
 
     def refill_ballast(self, *, leaves_room: bool = True) -> None:
         """Size the reserve files for the declared capacity. From this call on, that is repeated when the capacity
@@ -136,14 +133,6 @@ class DataDir:
         with self._ballast_files.using(), suppress(OSError, DiskGoneError):  # the next call tries again
             self._ballast_files.check_folder()
             Ballast(self.path).refill(self._facts.get("capacity_bytes", CAPACITY_BYTES_MIN), leaves_room=leaves_room)
-
-    def _release(self) -> None:
-        if self._folder is not None:
-            self._folder.close()
-            self._folder = None
-        if self._lock is not None:
-            os.close(self._lock)
-            self._lock = None
 
     def _check_format(self) -> None:
         """Raise LocalError for a folder of a newer release, before anything in it is touched."""
@@ -165,13 +154,14 @@ class DataDir:
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
             self._check_file_system()
             self._check_others()
-            self._lock = os.open(self.path / LOCK_FILE, os.O_RDWR | os.O_CREAT, 0o600)
-            fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            lock = os.open(self.path / LOCK_FILE, os.O_RDWR | os.O_CREAT, 0o600)
+            self._held.callback(os.close, lock)
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             (self.path / RESERVE_FILE).unlink(missing_ok=True)
             Ballast(self.path).make_room(_START_BYTES)
             text = b"%d\n" % os.getpid()
-            os.pwrite(self._lock, text, 0)
-            os.ftruncate(self._lock, len(text))
+            os.pwrite(lock, text, 0)
+            os.ftruncate(lock, len(text))
         except BlockingIOError:
             raise UnavailableError(self._in_use_message()) from None
 

@@ -38,7 +38,7 @@ _CA_LABEL: Final = "cluster-ca-v1"
 
 
 class NodeIdentity:
-    """Implements `ralnode.api.Identity`. Make one with `open_identity`."""
+    """The implementation of `ralnode.api.Identity`. Make one with `open_identity`."""
 
     def __init__(self, key: Ed25519PrivateKey, secret: bytes, data_dir: Path) -> None:
         """Create an identity. On systems without anonymous memory files, the TLS key is briefly written to

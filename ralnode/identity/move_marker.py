@@ -1,7 +1,8 @@
 """The marker that stands in place of `identity.key` in a data folder that a node has left or not yet reached.
 
 It takes the key's place so that one rename disables or enables a folder, and because every release refuses a key of the
-wrong size: an older program starts neither a second copy nor a new pool there. plugins/ralnode_install/relocation.py writes the markers.
+wrong size: an older program starts neither a second copy nor a new pool there.
+The install plugin writes the markers, in its relocation.py.
 """
 
 from __future__ import annotations
@@ -55,7 +56,7 @@ def read_marker(folder: Path) -> MoveMarker | None:
 
 
 def node_id(folder: Path) -> str:
-    """Return the node id from the folder's key or marker, or empty bytes if it has neither. Raises the errors of
+    """Return the node id from the folder's key or marker, or an empty string if it has neither. Raises the errors of
     `stored_id` for a damaged key.
     """
     if marker := read_marker(folder):

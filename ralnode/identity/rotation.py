@@ -15,6 +15,7 @@ import asyncio
 import os
 import ssl
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from itertools import count
 from typing import Final
 
@@ -97,19 +98,16 @@ class Rotation:
         tls = self._identity.with_secret(secret).client_tls()
         for rounds in count():
             addresses = self._others()[:_DIALLED_MAX]
-            is_used = any(await asyncio.gather(*(_accepts_secret(address, tls) for address in addresses)))
-            if is_used:
+            if any(await asyncio.gather(*(_accepts_secret(address, tls) for address in addresses))):
                 try:
                     if await asyncio.shield(self._use(secret, expected=secret)):
                         return
                 except LocalError as error:
                     logger("node").error("%s", error)
-            try:
+            with suppress(TimeoutError):
                 async with asyncio.timeout(1.0 if rounds < _EAGER_ROUNDS else _SLOW_RETRY_SECONDS):
                     await self._has_come.wait()
                 return
-            except TimeoutError:
-                continue
 
     async def _use(self, secret: bytes, *, expected: bytes | None) -> bool:
         """Begin to use `secret` if the next secret on the disk is still `expected`, and return whether it was.

@@ -18,11 +18,25 @@ DISK_HEAD: Final = "# Made by `ralnode disk add`. To undo: ralnode disk remove."
 """The first line of a configuration whose unit is started and purged with the main one."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(unsafe_hash=True)
 class Layout:
     """The paths of an installation below `root`, which is `/` or the tree of a disk image that is being built."""
 
     root: Path = Path("/")
+
+    def __post_init__(self) -> None:
+        self.program_dir = self.at("/opt/ralnode")
+        self.program = self.program_dir / "ralnode"
+        self.installed_share_dir = self.program_dir / "_internal/share"
+        """The folder with the unit files and other text files of the installed program."""
+        self.link = self.at("/usr/local/bin/ralnode")
+        self.config_dir = self.at("/etc/ralnode")
+        self.config = self.config_dir / "ralnode.toml"
+        self.plugins_dir = self.config_dir / "plugins"
+        self.reader_socket = self.at("/run/ralnode.reader")
+        self.debian_program = self.at("/usr/lib/ralnode/ralnode")
+        """The Debian package's executable, which exists while that package is installed."""
+        self.debian_share_dir = self.debian_program.parent / "_internal/share"
 
     def at(self, path: str) -> Path:
         """Return the location of an absolute path below `root`."""
@@ -32,31 +46,6 @@ class Layout:
     def is_running_system(self) -> bool:
         """Tell whether `root` is this machine's own root and systemd is running."""
         return self.root == Path("/") and Path("/run/systemd/system").is_dir()
-
-    @property
-    def program_dir(self) -> Path:
-        return self.at("/opt/ralnode")
-
-    @property
-    def program(self) -> Path:
-        return self.program_dir / "ralnode"
-
-    @property
-    def installed_share_dir(self) -> Path:
-        """Return the folder with the unit files and other text files of the installed program."""
-        return self.program_dir / "_internal/share"
-
-    @property
-    def link(self) -> Path:
-        return self.at("/usr/local/bin/ralnode")
-
-    @property
-    def config_dir(self) -> Path:
-        return self.at("/etc/ralnode")
-
-    @property
-    def config(self) -> Path:
-        return self.config_dir / "ralnode.toml"
 
     @property
     def configs(self) -> list[Path]:
@@ -83,10 +72,6 @@ class Layout:
     def control_socket(self, config: Path) -> Path:
         return self.at("/run") / self.unit_of(config).replace("@", "-", 1) / FILE_NAME
 
-    @property
-    def reader_socket(self) -> Path:
-        return self.at("/run/ralnode.reader")
-
     def reader_grants(self, config: Path) -> Path:
         """Return the file with the folders that the reader opens for a unit."""
         return self.config_dir / f"{self.unit_of(config)}{GRANTS_SUFFIX}"
@@ -95,23 +80,10 @@ class Layout:
         return self.at(f"/etc/systemd/system/{unit}.service.d")
 
     @property
-    def plugins_dir(self) -> Path:
-        return self.config_dir / "plugins"
-
-    @property
     def data_dirs(self) -> list[Path]:
         """List the existing state folders in /var/lib of the main unit and of the template's instances."""
         state = self.at("/var/lib")
         return [path for path in (state / "ralnode", *sorted(state.glob("ralnode-*"))) if path.is_dir()]
-
-    @property
-    def debian_program(self) -> Path:
-        """Return the path of the Debian package's executable, which exists while that package is installed."""
-        return self.at("/usr/lib/ralnode/ralnode")
-
-    @property
-    def debian_share_dir(self) -> Path:
-        return self.debian_program.parent / "_internal/share"
 
     def texts(self) -> dict[str, Path]:
         """Map the name of each shipped text file to its installed path. The configuration is left out, because it
