@@ -23,8 +23,8 @@ def backup_keys(ctx: typer.Context, contents: Contents) -> dict[str, int]:
         return {}
     if not contents.names:
         return {"source_count": contents.about.file_count}
-    news = read_delta(contents.names, max(contents.about.made_unix_ms, time.time_ns() // 1_000_000))
-    rows = [row for row, _ in news.rows() if row.ended == NEVER]
+    delta = read_delta(contents.names, max(contents.about.made_unix_ms, time.time_ns() // 1_000_000))
+    rows = [row for row, _ in delta.rows() if row.ended == NEVER]
     unmigrated_count = contents.about.file_count - sum(row.content.kind is not Kind.FOLDER for row in rows)
     names = {entry_of(row.path) for row in rows}
     return {"source_count": unmigrated_count + sum(not name.startswith(HIDDEN) for name in names)}

@@ -95,9 +95,9 @@ def _read(file: Path) -> bytes:
 
 
 def _format(about: Manifest, done: Restored) -> Text:
-    made = datetime.fromtimestamp(about.made_unix_ms / 1000).astimezone()
+    made_at = datetime.fromtimestamp(about.made_unix_ms / 1000).astimezone()
     text = Text(
-        f"restored {clean(about.name)} ({about.node}) to {clean(done.data_dir)}, as of {made:%Y-%m-%d %H:%M}: "
+        f"restored {clean(about.name)} ({about.node}) to {clean(done.data_dir)}, as of {made_at:%Y-%m-%d %H:%M}: "
         f"{files(about.file_count)}, {count(about.node_count, 'machine')}\n"
     )
     if done.moved_to:

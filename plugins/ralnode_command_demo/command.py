@@ -63,7 +63,7 @@ def command(
         console = TextConsole(highlight=False, stderr=global_options(ctx).json, soft_wrap=not sys.stdout.isatty())
         with Live(console=console, auto_refresh=False, transient=not console.is_terminal) as live:
             try:
-                outcome = Story(cluster, live).tell(nodes, size_bytes)
+                outcome = Story(cluster, live).run(nodes, size_bytes)
             except RalnodeError as error:
                 if not cluster.nodes:
                     raise

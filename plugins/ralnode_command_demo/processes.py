@@ -237,9 +237,9 @@ def _environment(folder: Path) -> dict[str, str]:
     """Return a node's environment: without the user's ralnode settings except for plugins, and with state in
     `folder`.
     """
-    ours = {key for key in os.environ if key.startswith(("RALNODE_", "XNODE_"))} - _KEPT_VARIABLES
-    ours.add("STATE_DIRECTORY")
-    return {**{key: value for key, value in os.environ.items() if key not in ours}, "XDG_STATE_HOME": str(folder)}
+    removed = {key for key in os.environ if key.startswith(("RALNODE_", "XNODE_"))} - _KEPT_VARIABLES
+    removed.add("STATE_DIRECTORY")
+    return {**{key: value for key, value in os.environ.items() if key not in removed}, "XDG_STATE_HOME": str(folder)}
 
 
 def _die_with_parent() -> None:

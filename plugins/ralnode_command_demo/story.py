@@ -23,7 +23,7 @@ from ralnode.cliapi.terminal import clean, count
 from ralnode_command_demo.files import BACKUP, FILM, make_files
 from ralnode_command_demo.processes import COPIES, DemoCluster, DemoNode, capacities
 
-LOOK_SECONDS: Final = 0.4
+POLL_SECONDS: Final = 0.4
 LINE_SECONDS: Final = 2.0
 """The least interval between lines of progress when the output is no terminal."""
 
@@ -65,81 +65,83 @@ class Story:
         self._live = live
         self._line, self._line_at = "", 0.0
 
-    def tell(self, node_count: int, size_bytes: int) -> Outcome:
+    def run(self, node_count: int, size_bytes: int) -> Outcome:
         """Run all steps. Raises RalnodeError if one times out, and DifferenceError if a file comes back changed."""
         cluster = self._cluster
         cluster.check_room(size_bytes)
         data_bytes = make_files(cluster.files, size_bytes)
         entries = sorted(path.name for path in cluster.files.iterdir())
         file_count = sum(each.is_file() for each in cluster.files.rglob("*"))
-        self._say(f"▸ {count(file_count, 'file')}, {format_size(data_bytes)}, in {cluster.files}")
+        self._print(f"▸ {count(file_count, 'file')}, {format_size(data_bytes)}, in {cluster.files}")
 
         cluster.start(capacities(node_count, data_bytes))
-        seconds, seen = self._until(lambda _: True, NOTICE_SECONDS_MAX, "start and find each other")
-        page = next(node.page_url for node in seen[0].nodes if node.is_me)
-        self._say(f"▸ {node_count} nodes found each other after {seconds:.1f} s. Status page: {page}", "bold")
+        seconds, statuses = self._until(lambda _: True, NOTICE_SECONDS_MAX, "start and find each other")
+        page = next(node.page_url for node in statuses[0].nodes if node.is_me)
+        self._print(f"▸ {node_count} nodes found each other after {seconds:.1f} s. Status page: {page}", "bold")
 
-        def is_whole(seen: Sequence[ClusterStatus]) -> bool:
+        def is_whole(statuses: Sequence[ClusterStatus]) -> bool:
             """Tell whether all nodes know all files, have the same plan, and see every block with its copies."""
-            return len({status.plan_digest for status in seen}) == 1 and all(
+            return len({status.plan_digest for status in statuses}) == 1 and all(
                 status.plan_digest
                 and len(status.entries) == len(entries)
                 and status.health in (Health.HEALTHY, Health.FULL)
-                for status in seen
+                for status in statuses
             )
 
         film_bytes = (cluster.files / FILM).stat().st_size
         cluster.seed()
-        self._say(f"▸ {cluster.seeder.name} has the files; the other nodes copy them")
+        self._print(f"▸ {cluster.seeder.name} has the files; the other nodes copy them")
         if film_bytes > max(node.capacity_bytes for node in cluster.nodes):
-            self._say(
+            self._print(
                 f"▸ {FILM} ({format_size(film_bytes)}) is larger than the disk of any node, and goes in through the smallest "
                 f"({format_size(cluster.seeder.capacity_bytes)})"
             )
-        patience = SPREAD_SECONDS_MAX + data_bytes * COPIES / SPREAD_BYTES_PER_SECOND_MIN
-        seconds, seen = self._until(is_whole, patience, "spread every block to its copies")
-        self._say(f"▸ every file is on {COPIES} nodes after {seconds:.1f} s", "bold")
+        seconds_max = SPREAD_SECONDS_MAX + data_bytes * COPIES / SPREAD_BYTES_PER_SECOND_MIN
+        seconds, statuses = self._until(is_whole, seconds_max, "spread every block to its copies")
+        self._print(f"▸ every file is on {COPIES} nodes after {seconds:.1f} s", "bold")
         compared = self._compare(entries)
         deleted = self._delete_and_bring_back(BACKUP)
-        _, seen = self._until(is_whole, patience, f"have {deleted} again")
+        _, statuses = self._until(is_whole, seconds_max, f"have {deleted} again")
 
-        stored = {node.name: node.copy_bytes for status in seen for node in status.nodes if node.is_me}
+        stored = {node.name: node.copy_bytes for status in statuses for node in status.nodes if node.is_me}
         victim = max(cluster.nodes[1:], key=lambda node: stored[node.name])
         victim.kill()
-        self._say(f"▸ killed {victim.name} (SIGKILL), with {format_size(stored[victim.name])} of copies", "bold red")
-        noticed, seen = self._until(
-            lambda seen: all(status.health is Health.REPAIRING for status in seen), NOTICE_SECONDS_MAX, f"notice that {victim.name} is gone"
+        self._print(f"▸ killed {victim.name} (SIGKILL), with {format_size(stored[victim.name])} of copies", "bold red")
+        noticed, statuses = self._until(
+            lambda statuses: all(status.health is Health.REPAIRING for status in statuses), NOTICE_SECONDS_MAX, f"notice that {victim.name} is gone"
         )  # fmt: skip
-        lacking = stored[victim.name]
-        self._say(f"▸ noticed after {noticed:.1f} s: {format_size(lacking)} have too few copies; making them again")
-        repaired, _ = self._until(is_whole, patience, "make the lost copies again")
-        self._say(f"▸ every block has {COPIES} copies again after {noticed + repaired:.1f} s", "bold")
+        lost_bytes = stored[victim.name]
+        self._print(
+            f"▸ noticed after {noticed:.1f} s: {format_size(lost_bytes)} have too few copies; making them again"
+        )
+        repaired, _ = self._until(is_whole, seconds_max, "make the lost copies again")
+        self._print(f"▸ every block has {COPIES} copies again after {noticed + repaired:.1f} s", "bold")
         compared += self._compare(entries)
 
         (new,) = cluster.join([victim.capacity_bytes])
-        seconds, seen = self._until(
-            lambda seen: is_whole(seen) and _copy_bytes(seen, new) > 0 and not _moves(seen), patience, f"share with {new.name}"
+        seconds, statuses = self._until(
+            lambda statuses: is_whole(statuses) and _copy_bytes(statuses, new) > 0 and not _moves(statuses), seconds_max, f"share with {new.name}"
         )  # fmt: skip
-        joined_bytes = _copy_bytes(seen, new)
-        self._say(
+        joined_bytes = _copy_bytes(statuses, new)
+        self._print(
             f"▸ {new.name} joined and took over {format_size(joined_bytes)} from the others in {seconds:.1f} s", "bold"
         )
 
         leaver = cluster.running[1]
-        drained_bytes = _copy_bytes(seen, leaver)
+        drained_bytes = _copy_bytes(statuses, leaver)
         leaver.client.command("drain", {"draining": True})
         seconds, _ = self._until(
-            lambda _: leaver.client.command("drain")["is_done"], patience, f"take over everything from {leaver.name}"
+            lambda _: leaver.client.command("drain")["is_done"], seconds_max, f"take over everything from {leaver.name}"
         )  # fmt: skip
         leaver.retire()
-        self._say(
+        self._print(
             f"▸ drained {leaver.name}: the others took over {format_size(drained_bytes)} in {seconds:.1f} s, and it was "
             "switched off for good", "bold",
         )  # fmt: skip
-        self._until(is_whole, patience, "have everything without it")
+        self._until(is_whole, seconds_max, "have everything without it")
         compared += self._compare(entries)
         return Outcome(
-            node_count, file_count, data_bytes, victim.name, repaired, lacking, compared, deleted, new.name, joined_bytes,
+            node_count, file_count, data_bytes, victim.name, repaired, lost_bytes, compared, deleted, new.name, joined_bytes,
             leaver.name, drained_bytes, page,
         )  # fmt: skip
 
@@ -147,15 +149,11 @@ class Story:
         """Delete a file on one node and restore it on another. Neither of them is the seeder."""
         deleter, rescuer = self._cluster.running[1:3]
         deleter.client.command("rm", {"path": name})
-        self._until(
-            lambda seen: all(name not in _names(status) for status in seen), NOTICE_SECONDS_MAX, f"remove {name}"
-        )
+        self._until(lambda statuses: not any(_has_entry(statuses, name)), NOTICE_SECONDS_MAX, f"remove {name}")
         rescuer.client.command("undelete", {"path": name})
-        self._until(
-            lambda seen: all(name in _names(status) for status in seen), NOTICE_SECONDS_MAX, f"see {name} again"
-        )
+        self._until(lambda statuses: all(_has_entry(statuses, name)), NOTICE_SECONDS_MAX, f"see {name} again")
         size_bytes = verify_copy(rescuer.client, name, self._cluster.seeded / name)
-        self._say(
+        self._print(
             f"▸ deleted {name} on {deleter.name}: gone on all nodes; brought it back on {rescuer.name}: {format_size(size_bytes)} "
             "identical", "bold",
         )  # fmt: skip
@@ -168,7 +166,7 @@ class Story:
         for place, name in enumerate(entries):
             compared += verify_copy(readers[place % len(readers)].client, name, self._cluster.seeded / name)
         through = ", ".join(node.name for node in readers)
-        self._say(
+        self._print(
             f"▸ read all of it through {through} and compared every byte: {format_size(compared)} identical", "green"
         )
         return compared
@@ -183,34 +181,35 @@ class Story:
         began, running = time.monotonic(), self._cluster.running
         names = {node.name for node in running}
         while True:
-            seen = [status for status in map(_status, running) if status is not None]
-            self._show(seen)
+            statuses = [status for status in map(_status, running) if status is not None]
+            self._show(statuses)
             passed = time.monotonic() - began
-            if len(seen) == len(running) and all(_live(status) == names for status in seen) and reached(seen):
-                return passed, seen
+            is_agreed = len(statuses) == len(running) and all(_live(status) == names for status in statuses)
+            if is_agreed and reached(statuses):
+                return passed, statuses
             for node in running:
                 if not node.is_running:
                     raise RalnodeError(f"node {node.name} stopped by itself; the end of its log:\n{node.last_words()}")
             if passed > seconds_max:
-                words = "\n".join(node.last_words(3) for node in running)
+                logs = "\n".join(node.last_words(3) for node in running)
                 raise UnavailableError(
-                    f"the nodes did not {what} within {seconds_max:.0f} s. The end of their logs:\n{words}"
+                    f"the nodes did not {what} within {seconds_max:.0f} s. The end of their logs:\n{logs}"
                 )
-            time.sleep(LOOK_SECONDS)
+            time.sleep(POLL_SECONDS)
 
-    def _say(self, text: str, style: str = "") -> None:
+    def _print(self, text: str, style: str = "") -> None:
         """Print a permanent line above the live status."""
         self._live.console.print(Text(text, style=style))
 
-    def _show(self, seen: Sequence[ClusterStatus]) -> None:
-        if not seen:
+    def _show(self, statuses: Sequence[ClusterStatus]) -> None:
+        if not statuses:
             return
         if self._live.console.is_terminal:
-            view = Group(Text(), render_status(seen[0]))
+            view = Group(Text(), render_status(statuses[0]))
             self._live.update(view, refresh=True)
-        elif seen[0].sentence != self._line and time.monotonic() - self._line_at >= LINE_SECONDS:
-            self._line, self._line_at = seen[0].sentence, time.monotonic()
-            self._say(f"  {clean(self._line)}")
+        elif statuses[0].sentence != self._line and time.monotonic() - self._line_at >= LINE_SECONDS:
+            self._line, self._line_at = statuses[0].sentence, time.monotonic()
+            self._print(f"  {clean(self._line)}")
 
 
 def _status(node: DemoNode) -> ClusterStatus | None:
@@ -220,17 +219,19 @@ def _status(node: DemoNode) -> ClusterStatus | None:
         return None
 
 
-def _names(status: ClusterStatus) -> set[str]:
-    return {entry.name for entry in status.entries}
+def _has_entry(statuses: Sequence[ClusterStatus], name: str) -> list[bool]:
+    """Tell for each status whether it lists this top-level name."""
+    return [any(entry.name == name for entry in status.entries) for status in statuses]
 
 
-def _copy_bytes(seen: Sequence[ClusterStatus], of: DemoNode) -> int:
-    return next((node.copy_bytes for status in seen for node in status.nodes if node.is_me and node.name == of.name), 0)
+def _copy_bytes(statuses: Sequence[ClusterStatus], of: DemoNode) -> int:
+    own = (node for status in statuses for node in status.nodes if node.is_me)
+    return next((node.copy_bytes for node in own if node.name == of.name), 0)
 
 
-def _moves(seen: Sequence[ClusterStatus]) -> bool:
+def _moves(statuses: Sequence[ClusterStatus]) -> bool:
     """Tell whether any node still lacks blocks of its share."""
-    return any(node.missing_bytes for status in seen for node in status.nodes if node.is_me)
+    return any(node.missing_bytes for status in statuses for node in status.nodes if node.is_me)
 
 
 def _live(status: ClusterStatus) -> set[str]:

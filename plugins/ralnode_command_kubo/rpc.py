@@ -108,12 +108,12 @@ class Kubo:
     def _files(self) -> list[Item]:
         return self.entries(str(self._ask("files/stat", arg="/").get("Hash")))
 
-    def entries(self, cid: str, *, looks: bool = False) -> list[Item]:
+    def entries(self, cid: str, *, resolve_types: bool = False) -> list[Item]:
         """Return a folder's entries, or none for a file. Raises RalnodeError.
 
-        With `looks`, Kubo reads each entry's root block to find the folders, and so must have all those blocks.
+        With `resolve_types`, Kubo reads each entry's root block to find the folders, and so must have all those blocks.
         """
-        how = {} if looks else {"resolve-type": "false"}
+        how = {} if resolve_types else {"resolve-type": "false"}
         match self._ask("ls", arg=f"/ipfs/{cid}", size="false", offline="true", **how):
             case {"Objects": [{"Links": list() | None as links}]}:
                 return [_entry(link) for link in links or () if not (isinstance(link, dict) and link.get("Name") == "")]
@@ -129,7 +129,7 @@ class Kubo:
             if item.is_folder and left and key:
                 left -= 1
                 with suppress(RefusedError, UnavailableError):  # Kubo lacks blocks of it: the pull will say so
-                    waiting += self.entries(item.cid, looks=True)
+                    waiting += self.entries(item.cid, resolve_types=True)
         return found
 
     def key_names(self) -> list[str]:
@@ -200,10 +200,10 @@ class Kubo:
         return answer.status, data
 
 
-def _listed(what: str, look: Callable[[], Iterable[Item]]) -> list[Item]:
+def _listed(what: str, list_items: Callable[[], Iterable[Item]]) -> list[Item]:
     """Return the items of one listing, or a single failed item if its answer is malformed, so that the others go on."""
     try:
-        return list(look())
+        return list(list_items())
     except OddAnswerError as error:
         return [Item(what, "", problem=str(error))]
 

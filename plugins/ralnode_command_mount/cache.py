@@ -1,6 +1,6 @@
 """Inspects the write cache that rclone keeps for one mount, to find changes that have not reached the pool.
 
-rclone stores each written file below `vfs/`, and a JSON note with its state below `vfsMeta/`.
+rclone stores each written file below `vfs/`, and JSON metadata with its state below `vfsMeta/`.
 """
 
 from __future__ import annotations
@@ -17,32 +17,34 @@ class Cache:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.files = folder / "vfs" / "ralnode"
-        self._notes = folder / "vfsMeta" / "ralnode"
+        self._metadata_dir = folder / "vfsMeta" / "ralnode"
 
     def unsaved(self) -> list[str]:
         """Return the names of the files whose last changes the pool does not have yet."""
-        return sorted(name for name, _ in self._unsaved_notes())
+        return sorted(name for name, _ in self._unsaved_metadata())
 
     def set_aside_unfinished(self) -> Iterator[tuple[str, Path]]:
         """Move out each edit of a pool file that was not closed properly, and yield its name and new path. Raises
         OSError.
 
-        The note of such a file records only the first write, so rclone would fill the rest from the pool's current
+        The metadata of such a file records only the first write, so rclone would fill the rest from the pool's current
         version.
         """
-        for name, note in list(self._unsaved_notes()):
-            file, noted_bytes = self.files / name, sum(part["Size"] for part in note.get("Rs") or ())
-            if note.get("Fingerprint") and file.is_file() and noted_bytes < file.stat().st_size:
+        for name, metadata in list(self._unsaved_metadata()):
+            file, recorded_bytes = self.files / name, sum(part["Size"] for part in metadata.get("Rs") or ())
+            if metadata.get("Fingerprint") and file.is_file() and recorded_bytes < file.stat().st_size:
                 place = file.rename(Path(tempfile.mkdtemp(prefix="unfinished-", dir=self.folder)) / file.name)
-                (self._notes / name).unlink()
+                (self._metadata_dir / name).unlink()
                 yield name, place
 
-    def _unsaved_notes(self) -> Iterator[tuple[str, dict[str, Any]]]:
-        for folder, _, names in os.walk(self._notes):  # unlike rglob, it survives a folder that is renamed meanwhile
+    def _unsaved_metadata(self) -> Iterator[tuple[str, dict[str, Any]]]:
+        for folder, _, names in os.walk(
+            self._metadata_dir
+        ):  # unlike rglob, it survives a folder that is renamed meanwhile
             for path in (Path(folder, name) for name in names):
                 try:
-                    note = json.loads(path.read_bytes())
+                    metadata = json.loads(path.read_bytes())
                 except (OSError, ValueError):  # rclone is just writing or moving it
                     continue
-                if note.get("Dirty"):
-                    yield str(path.relative_to(self._notes)), note
+                if metadata.get("Dirty"):
+                    yield str(path.relative_to(self._metadata_dir)), metadata

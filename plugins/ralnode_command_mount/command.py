@@ -26,7 +26,7 @@ from ralnode.cliapi.process import notify_ready, program
 from ralnode.cliapi.terminal import clean, count, global_options
 from ralnode_command_mount.rclone import PoolMount
 
-_LOOK_SECONDS: Final = 0.2
+_POLL_SECONDS: Final = 0.2
 _CAN_LOSE_CHANGES: Final = """\
 Warning: a writable mount can lose changes, and the program that writes gets no error.
   - A file that is replaced and deleted at once can return with old content, so git can lose commits.
@@ -87,7 +87,7 @@ def command(
         typer.echo(_CAN_LOSE_CHANGES, err=True)
     if unit:
         options = global_options(ctx)
-        words = [
+        arguments = [
             "mount",
             str(target),
             *(["--folder", folder] if folder else []),
@@ -98,7 +98,7 @@ def command(
             *(["--socket", str(options.socket.absolute())] if options.socket else []),
             *(["--config", str(options.config.absolute())] if options.config else []),
         ]
-        typer.echo(_UNIT.format(folder=target, command=" ".join(map(_quoted, [*program(), *words]))), nl=False)
+        typer.echo(_UNIT.format(folder=target, command=" ".join(map(_quoted, [*program(), *arguments]))), nl=False)
         return
     if all_users and os.geteuid() != 0:
         raise UsageError("only root can mount for all users. Nothing was changed. Run it with sudo")
@@ -136,8 +136,8 @@ def _run(mount: PoolMount) -> None:
     """Report failed uploads until an interrupt. Then wait for the other pending uploads, or for a second interrupt."""
     failed: set[str] = set()
 
-    def look() -> None:
-        time.sleep(_LOOK_SECONDS)
+    def poll_failures() -> None:
+        time.sleep(_POLL_SECONDS)
         for name, reason in mount.new_failures().items():
             if name not in failed:
                 failed.add(name)
@@ -145,17 +145,17 @@ def _run(mount: PoolMount) -> None:
 
     try:
         while mount.is_running:
-            look()
+            poll_failures()
             if failed:
                 failed.intersection_update(mount.unsaved())
     except KeyboardInterrupt:
-        look()  # until rclone has noted what was closed just now
+        poll_failures()  # until rclone has noted what was closed just now
         if waiting := set(mount.unsaved()) - failed:
             typer.echo(
                 f"Storing {count(len(waiting), 'file')} first. Press Ctrl-C again to do that next time.", err=True
             )
         while mount.is_running and set(mount.unsaved()) - failed:
-            look()
+            poll_failures()
         return
     raise LocalError("rclone has ended by itself, and the pool is not mounted any more. Run the same command again")
 

@@ -31,7 +31,7 @@ START_SECONDS_MAX: Final = 30.0
 STOP_SECONDS_MAX: Final = 10.0
 _RELOAD_SECONDS: Final = 1.0
 """The extra start time for each unsaved file. rclone asks the pool about all of them before it mounts."""
-_LOOK_SECONDS: Final = 0.1
+_POLL_SECONDS: Final = 0.1
 _LOG_BYTES: Final = 2000
 _FAILURE: Final = re.compile(r"ERROR : (.+?): Failed to copy: (.*)")
 _UNREAD: Final = re.compile(r"ERROR : (.+)\(0x[0-9a-f]+\): .*failed to download missing parts")
@@ -150,8 +150,8 @@ class PoolMount:
         _wait(lambda: os.path.ismount(self._folder) or not self.is_running, seconds_max)
         if not os.path.ismount(self._folder):
             self.stop()
-            said = self._log.read_bytes()[-_LOG_BYTES:].decode(errors="replace").strip()
-            raise LocalError(f"rclone cannot mount the pool at {self._folder}: {said or 'it does not say why'}")
+            log_tail = self._log.read_bytes()[-_LOG_BYTES:].decode(errors="replace").strip()
+            raise LocalError(f"rclone cannot mount the pool at {self._folder}: {log_tail or 'it does not say why'}")
 
     @property
     def is_running(self) -> bool:
@@ -228,5 +228,5 @@ def _reachable(url: str) -> str:
 def _wait(condition: Callable[[], T], seconds: float) -> T:
     deadline = time.monotonic() + seconds
     while not (found := condition()) and time.monotonic() < deadline:
-        time.sleep(_LOOK_SECONDS)
+        time.sleep(_POLL_SECONDS)
     return found

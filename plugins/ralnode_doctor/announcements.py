@@ -23,7 +23,7 @@ LABEL: Final = "mdns-v1"
 TAG_KEY: Final = b"g"
 TAG_BYTES: Final = 8
 SECONDS: Final = 2.0
-LOOKED_UP_MAX: Final = 32
+INSTANCES_MAX: Final = 32
 _LOOKUP_MILLISECONDS: Final = 500
 _REMEDY: Final = "allow UDP 5353 in its firewall; in a container use the host's network; or set [node] known_peers"
 
@@ -34,11 +34,11 @@ def check(target: Target) -> Iterator[Finding]:
     if chosen is not None and "mdns" not in chosen:
         return
     try:
-        heard = listen()
+        announced = listen()
     except OSError as error:
         yield warning("mDNS", f"does not work on this machine: {error.strerror or error}", _REMEDY)
         return
-    yield from judged(heard, identity_of(target), is_running=target.status is not None)
+    yield from judge_announcements(announced, identity_of(target), is_running=target.status is not None)
 
 
 def tag_of(identity: NodeIdentity) -> bytes:
@@ -51,21 +51,25 @@ def instance_of(identity: NodeIdentity) -> str:
     return identity.derive(LABEL, identity.id, TAG_BYTES).hex()
 
 
-def judged(
-    heard: Mapping[str, tuple[bytes, str]], identity: NodeIdentity | None, *, is_running: bool
+def judge_announcements(
+    announced: Mapping[str, tuple[bytes, str]], identity: NodeIdentity | None, *, is_running: bool
 ) -> Iterator[Finding]:
-    """Yield findings about the announcements in `heard`, which maps each instance name to its cluster tag and address.
+    """Yield findings about the announcements in `announced`, which maps each instance name to its cluster tag and address.
     An announcement does not name its host, so this counts nodes.
     """
     mine, tag = (instance_of(identity), tag_of(identity)) if identity else ("", b"")
-    others = [each for instance, each in heard.items() if instance != mine]
-    strangers = [clean(where) for theirs, where in others if theirs != tag]
-    if strangers:
+    others = [each for instance, each in announced.items() if instance != mine]
+    foreign = [clean(where) for theirs, where in others if theirs != tag]
+    if foreign:
         remedy = "to join them: ralnode invite there, then ralnode join CODE here (with a new data folder)"
-        yield warning("mDNS", f"{count(len(strangers), 'node')} of another pool: {', '.join(strangers[:8])}", remedy)
-    if is_running and mine not in heard:
+        yield warning(
+            "mDNS",
+            f"{count(len(foreign), 'node')} of another pool: {', '.join(foreign[:8])}",
+            remedy,
+        )
+    if is_running and mine not in announced:
         yield warning("mDNS", "this machine does not receive its own announcements", _REMEDY)
-    yield ok("mDNS", f"{count(len(others) - len(strangers), 'other node')} of this pool on this network")
+    yield ok("mDNS", f"{count(len(others) - len(foreign), 'other node')} of this pool on this network")
 
 
 def listen(seconds: float = SECONDS) -> dict[str, tuple[bytes, str]]:
@@ -73,7 +77,7 @@ def listen(seconds: float = SECONDS) -> dict[str, tuple[bytes, str]]:
     names: dict[str, None] = {}
 
     def changed(name: str, state_change: ServiceStateChange, **_more: object) -> None:
-        if state_change is not ServiceStateChange.Removed and len(names) < LOOKED_UP_MAX:
+        if state_change is not ServiceStateChange.Removed and len(names) < INSTANCES_MAX:
             names[name] = None
 
     found = {}

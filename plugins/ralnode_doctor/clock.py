@@ -21,20 +21,20 @@ from ralnode.engine.cluster.peer_clocks import EARLIEST_MS
 from ralnode_doctor.finding import Target, bad, ok, warning
 
 SKEW_SECONDS_WARN: Final = 30.0
-PEERS_ASKED_MAX: Final = 4
+PEERS_MAX: Final = 4
 _REMEDY: Final = "set the clock, best with a time server: timedatectl set-ntp true"
 
 
 def check(target: Target) -> Iterator[Finding]:
-    """Report faults of this machine's clock, and its skew against at most `PEERS_ASKED_MAX` live peers."""
+    """Report faults of this machine's clock, and its skew against at most `PEERS_MAX` live peers."""
     if shutil.which("timedatectl"):
-        asked = ["timedatectl", "show", "--property=NTPSynchronized", "--value"]
-        if system.run(asked).stdout.strip() == "no":
+        command = ["timedatectl", "show", "--property=NTPSynchronized", "--value"]
+        if system.run(command).stdout.strip() == "no":
             yield warning("clock", "not synchronised with a time server", _REMEDY)
     yield from _own_clock(target)
     nodes = target.status.nodes if target.status else ()
     others = [node for node in nodes if not node.is_me and node.liveness is Liveness.ALIVE]
-    for node in others[:PEERS_ASKED_MAX]:
+    for node in others[:PEERS_MAX]:
         try:
             began = time()
             theirs = target.client.on(node.id).command("status")["unix_ms"] / 1000

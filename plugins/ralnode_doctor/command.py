@@ -141,11 +141,13 @@ def _check_configuration(config: Config, *, is_running: bool) -> list[Finding]:
 def _format(diagnosis: Diagnosis) -> RenderableType:
     parts: list[RenderableType] = []
     if diagnosis.config:
-        made = grid("SETTING", "VALUE", "FROM")
+        table = grid("SETTING", "VALUE", "FROM")
         for row in diagnosis.config:
             name, value = wording.setting(row)
-            made.add_row(name, clean(value), clean(row.origin), style="dim" if row.origin.startswith("default") else "")
-        parts += [made, Text()]
+            table.add_row(
+                name, clean(value), clean(row.origin), style="dim" if row.origin.startswith("default") else ""
+            )
+        parts += [table, Text()]
     for each in diagnosis.findings:
         sign, style = _LEVEL_STYLES[each.level]
         parts.append(Text.assemble((sign, style), f" {clean(wording.topic(each.about))}: {clean(each.found)}"))

@@ -34,24 +34,24 @@ SECONDS: Final = 2.0
 
 def check(target: Target) -> Iterator[Finding]:
     """Report how many peers are online, and then dial at most `DIALLED_MAX` known addresses in parallel."""
-    heard = None
+    online_ids = None
     if target.status is not None:
         live = (Liveness.ALIVE, Liveness.SUSPECT)
-        heard = {node.id for node in target.status.nodes if node.is_me or node.liveness in live}
-        yield _judge_online_peers(target.status, heard)
+        online_ids = {node.id for node in target.status.nodes if node.is_me or node.liveness in live}
+        yield _judge_online_peers(target.status, online_ids)
     identity = identity_of(target)
     addresses = list(dict.fromkeys(_addresses(target)))[:DIALLED_MAX]
     if identity is not None and addresses:
         with ThreadPoolExecutor(len(addresses)) as pool:
-            yield from pool.map(lambda address: dial(address, identity, heard), addresses)
+            yield from pool.map(lambda address: dial(address, identity, online_ids), addresses)
 
 
-def _judge_online_peers(status: ClusterStatus, heard: Set[str]) -> Finding:
-    """Report how many other machines are online. `heard` holds the ids of the online nodes."""
+def _judge_online_peers(status: ClusterStatus, online_ids: Set[str]) -> Finding:
+    """Report how many other machines are online. `online_ids` holds the ids of the online nodes."""
     unit = "node" if unit_of_copies(status.nodes) == "node" else "machine"
     others = [machine for machine in listed(status.nodes) if not machine.is_me]
-    if heard_count := sum(any(node.id in heard for node in machine.nodes) for machine in others):
-        return ok("peers", f"{count(heard_count, f'other {unit}')} online")
+    if online_count := sum(any(node.id in online_ids for node in machine.nodes) for machine in others):
+        return ok("peers", f"{count(online_count, f'other {unit}')} online")
     if others:
         remedy = (
             "are they running? does a firewall drop UDP (gossip_port) or TCP (transport_port) between the machines?"
@@ -99,8 +99,8 @@ def _addresses(target: Target) -> Iterator[Address]:
             return  # never run, or damaged: the node says so when it starts
 
 
-def dial(address: Address, identity: NodeIdentity, heard: Set[str] | None, seconds: float = SECONDS) -> Finding:
-    """Try a TLS handshake with one address. `heard` holds the ids of the nodes that gossip reports as online, and is
+def dial(address: Address, identity: NodeIdentity, online_ids: Set[str] | None, seconds: float = SECONDS) -> Finding:
+    """Try a TLS handshake with one address. `online_ids` holds the ids of the nodes that gossip reports as online, and is
     None if no node runs here.
     """
     at = clean(str(address))
@@ -123,7 +123,7 @@ def dial(address: Address, identity: NodeIdentity, heard: Set[str] | None, secon
     except (OSError, ValueError) as error:  # ValueError: what is written there is no host name
         reason = clean(getattr(error, "strerror", None) or str(error))
         return warning("peers", f"{at} cannot be reached: {reason}", "start that node, or correct the address")
-    if heard is not None and node not in heard:
+    if online_ids is not None and node not in online_ids:
         remedy = "let UDP through between the two machines, both ways: the [node] gossip_port of each (9090)"
         return bad("peers", f"{at} is in this pool and answers on TCP, but not on UDP", remedy)
     return ok("peers", f"{at} is in this pool")

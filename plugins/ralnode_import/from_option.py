@@ -71,8 +71,8 @@ def _pull(
         except ValueError as error:
             raise UsageError(f"{error}. Nothing was fetched") from None
     failure: RalnodeError | None = None
-    looking = f"looking for {roots[0] if len(roots) == 1 else f'{len(roots)} CIDs'}, for up to {SILENT_SECONDS:.0f} s"
-    with Meter(ctx, looking, None) as meter:
+    label = f"looking for {roots[0] if len(roots) == 1 else f'{len(roots)} CIDs'}, for up to {SILENT_SECONDS:.0f} s"
+    with Meter(ctx, label, None) as meter:
         pulls = Pulls(
             client, places, meter, f"from {redacted(places[0]) if len(places) == 1 else f'{len(places)} IPFS nodes'}"
         )

@@ -150,8 +150,8 @@ def remove(
         disks = _service_disks(ctx)
         found = find_disk(disks, disk)
         plan = plan_removing(found, disks[0], one_copy=one_copy, is_lost=lost)
-        deed = "give up the copies on" if lost else "drain and remove"
-        confirm(clean(f"{deed} {found.options.name} ({found.folder})"), yes=yes or dry_run)
+        action = "give up the copies on" if lost else "drain and remove"
+        confirm(clean(f"{action} {found.options.name} ({found.folder})"), yes=yes or dry_run)
         _carry_out(ctx, found, plan, dry_run=dry_run)
 
 
@@ -167,7 +167,7 @@ def _service_disks(ctx: typer.Context) -> list[Disk]:
 
 
 @contextmanager
-def _as_root(ctx: typer.Context, deed: str) -> Iterator[None]:
+def _as_root(ctx: typer.Context, action: str) -> Iterator[None]:
     """Refuse a caller who is not root, and turn an error of the operating system into a message for the user."""
     if os.geteuid() != 0:
         raise RefusedError(f"this needs root. Nothing was changed. Use sudo ralnode disk {ctx.info_name}")
@@ -176,7 +176,7 @@ def _as_root(ctx: typer.Context, deed: str) -> Iterator[None]:
     except BrokenPipeError:
         raise
     except OSError as error:
-        raise LocalError(f"cannot {deed}: {error}. Fix that and run this again") from error
+        raise LocalError(f"cannot {action}: {error}. Fix that and run this again") from error
 
 
 @contextmanager

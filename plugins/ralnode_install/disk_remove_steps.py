@@ -105,13 +105,13 @@ def _has_plan(disk: Disk) -> bool:
 def _drain(disk: Disk, *, one_copy: bool) -> None:
     """Start draining the disk's node, and wait without a time limit until the drain has ended."""
     state = disk.client.ask(DrainAnswer, "drain", {"draining": True, "one_copy": one_copy})
-    told_at = time.monotonic() - _PROGRESS_SECONDS
+    reported_at = time.monotonic() - _PROGRESS_SECONDS
     typer.echo("draining. Ctrl-C ends only the waiting; run this again to finish", err=True)
     while not state.is_done:
         if not state.draining:
             raise RefusedError(f"{state.node} was put back into use meanwhile, and stays")
-        if time.monotonic() - told_at >= _PROGRESS_SECONDS:
-            told_at = time.monotonic()
+        if time.monotonic() - reported_at >= _PROGRESS_SECONDS:
+            reported_at = time.monotonic()
             offline = ", ".join(node.name for node in disk.nodes() if node.liveness not in UP)
             left = f"{format_size(state.waiting_bytes)} still to be copied"
             typer.echo(clean(f"{left}; offline: {offline}" if offline else left), err=True)
@@ -133,9 +133,9 @@ def _remove_files(disk: Disk) -> None:
     layout, state = disk.layout, disk.layout.state_dir(disk.unit)
     disk.config.unlink()
     layout.reader_grants(disk.config).unlink(missing_ok=True)
-    for place in data_folder_dropin.made(layout):
+    for place in data_folder_dropin.installed(layout):
         if place.parent == layout.drop_in_dir(disk.unit):
-            data_folder_dropin.removing(place).do()
+            data_folder_dropin.removal_step(place).do()
     shutil.rmtree(layout.at(f"/etc/systemd/system.control/{disk.unit}.service.d"), ignore_errors=True)
     if not is_occupied(state):
         shutil.rmtree(state / FOLDER, ignore_errors=True)

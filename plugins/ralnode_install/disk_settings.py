@@ -42,18 +42,18 @@ def node_name(machine: str, disk: str) -> str:
     return f"{machine.encode()[:room_bytes].decode(errors='ignore')}-{disk}"
 
 
-def choose_name(place: Path, asked: str | None, taken: Collection[str]) -> str:
+def choose_name(place: Path, requested: str | None, taken: Collection[str]) -> str:
     """Return the name that the user asked for, or else derive a free name from the folder. The name becomes part of a
     systemd unit's name. Raises UsageError if the requested name is invalid or taken.
     """
-    if asked is None:
+    if requested is None:
         base = re.sub(r"[^a-z0-9]+", "-", place.name.lower())[: _NAME_LENGTH_MAX - 4].strip("-") or "disk"
         return next(name for number in count(1) if (name := base if number == 1 else f"{base}-{number}") not in taken)
-    if not re.fullmatch(rf"[A-Za-z0-9][A-Za-z0-9_-]{{0,{_NAME_LENGTH_MAX - 1}}}", asked):
+    if not re.fullmatch(rf"[A-Za-z0-9][A-Za-z0-9_-]{{0,{_NAME_LENGTH_MAX - 1}}}", requested):
         raise UsageError(f"--name takes up to {_NAME_LENGTH_MAX} letters, digits, - and _. Nothing was changed")
-    if asked in taken:
-        raise UsageError(f"the name {asked} is taken; choose another. Nothing was changed")
-    return asked
+    if requested in taken:
+        raise UsageError(f"the name {requested} is taken; choose another. Nothing was changed")
+    return requested
 
 
 def choose_ports(layout: Layout, listen_host: str) -> dict[Key, int]:
@@ -87,16 +87,16 @@ def _is_free(host: str, port: int, kind: socket.SocketKind) -> bool:
     return True
 
 
-def choose_capacity(room_bytes: int, asked_bytes: int | None, *, is_whole_disk: bool) -> int:
+def choose_capacity(room_bytes: int, requested_bytes: int | None, *, is_whole_disk: bool) -> int:
     """Return the requested capacity. The default is 90 % of `room_bytes` on a disk that holds nothing else, and 50 % on
     any other disk. Raises RefusedError if the disk has too little room.
     """
-    if room_bytes < max(asked_bytes or 0, CAPACITY_BYTES_MIN):
+    if room_bytes < max(requested_bytes or 0, CAPACITY_BYTES_MIN):
         raise RefusedError(
             f"this disk has room for {format_size(max(0, room_bytes))} above [node] disk_floor, not for "
-            f"{format_size(asked_bytes or CAPACITY_BYTES_MIN)}. Nothing was changed"
+            f"{format_size(requested_bytes or CAPACITY_BYTES_MIN)}. Nothing was changed"
         )
-    return asked_bytes or max(CAPACITY_BYTES_MIN, room_bytes * 9 // 10 if is_whole_disk else room_bytes // 2)
+    return requested_bytes or max(CAPACITY_BYTES_MIN, room_bytes * 9 // 10 if is_whole_disk else room_bytes // 2)
 
 
 def free_bytes(place: Path) -> int:

@@ -34,13 +34,13 @@ def check(layout: Layout, program: Program) -> None:
             "changed. Upgrade it with: apt install ./ralnode_….deb; or, to use this file instead: apt remove ralnode "
             "(data and configuration are kept)"
         )
-    if os.path.lexists(layout.link) and not _is_ours(layout.link):
+    if os.path.lexists(layout.link) and not _is_installed_link(layout.link):
         raise RefusedError(f"{layout.link} is not from `ralnode install`; nothing was changed. Move it away first")
     if not program.build:
         raise RefusedError(f"{program.executable} was not made by packaging/build: it lacks what an installation needs")
 
 
-def _is_ours(link: Path) -> bool:
+def _is_installed_link(link: Path) -> bool:
     return link.is_symlink() and str(link.readlink()) == PROGRAM
 
 
@@ -60,7 +60,7 @@ def install_steps(layout: Layout, program: Program, nodes: Plan, *, start: bool)
         *nodes.steps,  # before there is a unit that could start without its node
         Step(f"copy ralnode {program.build} to {layout.program_dir}", lambda: _put_program(layout, program),
              lambda: is_same),
-        Step(f"create the command {layout.link}", lambda: _put_link(layout.link), lambda: _is_ours(layout.link)),
+        Step(f"create the command {layout.link}", lambda: _put_link(layout.link), lambda: _is_installed_link(layout.link)),
     ]  # fmt: skip
     for name, place in layout.texts().items():
         yield write_step(place, (share_dir / name).read_text(encoding="utf-8").replace(PACKAGED_PROGRAM, PROGRAM))

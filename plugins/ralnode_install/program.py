@@ -48,10 +48,10 @@ class Program:
         for each in (folder, *folder.rglob("*")):
             if not each.is_symlink():
                 each.chmod(0o755 if each.is_dir() else 0o644)
-        made = folder / "ralnode"
+        copy = folder / "ralnode"
         whole = self.executable.read_bytes()
-        made.write_bytes(whole if self.contents.parent == self.executable.parent else without_files(whole))
-        made.chmod(0o755)
+        copy.write_bytes(whole if self.contents.parent == self.executable.parent else without_files(whole))
+        copy.chmod(0o755)
 
 
 def build_of(share_dir: Path) -> str:

@@ -242,8 +242,8 @@ def _finish(target: Path, owner: Owner) -> None:
 def _check_committed(source: Path, target: Path, node: str) -> None:
     """Raise RefusedError unless the owner of `source`, or root, has committed this move, and its copy is complete."""
     with hold_folder(source) as held:
-        mark = (held / KEY_FILE).lstat()
-        is_owners = stat.S_ISREG(mark.st_mode) and mark.st_uid in (0, os.geteuid(), Owner.of(held).uid)
+        marker_stat = (held / KEY_FILE).lstat()
+        is_owners = stat.S_ISREG(marker_stat.st_mode) and marker_stat.st_uid in (0, os.geteuid(), Owner.of(held).uid)
         if not (is_owners and has_moved_to(held, target, node)):
             raise RefusedError(f"the owner of {source} has not begun a move to {target}. Nothing was deleted")
     if not (target / PENDING_KEY_FILE).is_file():

@@ -53,14 +53,14 @@ def command(
         refuse_without_root("uninstalling", "uninstall")
         if purge_data:
             _ask_for_the_name(layout, confirm)
-    stays = kept_folders(layout, purge_data=purge_data)
+    kept = kept_folders(layout, purge_data=purge_data)
     is_json = global_options(ctx).json
     reports = carry_out_and_print(uninstall_steps(layout, purge_data=purge_data), dry_run=dry_run, is_json=is_json)
     if is_json:
-        show_json({"steps": reports, "stays": [str(each) for each in stays]})
-    elif stays:
+        show_json({"steps": reports, "stays": [str(each) for each in kept]})
+    elif kept:
         then = "delete it yourself if you want" if purge_data else "ralnode install will use it again"
-        typer.echo(f"kept: {clean(', '.join(map(str, stays)))}; {then}")
+        typer.echo(f"kept: {clean(', '.join(map(str, kept)))}; {then}")
 
 
 def _ask_for_the_name(layout: Layout, confirm: str | None) -> None:

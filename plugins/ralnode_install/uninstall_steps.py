@@ -41,7 +41,7 @@ def uninstall_steps(layout: Layout, *, purge_data: bool) -> list[Step]:
         steps.append(Step("stop the nodes, now and at every boot", node_units.stop_for_good))
         steps.append(Step("stop the reader of watched folders", node_units.stop_reader))
     steps += [_file(place) for place in (*layout.texts().values(), layout.link)]
-    steps += [data_folder_dropin.removing(place) for place in data_folder_dropin.made(layout)]
+    steps += [data_folder_dropin.removal_step(place) for place in data_folder_dropin.installed(layout)]
     if layout.is_running_system:
         steps.append(Step("reload systemd", units.reload_units))
     if purge_data:

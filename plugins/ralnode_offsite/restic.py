@@ -82,10 +82,10 @@ def back_up(folder: Path, *, read_all: bool) -> Snapshot:
     """Make a snapshot with the tag `incomplete`. Raises LocalError, also when a file could not be read."""
     # restic skips unchanged files if host and path are those of an earlier snapshot. A mount's inodes are not stable.
     flags = ["--host=ralnode", "--ignore-inode", "--tag=incomplete", *["--force"] * read_all]
-    told = [each for each in _run("backup", *flags, ".", cwd=folder) if each.get("message_type") == "summary"]
-    if not told or not told[0].get("snapshot_id"):
+    summaries = [each for each in _run("backup", *flags, ".", cwd=folder) if each.get("message_type") == "summary"]
+    if not summaries or not summaries[0].get("snapshot_id"):
         raise LocalError("restic made no snapshot")
-    found = told[0]
+    found = summaries[0]
     return Snapshot(
         found["snapshot_id"],
         found["total_files_processed"],
@@ -104,12 +104,12 @@ def mark_complete(snapshot: Snapshot) -> str:
     raise LocalError("restic could not tag the snapshot as complete")
 
 
-def _run_when_unlocked(*words: str) -> list[dict[str, Any]]:
+def _run_when_unlocked(*arguments: str) -> list[dict[str, Any]]:
     """Call `_run`, and repeat that while another program holds a lock. restic's own --retry-lock needs version 0.16."""
     deadline, pause_seconds = monotonic() + LOCK_WAIT_SECONDS, 2.0
     while True:
         try:
-            return _run(*words)
+            return _run(*arguments)
         except LocalError as error:
             if str(error) != _LOCKED or monotonic() >= deadline:
                 raise
@@ -119,7 +119,7 @@ def _run_when_unlocked(*words: str) -> list[dict[str, Any]]:
         _run("unlock")  # removes only the locks of programs that have died
 
 
-def _run(*words: str, cwd: Path | None = None) -> list[dict[str, Any]]:
+def _run(*arguments: str, cwd: Path | None = None) -> list[dict[str, Any]]:
     """Return the JSON objects that restic prints, without those on progress. Raises LocalError if it failed."""
     environ = system.environment()
     is_local = ":" not in environ.get("RESTIC_REPOSITORY", "")
@@ -127,7 +127,7 @@ def _run(*words: str, cwd: Path | None = None) -> list[dict[str, Any]]:
         if environ.get(name):
             environ[name] = str(Path(environ[name]).absolute())
     found: list[dict[str, Any]] = []
-    command = ["restic", *words, "--json", "--quiet"]
+    command = ["restic", *arguments, "--json", "--quiet"]
     reasons: list[str] = []
     with (
         _relay_stderr(reasons) as stderr,
@@ -146,7 +146,7 @@ def _run(*words: str, cwd: Path | None = None) -> list[dict[str, Any]]:
     if process.returncode == _UNREAD_FILES:
         raise LocalError("some files could not be read, or went while they were copied")
     if process.returncode:
-        raise LocalError(reasons[0] if reasons else f"restic {words[0]} ended with code {process.returncode}")
+        raise LocalError(reasons[0] if reasons else f"restic {arguments[0]} ended with code {process.returncode}")
     return found
 
 
@@ -158,7 +158,7 @@ def _relay_stderr(reasons: list[str]) -> Iterator[int]:
     def pass_on() -> None:
         with os.fdopen(source, "rb") as lines:
             for line in lines:
-                reasons[:] = [ours for theirs, ours in _REASONS.items() if theirs in line.lower()][:1] or reasons
+                reasons[:] = [reason for phrase, reason in _REASONS.items() if phrase in line.lower()][:1] or reasons
                 with suppress(OSError):
                     os.write(sys.stderr.fileno(), line)
 

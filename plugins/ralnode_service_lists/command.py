@@ -133,8 +133,8 @@ def generate(
       ralnode sources generate ~/Videos -o videos.json
     """
     refuse_given(ctx, "--node", because="this reads files on this machine")
-    cut = choose_profile(profile, chunk_size, max_links, raw_leaves)
-    listed = [_list_one(ctx, path, cut) for path in _entries(folder, folders=folders)]
+    chunking = choose_profile(profile, chunk_size, max_links, raw_leaves)
+    listed = [_list_one(ctx, path, chunking) for path in _entries(folder, folders=folders)]
     text = encode(listed)
     if output == Path("-"):
         typer.echo(text)
@@ -187,9 +187,9 @@ def _entries(folder: Path, *, folders: bool) -> list[Path]:
     return [path for path in found if path.is_file() or (folders and path.is_dir())]
 
 
-def _list_one(ctx: typer.Context, path: Path, cut: Profile) -> Listed:
+def _list_one(ctx: typer.Context, path: Path, chunking: Profile) -> Listed:
     with Meter(ctx, path.name, None) as meter:
-        built = hash_path(path, cut, meter.advance, hidden=True)
+        built = hash_path(path, chunking, meter.advance, hidden=True)
     return Listed(path.name, cid.to_text(built.cid), built.content_bytes)
 
 
@@ -215,8 +215,8 @@ def _import_one(
         return Imported(listed.name, listed.cid, "missing", f"not in {' or '.join(map(str, places))}")
     try:
         with Meter(ctx, f"checking {listed.name}", listed.size_bytes) as meter:
-            cut = profile_of(path, listed, meter)
-        added = add_path(ctx, path, {"name": listed.name, "profile": cut.name}, link=link)
+            chunking = profile_of(path, listed, meter)
+        added = add_path(ctx, path, {"name": listed.name, "profile": chunking.name}, link=link)
     except RalnodeError as error:
         return Imported(listed.name, listed.cid, "failed", str(error))
     if added.root and cid.parse(added.root) != cid.parse(listed.cid):

@@ -19,7 +19,7 @@ from ralnode_service_lists.listfile import FileList, Listed
 from ralnode_service_lists.model import RETRY_SECONDS, SERVICE, Followed, ListStatus, Missing
 from ralnode_service_lists.reader import ListReader
 
-LOOK_SECONDS: Final = 300.0
+REREAD_SECONDS: Final = 300.0
 """The interval between reads of a list."""
 FILE_SECONDS: Final = 5.0
 """The interval between checks whether a local list file has changed."""
@@ -33,7 +33,7 @@ ANYONE: Final = "ipfs"
 
 
 class Follower:
-    """The follower of one list. Call `look` to check that the list is readable, and `run` to follow it."""
+    """The follower of one list. Call `reread` to check that the list is readable, and `run` to follow it."""
 
     def __init__(self, followed: Followed, node: NodeApi) -> None:
         self.followed = followed
@@ -43,10 +43,10 @@ class Follower:
         self._node = node
         self._reader = ListReader(followed.where, node)
         self._listed = FileList(())
-        self._looked_ms = 0
+        self._read_unix_ms = 0
         self._lost_count = 0
         self._prefix = followed.where.encode() + b"\0"
-        self._ours: dict[str, bytes] | None = None
+        self._owned: dict[str, bytes] | None = None
         """The root key of each file that this list has put into the pool, by name; None until it is loaded."""
 
     async def run(self) -> None:
@@ -54,7 +54,7 @@ class Follower:
         fetching: asyncio.Task[None] | None = None
         try:
             while True:
-                has_changed = await self._look_again()
+                has_changed = await self._reread_or_warn()
                 if fetching is not None and has_changed:
                     fetching.cancel()  # the blocks fetched so far stay
                     await asyncio.wait([fetching])
@@ -66,18 +66,18 @@ class Follower:
                 fetching.cancel()
                 await asyncio.wait([fetching])
 
-    async def look(self) -> bool:
+    async def reread(self) -> bool:
         """Reread the list, and return whether it has changed. Raises RalnodeError, and then keeps the old list."""
         found = await self._reader.read()
-        self._looked_ms, self.trouble = time.time_ns() // 1_000_000, ""
+        self._read_unix_ms, self.trouble = time.time_ns() // 1_000_000, ""
         if found is not None:
             self._listed = found
         return found is not None
 
-    async def _look_again(self) -> bool:
-        """Call `look`, but turn an error into a warning that is logged once."""
+    async def _reread_or_warn(self) -> bool:
+        """Call `reread`, but turn an error into a warning that is logged once."""
         try:
-            return await self.look()
+            return await self.reread()
         except RalnodeError as error:
             trouble = str(error)
         except Exception as error:
@@ -88,8 +88,8 @@ class Follower:
         return False
 
     async def _wait(self) -> None:
-        """Wait for LOOK_SECONDS, or until a local list file changes."""
-        for _ in range(int(LOOK_SECONDS / FILE_SECONDS)):
+        """Wait for REREAD_SECONDS, or until a local list file changes."""
+        for _ in range(int(REREAD_SECONDS / FILE_SECONDS)):
             await asyncio.sleep(FILE_SECONDS)
             if await self._reader.has_changed():
                 return
@@ -98,16 +98,16 @@ class Follower:
 
     async def status(self) -> ListStatus:
         found = await self._compare()
-        told = [Missing(name, reason) for name, reason in self.problems.items()]
-        told += [Missing("", problem) for problem in self._listed.problems]
+        reported = [Missing(name, reason) for name, reason in self.problems.items()]
+        reported += [Missing("", problem) for problem in self._listed.problems]
         return ListStatus(
-            self.followed.where, self.followed.to, self.followed.mirror, len(self._listed.files), len(found.here), found.removed_count, tuple(told[:SHOWN_MAX]),
-            len(self.problems), len(self._listed.problems), self._looked_ms, self.trouble,
+            self.followed.where, self.followed.to, self.followed.mirror, len(self._listed.files), len(found.here), found.removed_count, tuple(reported[:SHOWN_MAX]),
+            len(self.problems), len(self._listed.problems), self._read_unix_ms, self.trouble,
         )  # fmt: skip
 
     async def forget(self) -> None:
         """Delete the record of which files came from this list. The files stay in the pool."""
-        await self._note(dict.fromkeys(await self._load()))
+        await self._record_owned(dict.fromkeys(await self._load()))
 
     @property
     def warning(self) -> str:
@@ -125,19 +125,19 @@ class Follower:
         return await asyncio.to_thread(_compare, self._listed, self.followed.to, roots, dict(await self._load()))
 
     async def _load(self) -> dict[str, bytes]:
-        if self._ours is None:
+        if self._owned is None:
             found = await self._node.load_state(SERVICE, self._prefix)
-            self._ours = {key[len(self._prefix) :].decode(): value for key, value in found.items()}
-        return self._ours
+            self._owned = {key[len(self._prefix) :].decode(): value for key, value in found.items()}
+        return self._owned
 
-    async def _note(self, changes: Mapping[str, bytes | None]) -> None:
+    async def _record_owned(self, changes: Mapping[str, bytes | None]) -> None:
         """Save changes to the record of which files came from this list. None removes a name."""
-        ours = await self._load()
+        owned = await self._load()
         for name, key in changes.items():
             if key is None:
-                ours.pop(name, None)
+                owned.pop(name, None)
             else:
-                ours[name] = key
+                owned[name] = key
         await self._node.save_state(SERVICE, {self._prefix + name.encode(): key for name, key in changes.items()})
 
     # --- keeping up -------------------------------------------------------------------------------------------------
@@ -151,23 +151,23 @@ class Follower:
     async def _fetch_missing(self) -> None:
         try:
             found = await self._compare()
-            await self._note(found.news)
-            await self._drop_unlisted(found.there)
+            await self._record_owned(found.newly_owned)
+            await self._drop_unlisted(found.in_folder)
             self.problems = {
                 each.name: self.problems[each.name] for each in found.missing if each.name in self.problems
             }
             waiting = iter(sorted(found.missing, key=lambda each: each.name in self.problems))  # earlier failures last
             async with asyncio.TaskGroup() as group:
                 for _ in range(AT_ONCE):
-                    group.create_task(self._work(waiting, found.there))
+                    group.create_task(self._work(waiting, found.in_folder))
         except Exception as error:  # retried after the next read of the list
             self._node.note("warning", f"the list {self.followed.where} cannot be followed now: {error!r}")
 
-    async def _work(self, waiting: Iterator[Listed], there: Mapping[str, Root]) -> None:
+    async def _work(self, waiting: Iterator[Listed], in_folder: Mapping[str, Root]) -> None:
         for listed in waiting:
             try:
-                await self._bring(listed, there.get(listed.name))
-                await self._note({listed.name: self._listed.keys[listed.name]})
+                await self._bring(listed, in_folder.get(listed.name))
+                await self._record_owned({listed.name: self._listed.keys[listed.name]})
                 self.problems.pop(listed.name, None)
             except RalnodeError as error:
                 self.problems[listed.name] = str(error)
@@ -195,38 +195,38 @@ class Follower:
             raise StorageFullError(
                 f"it has {format_size(listed.size_bytes)}, and the pool shares {format_size(capacity_bytes)}"
             )
-        places, troubles = [ANYONE, *([self.followed.gateway] if self.followed.gateway else [])], []
+        places, failures = [ANYONE, *([self.followed.gateway] if self.followed.gateway else [])], []
         for place in reversed(places) if self._lost_count >= LOST_MAX else places:
             try:
                 await node.pull([place], root, path, replace=before is not None, size_bytes=listed.size_bytes)
             except (StorageFullError, RefusedError):
                 raise
             except RalnodeError as error:
-                troubles.append(str(error))
+                failures.append(str(error))
                 self._lost_count += place == ANYONE
             else:
                 self._lost_count = 0 if place == ANYONE else self._lost_count
                 return
-        raise UnavailableError("; ".join(troubles))
+        raise UnavailableError("; ".join(failures))
 
-    async def _drop_unlisted(self, there: Mapping[str, Root]) -> None:
+    async def _drop_unlisted(self, in_folder: Mapping[str, Root]) -> None:
         """With `mirror`, trash this list's files that it no longer names. An empty or damaged list removes nothing."""
         if not self.followed.mirror or not self._listed.files or self._listed.problems:
             return
-        listed, ours = {each.name for each in self._listed.files}, await self._load()
-        gone = [name for name in ours if name not in listed]
+        listed, owned = {each.name for each in self._listed.files}, await self._load()
+        gone = [name for name in owned if name not in listed]
         for name in gone:
-            if name in there and _key_of(there[name]) == ours[name]:
+            if name in in_folder and _key_of(in_folder[name]) == owned[name]:
                 path = f"{self.followed.to}/{name}"
                 await self._node.tree.delete(path)
                 self._node.note("info", f"{path} has left the list {self.followed.where} and is in the trash now")
-        await self._note(dict.fromkeys(gone))
+        await self._record_owned(dict.fromkeys(gone))
 
 
 class _Compared(NamedTuple):
     """The result of comparing a list with its folder in the pool."""
 
-    there: Mapping[str, Root]
+    in_folder: Mapping[str, Root]
     """The CID of each file in the folder, or of each folder that was added by its CID, by name."""
     here: Sequence[str]
     """The names whose content matches the list."""
@@ -234,18 +234,18 @@ class _Compared(NamedTuple):
     """The files to fetch."""
     removed_count: int
     """The number of files that were fetched and then removed by a user."""
-    news: Mapping[str, bytes]
+    newly_owned: Mapping[str, bytes]
     """The root keys of matching files that are not yet recorded as coming from this list, by name."""
 
 
-def _compare(listed: FileList, folder: str, roots: Mapping[str, Root], ours: Mapping[str, bytes]) -> _Compared:
-    there = {path[len(folder) + 1 :]: root for path, root in roots.items()}
-    here = [name for name, key in listed.keys.items() if name in there and _key_of(there[name]) == key]
+def _compare(listed: FileList, folder: str, roots: Mapping[str, Root], owned: Mapping[str, bytes]) -> _Compared:
+    in_folder = {path[len(folder) + 1 :]: root for path, root in roots.items()}
+    here = [name for name, key in listed.keys.items() if name in in_folder and _key_of(in_folder[name]) == key]
     known = set(here)
     others = [each for each in listed.files if each.name not in known]
-    missing = [each for each in others if there.get(each.name) or ours.get(each.name) != listed.keys[each.name]]
-    news = {name: listed.keys[name] for name in here if ours.get(name) != listed.keys[name]}
-    return _Compared(there, here, missing, len(others) - len(missing), news)
+    missing = [each for each in others if in_folder.get(each.name) or owned.get(each.name) != listed.keys[each.name]]
+    newly_owned = {name: listed.keys[name] for name in here if owned.get(name) != listed.keys[name]}
+    return _Compared(in_folder, here, missing, len(others) - len(missing), newly_owned)
 
 
 def _key_of(root: Root) -> bytes:

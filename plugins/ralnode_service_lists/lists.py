@@ -40,15 +40,15 @@ class Lists:
         self._failures = asyncio.Queue[Exception]()
         self._changing = asyncio.Lock()
         self._is_stopped = False
-        self._trouble = ""
+        self._load_failure = ""
 
     async def start(self) -> None:
         """Follow the saved lists again. A damaged file is a warning, so that `follow` can replace it."""
         try:
             saved = await asyncio.to_thread(self._saved)
         except (OSError, ValueError, TypeError, LookupError, RecursionError, UsageError) as error:
-            self._trouble = f"{self._path} cannot be read: no list is followed now ({error}). Follow them again"
-            self._node.note("warning", self._trouble)
+            self._load_failure = f"{self._path} cannot be read: no list is followed now ({error}). Follow them again"
+            self._node.note("warning", self._load_failure)
             return
         for followed in saved:
             self._start(Follower(followed, self._node))
@@ -71,7 +71,7 @@ class Lists:
             )
         follower = Follower(followed, self._node)
         try:
-            await follower.look()
+            await follower.reread()
         except UsageError as error:
             raise UsageError(f"{followed.where} is no list of files: {error}. Nothing was changed") from None
         async with self._changing:
@@ -106,7 +106,7 @@ class Lists:
 
     def warning(self) -> str:
         """Describe the trouble of every followed list, and of the service itself."""
-        return "; ".join(filter(None, [*(each.warning for each in self._followers.values()), self._trouble]))
+        return "; ".join(filter(None, [*(each.warning for each in self._followers.values()), self._load_failure]))
 
     def _start(self, follower: Follower) -> None:
         where = follower.followed.where
@@ -132,7 +132,7 @@ class Lists:
             await asyncio.to_thread(atomic_write, self._path, data)
         except OSError as error:
             raise LocalError(f"cannot write {self._path}: {error.strerror}. Nothing was changed") from error
-        self._trouble = ""
+        self._load_failure = ""
 
     def _saved(self) -> list[Followed]:
         try:

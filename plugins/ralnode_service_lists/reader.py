@@ -36,9 +36,9 @@ class ListReader:
         """Tell whether a local file has changed since it was read. A URL gives False, since asking would cost a
         request.
         """
-        return not self.is_url and await asyncio.to_thread(self._look) != self._stamp
+        return not self.is_url and await asyncio.to_thread(self._stat) != self._stamp
 
-    def _look(self) -> tuple[int, ...]:
+    def _stat(self) -> tuple[int, ...]:
         try:
             found = Path(self._where).stat()
         except OSError:
@@ -46,7 +46,7 @@ class ListReader:
         return found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns
 
     def _open(self) -> FileList | None:
-        stamp = self._look()
+        stamp = self._stat()
         if stamp and stamp == self._stamp:
             return None
         try:
@@ -68,6 +68,6 @@ class ListReader:
             return None
         decoded = await asyncio.to_thread(decode, found.data)
         self._digest = digest
-        asked = {"If-None-Match": found.etag, "If-Modified-Since": found.modified}
-        self._headers = {name: value for name, value in asked.items() if value}
+        validators = {"If-None-Match": found.etag, "If-Modified-Since": found.modified}
+        self._headers = {name: value for name, value in validators.items() if value}
         return decoded

@@ -17,10 +17,10 @@ from ralnode_service_lists.model import RETRY_SECONDS, ListsAnswer, ListStatus
 def table(answer: ListsAnswer) -> RenderableType:
     if not answer.lists:
         return Text(f"{clean(answer.node)} follows no list. To begin: ralnode sources follow LIST")
-    made = grid("LIST", "FOLDER", "FILES", "READ")
+    rows = grid("LIST", "FOLDER", "FILES", "READ")
     for each in answer.lists:
-        made.add_row(plain(each.where), plain(each.to), f"{each.here_count:,} of {each.total_count:,}", _read(each))
-    return Group(made, *(Text(line, style="yellow") for each in answer.lists for line in _troubles(each)))
+        rows.add_row(plain(each.where), plain(each.to), f"{each.here_count:,} of {each.total_count:,}", _read(each))
+    return Group(rows, *(Text(line, style="yellow") for each in answer.lists for line in _problem_lines(each)))
 
 
 def _read(status: ListStatus) -> str:
@@ -29,7 +29,7 @@ def _read(status: ListStatus) -> str:
     return f"{format_duration(max(0, time.time() - status.looked_unix_ms / 1000))} ago"
 
 
-def _troubles(status: ListStatus) -> Iterator[str]:
+def _problem_lines(status: ListStatus) -> Iterator[str]:
     where = clean(status.where)
     if status.trouble:
         yield f"{where} cannot be read: {clean(status.trouble)}"
@@ -51,7 +51,7 @@ def followed(status: ListStatus) -> Text:
     lines = [
         f"following {clean(status.where)}: {count(status.total_count, 'file')}{here}. They go into {clean(status.to)}"
     ]
-    return Text("\n".join([*lines, *_troubles(status), "to see how far it is: ralnode sources"]))
+    return Text("\n".join([*lines, *_problem_lines(status), "to see how far it is: ralnode sources"]))
 
 
 def unfollowed(was: ListStatus) -> Text:

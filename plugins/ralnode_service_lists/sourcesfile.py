@@ -64,8 +64,8 @@ def profile_of(path: Path, listed: Listed, meter: Meter) -> Profile:
 
 
 def format_report(report: ImportReport) -> RenderableType:
-    made = grid("NAME", "STATE", "CID", "")
+    rows = grid("NAME", "STATE", "CID", "")
     for each in report.sources:
         style = "green" if each.state in GOOD else "bold red"
-        made.add_row(clean(each.name), Text(each.state, style=style), each.cid, clean(each.reason))
-    return made
+        rows.add_row(clean(each.name), Text(each.state, style=style), each.cid, clean(each.reason))
+    return rows

@@ -129,11 +129,12 @@ class Courier:
         if self._undelivered is None or self._undelivered[0] != due.changes:
             self._undelivered = due.changes, secrets.token_hex(16)
         failure = await self._send(replace(due.message, id=self._undelivered[1]), before) if due.message else None
-        is_told = not failure or PARTLY_SENT in failure
-        if is_told:
+        is_delivered = not failure or PARTLY_SENT in failure
+        if is_delivered:
             self._undelivered = None
-        await self._ledger.record(self._id, due.changes if is_told else {}, failure if due.message else before or None)
-        return is_told
+        changes = due.changes if is_delivered else {}
+        await self._ledger.record(self._id, changes, failure if due.message else before or None)
+        return is_delivered
 
     async def _send(self, message: Message, failure_before: str) -> str | None:
         """Send a message and log the outcome. Return the reason for a failure, or None."""

@@ -2,7 +2,7 @@
 
 A *cause* is one thing that is wrong, under a key that is the same on every machine. A target is notified once a cause
 has lasted for the configured delay, and again when it has been gone for a while. The causes that a target already knows
-are passed in as `told`, since the pool remembers them (ledger.py).
+are passed in as `reported`, since the pool remembers them (ledger.py).
 """
 
 from __future__ import annotations
@@ -71,38 +71,39 @@ class Incidents:
         recent = {key: at for key, at in self._seen_at.items() if now - at < self._options.settle_seconds}
         self._seen_at = recent | dict.fromkeys(pressing, now)
 
-    def due(self, told: Mapping[str, str]) -> Due | None:
-        """Return what is owed to a target that has been told these causes, each with its text."""
-        return self._beginning(told) or self._ending(told)
+    def due(self, reported: Mapping[str, str]) -> Due | None:
+        """Return what is owed to a target to which these causes were reported, each with its text."""
+        return self._beginning(reported) or self._ending(reported)
 
-    def _beginning(self, told: Mapping[str, str]) -> Due | None:
+    def _beginning(self, reported: Mapping[str, str]) -> Due | None:
         """Return the message about new causes, if at least one has lasted long enough."""
-        ages = {key: self._age(key) for key in sorted(self._since) if key not in told}
+        ages = {key: self._age(key) for key in sorted(self._since) if key not in reported}
         if max(ages.values(), default=0) < 1:
             return None
         # Causes that began at nearly the same time share the message, but a machine that just went down may be rebooting.
         new = {key: self._causes[key].text for key, age in ages.items() if age >= 0.5}
-        if _COPIES in self._causes and _COPIES not in told and any(key.startswith(_OFFLINE) for key in new):
+        if _COPIES in self._causes and _COPIES not in reported and any(key.startswith(_OFFLINE) for key in new):
             new[_COPIES] = _AS_CONSEQUENCE
-        return Due(self._message("problem", _texts(new), _texts(told), {**told, **new}), new)
+        return Due(self._message("problem", _texts(new), _texts(reported), {**reported, **new}), new)
 
     def _age(self, key: str) -> float:
-        """Return how long a cause has lasted, as a share of the time after which it is told."""
+        """Return how long a cause has lasted, as a share of the time after which it is reported."""
         return (self._now - self._since[key]) / (self._options.delay_seconds * self._causes[key].factor)
 
-    def _ending(self, told: Mapping[str, str]) -> Due | None:
+    def _ending(self, reported: Mapping[str, str]) -> Due | None:
         """Return the message about reported causes that have ended, once they have settled."""
-        gone = [key for key in told if not self._may_stand(key)]
+        gone = [key for key in reported if not self._may_stand(key)]
         if self._now - self._began < self._options.settle_seconds or any(key in self._seen_at for key in gone):
             return None
-        if _COPIES in told and _COPIES not in gone and self._status.stored_health in _UNDER_WAY:
-            # A machine's return is told once its files have their copies.
+        if _COPIES in reported and _COPIES not in gone and self._status.stored_health in _UNDER_WAY:
+            # A machine's return is reported once its files have their copies.
             gone = [key for key in gone if not key.startswith((_OFFLINE, _UNREADABLE))]
         if not gone:
             return None
-        ended, left = _texts({key: told[key] for key in gone}), {key: told[key] for key in told if key not in gone}
-        is_news = bool(ended) or not left
-        return Due(self._message("resolved", ended, _texts(left), left) if is_news else None, dict.fromkeys(gone))
+        ended = _texts({key: reported[key] for key in gone})
+        left = {key: text for key, text in reported.items() if key not in gone}
+        needs_message = bool(ended) or not left
+        return Due(self._message("resolved", ended, _texts(left), left) if needs_message else None, dict.fromkeys(gone))
 
     def _may_stand(self, key: str) -> bool:
         """Tell whether a cause is there, or it is not known yet: after a restart, counts and scans take a while."""
@@ -111,15 +112,15 @@ class Incidents:
         silent = (node for node in self._status.nodes if _cannot_report(node))
         return key in self._causes or any(key.startswith(_problem_key(node)) for node in silent)
 
-    def _message(self, event: str, news: list[str], earlier: list[str], still_open: Mapping[str, str]) -> Message:
+    def _message(self, event: str, changed: list[str], earlier: list[str], still_open: Mapping[str, str]) -> Message:
         status = self._status
         machine = one_line(next(node.name for node in status.nodes if node.is_me))
-        more = f" (and {len(news) - 1} more)" if len(news) > 1 else ""
-        headline = f"{news[0]}{more}" if news else "some files lacked copies"
+        more = f" (and {len(changed) - 1} more)" if len(changed) > 1 else ""
+        headline = f"{changed[0]}{more}" if changed else "some files lacked copies"
         if event == "resolved":
             is_well = not still_open and not self._causes and is_safe(status.health)
             headline = "all is well again" if is_well else f"resolved: {headline}"
-        lines = [f"{'Resolved' if event == 'resolved' else 'Problem'}: {text}." for text in news]
+        lines = [f"{'Resolved' if event == 'resolved' else 'Problem'}: {text}." for text in changed]
         lines += [f"Still open: {text}." for text in earlier]
         if len(lines) > _LINES_MAX:
             lines[_LINES_MAX:] = [f"And {len(lines) - _LINES_MAX} more."]
@@ -142,8 +143,9 @@ def _causes(before: ClusterStatus, status: ClusterStatus) -> Iterator[tuple[str,
                 yield _OFFSITE, Cause("the off-site copy is overdue")
             elif problem.kind != SCANNING:  # it has no count that would show progress
                 text = one_line(f"on {node.name}, {problem.summary}")
-                gets_on = problem.is_transient and (problem not in was.problems or node.used_bytes > was.used_bytes)
-                cause = Cause(text, gets_on or node.liveness not in LIVE, _STALL_FACTOR if problem.is_transient else 1)
+                has_changed = problem not in was.problems or node.used_bytes > was.used_bytes
+                is_expected = (problem.is_transient and has_changed) or node.liveness not in LIVE
+                cause = Cause(text, is_expected, _STALL_FACTOR if problem.is_transient else 1)
                 yield _problem_key(node) + _key(problem.kind), cause
     health = status.stored_health
     if health is Health.UNAVAILABLE:

@@ -3,7 +3,7 @@
 | key | value |
 |---|---|
 | `target.ID`, `heartbeat.ID` | the URL |
-| `told.ID.CAUSE` | the text of a cause that was reported to this target, and whose end was not |
+| `reported.ID.CAUSE` | the text of a cause that was reported to this target, and whose end was not |
 | `claim.ID` | the node that is about to send to this target, and a nonce |
 | `failure.ID` | the reason why the last delivery failed |
 """
@@ -43,7 +43,7 @@ class Ledger:
                 except UsageError:
                     self.unreadable[target_id] = prefix
 
-    def told(self, target_id: str) -> dict[str, str]:
+    def reported(self, target_id: str) -> dict[str, str]:
         return self._below(f"told.{target_id}")
 
     def claim(self, target_id: str) -> str:
@@ -68,9 +68,9 @@ class Ledger:
             return False
         return True
 
-    async def record(self, target_id: str, told: Mapping[str, str | None], failure: str | None) -> None:
+    async def record(self, target_id: str, reported: Mapping[str, str | None], failure: str | None) -> None:
         """Record the outcome of a delivery in the pool, or else in memory until `flush` succeeds."""
-        changes = {f"told.{target_id}.{cause}": text for cause, text in told.items()}
+        changes = {f"told.{target_id}.{cause}": text for cause, text in reported.items()}
         changes[f"failure.{target_id}"] = failure
         if target_id in self.targets:  # it may have been removed meanwhile
             self._unsaved |= changes

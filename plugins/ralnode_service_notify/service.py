@@ -85,7 +85,7 @@ class Notifications:
     def _due(self, target_id: str) -> Due | None:
         if self._incidents is None or target_id not in self._ledger.targets:
             return None
-        return self._incidents.due(self._ledger.told(target_id))
+        return self._incidents.due(self._ledger.reported(target_id))
 
     async def _dismiss(self, target_id: str) -> None:
         _, task = self._couriers.pop(target_id)
@@ -121,7 +121,7 @@ class Notifications:
         """Add a target for the whole pool. One that is there already stays as it is."""
         target = parse(params.url, is_heartbeat=params.heartbeat)
         await self._ledger.load()
-        target_id = next((each for each, there in self._ledger.targets.items() if there == target), "")
+        target_id = next((each for each, existing in self._ledger.targets.items() if existing == target), "")
         if not target_id:
             if len(self._ledger.targets) >= TARGETS_MAX:
                 raise RefusedError(f"there are {TARGETS_MAX} targets already; remove one first. Nothing was changed")

@@ -112,8 +112,8 @@ class Backlog:
             each.due = now + SETTLE_SECONDS
             return
         read_bytes = 0 if failure.reason is Reason.REFUSED else each.candidate.item.stamp.size_bytes
-        patience = min((now - each.since) / 2, RETRY_SECONDS_MAX + read_bytes / _RETRY_BYTES_PER_SECOND)
-        each.due, each.left_out = now + max(RETRY_SECONDS, patience), failure
+        pause_seconds = min((now - each.since) / 2, RETRY_SECONDS_MAX + read_bytes / _RETRY_BYTES_PER_SECOND)
+        each.due, each.left_out = now + max(RETRY_SECONDS, pause_seconds), failure
 
     def counts(self) -> tuple[int, Counter[Reason]]:
         """Return how many files merely wait, and how many entries are left out for each reason."""

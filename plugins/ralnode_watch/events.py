@@ -127,7 +127,7 @@ class InotifyMonitor:
             self.has_gap |= bool(mask & (flags.Q_OVERFLOW | flags.UNMOUNT))
             for directory in self._directories.get(handle, ()):
                 if name:
-                    self._note(join_local(directory, os.fsencode(name)), mask, earliest, is_removal=is_removal)
+                    self._record_event(join_local(directory, os.fsencode(name)), mask, earliest, is_removal=is_removal)
                 elif mask & flags.DELETE_SELF and not directory:
                     self._gone.add(b"")
                     self.has_gap = True
@@ -137,7 +137,7 @@ class InotifyMonitor:
         if events:
             self._wake()
 
-    def _note(self, path: bytes, mask: int, earliest: float, *, is_removal: bool) -> None:
+    def _record_event(self, path: bytes, mask: int, earliest: float, *, is_removal: bool) -> None:
         """Record one event. `earliest` is the earliest time at which it can have happened."""
         self.dirty.add(path)
         if mask & _LEFT and mask & flags.ISDIR:
@@ -147,13 +147,13 @@ class InotifyMonitor:
         elif mask & _LEFT:
             self.vanished.setdefault(path, earliest)
             if is_removal and path not in self.arrived:
-                self._note_deleted(path)
+                self._record_deletion(path)
         elif mask & _ARRIVED:
             now = self.arrived[path] = self._now()
             if now - self.vanished.pop(path, now) > MOMENT_SECONDS:
                 self._gone.add(path)
 
-    def _note_deleted(self, path: bytes) -> None:
+    def _record_deletion(self, path: bytes) -> None:
         """Count files as gone at once when two with the same extension leave a directory together. That is `rm *`, not
         an editor's save.
         """

@@ -217,12 +217,12 @@ class FolderWatcher:
         """Log one warning for each kind of trouble, and repeat it only if the trouble has ended in between."""
         state = self.state()
         polling = f"cannot watch {self.folder.path}, scanning it from time to time instead: {state.polling_reason}"
-        troubles = set(filter(None, (state.problem, state.polling_reason and polling)))
-        troubles.update(reason for reason in state.left_out if reason.is_problem)
-        for trouble in sorted(troubles - self._logged):
-            if isinstance(trouble, Reason):
-                first = next(each for each in self.left_out() if each.reason is trouble)
-                more = f" and {state.left_out[trouble] - 1:,} more" if state.left_out[trouble] > 1 else ""
-                trouble = f"left out of {self.folder.path}: {escape_path(first.path)}{more} ({first.detail})"
-            self._node.say("warning", trouble)
-        self._logged = self._logged | troubles if state.is_scanning else troubles
+        warnings = set(filter(None, (state.problem, state.polling_reason and polling)))
+        warnings.update(reason for reason in state.left_out if reason.is_problem)
+        for warning in sorted(warnings - self._logged):
+            if isinstance(warning, Reason):
+                first = next(each for each in self.left_out() if each.reason is warning)
+                more = f" and {state.left_out[warning] - 1:,} more" if state.left_out[warning] > 1 else ""
+                warning = f"left out of {self.folder.path}: {escape_path(first.path)}{more} ({first.detail})"
+            self._node.say("warning", warning)
+        self._logged = self._logged | warnings if state.is_scanning else warnings

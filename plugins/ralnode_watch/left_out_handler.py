@@ -59,11 +59,13 @@ async def left_out(node: NodeAccess, params: LeftOutParams) -> LeftOutPage:
 
 
 def _summarize(watcher: FolderWatcher) -> FolderSummary:
-    words = [each.text if each.kind in (WATCH_MISSING, WATCH_FAILED) else each.summary for each in problems_of(watcher)]
+    phrases = [
+        each.text if each.kind in (WATCH_MISSING, WATCH_FAILED) else each.summary for each in problems_of(watcher)
+    ]
     return FolderSummary(
         path=escape_path(watcher.folder.local(b"")),
         to=watcher.folder.to,
-        state="; ".join(words) or "up to date",
-        is_up_to_date=not words,
+        state="; ".join(phrases) or "up to date",
+        is_up_to_date=not phrases,
         skipped_count=sum(count for reason, count in watcher.state().left_out.items() if not reason.is_problem),
     )

@@ -124,9 +124,9 @@ class Reconciler:
             if same:
                 return max(same, key=lambda row: row.ended).id
         if own is not None and before is not None and before.presence is Presence.HERE:
-            there = self._table.shown_at(file.path)
-            if there is not None and has_content(there, file.content, file.facts):
-                return there.id
+            existing = self._table.shown_at(file.path)
+            if existing is not None and has_content(existing, file.content, file.facts):
+                return existing.id
             return self._batch.put(own[0], file.content, file.facts, keeps=True)
         self._clear_way(file.path)
         written = self._batch.put_if_unused(file.path, file.content, file.facts)
@@ -140,10 +140,10 @@ class Reconciler:
         if row is not None and row.ended == NEVER:
             return self._table.shown_path(row), row
         for place in dict.fromkeys((row.path if row else path, path)):
-            there = self._table.shown_at(place)
+            existing = self._table.shown_at(place)
             # A new date or a rename to its own name makes a new row in the instant that the old one ends.
-            if there is not None and _has_digest(there, entry) and (row is None or there.born <= row.ended):
-                return place, there
+            if existing is not None and _has_digest(existing, entry) and (row is None or existing.born <= row.ended):
+                return place, existing
         return None
 
     def _update_mode(self, own: tuple[str, Row], file: NewFile) -> Dot:
@@ -157,8 +157,8 @@ class Reconciler:
     def _move(self, local: LocalFile, move: Move) -> Dot | None:
         """Move the pool's file as the disk's has moved. Return None if the pool has changed or removed it."""
         source = self._published(move.entry, move.pool_path)
-        if (aside := self._set_aside.pop(move.entry.version, None)) and (there := self._table.shown_at(aside)):
-            source = aside, there
+        if (aside := self._set_aside.pop(move.entry.version, None)) and (existing := self._table.shown_at(aside)):
+            source = aside, existing
             self._notes.pop(aside, None)
         if source is None or source[0] == local.file.path:
             return None
@@ -195,8 +195,8 @@ class Reconciler:
         self._clear_way(file.path)
         if self._table.is_unused(file.path):
             return file.path
-        there = self._table.shown_at(file.path)
-        if has_content(there, file.content, file.facts) or folders.is_vacant(self._table, file.path, there):
+        existing = self._table.shown_at(file.path)
+        if has_content(existing, file.content, file.facts) or folders.is_vacant(self._table, file.path, existing):
             return file.path
         if own is not None and own[0] == file.path:
             self._set_aside[own[1].id] = self._move_aside(file.path)
@@ -207,9 +207,9 @@ class Reconciler:
 
     def _put(self, path: str, file: NewFile) -> Dot:
         """Write a file unless the path already has its content, and return the row."""
-        there = self._table.shown_at(path)
-        if there is not None and has_content(there, file.content, file.facts):
-            return there.id
+        existing = self._table.shown_at(path)
+        if existing is not None and has_content(existing, file.content, file.facts):
+            return existing.id
         return self._batch.put(path, file.content, file.facts, keeps=True)
 
     def _clear_way(self, path: str) -> None:

@@ -119,8 +119,8 @@ def _live_versions(table: Table, entries: Sequence[IndexEntry]) -> set[Dot]:
     )
     return {
         Dot(writer, number)
-        for writer, asked in numbers.items()
-        for (number,) in table.db.execute(f"{query}({','.join('?' * len(asked))})", (writer, *asked))
+        for writer, of_writer in numbers.items()
+        for (number,) in table.db.execute(f"{query}({','.join('?' * len(of_writer))})", (writer, *of_writer))
     }
 
 

@@ -98,8 +98,8 @@ class ReplicationChecker:
         """Return the contents that a live file refers to and that lack a replica of some block, each with the path of
         such a file.
         """
-        lacking = roots - await self.node.namespace.copies.whole(roots)
-        return await self.node.namespace.read(partial(live_paths, lacking)) if lacking else {}
+        incomplete = roots - await self.node.namespace.copies.whole(roots)
+        return await self.node.namespace.read(partial(live_paths, incomplete)) if incomplete else {}
 
     async def _drop_references(self, root: Root) -> bool:
         """Read a content's first and last linked block, so that the store notices if their file has gone. Return

@@ -85,7 +85,7 @@ class DataDir:
         self._held = ExitStack()
         """The lock file and the open folder, which are closed together."""
         self._writing = threading.Lock()
-        self._facts: dict[str, Any] = {}
+        self._values: dict[str, Any] = {}
         self.notes: list[str] = []
         """Warnings for the user about faults that were found while the folder was opened."""
         self.is_first_start = True
@@ -100,12 +100,12 @@ class DataDir:
             self._check_format()
             self._acquire()
             refuse_if_moved(self.path)
-            self._facts = self._read()
+            self._values = self._read()
             folder = self._held.enter_context(closing(OpenFolder(self.path)))
             self.monitor = FolderMonitor(folder, self._disk_timeout_seconds)
             self._node_file, self._ballast_files = self.monitor.file(NODE_FILE), self.monitor.file("ballast")
             self._node_file.retry = partial(asyncio.to_thread, self._write)
-            self.is_first_start = not (self.path / BOOT_FILE).exists() and "boot_nonce" not in self._facts
+            self.is_first_start = not (self.path / BOOT_FILE).exists() and "boot_nonce" not in self._values
         except BaseException as error:
             self._held.close()
             if isinstance(error, OSError):
@@ -132,7 +132,7 @@ class DataDir:
         self._keeps_ballast = True
         with self._ballast_files.using(), suppress(OSError, DiskGoneError):  # the next call tries again
             self._ballast_files.check_folder()
-            Ballast(self.path).refill(self._facts.get("capacity_bytes", CAPACITY_BYTES_MIN), leaves_room=leaves_room)
+            Ballast(self.path).refill(self._values.get("capacity_bytes", CAPACITY_BYTES_MIN), leaves_room=leaves_room)
 
     def _check_format(self) -> None:
         """Raise LocalError for a folder of a newer release, before anything in it is touched."""
@@ -202,7 +202,7 @@ class DataDir:
             try:
                 found = os.pread(descriptor, _NONCE_DIGITS, 0).strip()
                 last = int(found) if found.isdigit() and int(found) < INT_MAX else 0
-                nonce = max(last + 1, int(self._facts.get("boot_nonce", 0)) + 1, time.time_ns() // 1_000_000)
+                nonce = max(last + 1, int(self._values.get("boot_nonce", 0)) + 1, time.time_ns() // 1_000_000)
                 os.pwrite(descriptor, b"%-*d" % (_NONCE_DIGITS, nonce), 0)
                 os.fsync(descriptor)
             finally:
@@ -217,10 +217,10 @@ class DataDir:
         """Return the capacity that the user wants, or None if none is known. A changed `configured_bytes` is stored and
         wins; otherwise the last declared value does. blocks/capacity.py decides how much of it fits on the disk.
         """
-        is_known = "capacity_bytes" in self._facts and configured_bytes == self._facts.get("configured_bytes")
+        is_known = "capacity_bytes" in self._values and configured_bytes == self._values.get("configured_bytes")
         if configured_bytes is not None and not is_known:
             self._write(capacity_bytes=configured_bytes, configured_bytes=configured_bytes)
-        return self._facts.get("capacity_bytes")
+        return self._values.get("capacity_bytes")
 
     def declare_capacity(self, capacity_bytes: int) -> None:
         """Store a capacity, which applies until the configured capacity changes."""
@@ -229,7 +229,7 @@ class DataDir:
             self.refill_ballast()
 
     def is_draining(self) -> bool:
-        return bool(self._facts.get("draining", False))
+        return bool(self._values.get("draining", False))
 
     def declare_draining(self, draining: bool) -> None:
         """Store whether the node is draining, so that this survives a restart."""
@@ -239,30 +239,30 @@ class DataDir:
         """Return the fewest replicas that a drain or a lower capacity may leave: 1 if the user has accepted that, else
         2.
         """
-        return 1 if self._facts.get("one_copy", False) else 2
+        return 1 if self._values.get("one_copy", False) else 2
 
     def declare_one_copy(self, one_copy: bool) -> None:
         self._write(one_copy=one_copy)
 
     def replaced(self) -> NodeId:
         """Return the id of the node whose share this node has taken over, or empty bytes."""
-        return bytes.fromhex(self._facts.get("replaces", ""))
+        return bytes.fromhex(self._values.get("replaces", ""))
 
     def declare_replaced(self, node: NodeId) -> None:
         self._write(replaces=node.hex())
 
     def sources(self) -> Path | None:
         """Return the folder that `ralnode run --sources` named last."""
-        return Path(self._facts["sources"]) if self._facts.get("sources") else None
+        return Path(self._values["sources"]) if self._values.get("sources") else None
 
     def declare_sources(self, folder: str) -> None:
         """Store the folder of `run --sources`. An empty string clears it."""
-        if folder != self._facts.get("sources", ""):
+        if folder != self._values.get("sources", ""):
             self._write(sources=folder)
 
     def hints(self) -> list[Address]:
         """Return the remembered addresses of peers, the latest first."""
-        return [Address(str(host), int(port)) for host, port in self._facts.get("hints", [])]
+        return [Address(str(host), int(port)) for host, port in self._values.get("hints", [])]
 
     def remember_hints(self, addresses: Sequence[Address]) -> None:
         merged = list(dict.fromkeys([*addresses, *self.hints()]))[:_HINTS_MAX]
@@ -282,39 +282,39 @@ class DataDir:
         """
         path = self.path / NODE_FILE
         try:
-            facts = json.loads(path.read_text(encoding="utf-8")[:_FILE_BYTES_MAX])
+            values = json.loads(path.read_text(encoding="utf-8")[:_FILE_BYTES_MAX])
         except FileNotFoundError:
             return {}
         except OSError as error:
             raise LocalError(f"cannot read {path}: {error.strerror}. Nothing was changed. {_remedy(error)}") from error
         except ValueError:
-            facts = None
-        if isinstance(facts, dict):
-            return self._drop_invalid(facts)
+            values = None
+        if isinstance(values, dict):
+            return self._drop_invalid(values)
         self.notes.append(
             f"{path} is damaged and not used. No files depend on it, only this node's capacity, its watched folder, whether it was drained, and "
             "addresses of other nodes"
         )
         return {}
 
-    def _drop_invalid(self, facts: dict[str, Any]) -> dict[str, Any]:
+    def _drop_invalid(self, values: dict[str, Any]) -> dict[str, Any]:
         """Return the values that pass their validator, and add a note for each other value."""
-        bad = [name for name, is_sound in _VALIDATORS.items() if name in facts and not is_sound(facts[name])]
+        bad = [name for name, is_sound in _VALIDATORS.items() if name in values and not is_sound(values[name])]
         self.notes += [
-            f"{self.path / NODE_FILE}: {name} = {str(facts[name])[:40]} cannot be right and is not used; as at a first start"
+            f"{self.path / NODE_FILE}: {name} = {str(values[name])[:40]} cannot be right and is not used; as at a first start"
             for name in bad
         ]
-        return {name: value for name, value in facts.items() if name not in bad}
+        return {name: value for name, value in values.items() if name not in bad}
 
     def _write(self, **changes: Any) -> None:
         """Apply changes to node.json durably. Raises LocalError."""
         path = self.path / NODE_FILE
         try:
             with self._writing, self._node_file.using():
-                facts = self._facts | changes
+                values = self._values | changes
                 self._node_file.check_folder()
-                atomic_write(path, json.dumps(facts, indent=1).encode(), 0o644)
-                self._facts = facts
+                atomic_write(path, json.dumps(values, indent=1).encode(), 0o644)
+                self._values = values
         except OSError as error:
             raise LocalError(
                 f"cannot write {path}: {error.strerror}. The file that was there is unchanged. {_remedy(error)}"

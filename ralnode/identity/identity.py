@@ -202,9 +202,9 @@ def successor(data_dir: Path, secret: bytes) -> bytes:
 
 
 def _mark_superseded(data_dir: Path, secret: bytes) -> None:
-    known, mark = _superseded_digests(data_dir), sha256(secret).hexdigest()
-    if mark not in known:
-        secret_file.write_secret(data_dir / YIELDING_FILE, "\n".join([*known, mark]).encode(), may_replace=True)
+    known, digest = _superseded_digests(data_dir), sha256(secret).hexdigest()
+    if digest not in known:
+        secret_file.write_secret(data_dir / YIELDING_FILE, "\n".join([*known, digest]).encode(), may_replace=True)
 
 
 def _superseded_digests(data_dir: Path) -> list[str]:

@@ -35,14 +35,14 @@ def _configured_code(node: NodeOptions, environ: Mapping[str, str]) -> JoinCode 
     """Return the code from the first source that is set: the credential, `secret_file` or `join_code`."""
     directory = environ.get("CREDENTIALS_DIRECTORY", "")
     credential = Path(directory) / CREDENTIAL if directory else None
-    if credential is not None and _is_there(credential):
+    if credential is not None and _exists(credential):
         return _from_file(credential)
     if node.secret_file is not None:
         return _from_file(node.secret_file)
     return _decode(node.join_code, "[node] join_code") if node.join_code else None
 
 
-def _is_there(credential: Path) -> bool:
+def _exists(credential: Path) -> bool:
     """Tell whether the credential exists. Raises ConfigError if its folder cannot be searched."""
     try:
         return credential.is_file()

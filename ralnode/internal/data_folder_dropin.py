@@ -23,7 +23,7 @@ def steps(layout: Layout) -> Iterator[tuple[str, Step]]:
     """Yield each step that writes or removes a drop-in, with the name of its unit. The administrator's own drop-ins are
     left alone.
     """
-    stale = made(layout)
+    stale = installed(layout)
     for config in layout.configs:
         unit = layout.unit_of(config)
         if lines := _lines(layout, config):
@@ -34,7 +34,7 @@ def steps(layout: Layout) -> Iterator[tuple[str, Step]]:
             stale = [each for each in stale if each != layout.drop_in_dir(unit) / _GRANTS_DROP_IN]
             yield unit, grants_step(layout, config)
     for place in stale:
-        yield place.parent.name.removesuffix(".service.d"), removing(place)
+        yield place.parent.name.removesuffix(".service.d"), removal_step(place)
 
 
 def grants_step(layout: Layout, config: Path) -> Step:
@@ -42,10 +42,10 @@ def grants_step(layout: Layout, config: Path) -> Step:
     place = layout.drop_in_dir(layout.unit_of(config)) / _GRANTS_DROP_IN
     binds = _read_only_binds(read_acl_grants(config))
     lines = ["# Made by `ralnode watch`, which writes it again.", "[Service]", "ProtectHome=tmpfs", *binds, ""]
-    return write_step(place, "\n".join(lines)) if binds else removing(place)
+    return write_step(place, "\n".join(lines)) if binds else removal_step(place)
 
 
-def made(layout: Layout) -> list[Path]:
+def installed(layout: Layout) -> list[Path]:
     """List the existing drop-ins that this module has written, for all units."""
     folder = layout.at("/etc/systemd/system")
     return sorted(file for name in (DROP_IN, _GRANTS_DROP_IN) for file in folder.glob(f"ralnode*.service.d/{name}"))
@@ -58,7 +58,7 @@ def allowed_folders(layout: Layout, unit: str) -> list[Path]:
     return [Path(re.sub(r"[\\%](.)", r"\1", each)) for each in found]
 
 
-def removing(place: Path) -> Step:
+def removal_step(place: Path) -> Step:
     """Return the step that deletes a drop-in, and its folder if that is then empty."""
 
     def do() -> None:

@@ -69,8 +69,10 @@ class Untouched:
                 if table.kind_at(seed.path) is Kind.DAG or not table.exists(seed.path)
             ]
 
-        checked_ns, asked = time.time_ns(), await namespace.read(without_rows)
-        same = await disk.run(lambda: [name for name in asked if signature_of(folder / name) == seeds[name].signature])
+        checked_ns, candidates = time.time_ns(), await namespace.read(without_rows)
+        same = await disk.run(
+            lambda: [name for name in candidates if signature_of(folder / name) == seeds[name].signature]
+        )
         return cls(set(map(os.fsencode, same)), checked_ns)
 
     def has(self, entry: IndexEntry) -> bool:

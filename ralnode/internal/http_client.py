@@ -45,8 +45,8 @@ RETRY_SECONDS: Final = 1.0
 RETRY_SECONDS_MAX: Final = 30.0
 PIECE_BYTES: Final = 256 * KIB
 _REDIRECTS: Final = (301, 302, 303, 307, 308)
-_LATER: Final = (429, 502, 503, 504)
-_NOT_THERE: Final = (404, 410, 451)
+_TEMPORARY: Final = (429, 502, 503, 504)
+_NOT_FOUND: Final = (404, 410, 451)
 
 
 class BlockingClient:
@@ -84,7 +84,7 @@ class BlockingClient:
         with self._lock:
             connections, self._idle = [*self._idle, *self._used], []
         for connection in connections:
-            _cut(connection)
+            _abort(connection)
 
     def block(self, key: bytes) -> bytes:
         """Fetch and verify one block, with retries. Raises NotFoundError, UnavailableError, RefusedError, BadBlockError
@@ -96,7 +96,7 @@ class BlockingClient:
             try:
                 with self._answer(path, RAW_TYPE) as response:
                     data = self._small_body(response)
-            except _LaterError as error:
+            except _TemporaryError as error:
                 if attempt == TRIES_MAX - 1:
                     raise UnavailableError(str(error)) from None
                 self._sleep(error.seconds * (2**attempt))
@@ -121,7 +121,7 @@ class BlockingClient:
                     return None
                 data = self._small_body(response, bytes_max)
                 return Document(data, response.getheader("etag") or "", response.getheader("last-modified") or "")
-        except _LaterError as error:
+        except _TemporaryError as error:
             raise UnavailableError(str(error)) from None
 
     def car(self, root: bytes) -> Generator[bytes, None, None]:
@@ -136,7 +136,7 @@ class BlockingClient:
                         raise NoCarError
                     yield from self._pieces(response)
                     return
-            except _LaterError as error:
+            except _TemporaryError as error:
                 self._sleep(error.seconds * (2**attempt))
             except (NotFoundError, RefusedError):
                 raise NoCarError from None
@@ -144,14 +144,14 @@ class BlockingClient:
 
     def _pieces(self, response: http.client.HTTPResponse) -> Iterator[bytes]:
         """Yield a response's body in pieces. Raise PeerError if it arrives too slowly."""
-        began, seen = time.monotonic(), 0
+        began, received_bytes = time.monotonic(), 0
         while piece := self._piece(response):
             yield piece
-            seen += len(piece)
+            received_bytes += len(piece)
             if time.monotonic() - began > PACE_SECONDS:
-                if seen < PACE_BYTES_MIN:
+                if received_bytes < PACE_BYTES_MIN:
                     raise PeerError(f"{self._address} sends less than {PACE_BYTES_MIN} bytes in {PACE_SECONDS:.0f} s")
-                began, seen = time.monotonic(), 0
+                began, received_bytes = time.monotonic(), 0
 
     def _small_body(self, response: http.client.HTTPResponse, bytes_max: int = BLOCK_BYTES_MAX) -> bytes:
         """Read a whole body of at most `bytes_max` within BLOCK_SECONDS."""
@@ -180,12 +180,12 @@ class BlockingClient:
         self, path: str, accept: str, more: Mapping[str, str] | None = None
     ) -> Iterator[http.client.HTTPResponse]:
         """Send a request, follow redirects, and yield a response that the dialect accepts."""
-        address, asked = self._address, path
+        address, target = self._address, path
         for _ in range(REDIRECTS_MAX + 1):
             connection = self._connection(address)
             response, is_done = None, False
             try:
-                response = self._ask(connection, address, asked, {"Accept": accept, **(more or {})})
+                response = self._ask(connection, address, target, {"Accept": accept, **(more or {})})
                 location = response.getheader("location") if response.status in _REDIRECTS else None
                 if location is None:
                     self._dialect.check(response, address)
@@ -198,10 +198,10 @@ class BlockingClient:
                 if response is not None:
                     response.close()  # after `Connection: close` it has the socket to itself
                 self._put_back(connection, address, is_reusable=is_done)
-            address = address.redirected(asked, location)
+            address = address.redirected(target, location)
             if self._dialled and address.host != self._address.host:
                 raise PeerError(f"{self._address} redirects to another machine, {address.origin}; refused")
-            asked = address.path
+            target = address.path
             address = GatewayAddress(address.scheme, address.host, address.port)
         raise PeerError(f"{self._address} redirects more than {REDIRECTS_MAX} times")
 
@@ -228,7 +228,7 @@ class BlockingClient:
             hint = self._dialect.refused if isinstance(error, ConnectionRefusedError) else ""
             if connection.sock is None and not hint and not isinstance(error, socket.gaierror | ssl.SSLError):
                 hint = connect_hint(self._dialled or address.host, os.environ)
-            raise _LaterError(f"{address} does not answer: {_reason(error)}{hint}", RECONNECT_SECONDS) from None
+            raise _TemporaryError(f"{address} does not answer: {_reason(error)}{hint}", RECONNECT_SECONDS) from None
 
     def _dial(self, address: GatewayAddress) -> socket.socket:
         """Open the socket here, since http.client would resolve the host name again."""
@@ -287,7 +287,7 @@ class _BrokeOffError(PeerError):
     """The connection ended in the middle of an answer."""
 
 
-class _LaterError(Exception):
+class _TemporaryError(Exception):
     """A temporary failure. The request may be repeated after `seconds`."""
 
     def __init__(self, text: str, seconds: float) -> None:
@@ -300,10 +300,10 @@ def _check_status(response: http.client.HTTPResponse, address: GatewayAddress) -
     status = response.status
     if status == 200:
         return
-    if status in _NOT_THERE:
+    if status in _NOT_FOUND:
         raise NotFoundError(f"{address} has no such block (status {status})")
-    if status in _LATER:
-        raise _LaterError(f"{address} is busy or does not find the block (status {status})", _retry_after(response))
+    if status in _TEMPORARY:
+        raise _TemporaryError(f"{address} is busy or does not find the block (status {status})", _retry_after(response))
     raise RefusedError(f"{address} refuses to give blocks (status {status}): is it a trustless gateway?")
 
 
@@ -344,7 +344,7 @@ def _reason(error: Exception) -> str:
     return getattr(error, "strerror", None) or str(error) or type(error).__name__
 
 
-def _cut(connection: http.client.HTTPConnection) -> None:
+def _abort(connection: http.client.HTTPConnection) -> None:
     """Shut a connection down and close it, which wakes a thread that is reading from it."""
     sock = connection.sock
     if sock is not None:

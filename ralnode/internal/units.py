@@ -27,11 +27,11 @@ def show(unit: str, name: str) -> str:
     return systemctl("show", "--value", f"--property={name}", unit, may_fail=True).strip()
 
 
-def systemctl(*words: str, may_fail: bool = False) -> str:
+def systemctl(*arguments: str, may_fail: bool = False) -> str:
     """Run `systemctl` and return its output. Raises LocalError with its error message, unless `may_fail` is set."""
-    done = system.run(["systemctl", *words])
+    done = system.run(["systemctl", *arguments])
     if done.returncode and not may_fail:
-        said = " ".join(done.stderr.split())
-        unit = next((word for word in words if word.startswith("ralnode@") and "*" not in word), "ralnode")
-        raise LocalError(f"systemctl {' '.join(words)} failed: {said}. See: journalctl -u {unit} -n 20")
+        message = " ".join(done.stderr.split())
+        unit = next((word for word in arguments if word.startswith("ralnode@") and "*" not in word), "ralnode")
+        raise LocalError(f"systemctl {' '.join(arguments)} failed: {message}. See: journalctl -u {unit} -n 20")
     return done.stdout

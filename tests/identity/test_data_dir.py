@@ -17,7 +17,7 @@ def test_it_is_made_for_its_owner_alone(tmp_path: Path) -> None:
         assert (tmp_path / "a" / "b").stat().st_mode & 0o777 == 0o700
 
 
-def test_a_second_node_is_refused_and_told_who_is_there(tmp_path: Path) -> None:
+def test_a_second_node_is_refused_and_the_first_is_named(tmp_path: Path) -> None:
     with DataDir(tmp_path), pytest.raises(UnavailableError, match=rf"process {os.getpid()}\) uses it") as caught:
         DataDir(tmp_path).__enter__()
     assert caught.value.exit_code == 69

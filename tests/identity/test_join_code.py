@@ -75,7 +75,7 @@ def test_any_other_text_is_refused_in_one_clear_way(text: str) -> None:
         JoinCode.decode(text)
 
 
-def test_a_newer_version_is_told_apart_from_a_typo() -> None:
+def test_a_newer_version_is_distinguished_from_a_typo() -> None:
     with pytest.raises(UsageError, match="upgrade the older machine"):
         JoinCode.decode("ral2" + JoinCode(SECRET).encode()[4:])
 

@@ -15,11 +15,11 @@ CODE = JoinCode(bytes(range(32)), (Address("192.0.2.1", 10090),))
 OTHER = JoinCode(bytes(range(1, 33)))
 
 
-def test_nothing_told_founds_a_cluster() -> None:
+def test_no_configured_secret_founds_a_cluster() -> None:
     assert find_join_code(NodeOptions(), {}) is None
 
 
-def test_a_join_code_in_the_configuration_tells_secret_and_addresses() -> None:
+def test_a_join_code_in_the_configuration_gives_secret_and_addresses() -> None:
     assert find_join_code(NodeOptions(join_code=f" {CODE.encode()} "), {}) == CODE
 
 

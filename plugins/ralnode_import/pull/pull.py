@@ -248,20 +248,20 @@ class Pull:
 
     async def _missing_leaves(self, leaves: LeafKeys) -> AsyncIterator[tuple[BlockKey, int | None]]:
         """Yield each missing leaf once, with the size that its parent states."""
-        asked: set[BlockKey] = set()
+        requested: set[BlockKey] = set()
         for start in range(0, len(leaves), LOOKUP_KEYS_MAX):
             part = leaves[start : start + LOOKUP_KEYS_MAX]
-            here_bytes, wanted = 0, list[tuple[BlockKey, int | None]]()
+            stored_bytes, wanted = 0, list[tuple[BlockKey, int | None]]()
             for at, (key, found) in enumerate(zip(part, await self._transaction.has(part), strict=True), start):
-                if not found and key not in asked:
-                    asked.add(key)
+                if not found and key not in requested:
+                    requested.add(key)
                     wanted.append((key, leaves.size(at)))
                 else:
-                    here_bytes += leaves.size(at) or 0
-            self._set_progress(self._done_bytes + here_bytes, self._total_bytes)
+                    stored_bytes += leaves.size(at) or 0
+            self._set_progress(self._done_bytes + stored_bytes, self._total_bytes)
             for each in wanted:
                 yield each
-            asked = set(part)  # this part's leaves may still be in flight; the store knows of older ones
+            requested = set(part)  # this part's leaves may still be in flight; the store knows of older ones
 
     async def _fetch_leaf(self, key: BlockKey, stated_bytes: int | None) -> None:
         """Fetch and store one leaf, and check it against the size that its parent states. A stated size of 0 is

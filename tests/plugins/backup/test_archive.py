@@ -115,7 +115,7 @@ def test_members_that_would_eat_the_machine_are_refused(evil: bytes) -> None:
 
 @pytest.mark.parametrize("field", ["made_unix_ms", "file_count", "name"])
 @pytest.mark.parametrize("value", [10**30, -1, [1], None])
-def test_what_it_says_of_itself_must_make_sense(field: str, value: object) -> None:
+def test_the_manifest_must_make_sense(field: str, value: object) -> None:
     def change(members: dict[str, bytes]) -> None:
         members["backup.json"] = json.dumps(json.loads(members["backup.json"]) | {field: value}).encode()
 

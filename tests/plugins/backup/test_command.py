@@ -112,7 +112,7 @@ def test_a_node_that_does_not_run_is_backed_up_from_its_folder_and_moved_aside_o
     assert living.code == 69 and "another ralnode" in living.err
 
 
-def test_what_cannot_be_done_is_said(cli, tmp_path: Path) -> None:
+def test_what_cannot_be_done_is_reported(cli, tmp_path: Path) -> None:
     assert cli("backup", "--data", tmp_path / "nothing").code == 66
     assert "no file" in cli("restore", tmp_path / "nothing").err
     (tmp_path / "empty").write_bytes(b"")

@@ -24,10 +24,13 @@ class FakeKubo:
     def __init__(self, files: dict[str, Made], pins: dict[str, Made | bytes]) -> None:
         """`files`: at the top of its MFS. `pins` by name; bytes are a CID that is no UnixFS."""
         self.top = folder_of(files)
-        self.pins = {cids.to_text(made if isinstance(made, bytes) else made.root): name for name, made in pins.items()}
+        self.pins = {
+            cids.to_text(random_file if isinstance(random_file, bytes) else random_file.root): name
+            for name, random_file in pins.items()
+        }
         self.blocks = dict(self.top.blocks)
-        for made in pins.values():
-            self.blocks |= made.blocks if isinstance(made, Made) else {}
+        for random_file in pins.values():
+            self.blocks |= random_file.blocks if isinstance(random_file, Made) else {}
         self.asked: list[str] = []
         """CIDs of blocks."""
         self.cuts: dict[str, int] = {}
@@ -107,17 +110,28 @@ def serve() -> Iterator[Any]:
         server.server_close()
 
 
-def made(seed: int, size: int) -> Made:
+def random_file(seed: int, size: int) -> Made:
     return file_of(random.Random(seed).randbytes(size))
 
 
 def test_files_and_pins_come_over_and_what_cannot_is_told(node: Any, serve: Any, tmp_path: Path) -> None:
-    film, letter, torn, song = made(1, 50_000), made(2, 3000), made(3, 60_000), made(4, 9000)
+    film, letter, torn, song = (
+        random_file(1, 50_000),
+        random_file(2, 3000),
+        random_file(3, 60_000),
+        random_file(4, 9000),
+    )
     trip = folder_of({"film": film, "torn": torn})
     other = cids.make(cids.DAG_CBOR, b"\xa0")
     kubo = FakeKubo(
         {"trip": trip, "letter": letter},
-        {"": film, "a song": song, "../../passwd": made(5, 10), "a document": other, "letter": made(6, 20)},
+        {
+            "": film,
+            "a song": song,
+            "../../passwd": random_file(5, 10),
+            "a document": other,
+            "letter": random_file(6, 20),
+        },
     )
     lost = [key for key in torn.blocks if cids.codec_of(key) == cids.RAW][7]
     lost_block = kubo.blocks.pop(lost)
@@ -152,7 +166,7 @@ class OddKubo(FakeKubo):
     """`odd`: what it answers instead, by command."""
 
     def __init__(self, odd: dict[str, Any]) -> None:
-        super().__init__({"note": file_of(b"dear Ann")}, {"song": made(4, 900)})
+        super().__init__({"note": file_of(b"dear Ann")}, {"song": random_file(4, 900)})
         self.odd = odd
 
     def answer(self, command: str, asked: dict[str, str]) -> Any:
@@ -195,7 +209,7 @@ def test_an_odd_answer_costs_what_it_is_about(
     (["--from-kubo", "http://127.0.0.1:1", "x.car"], 64, "leave FILE.car"),
     ([], 64, "which file?"),
 ])  # fmt: skip
-def test_what_cannot_be_is_told_in_a_line(node: Any, arguments: list[str], code: int, words: str) -> None:
+def test_what_cannot_be_is_reported_in_a_line(node: Any, arguments: list[str], code: int, words: str) -> None:
     result = node.cli("import", *arguments)
     assert (result.code, words in " ".join(result.err.split())) == (code, True), result
 

@@ -109,7 +109,7 @@ def test_a_planner_that_is_not_there_is_bad(tmp_path: Path) -> None:
     assert found.level is BAD and "rendezvous" in found.found
 
 
-def test_looking_makes_nothing(tmp_path: Path) -> None:
+def test_the_checks_create_nothing(tmp_path: Path) -> None:
     for part in (disk, ports, peers, software):
         list(part.check(target(tmp_path / "not yet")))
     assert list(tmp_path.iterdir()) == []
@@ -134,7 +134,7 @@ def test_a_port_in_use_is_found(tmp_path: Path) -> None:
     assert ports.bind_error(socket.SOCK_DGRAM, "192.0.2.1", 0) != "", "no address of this machine"
 
 
-def test_what_the_node_warns_of_is_told(tmp_path: Path) -> None:
+def test_what_the_node_warns_of_is_reported(tmp_path: Path) -> None:
     status = replace(STATUS, nodes=(replace(ME, warning="the gateway is down"),))
     assert worst(ports, "this machine", target(tmp_path, status)).found == "the gateway is down"
     assert list(ports.check(target(tmp_path, STATUS))) == []
@@ -191,7 +191,7 @@ def as_node(identity: NodeIdentity) -> Callable[[socket.socket], None]:
     return answer
 
 
-def test_a_member_is_told_from_a_node_with_another_secret(tmp_path: Path) -> None:
+def test_a_member_is_distinguished_from_a_node_with_another_secret(tmp_path: Path) -> None:
     mine, other = member(tmp_path / "a", bytes(32)), member(tmp_path / "b", bytes(32))
     with listening(as_node(other)) as address:
         assert peers.dial(address, mine, None, PATIENCE).level is OK
@@ -203,26 +203,26 @@ def test_a_member_is_told_from_a_node_with_another_secret(tmp_path: Path) -> Non
         assert found.level is BAD and "another secret" in found.found
 
 
-def test_what_is_no_node_what_refuses_and_what_is_silent_are_told_apart(tmp_path: Path) -> None:
+def test_what_is_no_node_what_refuses_and_what_is_silent_are_distinguished(tmp_path: Path) -> None:
     mine = member(tmp_path / "a", bytes(32))
 
     def as_web_server(connected: socket.socket) -> None:
         connected.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n")
         connected.close()
 
-    def says(address: Address, words: str, seconds: float = PATIENCE) -> None:
+    def assert_reports(address: Address, words: str, seconds: float = PATIENCE) -> None:
         found = peers.dial(address, mine, None, seconds)
         assert found.level is WARNING and words in found.found
 
     with listening(as_web_server) as address:
-        says(address, "not a ralnode node")
-    says(address, "refused")
+        assert_reports(address, "not a ralnode node")
+    assert_reports(address, "refused")
     kept: list[socket.socket] = []
     with listening(kept.append) as address:
-        says(address, "no answer", 0.2)
+        assert_reports(address, "no answer", 0.2)
     for connected in kept:
         connected.close()
-    says(Address("no.such.host.invalid", 1), "cannot be reached")
+    assert_reports(Address("no.such.host.invalid", 1), "cannot be reached")
 
 
 @pytest.mark.parametrize(
@@ -234,7 +234,9 @@ def test_what_is_no_node_what_refuses_and_what_is_silent_are_told_apart(tmp_path
         ([Liveness.SUSPECT], OK, ""),
     ],
 )
-def test_who_is_heard_is_told(tmp_path: Path, others: list[Liveness], level: Level, words: str) -> None:
+def test_the_count_of_online_peers_is_reported(
+    tmp_path: Path, others: list[Liveness], level: Level, words: str
+) -> None:
     nodes = [replace(ME, id=str(at), is_me=False, liveness=each) for at, each in enumerate(others)]
     found = worst(peers, "peers", target(tmp_path, replace(STATUS, nodes=(ME, *nodes))))
     assert found.level is level and words in found.remedy
@@ -259,26 +261,26 @@ def test_the_disks_of_a_machine_count_once(tmp_path: Path, online: list[str], of
 
 
 @pytest.mark.parametrize("health", [Health.UNAVAILABLE, Health.REPAIRING, Health.NO_ROOM, Health.TOO_FEW_MACHINES])
-def test_files_that_lack_copies_are_told(tmp_path: Path, health: Health) -> None:
+def test_files_that_lack_copies_are_reported(tmp_path: Path, health: Health) -> None:
     found = worst(problems, "files", target(tmp_path, replace(STATUS, health=health, sentence="3 files are at stake.")))
     assert (found.level, found.found) == (WARNING, "3 files are at stake.")
     assert not list(problems.check(target(tmp_path, STATUS)))
 
 
-def test_who_announces_with_another_secret_is_told(tmp_path: Path) -> None:
+def test_who_announces_with_another_secret_is_reported(tmp_path: Path) -> None:
     mine = open_identity(tmp_path, bytes(32))
     tag = announcements.tag_of(mine)
     me = {announcements.instance_of(mine): (tag, "10.0.0.1:10090")}
     other, stranger = {"m": (tag, "10.0.0.2:10090")}, {"s": (b"another", "10.0.0.3:10090")}
 
-    def judged(heard: dict[str, tuple[bytes, str]]) -> list[Finding]:
-        return list(announcements.judged(heard, mine, is_running=True))
+    def judge_announcements(heard: dict[str, tuple[bytes, str]]) -> list[Finding]:
+        return list(announcements.judge_announcements(heard, mine, is_running=True))
 
-    assert [(each.level, each.found[:12]) for each in judged(me | other)] == [(OK, "1 other node")]
-    told, _rest = judged(me | stranger)
+    assert [(each.level, each.found[:12]) for each in judge_announcements(me | other)] == [(OK, "1 other node")]
+    told, _rest = judge_announcements(me | stranger)
     assert told.level is WARNING and "10.0.0.3:10090" in told.found and "ralnode join" in told.remedy
-    assert "does not receive its own announcements" in judged(other)[0].found
-    assert next(announcements.judged(other, None, is_running=False)).level is WARNING
+    assert "does not receive its own announcements" in judge_announcements(other)[0].found
+    assert next(announcements.judge_announcements(other, None, is_running=False)).level is WARNING
 
 
 def test_announcements_are_understood_as_the_plugin_makes_them(tmp_path: Path) -> None:

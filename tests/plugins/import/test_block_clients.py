@@ -44,7 +44,7 @@ async def test_what_nobody_has_ends_with_advice(store, film, make_client) -> Non
     assert store.storage.usage().block_count == 0
 
 
-async def test_a_pull_may_be_cancelled_while_it_looks(store, film, make_client) -> None:
+async def test_a_pull_may_be_cancelled_while_it_searches(store, film, make_client) -> None:
     client = make_client({})
     task = asyncio.create_task(store.pull_by(client, film.root))
     while not client.asked:

@@ -371,7 +371,7 @@ class TestTrouble:
                 assert list(threads.map(client.block, [made.root] * count)) == [b"small"] * count
             assert client.block(made.root) == b"small"
 
-    async def test_what_is_no_gateway_is_told(self, origin, store, film) -> None:
+    async def test_what_is_no_gateway_is_reported(self, origin, store, film) -> None:
         origin.before = lambda handler, _path: handler.answer(403, b"") is None
         with pytest.raises(RefusedError, match="is it a trustless gateway"):
             await store.pull(origin.url, film.root)
@@ -407,7 +407,9 @@ class TestTrouble:
             await store.pull(away.url, cids.make(cids.RAW, b"other"), dialled="127.0.0.1")
         assert not other.headers
 
-    async def test_a_certificate_must_be_trusted_unless_told(self, make_origin, store, film, tmp_path) -> None:
+    async def test_a_certificate_must_be_trusted_unless_insecure_is_given(
+        self, make_origin, store, film, tmp_path
+    ) -> None:
         origin = make_origin(tls=make_certificate(tmp_path))
         origin.serve(film)
         with pytest.raises(RefusedError, match="--insecure"):

@@ -62,7 +62,7 @@ def test_a_file_and_a_folder_come_from_another_cluster_at_once(
     (["--from", "http://127.0.0.1:1", "bafkqaaa", "--link", "--chunk-size", "4096"], 64, "leave --chunk-size, --link out"),
     (["--insecure", "."], 64, "--from only"),
 ])  # fmt: skip
-def test_what_cannot_be_is_told_in_a_line(node: Any, arguments: list[str], code: int, words: str) -> None:
+def test_what_cannot_be_is_reported_in_a_line(node: Any, arguments: list[str], code: int, words: str) -> None:
     result = node.cli("add", *arguments)
     assert (result.code, words in " ".join(result.err.split())) == (code, True), result
 
@@ -73,7 +73,9 @@ def test_a_cid_that_nobody_has_is_shown_as_it_was_typed(node: Any) -> None:
         assert f"has block {typed}. If you gave a CID" in " ".join(node.cli("cat", reference).err.split())
 
 
-def test_what_the_gateway_lacks_is_told_and_the_others_come_all_the_same(node: Any, origin: tuple[Any, str]) -> None:
+def test_what_the_gateway_lacks_is_reported_and_the_others_come_all_the_same(
+    node: Any, origin: tuple[Any, str]
+) -> None:
     there, url = origin
     (there.folder / "note").write_text("note")
     here = there.cli.ok("add", "note", "--json").json["root"]

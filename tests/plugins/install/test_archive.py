@@ -44,7 +44,7 @@ def test_code_and_options_stay_and_files_go(behind: bytes) -> None:
     assert contents(made) == CODE
 
 
-def test_the_boot_loader_stays_but_tells_of_no_sections() -> None:
+def test_the_boot_loader_stays_but_names_no_sections() -> None:
     made = without_files(executable({**CODE, **FILES}))
     kept = [at for at in range(len(BOOT_LOADER)) if made[at] == BOOT_LOADER[at]]
     changed = set(range(len(BOOT_LOADER))) - set(kept)

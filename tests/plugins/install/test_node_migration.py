@@ -99,7 +99,7 @@ def test_a_node_on_a_disk_of_its_own_stays_there(machine: Machine) -> None:
     assert machine.service_node() == stored_id(machine.disk) == me
 
 
-def test_the_services_own_settings_win_and_that_is_said(machine: Machine) -> None:
+def test_the_services_own_settings_win_and_that_is_reported(machine: Machine) -> None:
     me = machine.run_by_hand("[node]\ncapacity_bytes = 50_000_000")
     machine.configure(f'capacity = "1 GB"\ndata_dir = "{machine.disk}"')
     assert "node.capacity was not carried over" in machine.install()
@@ -205,11 +205,11 @@ def test_guards_homes_from_a_watched_folder_that_the_service_names(machine: Mach
     machine.install()
     (machine.state / "node.json").write_text(f'{{"sources": "{machine.home}/letters"}}')
     machine.install()
-    (drop_in,) = data_folder_dropin.made(machine.layout)
+    (drop_in,) = data_folder_dropin.installed(machine.layout)
     assert "photos" in drop_in.read_text() and "letters" not in drop_in.read_text()
     machine.configure("")
     machine.install()
-    assert not data_folder_dropin.made(machine.layout)
+    assert not data_folder_dropin.installed(machine.layout)
     assert "set sources_dir" in "".join(service_rights.unreadable_notes(machine.layout))
 
 
@@ -222,4 +222,4 @@ def test_only_the_users_own_watched_folders_are_opened_to_the_service(machine: M
     assert f"sudo ralnode watch add {folders[1].path}" in machine.install()
     assert read_folders(machine.state) == folders
     assert list(Service(machine.layout, machine.layout.config).grants()) == [folders[0].path]
-    assert not data_folder_dropin.made(machine.layout)
+    assert not data_folder_dropin.installed(machine.layout)

@@ -207,7 +207,7 @@ def unfinished(tmp_path: Path) -> tuple[Path, Path]:
 
 
 @pytest.mark.parametrize("flaw", ["no key", "node", pytest.param("owner", marks=[needs_root, pytest.mark.slow])])
-def test_guards_against_deleting_for_a_doubtful_marker(unfinished: tuple[Path, Path], flaw: str) -> None:
+def test_guards_against_deleting_for_a_suspicious_marker(unfinished: tuple[Path, Path], flaw: str) -> None:
     old, new = unfinished
     marker = old / "identity.key"
     if flaw == "no key":

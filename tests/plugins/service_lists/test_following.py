@@ -30,12 +30,12 @@ STATE = b"node/lists/"
 @pytest.fixture(autouse=True)
 def quick(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(follower, "FILE_SECONDS", 0.05)
-    monkeypatch.setattr(follower, "LOOK_SECONDS", 0.5)
+    monkeypatch.setattr(follower, "REREAD_SECONDS", 0.5)
     monkeypatch.setattr(follower, "RETRY_SECONDS", 0.1)
     monkeypatch.setattr(puller, "SILENT_SECONDS", 0.3)
 
 
-def made(seed: int) -> Made:
+def random_file(seed: int) -> Made:
     return file_of(random.Random(seed).randbytes(30_000 + seed))
 
 
@@ -98,8 +98,8 @@ async def here(node: Node, count: int) -> None:
 
 
 async def test_what_is_listed_comes_and_changes_with_the_list(world: World, node: Node) -> None:
-    one, two, new = made(1), made(2), made(3)
-    album = folder_of({"a": made(4), "b": made(5)})
+    one, two, new = random_file(1), random_file(2), random_file(3)
+    album = folder_of({"a": random_file(4), "b": random_file(5)})
     world.serve(one, two, new, album)
     world.write(line("one", one), line("two", two), line("album", album, 60_009))
     await world.follow(node)
@@ -120,7 +120,7 @@ async def test_what_is_listed_comes_and_changes_with_the_list(world: World, node
 async def test_only_with_mirror_does_anything_go_and_never_for_a_list_that_is_empty_or_broken(
     world: World, node: Node
 ) -> None:
-    one, two, mine = made(1), made(2), made(3)
+    one, two, mine = random_file(1), random_file(2), random_file(3)
     world.serve(one, two, mine)
     world.write(line("one", one), line("two", two))
     await world.follow(node, mirror=True)
@@ -156,7 +156,7 @@ async def test_what_the_pool_has_is_not_fetched(world: World, node: Node) -> Non
 async def test_a_gateway_is_asked_first_once_nobody_else_has_had_some_files(
     world: World, node: Node, serve: Callable[[Callable[[BaseHTTPRequestHandler], None]], str]
 ) -> None:
-    films = {f"film {number}": made(number) for number in range(20)}
+    films = {f"film {number}": random_file(number) for number in range(20)}
     blocks = {key: block for film in films.values() for key, block in film.blocks.items()}
 
     def answer(handler: BaseHTTPRequestHandler) -> None:
@@ -171,13 +171,13 @@ async def test_a_gateway_is_asked_first_once_nobody_else_has_had_some_files(
     assert len(world.others.asked) <= follower.LOST_MAX + follower.AT_ONCE
 
 
-async def test_what_is_wrong_is_told_file_by_file_and_the_rest_comes(world: World, node: Node) -> None:
-    good, small, taken = made(1), made(2), made(3)
+async def test_what_is_wrong_is_reported_file_by_file_and_the_rest_comes(world: World, node: Node) -> None:
+    good, small, taken = random_file(1), random_file(2), random_file(3)
     document = cids.make(cids.DAG_CBOR, b"\xa0")
     world.serve(good, small, taken)
     await add(node, world.home.path / "taken", 1000, to="films")
     world.write(
-        line("small", small, 7), line("taken", taken), line("lost", made(4)), line("huge", made(5), 10**15),
+        line("small", small, 7), line("taken", taken), line("lost", random_file(4)), line("huge", random_file(5), 10**15),
         Listed("document", cids.to_text(document), 1), line("good", good),
     )  # fmt: skip
     await world.follow(node)
@@ -191,12 +191,12 @@ async def test_what_is_wrong_is_told_file_by_file_and_the_rest_comes(world: Worl
     assert "the pool shares" in told["huge"]
     assert "only files and folders" in told["document"]
     assert "5 of the files" in node.status().nodes[0].warning
-    world.serve(made(4))
+    world.serve(random_file(4))
     await here(node, 2)  # without a change of the list
 
 
 async def test_what_a_user_removes_stays_away_until_the_list_has_another_version(world: World, node: Node) -> None:
-    one, new = made(1), made(2)
+    one, new = random_file(1), random_file(2)
     world.serve(one, new)
     world.write(line("one", one))
     await world.follow(node)
@@ -213,7 +213,7 @@ async def test_what_a_user_removes_stays_away_until_the_list_has_another_version
 
 
 async def test_it_is_followed_after_a_restart_until_it_is_not(world: World) -> None:
-    one, two = made(1), made(2)
+    one, two = random_file(1), random_file(2)
     world.serve(one, two)
     world.write(line("one", one))
     async with world.start() as node:
@@ -236,7 +236,7 @@ async def test_it_is_followed_after_a_restart_until_it_is_not(world: World) -> N
 async def test_a_list_that_cannot_be_followed_is_refused_at_once(world: World, node: Node) -> None:
     with pytest.raises(NotFoundError, match="there is no file"):
         await world.follow(node)
-    world.write(line("one", made(1)))
+    world.write(line("one", random_file(1)))
     for options in ({"where": "films.json"}, {"to": "a/../b"}, {"gateway": "ftp://x"}, {"where": "http://a b/"}):
         with pytest.raises(UsageError):
             await world.follow(node, **options)
@@ -261,7 +261,7 @@ async def test_a_list_cannot_go_into_a_reserved_folder(world: World) -> None:
 
 
 async def test_content_of_the_pool_can_be_named_inside_a_folder_that_came_by_its_cid(world: World) -> None:
-    inner, known = made(1), made(2)
+    inner, known = random_file(1), random_file(2)
     folder = folder_of({"inner": inner})
     world.serve(folder, known)
     world.write(line("folder", folder, len(inner.content)), line("known", known))
@@ -274,7 +274,7 @@ async def test_content_of_the_pool_can_be_named_inside_a_folder_that_came_by_its
 
 
 async def test_the_state_and_plugin_choice_of_a_release_go_on_working(world: World) -> None:
-    removed, new = made(1), made(2)
+    removed, new = random_file(1), random_file(2)
     world.serve(removed, new)
     world.write(line("removed", removed), line("new", new))
     async with world.start() as node:
@@ -292,8 +292,8 @@ async def test_a_follower_that_crashes_is_reported_and_restarted(world: World, n
     async def crash(_self: object) -> None:
         raise RuntimeError("boom")
 
-    world.serve(made(1))
-    world.write(line("one", made(1)))
+    world.serve(random_file(1))
+    world.write(line("one", random_file(1)))
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(follower.Follower, "run", crash)
         await world.follow(node)
@@ -323,7 +323,7 @@ async def test_nonsense_parameters_are_usage_errors(world: World, node: Node, fi
 
 async def test_without_the_import_plugin_each_file_of_a_list_names_that_plugin(world: World, node: Node) -> None:
     del node.extensions.loaded["import"]
-    world.write(line("one", made(1)))
+    world.write(line("one", random_file(1)))
     await world.follow(node)
     await until(node.services.running("lists").warning)
     assert [each.reason for each in (await status(node)).missing] == [

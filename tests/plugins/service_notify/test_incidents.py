@@ -59,7 +59,7 @@ def shrinking(now):
     return 10**9 - now
 
 
-def test_reboots_are_not_told(story):
+def test_reboots_are_not_reported(story):
     for _ in range(5):
         assert story.goes(9, Health.TOO_FEW_MACHINES, cellar=DEAD) == []
         assert story.goes(20, Health.CHECKING) + story.goes(1) == []
@@ -73,7 +73,7 @@ def test_a_dead_machine_is_one_message_and_its_return_another_once_the_files_are
     assert story.told == {} and "Resolved: cellar is offline." in story.last.text
 
 
-def test_a_machine_that_stays_dead_is_told_although_its_copies_were_replaced(story):
+def test_a_machine_that_stays_dead_is_reported_although_its_copies_were_replaced(story):
     assert story.goes(2, Health.REPAIRING, cellar=DEAD) + story.goes(600, cellar=DEAD) == [OFFLINE]
 
 
@@ -84,7 +84,7 @@ def test_the_end_of_a_repair_is_no_message_but_later_trouble_is(story):
     assert story.last.problems == ("cellar is offline",)
 
 
-def test_an_announced_absence_is_told_only_when_it_is_overdue(story):
+def test_an_announced_absence_is_reported_only_when_it_is_overdue(story):
     away = {**DEAD, "away_until_ms": NOW_MS + 120 * 60_000}
     assert story.goes(129, Health.UNAVAILABLE, cellar=away) == []
     assert story.goes(60, Health.UNAVAILABLE, cellar=away) == [f"{OFFLINE} (and 1 more)"]
@@ -107,7 +107,7 @@ def test_machines_that_die_together_share_a_message_but_not_one_that_reboots_jus
     assert story.goes(9, cellar=DEAD) + story.goes(3, cellar=DEAD, desk=DEAD) + story.goes(60, cellar=DEAD) == [OFFLINE]
 
 
-def test_copying_is_told_only_when_it_makes_no_progress(story):
+def test_copying_is_reported_only_when_it_makes_no_progress(story):
     assert story.goes(600, Health.UNCOPIED, shrinking) + story.goes(59, Health.UNCOPIED, lambda now: 10**9 + now) == []
     assert story.goes(5, Health.UNCOPIED, lambda now: 10**9 + now) == ["ralnode: some files are not safe"]
 
@@ -147,14 +147,14 @@ def test_a_machine_that_cannot_follow_the_pool_does_not_call_its_copying_stalled
     assert story.goes(11, Health.AT_RISK, stored=Health.NO_ROOM, attic=behind) == ["ralnode: some files are not safe"]
 
 
-def test_a_second_death_is_told_in_a_pool_that_lacks_room_all_along(story):
+def test_a_second_death_is_reported_in_a_pool_that_lacks_room_all_along(story):
     assert story.goes(20, Health.NO_ROOM) == ["ralnode: some files are not safe"]
     for _ in range(2):
         assert story.goes(60, Health.NO_ROOM, cellar=DEAD) == [OFFLINE]
         assert story.goes(60, Health.NO_ROOM) == ["ralnode: resolved: cellar is offline"]
 
 
-def test_work_that_should_end_by_itself_is_told_after_an_hour_without_progress(story):
+def test_work_that_should_end_by_itself_is_reported_after_an_hour_without_progress(story):
     def wait(minutes, count, **facts):
         problems = (Problem(WAITING, count, is_transient=True),)
         return story.goes(minutes, Health.UNCOPIED, stored=Health.HEALTHY, desk={"problems": problems, **facts})

@@ -110,12 +110,12 @@ def test_the_acls_go_only_after_the_reader_has_scanned_and_no_linked_block_needs
     for count, reason in ((None, "still listing"), (2, "no copy yet")):
         answers["unlink", str(folder)] = {"uncopied_count": count}
         assert reason in advance()
-    assert permissions(folder.parent) == with_acls and data_folder_dropin.made(service.layout)
+    assert permissions(folder.parent) == with_acls and data_folder_dropin.installed(service.layout)
 
     answers["unlink", str(folder)] = {"uncopied_count": 0}
     assert not advance()
     assert permissions(folder.parent) == before
-    assert not data_folder_dropin.made(service.layout) and not list(service.layout.config_dir.glob("*.folders"))
+    assert not data_folder_dropin.installed(service.layout) and not list(service.layout.config_dir.glob("*.folders"))
 
 
 def test_acls_that_watch_add_did_not_set_stay(folder):
@@ -161,7 +161,7 @@ def test_the_nodes_answer_does_not_widen_a_new_grant(service, reader, folder, mo
 
 
 @pytest.mark.parametrize(("private_keys", "keeps_removed"), [(None, False), (False, False), (True, True)])
-def test_the_node_is_told_to_keep_removed_files_out_when_a_flag_of_the_grant_changes(
+def test_the_node_is_instructed_to_keep_removed_files_out_when_a_flag_of_the_grant_changes(
     service, reader, folder, monkeypatch, private_keys, keeps_removed
 ):
     line, sent = FolderLine("1", str(folder), "letters", (), True, "up to date", "", 0, 0, 0, 0, False, False), []
