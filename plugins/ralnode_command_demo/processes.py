@@ -124,7 +124,7 @@ class DemoNode:
             self._process.kill()
             self._process.wait()
 
-    def last_words(self, lines: int = 8) -> str:
+    def log_tail(self, lines: int = 8) -> str:
         """Return the last lines of the node's log, for an error message."""
         with contextlib.suppress(OSError):
             text = (self.folder / "log").read_text(encoding="utf-8", errors="replace")

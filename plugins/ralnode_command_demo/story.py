@@ -189,9 +189,9 @@ class Story:
                 return passed, statuses
             for node in running:
                 if not node.is_running:
-                    raise RalnodeError(f"node {node.name} stopped by itself; the end of its log:\n{node.last_words()}")
+                    raise RalnodeError(f"node {node.name} stopped by itself; the end of its log:\n{node.log_tail()}")
             if passed > seconds_max:
-                logs = "\n".join(node.last_words(3) for node in running)
+                logs = "\n".join(node.log_tail(3) for node in running)
                 raise UnavailableError(
                     f"the nodes did not {what} within {seconds_max:.0f} s. The end of their logs:\n{logs}"
                 )

@@ -76,7 +76,7 @@ class Doors:
             )
         except AssertionError:
             self.__exit__(None, None, None)
-            raise AssertionError("\n".join(node.last_words() for node in self.nodes)) from None
+            raise AssertionError("\n".join(node.log_tail() for node in self.nodes)) from None
         asked = {"action": "add", "name": "all", "scopes": ["write"]}
         self.secret = str(self.nodes[0].client.command("token", asked)["secret"])
         wait_for(lambda: all(map(is_open, self.urls + self.webdav_urls)), 20, "the gateways to open", tolerated=())

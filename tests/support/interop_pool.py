@@ -138,13 +138,13 @@ class Pool:
                 pass  # it is still starting
             except Exception as error:  # the client's own errors while the socket is not there
                 if time.monotonic() > deadline:
-                    raise AssertionError(f"waited in vain: {what}\n{self._last_words()}") from error
-            assert time.monotonic() < deadline, f"waited {seconds:.0f} s in vain: {what}\n{self._last_words()}"
+                    raise AssertionError(f"waited in vain: {what}\n{self._log_tails()}") from error
+            assert time.monotonic() < deadline, f"waited {seconds:.0f} s in vain: {what}\n{self._log_tails()}"
             time.sleep(0.2)
 
-    def _last_words(self) -> str:
+    def _log_tails(self) -> str:
         everybody = [self._bringer, *self.nodes] if self._bringer else self.nodes
-        return "\n".join(node.last_words() for node in everybody)
+        return "\n".join(node.log_tail() for node in everybody)
 
 
 class SingleNode:
@@ -194,7 +194,7 @@ class SingleNode:
                 gateway=gateway,
             )
         )  # fmt: skip
-        wait_for(self._answers, 30, f"the node: {node.last_words()}", tolerated=())
+        wait_for(self._answers, 30, f"the node: {node.log_tail()}", tolerated=())
 
     def stop(self) -> None:
         if self._node is not None:

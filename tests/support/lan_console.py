@@ -140,7 +140,7 @@ class Console:
 
     def do_log(self, node: str) -> None:
         """log NODE -- the end of its log"""
-        self._say(self._node(node).last_words(LOG_LINES) or "  nothing yet")
+        self._say(self._node(node).log_tail(LOG_LINES) or "  nothing yet")
 
     def do_wait(self, seconds: str) -> None:
         """wait SECONDS -- do nothing for so long"""

@@ -149,7 +149,7 @@ class LanNode:
             self._page = lan_relay.Outside(path)
         return f"http://127.0.0.1:{self._page.port}/"
 
-    def last_words(self, lines: int = 8) -> str:
+    def log_tail(self, lines: int = 8) -> str:
         """The end of its log."""
         text = self.log.read_text(encoding="utf-8", errors="replace") if self.log.exists() else ""
         return "\n".join(f"  {self.name}: {line}" for line in text.splitlines()[-lines:])
@@ -187,7 +187,7 @@ class LanNodes:
             self.lan.until(lambda: self.is_whole(entry_count), seconds_max, "the cluster to be whole")
         except TimeoutError as error:
             seen = "\n".join(f"  {node.name}: {_seen(node.status())}" for node in self.running)
-            words = "\n".join(node.last_words(4) for node in self.running)
+            words = "\n".join(node.log_tail(4) for node in self.running)
             raise TimeoutError(f"{error}. What the nodes see:\n{seen}\n{words}") from error
 
     def is_whole(self, entry_count: int | None = None) -> bool:
