@@ -71,3 +71,25 @@ def test_a_service_reports_problems_and_metrics_and_a_failure_is_skipped(drop_in
     assert [each.name for each in services.metrics()] == ["tapes"]
     worker.current.problems = sys.exit
     assert list(services.problems()) == []
+
+
+@pytest.mark.parametrize(("module", "file"), [("", ".py"), ("", "/__init__.py"), (".hooks", "/hooks.py")])
+def test_a_distribution_named_like_a_bundled_plugin_loads_beside_it(tmp_path, monkeypatch, module, file):
+    monkeypatch.setattr(sys, "path", list(sys.path))
+    files = {
+        "tapes-1.dist-info/METADATA": "Name: tapes\nVersion: 1\n",
+        "tapes-1.dist-info/entry_points.txt": f"[ralnode.plugins]\nwatch = ralnode_watch{module}\n",
+        **({"ralnode_watch/__init__.py": ""} if module else {}),
+        f"ralnode_watch{file}": PLUGIN.replace("FILES", "()"),
+    }
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(text)
+    try:
+        plugins = load(Where({}, (tmp_path,)))
+    finally:
+        for name in ("ralnode_watch_dropin", "ralnode_watch_dropin.hooks"):
+            sys.modules.pop(name, None)
+    assert plugins.refused == []
+    assert "watch" in [offer.provider.name for offer in plugins.of_role("service")]
+    assert "watch" in plugins.cli_commands

@@ -16,6 +16,7 @@ import importlib.util
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -26,7 +27,7 @@ from ralnode.core.plugins.directories import SINGLE_FILES, directories, refusal,
 OWN_DISTRIBUTION: Final = "ralnode"
 BUILT_IN: Final = "built in"
 _BUNDLED_PACKAGES: Final = {f"ralnode_{name}" for name in ("backup", "doctor", "import", "install", "offsite", "watch")}
-"""The bundled packages whose names earlier releases left free, so that a drop-in file may have the same name."""
+"""The bundled packages whose names earlier releases left free, so that a drop-in may have the same name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,9 +67,14 @@ class Candidate:
         return self.is_builtin and self.module in _BUNDLED_PACKAGES
 
     @property
+    def package(self) -> str:
+        """The top-level package of `module`."""
+        return self.module.partition(".")[0]
+
+    @property
     def imported_as(self) -> str:
-        """The plugin's name in `sys.modules`. It differs from `module` for a drop-in file named like a bundled package."""
-        return alias if (alias := f"{self.module}_dropin") in sys.modules else self.module
+        """The name of `package` in `sys.modules`. It has a suffix for a drop-in that is named like a bundled package."""
+        return alias if (alias := f"{self.package}_dropin") in sys.modules else self.package
 
     def is_called(self, word: str) -> bool:
         """Tell whether a word of `RALNODE_PLUGINS` is this plugin's name, its module, or its module without
@@ -95,17 +101,6 @@ def find(where: Where) -> tuple[list[Candidate], list[Refused]]:
     """Return all candidates in a fixed order, built-in ones first, and the files and directories that were refused
     unread.
     """
-    safe, refused = _safe_directories(where)
-    _append_to_path(safe)
-    candidates = _from_entry_points(safe)
-    modules = {each.module.partition(".")[0] for each in candidates} - _BUNDLED_PACKAGES
-    for directory in safe:
-        candidates += _single_files(directory, modules, refused)
-        refused += _stray_folders(directory, modules)
-    return candidates, refused
-
-
-def _safe_directories(where: Where) -> tuple[list[Path], list[Refused]]:
     safe, refused = [], []
     for directory, origin in directories(where.environ, where.extra):
         reason = refusal(directory, origin)
@@ -113,14 +108,14 @@ def _safe_directories(where: Where) -> tuple[list[Path], list[Refused]]:
             refused.append(Refused(directory.name, str(directory), reason))
         elif reason == "":
             safe.append(directory)
-    return safe, refused
-
-
-def _append_to_path(safe: Sequence[Path]) -> None:
-    for directory in map(str, safe):
-        if directory not in sys.path:
-            sys.path.append(directory)
+    sys.path.extend(each for each in map(str, safe) if each not in sys.path)
     importlib.invalidate_caches()
+    candidates = _from_entry_points(safe)
+    modules = {each.package for each in candidates if not (each.is_builtin and each.package in _BUNDLED_PACKAGES)}
+    for directory in safe:
+        candidates += _single_files(directory, modules, refused)
+        refused += _stray_folders(directory, modules)
+    return candidates, refused
 
 
 def _from_entry_points(safe: Sequence[Path]) -> list[Candidate]:
@@ -140,7 +135,9 @@ def _of_entry_point(point: importlib.metadata.EntryPoint, safe: Sequence[Path]) 
     folder = Path(str(distribution.locate_file(""))) if distribution else None
     is_builtin = name == OWN_DISTRIBUTION and folder not in safe
     origin = BUILT_IN if is_builtin else f"{name} in {folder}"
-    return Candidate(point.name, point.module, origin, version, is_builtin, point.load, point.group == COMMAND_GROUP)
+    is_hidden = folder in safe and name != OWN_DISTRIBUTION and point.module.partition(".")[0] in _BUNDLED_PACKAGES
+    load = partial(_load_under_alias, point, folder) if folder and is_hidden else point.load
+    return Candidate(point.name, point.module, origin, version, is_builtin, load, point.group == COMMAND_GROUP)
 
 
 def _single_files(directory: Path, modules: set[str], refused: list[Refused]) -> list[Candidate]:
@@ -152,7 +149,7 @@ def _single_files(directory: Path, modules: set[str], refused: list[Refused]) ->
         if reason:
             refused.append(Refused(_plugin_name(path), str(path), reason))
         else:
-            found.append(Candidate(_plugin_name(path), path.stem, str(path), "", False, _loader(path)))
+            found.append(Candidate(_plugin_name(path), path.stem, str(path), "", False, partial(_import_file, path)))
     return found
 
 
@@ -169,27 +166,33 @@ def _stray_folders(directory: Path, modules: set[str]) -> list[Refused]:
     ]
 
 
-def _import_under_alias(path: Path) -> Any:
-    """Import a drop-in file under a module name that no bundled package has."""
-    spec = importlib.util.spec_from_file_location(f"{path.stem}_dropin", path)
+def _plugin_name(path: Path) -> str:
+    return path.stem.removeprefix("ralnode_")
+
+
+def _import_file(path: Path) -> Any:
+    """Import a single-file plugin. Raise PluginError if another module already has its name."""
+    if path.stem in _BUNDLED_PACKAGES:
+        return _import_under_alias(path.stem, path)
+    spec = importlib.util.find_spec(path.stem)
+    if spec is None or spec.origin is None or Path(spec.origin).resolve() != path.resolve():
+        raise PluginError(f"a module named {path.stem} is there already ({spec and spec.origin}); rename the file")
+    return importlib.import_module(path.stem)
+
+
+def _load_under_alias(point: importlib.metadata.EntryPoint, folder: Path) -> Any:
+    """Load the entry point of a distribution in `folder` whose package or module is named like a bundled package."""
+    name = point.module.partition(".")[0]
+    package = folder / name / "__init__.py"
+    alias = _import_under_alias(name, package if package.exists() else folder / f"{name}.py").__name__
+    return importlib.metadata.EntryPoint(point.name, point.value.replace(name, alias, 1), point.group).load()
+
+
+def _import_under_alias(name: str, path: Path) -> Any:
+    """Import the drop-in module `name` from `path`, under a name that no bundled package has."""
+    spec = importlib.util.spec_from_file_location(f"{name}_dropin", path)
     assert spec is not None
     assert spec.loader is not None
     module = sys.modules[spec.name] = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(module)
     return module
-
-
-def _plugin_name(path: Path) -> str:
-    return path.stem.removeprefix("ralnode_")
-
-
-def _loader(path: Path) -> Callable[[], Any]:
-    def load() -> Any:
-        spec = importlib.util.find_spec(path.stem)
-        if path.stem in _BUNDLED_PACKAGES:
-            return _import_under_alias(path)
-        if spec is None or spec.origin is None or Path(spec.origin).resolve() != path.resolve():
-            raise PluginError(f"a module named {path.stem} is there already ({spec and spec.origin}); rename the file")
-        return importlib.import_module(path.stem)
-
-    return load

@@ -36,7 +36,7 @@ class Offer:
     plugin: str
     origin: str
     module: str = ""
-    """The plugin's name in `sys.modules`, or an empty string for a built-in plugin."""
+    """The name of the plugin's top-level package in `sys.modules`, or an empty string for a built-in plugin."""
     is_loaded: bool = True
     """Whether the provider is real. A chosen service whose plugin was refused gets a placeholder instead."""
 
