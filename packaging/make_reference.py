@@ -30,7 +30,7 @@ from ralnode.cli.assembly import COMPLETION_VARIABLE, build
 from ralnode.core.config.schema import NodeOptions, UseOptions
 from ralnode.core.plugins.finder import Where
 from ralnode.core.plugins.host import load
-from ralnode.node.metrics import table as metrics
+from ralnode.node.metrics.table import TABLE
 from ralnode_ui_web.actions import ACTIONS
 from ralnode_ui_web.app import Site
 from ralnode_ui_web.guard import needed_scope
@@ -233,8 +233,38 @@ def answer_section(kind: type) -> Iterator[str]:
         yield table(("Field", "Type", "Meaning"), rows)
 
 
+SCRAPE = """\
+```yaml
+scrape_configs:
+  - job_name: ralnode
+    scrape_interval: 30s
+    # From another machine, with the key that `ralnode key add prometheus --scope metrics --days 3650` prints:
+    # authorization: {credentials_file: /etc/prometheus/ralnode-token}
+    static_configs:
+      - targets: ["127.0.0.1:9080"]
+```
+
+Import the [dashboard](../../packaging/grafana-dashboard.json) into Grafana, and list the [alerts](../../packaging/prometheus-alerts.yml)
+under `rule_files:`. [Monitoring](monitoring.md) has checks and notifications that need no Prometheus."""
+
+
+def metrics() -> str:
+    """Return the text of docs/metrics.md."""
+    lines = [
+        "# Metrics",
+        "",
+        "What `/metrics` of the status page exports for Prometheus (text format 0.0.4).",
+        "",
+        SCRAPE,
+    ]
+    for title, specs in TABLE.items():
+        lines += ["", f"## {title}", "", "| name | kind | labels | meaning |", "|---|---|---|---|"]
+        lines += [f"| `{s.name}` | {s.kind} | {', '.join(s.labels)} | {s.help} |" for s in specs]
+    return "\n".join(lines)
+
+
 def write(folder: Path) -> None:
-    pages = {"commands": commands(), "settings": settings(), "api": api(), "metrics": [metrics.markdown().strip()]}
+    pages = {"commands": commands(), "settings": settings(), "api": api(), "metrics": [metrics()]}
     for name, paragraphs in pages.items():
         (folder / f"{name}.md").write_text("\n\n".join([NOTICE, *paragraphs]) + "\n", encoding="utf-8")
 

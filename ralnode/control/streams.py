@@ -58,10 +58,10 @@ class Answer:
         """Send the last piece of the body, and so complete the response."""
         await self._send({"type": "http.response.body", "body": data, "more_body": False})
 
-    async def refuse(self, error: Exception) -> None:
-        """Send an error as the whole response. Call this only before `begin`."""
-        await self.begin(JSON, status_of(error))
-        await self.end(json.dumps(error_table(error)).encode())
+    async def json(self, value: Mapping[str, Any], status: int = 200) -> None:
+        """Send a JSON object as the whole response, in place of `begin`, `send` and `end`."""
+        await self.begin(JSON, status)
+        await self.end(json.dumps(value).encode())
 
 
 Work: TypeAlias = Callable[[Mapping[str, str], AsyncIterator[bytes], Answer], Coroutine[Any, Any, None]]
@@ -84,32 +84,26 @@ class Route:
         if not self._reads_body:
             has_come.set()
         try:
-            work = self._work(parse_query(scope["query_string"]), _noted(body_of(receive), has_come), answer)
+            work = self._work(parse_query(scope["query_string"]), _body(receive, has_come), answer)
             await _while_connected(work, receive, has_come)
         except ClientGoneError:
             return
         except RalnodeError as error:
             if answer.has_begun:
                 raise
-            await answer.refuse(error)
+            await answer.json(error_table(error), status_of(error))
 
 
-async def body_of(receive: Receive) -> AsyncIterator[bytes]:
-    """Yield the request's body as it arrives. Raise ClientGoneError if it is cut off."""
+async def _body(receive: Receive, has_come: asyncio.Event) -> AsyncIterator[bytes]:
+    """Yield the request's body as it arrives, and set `has_come` at its end. Raise ClientGoneError if it is cut off."""
     while True:
         message = await receive()
         if message["type"] == "http.disconnect":
             raise ClientGoneError
         yield message.get("body", b"")
         if not message.get("more_body", False):
+            has_come.set()
             return
-
-
-async def _noted(body: AsyncIterator[bytes], has_come: asyncio.Event) -> AsyncIterator[bytes]:
-    """Yield the body, and set `has_come` at its end."""
-    async for piece in body:
-        yield piece
-    has_come.set()
 
 
 async def _while_connected(work: Coroutine[Any, Any, None], receive: Receive, has_come: asyncio.Event) -> None:
@@ -121,8 +115,7 @@ async def _while_connected(work: Coroutine[Any, Any, None], receive: Receive, ha
         await asyncio.wait((task, gone), return_when=asyncio.FIRST_COMPLETED)
     finally:
         gone.cancel()
-        if not task.done():
-            task.cancel()
+        task.cancel()
         await asyncio.gather(gone, task, return_exceptions=True)
     if not task.cancelled():
         task.result()

@@ -11,17 +11,8 @@ from typing import Final, TypeAlias
 from ralnode.api import Listed, RalnodeError, Reading, RefusedError, UsageError
 from ralnode.api.filenames import unescape_name
 from ralnode.api.limits import READ_DEPTH_MAX
-from ralnode.control.protocol.frames import (
-    FRAME_BYTES_MAX,
-    Entry,
-    Frame,
-    Tag,
-    Unreadable,
-    check_path,
-    encode,
-    failure,
-    head,
-)
+from ralnode.control.protocol import frames
+from ralnode.control.protocol.frames import FRAME_BYTES_MAX, Entry, Frame, Tag, Unreadable
 from ralnode.control.streams import Answer
 from ralnode.dag import cid
 
@@ -52,13 +43,13 @@ class TreeWriter:
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> bool:
         if error is not None and not isinstance(error, RalnodeError):
             return False
-        last = Frame(Tag.END) if error is None else failure(error)
-        self._gathered += encode(last)
+        last = Frame(Tag.END) if error is None else frames.failure(error)
+        self._gathered += frames.encode(last)
         await self._answer.end(bytes(self._gathered))
         return True
 
     async def frame(self, frame: Frame) -> None:
-        self._gathered += encode(frame)
+        self._gathered += frames.encode(frame)
         if len(self._gathered) >= GATHER_BYTES:
             await self._flush()
 
@@ -68,7 +59,7 @@ class TreeWriter:
             part = piece[start : start + FRAME_BYTES_MAX] if len(piece) > FRAME_BYTES_MAX else piece
             if len(part) >= GATHER_BYTES:  # buffering would copy the data once more
                 await self._flush()
-                await self._answer.send(head(Tag.DATA, len(part)) + part)
+                await self._answer.send(frames.head(Tag.DATA, len(part)) + part)
             else:
                 await self.frame(Frame(Tag.DATA, part))
 
@@ -183,6 +174,6 @@ def _check_name(name: str, path: str) -> None:
     try:
         if not name or "/" in name:
             raise UsageError(f"{name!r} is no name")
-        check_path(path)
+        frames.check_path(path)
     except UsageError as error:
         raise RefusedError(f"the folder holds an entry that cannot be written to a disk: {error}") from error

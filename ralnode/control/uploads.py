@@ -12,7 +12,7 @@ import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from ralnode.api import RalnodeError, UsageError
 from ralnode.api.limits import BLOCK_BYTES_MAX, COPIES_MAX, FORBIDDEN_IN_NAMES, PRIORITY_MAX
@@ -21,7 +21,7 @@ from ralnode.control.entries import Take, UploadStream
 from ralnode.control.protocol.answers import AddedAnswer, AddProgress, RenamedFile, SkippedFile, describe_added
 from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode.control.protocol.wire import error_table
-from ralnode.control.streams import JSON, NDJSON, Answer
+from ralnode.control.streams import NDJSON, Answer
 from ralnode.core.config.parsing import parse_query
 from ralnode.dag import cid
 from ralnode.dag.errors import DagError
@@ -133,16 +133,11 @@ class Uploads:
         entries = self._not_ours(stream.entries()) if asked.link else stream.entries()
 
         ingest, previous_adds = self._node.ingest, self._node.ingest.previous_adds(options)
+        folder = self._node.data.path
 
         async def work(report: Report) -> list[Added]:
             added = await ingest.add_tree(
-                name,
-                entries,
-                announced,
-                options,
-                report,
-                spool_folder=self._node.data.path,
-                measurement=asked.measurement,
+                name, entries, announced, options, report, spool_folder=folder, measurement=asked.measurement
             )
             assert added.transaction is not None
             async with added.transaction:
@@ -175,8 +170,7 @@ class Uploads:
         files = _files(await _whole(body))
         ingest, options = self._node.ingest, await resolve_options(self._node, asked)
         found = await (ingest.release(files, options) if asked.confirm else ingest.resume_offsets(files, options))
-        await answer.begin(JSON)
-        await answer.end(json.dumps({"stored" if asked.confirm else "offsets": found}).encode())
+        await answer.json({"stored" if asked.confirm else "offsets": found})
 
     async def room(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
         """Answer `{"fits": true}` if the write with this query fits even if all of its content is new. Otherwise the
@@ -188,8 +182,7 @@ class Uploads:
         totals = uploaded_totals(asked.content_bytes, asked.entry_count, options.profile, asked.here_bytes)
         size = car_bound(asked.content_bytes) if asked.is_car else upper_bound(totals, is_linked=asked.link)
         fits = await writes.fits_unmeasured(await writes.destinations.resolve(options.place), size)
-        await answer.begin(JSON)
-        await answer.end(json.dumps({"fits": fits}).encode())
+        await answer.json({"fits": fits})
 
     async def blocks(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
         """Take `{"blocks": [[short key, size], …]}`, and answer `{"new_bytes": […]}` with the room that each would need."""
@@ -197,8 +190,7 @@ class Uploads:
         keys, sizes = _blocks(await _whole(body))
         destination = await writes.destinations.resolve((await resolve_options(self._node, asked)).place)
         found = await writes.admission.measure_blocks(keys, sizes, destination.policy.copies)
-        await answer.begin(JSON)
-        await answer.end(json.dumps({"new_bytes": found}).encode())
+        await answer.json({"new_bytes": found})
 
 
 async def resolve_options(node: NodeAccess, asked: AddQuery) -> AddOptions:
@@ -217,23 +209,14 @@ async def stream_add(node: NodeAccess, answer: Answer, work: Callable[[Report], 
         latest = progress
 
     await answer.begin(NDJSON)
-    await _follow(node, answer, asyncio.ensure_future(work(report)), lambda: latest)
-    await answer.end()
-
-
-async def _follow(
-    node: NodeAccess,
-    answer: Answer,
-    job: asyncio.Future[list[Added]],
-    progress: Callable[[], Progress],
-) -> None:
-    """Stream the progress of `job`, publish its adds when it ends, and send their results or the error."""
+    job = asyncio.ensure_future(work(report))
     try:
         told: Progress | None = None
         while not job.done():
-            if progress() != told:
-                told = progress()
-                await answer.line({"progress": _progress(told)})
+            if latest != told:
+                told = latest
+                progress = AddProgress(told.bytes_done, told.bytes_total, told.files_done)
+                await answer.line({"progress": to_jsonable(progress)})
             await asyncio.wait([job], timeout=PROGRESS_SECONDS)
         adds = job.result()
         for added, outcome in zip(adds, await node.publish_all(adds), strict=True):
@@ -247,6 +230,7 @@ async def _follow(
     finally:
         job.cancel()
         await asyncio.gather(job, return_exceptions=True)
+    await answer.end()
 
 
 def _answer_of(node: NodeAccess, added: Added, outcome: AddOutcome) -> AddedAnswer:
@@ -281,10 +265,6 @@ def _answer_of(node: NodeAccess, added: Added, outcome: AddOutcome) -> AddedAnsw
 
 def _lies_in(path: str, folder: Path) -> bool:
     return Path(path).resolve().is_relative_to(folder.resolve())
-
-
-def _progress(progress: Progress) -> dict[str, Any]:
-    return dict(to_jsonable(AddProgress(progress.bytes_done, progress.bytes_total, progress.files_done)))
 
 
 async def _whole(body: AsyncIterator[bytes]) -> bytes:

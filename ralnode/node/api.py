@@ -241,14 +241,10 @@ class Api:
         replace: bool = False,
         size_bytes: int | None = None,
     ) -> Mapping[str, Any]:
-        node = self._node
         folder, name = split(path)
-        options = AddOptions(name, to=folder, replaces=replace)
-        return await self._publish(
-            await node.extensions.importer().pull(
-                cid, places, options, lambda _progress: None, dialled=address, size_bytes=size_bytes
-            )
-        )
+        options, pull = AddOptions(name, to=folder, replaces=replace), self._node.extensions.importer().pull
+        added = await pull(cid, places, options, lambda _progress: None, dialled=address, size_bytes=size_bytes)
+        return await self._publish(added)
 
     async def _publish(self, added: Added) -> Mapping[str, Any]:
         outcome = await self._node.publish(added)
@@ -338,10 +334,11 @@ class Peers:
     def blocks(self, keys: Keys) -> AsyncIterator[Sequence[Block]]:
         return self._node.meters.served(self._blocks(keys))
 
-    async def _blocks(self, keys: Keys) -> AsyncIterator[Sequence[Block]]:
+    async def _blocks(self, keys: Keys, limit: BandwidthLimit | None = None) -> AsyncIterator[Sequence[Block]]:
         if self._node.is_open:
             await self._node.folders.restore(keys)
-        async with aclosing(find_blocks(self._node.storage, keys)) as batches:
+        read = limit.send if limit else find_blocks
+        async with aclosing(read(self._node.storage, keys)) as batches:
             async for batch in batches:
                 yield batch
 
@@ -351,14 +348,7 @@ class Peers:
         limit = self._node.bandwidth
         if limit is None or not (self._looks_like_copy(peer, keys) if is_copy is None else is_copy):
             return None
-        return self._node.meters.served(self._limited_blocks(limit, keys))
-
-    async def _limited_blocks(self, limit: BandwidthLimit, keys: Keys) -> AsyncIterator[Sequence[Block]]:
-        if self._node.is_open:
-            await self._node.folders.restore(keys)
-        async with aclosing(limit.send(self._node.storage, keys)) as batches:
-            async for batch in batches:
-                yield batch
+        return self._node.meters.served(self._blocks(keys, limit))
 
     def _looks_like_copy(self, peer: NodeId, keys: Keys) -> bool:
         """Guess whether a request from release 636bb0d, which does not state its purpose, is replication and not a

@@ -38,7 +38,6 @@ class Dispatcher:
         fail: Callable[[BaseException], None],
         log: logging.Logger,
     ) -> None:
-        self._log = log
         self._carriers: dict[type, Callable[[Any], None]] = {
             SendDatagram: send,
             ev.SyncWith: exchanges.begin,
@@ -58,13 +57,10 @@ class Dispatcher:
             ev.DeleteBlocks: inventory.begin_delete,
             ev.ListCopies: inventory.begin_copies,
             ev.GiveUp: lambda effect: fail(ConfigError(effect.reason)),
-            ev.Report: self._report,
+            ev.Report: lambda effect: log.log(LEVELS[effect.level], "%s", effect.text),
         }
 
     def carry_out(self, effects: Sequence[Effect]) -> None:
         """Call the handler of each effect, in order."""
         for effect in effects:
             self._carriers[type(effect)](effect)
-
-    def _report(self, effect: ev.Report) -> None:
-        self._log.log(LEVELS[effect.level], "%s", effect.text)

@@ -23,10 +23,6 @@ if TYPE_CHECKING:
     from ralnode.internal.offline_store import Rebuilt
 
 
-def _sentence(done: Rebuilt) -> Text:
-    return Text(f"the index was rebuilt: {count(done.block_count, 'block')}")
-
-
 def command(ctx: typer.Context) -> None:
     """For a lost or damaged index. Reads all blocks, and changes none.
 
@@ -43,4 +39,4 @@ def command(ctx: typer.Context) -> None:
     rebuild = load("ralnode.internal.offline_store", "rebuild_index")
     with Meter(ctx, "rebuilding the index", None) as meter:
         found: Rebuilt = asyncio.run(rebuild(config, plugins, os.environ, meter.at))
-    show(ctx, found, _sentence)
+    show(ctx, found, lambda done: Text(f"the index was rebuilt: {count(done.block_count, 'block')}"))

@@ -163,13 +163,10 @@ async def _greet(ctx: typer.Context, node: Node, socket_path: Path, *, founded: 
 
 async def _login_link(node: Node) -> str:
     """Return a one-time sign-in link, or an empty string if a password is set or there is no page with sign-in."""
-    ask, params = (
-        load("ralnode.control.commands.mutations", "page"),
-        load("ralnode.control.protocol.params", "PageParams"),
-    )
+    run = load("ralnode.control.commands.registry", "run")
     try:
-        known = await ask(node, params("show"))
-        return "" if known.accounts else str((await ask(node, params("link"))).link)
+        shown = await run(node, "page", {"action": "show"})
+        return "" if shown["accounts"] else str((await run(node, "page", {"action": "link"}))["link"])
     except RalnodeError:
         return ""
 

@@ -25,12 +25,11 @@ def build_status(node: Node) -> ClusterStatus:
     if limit:
         rates = {**rates, node.identity.id: limit.steady(rates[node.identity.id])}
     status = node.engine.status(clock(), rates, node.problems.current())
-    warning = "; ".join(filter(None, (each.warning() for each in (node.services, node.plugins, node.extensions))))
+    warnings = [each.warning() for each in (node.services, node.plugins, node.extensions)]
     me = next(each for each in status.nodes if each.is_me)
-    warning = "; ".join(filter(None, (me.warning, warning, me.problem_warning)))
-    advice = (
-        "" if status.stored_health in (Health.HEALTHY, Health.FULL) else node.upgrade_advice(node.engine.ever_met())
-    )
+    warning = "; ".join(filter(None, (me.warning, *warnings, me.problem_warning)))
+    is_healthy = status.stored_health in (Health.HEALTHY, Health.FULL)
+    advice = "" if is_healthy else node.upgrade_advice(node.engine.ever_met())
     status = replace(
         status,
         sentence=" ".join(filter(None, (status.sentence, limit.sentence if limit else "", advice))),

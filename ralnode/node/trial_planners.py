@@ -34,12 +34,8 @@ def build_planners(plugins: PluginSet, config: Config, names: Sequence[str], see
             why = [each.reason for each in plugins.refused if each.name.removeprefix("ralnode_") == name]
             refused = f" (a plugin of that name was refused: {why[0]})" if why else ""
             raise NotFoundError(f"there is no planner {name!r}{refused or suggest(name, offers)}. See: ralnode plugins")
-    context = _context(config, seed)
-    return {name: build_one(offers[name], config, context) for name in names or offers}
-
-
-def _context(config: Config, seed: int) -> Context:
     nowhere = Path("/nonexistent")
     identity = NodeIdentity(Ed25519PrivateKey.generate(), secrets.token_bytes(SECRET_BYTES), nowhere)
     settings = settings_of(config.node, nowhere, 0, ())
-    return Context(settings, identity, cast("NodeApi", NoNode()), logger("simulation"), random.Random(seed), 1)
+    context = Context(settings, identity, cast("NodeApi", NoNode()), logger("simulation"), random.Random(seed), 1)
+    return {name: build_one(offers[name], config, context) for name in names or offers}

@@ -132,7 +132,7 @@ def test_every_alert_says_what_happened_and_what_to_do() -> None:
 
 
 def test_the_scrape_of_the_page_is_one() -> None:
-    text = table.markdown()
+    text = (PACKAGING.parent / "ralnode/docs/metrics.md").read_text()
     found = re.search(r"```yaml\n(scrape_configs:.*?)```", text, re.DOTALL)
     assert found is not None
     (job,) = yaml.safe_load(found[1])["scrape_configs"]

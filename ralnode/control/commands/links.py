@@ -4,7 +4,6 @@ shares one file or folder through the status page of any node. files/tree/shared
 
 from __future__ import annotations
 
-import ipaddress
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -22,6 +21,7 @@ from ralnode.control.protocol.links import (
 )
 from ralnode.control.protocol.params import Nothing
 from ralnode.core.clock import clock
+from ralnode.core.config.addresses import is_loopback
 from ralnode.files.tree.shared_links import SharedLinks
 
 _LOOPBACK: Final = (
@@ -48,7 +48,7 @@ async def add(node: ControlAccess, params: AddLinkParams) -> NewLinkAnswer:
     link, secret = await links_of(node).add(params.path, params.expires_seconds)
     node.say("info", f"the link {link.id} shares {link.path}")
     host = urlsplit(page_url).hostname or ""
-    warning = _LOOPBACK.format(host=host) if _is_loopback(host) else ""
+    warning = _LOOPBACK.format(host=host) if is_loopback(host) else ""
     return NewLinkAnswer(link.id, link.path, link.expires_unix_ms, f"{page_url.rstrip('/')}/s/{secret}", warning)
 
 
@@ -67,10 +67,3 @@ async def remove(node: ControlAccess, params: RemoveLinkParams) -> RemovedLinkAn
     link = await links_of(node).remove(params.link)
     node.say("info", f"the link {link.id} to {link.path} was revoked")
     return RemovedLinkAnswer(link.id, link.path)
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"

@@ -42,6 +42,7 @@ from ralnode.engine.pool_view import PoolView
 from ralnode.identity.identity import SECRET_BYTES
 from ralnode.identity.join_code import JoinCode
 
+NO_PAGE: Final = "this node has no status page with sign-in; see [use] ui in the configuration"
 _HEARD_LOOKS: Final = 50
 """The number of times that `share` checks, at intervals of 0.1 s, whether all live nodes have learned of the change."""
 
@@ -147,7 +148,7 @@ async def page(node: ControlAccess, params: PageParams) -> answers.PageAnswer:
     """Show or change who may sign in to this node's status page. Only the control socket may send this."""
     page = page_of(node)
     if page is None:
-        raise NotFoundError("this node has no status page with sign-in; see [use] ui in the configuration")
+        raise NotFoundError(NO_PAGE)
     table = await page.administer(params.action, asdict(params))
     await node.admin.announce_page_url()
     return from_jsonable(answers.PageAnswer, to_jsonable({**table, "page_url": getattr(page, "url", "")}))

@@ -27,6 +27,15 @@ from ralnode.engine.pool_view import PoolView
 async def plan(node: ControlAccess, _params: Nothing) -> answers.PlanAnswer:
     engine, made = node.engine, _plan_in_force(node.engine)
     share, status = _share(made), node.status()
+    machine_count, lines = len(host_rooms(made.view.nodes)), []
+    for entry, (leaf_count, planned_count, *counts) in await _count_by_entry(engine):
+        why = _reason(entry, planned_count, leaf_count, share, machine_count)
+        planned_bytes, missing_count, extra_count = counts
+        lines.append(
+            answers.PlanLine(
+                entry.name, leaf_count, entry.copies, planned_count, planned_bytes, missing_count, extra_count, why
+            )
+        )
     return answers.PlanAnswer(
         node=engine.me.name,
         planner=status.planner,
@@ -34,10 +43,7 @@ async def plan(node: ControlAccess, _params: Nothing) -> answers.PlanAnswer:
         agreement=status.plan_agreement,
         share=share,
         node_count=len(made.holders),
-        entries=tuple(
-            _line(entry, counts, share, len(host_rooms(made.view.nodes)))
-            for entry, counts in await _count_by_entry(engine)
-        ),
+        entries=tuple(lines),
     )
 
 
@@ -107,20 +113,6 @@ async def _count_by_entry(engine: PoolView) -> list[tuple[Entry, list[int]]]:
     return list(zip(entries, sums.tolist(), strict=True))
 
 
-def _line(entry: Entry, counts: list[int], share: float, node_count: int) -> answers.PlanLine:
-    leaf_count, planned_count, planned_bytes, missing_count, extra_count = counts
-    return answers.PlanLine(
-        name=entry.name,
-        leaf_count=leaf_count,
-        copies=entry.copies,
-        planned_count=planned_count,
-        planned_bytes=planned_bytes,
-        missing_count=missing_count,
-        extra_count=extra_count,
-        why=_reason(entry, planned_count, leaf_count, share, node_count),
-    )
-
-
 def _reason(entry: Entry, planned_count: int, block_count: int, share: float, node_count: int) -> str:
     """Explain in a sentence why this node gets `planned_count` replicas of an entry's blocks."""
     copies = min(entry.copies, node_count)
@@ -159,12 +151,7 @@ async def _explain(node: ControlAccess, made: ActivePlan, rows: Rows) -> tuple[s
     if view.blocks.keys[row : row + 1].tolist() != rows.keys.tolist():
         return ()
     lines = await asyncio.to_thread(planner.explain, view, row)
-    names = {cid.peer_id(info.id): info.name for info in node.engine.nodes()}
-    return tuple(_named(line, names) for line in lines)
-
-
-def _named(line: str, names: dict[str, str]) -> str:
-    """Replace the peer ids in a planner's explanation with the nodes' names."""
-    for peer_id, name in names.items():
-        line = line.replace(peer_id, name)
-    return line
+    for info in node.engine.nodes():  # planners know only peer ids
+        peer_id = cid.peer_id(info.id)
+        lines = [line.replace(peer_id, info.name) for line in lines]
+    return tuple(lines)

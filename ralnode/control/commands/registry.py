@@ -41,11 +41,8 @@ class Origin(StrEnum):
 def all_commands(plugins: PluginSet) -> Mapping[str, Command]:
     """Return the core's commands and those that plugins add, by name."""
     bundled = {c.name: Command(c.name, c.run, c.params, c.from_peer, c.from_page) for c in extension_commands()}
-    return {
-        **{name: _of_plugin(command) for name, (_, command) in plugins.node_commands.items()},
-        **COMMANDS,
-        **bundled,
-    }
+    others = {name: _of_plugin(command) for name, (_, command) in plugins.node_commands.items()}
+    return others | COMMANDS | bundled
 
 
 def _of_plugin(command: NodeCommand) -> Command:
@@ -101,9 +98,7 @@ async def dispatch(
     """Run a command here, or forward it to the node with the name or peer id `to`. Return its answer, or raise its
     RalnodeError.
     """
-    if to is None:
-        return await run(node, name, params, origin, old_keys=old_keys)
-    target = find_node(node.engine.nodes(), to)
+    target = node.engine.me if to is None else find_node(node.engine.nodes(), to)
     if target.id == node.engine.me.id:
         return await run(node, name, params, origin, old_keys=old_keys)
     # The page may not forward a command that is unknown here either: the other node may have the command's plugin, and

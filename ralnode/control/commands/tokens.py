@@ -5,17 +5,15 @@ only there.
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any
 
 from ralnode.api import Door, ManagedUi, NotFoundError, ProgramKey, UsageError
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
-from ralnode.control.commands.mutations import page_of
+from ralnode.control.commands.mutations import NO_PAGE, page_of
 from ralnode.control.protocol.answers import SignInLines, TokenLine, TokensAnswer
 from ralnode.control.protocol.params import TokenParams
 from ralnode.files.tree.keys import SCOPES
-
-_NO_PAGE: Final = "this node has no status page with sign-in; see [use] ui in the configuration"
 
 
 # A key can give access to the pool's secret, so only the machine's owners and the admins of its page may ask.
@@ -58,7 +56,7 @@ async def _remove(node: ControlAccess, page: ManagedUi | None, name: str) -> Non
 async def _tell(page: ManagedUi | None, action: str, params: TokenParams) -> Any:
     """Have the status page add or remove one of its keys. Raise NotFoundError if the node has no such page."""
     if page is None:
-        raise NotFoundError(_NO_PAGE)
+        raise NotFoundError(NO_PAGE)
     return await page.administer(action, {"name": params.name, "scopes": params.scopes, "days": params.days})
 
 

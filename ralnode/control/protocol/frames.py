@@ -185,16 +185,8 @@ def check_path(path: str) -> None:
 
 def _check(entry: Entry) -> None:
     texts = (entry.path, entry.kind, entry.target, entry.cid, entry.origin, entry.token)
-    numbers = (
-        entry.size_bytes,
-        entry.mtime_ns,
-        entry.offset,
-        entry.inode,
-        entry.ctime_ns,
-        entry.lineage,
-        entry.since_ms,
-        entry.birth_ns,
-    )
+    identity = (entry.inode, entry.ctime_ns, entry.lineage, entry.since_ms, entry.birth_ns)
+    numbers = (entry.size_bytes, entry.mtime_ns, entry.offset, *identity)
     if (
         set(map(type, texts)) != {str}
         or set(map(type, numbers)) != {int}

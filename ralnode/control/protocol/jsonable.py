@@ -65,10 +65,13 @@ def _convert(data: Any, annotation: Any, where: str) -> Any:
         return _tuple(_typed(data, list, where), arguments, where)
     if origin in (dict, Mapping):
         return {key: _convert(item, arguments[1], f"{where}.{key}") for key, item in _typed(data, dict, where).items()}
-    if isinstance(annotation, type) and issubclass(annotation, StrEnum):
-        return _enum(data, annotation, where)
-    if annotation is bytes:
-        return _bytes(data, where)
+    try:
+        if isinstance(annotation, type) and issubclass(annotation, StrEnum):
+            return annotation(data)
+        if annotation is bytes:
+            return bytes.fromhex(_typed(data, str, where))
+    except ValueError as error:
+        raise PeerError(f"malformed answer: {where}: {error}") from error
     return _typed(data, (int, float) if annotation is float else annotation, where)
 
 
@@ -87,20 +90,6 @@ def _tuple(items: list[Any], arguments: tuple[Any, ...], where: str) -> tuple[An
     if len(arguments) != len(items):
         raise PeerError(f"malformed answer: {where} has {len(items)} items instead of {len(arguments)}")
     return tuple(_convert(item, kind, where) for item, kind in zip(items, arguments, strict=True))
-
-
-def _enum(data: Any, kind: type[StrEnum], where: str) -> StrEnum:
-    try:
-        return kind(data)
-    except ValueError as error:
-        raise PeerError(f"malformed answer: {where}: {error}") from error
-
-
-def _bytes(data: Any, where: str) -> bytes:
-    try:
-        return bytes.fromhex(_typed(data, str, where))
-    except ValueError as error:
-        raise PeerError(f"malformed answer: {where}: {error}") from error
 
 
 def _typed(data: Any, kind: Any, where: str) -> Any:

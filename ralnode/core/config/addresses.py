@@ -59,10 +59,11 @@ def is_reachable(host: str, addresses: Sequence[Address]) -> bool:
     machine.
     """
     hosts = {address.host for address in addresses}
-    return host in hosts or (_is_loopback(host) and all(map(_is_loopback, hosts)))
+    return host in hosts or (is_loopback(host) and all(map(is_loopback, hosts)))
 
 
-def _is_loopback(host: str) -> bool:
+def is_loopback(host: str) -> bool:
+    """Tell whether `host` is a loopback address or `localhost`."""
     try:
         return ipaddress.ip_address(host).is_loopback
     except ValueError:

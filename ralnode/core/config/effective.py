@@ -210,11 +210,9 @@ class _Layers:
                 continue
             section, _, name = key.partition(".")
             where = f"flag --{name.replace('_', '-')}"
-            if isinstance(value, str):
-                self._take_text(section, field_of(_SECTIONS[section], name, value, where), value, where)
-            else:
-                name = field_of(_SECTIONS[section], name, value, where)
-                self._set(section, name, convert(value, self._hints[section][name], name, where), where)
+            name = field_of(_SECTIONS[section], name, value, where)
+            parser = convert_text if isinstance(value, str) else convert
+            self._set(section, name, parser(value, self._hints[section][name], name, where), where)
 
     def _take_variable(self, variable: str, text: str) -> None:
         word = variable.removeprefix(PREFIX).lower()

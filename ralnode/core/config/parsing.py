@@ -42,6 +42,7 @@ _REMEDIES: Final[Mapping[tuple[str, type], str]] = {
 }
 """Advice to append to a type error, by the expected kind of value and the type that was found."""
 
+_BOOLEANS: Final = {"1": True, "true": True, "yes": True, "0": False, "false": False, "no": False}
 _hints_of: Final[Callable[[type], Mapping[str, Any]]] = lru_cache(maxsize=256)(get_type_hints)
 """A cached `get_type_hints`, since evaluating annotations takes longer than most requests do."""
 
@@ -254,9 +255,7 @@ def _from_text(text: str, annotation: Any) -> Any:
         inner = (get_args(annotation) or (str,))[0]
         return [_from_text(part.strip(), inner) for part in text.split(",") if part.strip()]
     if annotation is bool:
-        return {"1": True, "true": True, "yes": True, "0": False, "false": False, "no": False}.get(
-            tidy(text).lower(), text
-        )
+        return _BOOLEANS.get(tidy(text).lower(), text)
     if annotation in (int, float):
         try:
             return annotation(tidy(text))

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 
 from ralnode.api import Instant, SendDatagram
 from ralnode.core.limits import TIMER_SECONDS_MAX, TIMER_SECONDS_MIN
@@ -15,29 +16,24 @@ from ralnode.engine.engine import Engine
 from ralnode.engine.events import DatagramReceived, Effect, Event, Ticked
 
 
+@dataclass(eq=False)
 class CoreLoop:
     """The loop that drives the engine. `watch` is called with the events and effects of every turn, for example to
     count them.
     """
 
-    def __init__(
-        self,
-        engine: Engine,
-        inbox: Inbox,
-        carry_out: Callable[[Sequence[Effect]], None],
-        clock: Callable[[], Instant],
-        watch: Callable[[Sequence[Event], Sequence[Effect]], None] = lambda events, effects: None,
-    ) -> None:
+    engine: Engine
+    inbox: Inbox
+    carry_out: Callable[[Sequence[Effect]], None]
+    clock: Callable[[], Instant]
+    watch: Callable[[Sequence[Event], Sequence[Effect]], None] = lambda events, effects: None
+
+    def __post_init__(self) -> None:
         self.turn_count = 0
         self.change_count = 0
         """The number of turns that may have changed what a page shows. Turns with only datagrams and timers do not
         count.
         """
-        self._engine = engine
-        self._inbox = inbox
-        self._carry_out = carry_out
-        self._clock = clock
-        self._watch = watch
 
     async def run(self) -> None:
         """Process events and timers until cancelled. An exception from the engine or from an effect is a bug, and
@@ -45,8 +41,8 @@ class CoreLoop:
         """
         min_wait_seconds = 0.0
         while True:
-            wait = min(TIMER_SECONDS_MAX, max(min_wait_seconds, self._engine.wake_at - self._clock().seconds))
-            batch = await self._inbox.take(wait)
+            wait = min(TIMER_SECONDS_MAX, max(min_wait_seconds, self.engine.wake_at - self.clock().seconds))
+            batch = await self.inbox.take(wait)
             self.turn(batch)
             min_wait_seconds = 0.0 if batch else TIMER_SECONDS_MIN
             await asyncio.sleep(0)
@@ -54,12 +50,9 @@ class CoreLoop:
     def turn(self, batch: Sequence[Event]) -> None:
         """Pass one batch of events to the engine at once, and carry out its effects. An empty batch is a timer tick."""
         self.turn_count += 1
-        effects = self._engine.handle_all(batch or [Ticked()], self._clock())
-        is_idle = all(map(_is_routine, batch)) and all(isinstance(effect, SendDatagram) for effect in effects)
+        effects = self.engine.handle_all(batch or [Ticked()], self.clock())
+        is_routine = all(isinstance(event, DatagramReceived | Ticked) for event in batch)
+        is_idle = is_routine and all(isinstance(effect, SendDatagram) for effect in effects)
         self.change_count += not is_idle
-        self._watch(batch, effects)
-        self._carry_out(effects)
-
-
-def _is_routine(event: Event) -> bool:
-    return isinstance(event, DatagramReceived | Ticked)
+        self.watch(batch, effects)
+        self.carry_out(effects)

@@ -42,8 +42,7 @@ class Inbox:
         while len(self._events) >= self._size_max:
             self._has_space.clear()
             await self._has_space.wait()
-        self._events.append(event)
-        self._wakeup.set()
+        self.offer(event)
 
     async def take(self, wait_seconds: float) -> list[Event]:
         """Remove and return the next batch of events. Return an empty list if none arrives within `wait_seconds`."""

@@ -11,6 +11,7 @@ import asyncio
 import threading
 import time
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Final
 
 import numpy as np
@@ -26,48 +27,41 @@ _BUDGET_BLOCKS: Final = 1_000_000
 """The number of blocks that the planner's time budget covers. For a larger pool, the budget grows in proportion."""
 
 
+@dataclass(eq=False)
 class PlannerThread:
     """Computes one plan at a time. A thread that times out is abandoned, and further plans fail until it has ended."""
 
-    def __init__(
-        self,
-        planner: Planner,
-        inbox: Inbox,
-        tasks: Tasks,
-        log_event: Callable[[str, str], None],
-        *,
-        budget_seconds: float = PLAN_SECONDS_BUDGET,
-        seconds_max: float = PLAN_SECONDS_MAX,
-    ) -> None:
-        self._planner = planner
-        self._inbox = inbox
-        self._tasks = tasks
-        self._log_event = log_event
-        self._budget_seconds = budget_seconds
-        self._seconds_max = seconds_max
+    planner: Planner
+    inbox: Inbox
+    tasks: Tasks
+    log_event: Callable[[str, str], None]
+    budget_seconds: float = PLAN_SECONDS_BUDGET
+    seconds_max: float = PLAN_SECONDS_MAX
+
+    def __post_init__(self) -> None:
         self._thread: threading.Thread | None = None
 
     def begin(self, effect: ComputePlan) -> None:
         """Start computing the plan in the background."""
-        self._tasks.spawn("plan", self._plan(effect))
+        self.tasks.spawn("plan", self._plan(effect))
 
     async def _plan(self, effect: ComputePlan) -> None:
         if self._thread is not None and self._thread.is_alive():
             reason = "it is still busy with an earlier view"
-            await self._inbox.put(PlanComputed(effect.epoch, None, 0.0, reason))
+            await self.inbox.put(PlanComputed(effect.epoch, None, 0.0, reason))
             return
         try:
-            async with asyncio.timeout(self._seconds_max):
+            async with asyncio.timeout(self.seconds_max):
                 outcome = await self._in_thread(effect)
             self._thread = None  # it has answered, but may stay alive for a moment
         except TimeoutError:
-            outcome = PlanComputed(effect.epoch, None, self._seconds_max, f"no plan within {self._seconds_max:.0f} s")
-        budget_seconds = self._budget_seconds * max(1, effect.task.snapshot.demand.block_count / _BUDGET_BLOCKS)
+            outcome = PlanComputed(effect.epoch, None, self.seconds_max, f"no plan within {self.seconds_max:.0f} s")
+        budget_seconds = self.budget_seconds * max(1, effect.task.snapshot.demand.block_count / _BUDGET_BLOCKS)
         if outcome.outcome is not None and outcome.seconds > budget_seconds:
-            self._log_event(
+            self.log_event(
                 "warning", f"the planner took {outcome.seconds:.1f} s of the {budget_seconds:.0f} s it may take"
             )
-        await self._inbox.put(outcome)
+        await self.inbox.put(outcome)
 
     def _in_thread(self, effect: ComputePlan) -> asyncio.Future[PlanComputed]:
         """Run the planner in a new daemon thread. A pooled thread would keep the process from exiting if the planner
@@ -77,7 +71,7 @@ class PlannerThread:
         done: asyncio.Future[PlanComputed] = loop.create_future()
 
         def work() -> None:
-            outcome = _call(self._planner, effect)
+            outcome = _call(self.planner, effect)
             try:
                 loop.call_soon_threadsafe(_settle, done, outcome)
             except RuntimeError:  # the loop is closed: the node has stopped without us

@@ -36,7 +36,11 @@ class UsageWatch:
         """Measure until cancelled, pausing for at least `seconds_min` and at most `seconds_max` in between."""
         while True:
             await asyncio.sleep(seconds_min)
-            is_busy = await self._changed_within(max(0.0, seconds_max - seconds_min))
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(max(0.0, seconds_max - seconds_min)):
+                    await self._wakeup.wait()
+            is_busy = self._wakeup.is_set()
+            self._wakeup.clear()
             await self._inbox.put(UsageMeasured(await self._storage.measure()))
             if not is_busy and not has_failed(self._storage.usage()):
                 await self._when_idle()
@@ -55,14 +59,6 @@ class UsageWatch:
                 reported = reasons
                 log_event("error" if any(reasons) else "info", _describe_faults(usage))
                 await self._inbox.put(UsageMeasured(usage))
-
-    async def _changed_within(self, seconds: float) -> bool:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                await self._wakeup.wait()
-        is_changed = self._wakeup.is_set()
-        self._wakeup.clear()
-        return is_changed
 
 
 def _describe_faults(usage: Usage) -> str:

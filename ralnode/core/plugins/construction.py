@@ -11,40 +11,16 @@ import inspect
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
-from ralnode.api import (
-    ConfigError,
-    Context,
-    Discovery,
-    Gateway,
-    Gossip,
-    Planner,
-    PluginError,
-    RalnodeError,
-    Service,
-    Storage,
-    Transport,
-    Ui,
-    UnavailableError,
-)
+from ralnode import api
+from ralnode.api import ConfigError, Context, PluginError, RalnodeError, UnavailableError
 from ralnode.api._old_plugins import adapt, adapt_context, check_supported
 from ralnode.api.serve import load_tls
 from ralnode.core.config.effective import Config
 from ralnode.core.plugins.host import Offer, PluginSet
 
 T = TypeVar("T")
-
-_PROTOCOLS: Final[dict[str, type]] = {
-    "storage": Storage,
-    "transport": Transport,
-    "discovery": Discovery,
-    "gossip": Gossip,
-    "planner": Planner,
-    "gateway": Gateway,
-    "ui": Ui,
-    "service": Service,
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +86,7 @@ def build_one(offer: Offer, config: Config, context: Context) -> Any:
     with _naming_plugin(offer):
         check_supported(offer.role, made)
     # Look the members up statically, because a property such as `port` may raise before the start.
-    lacking = [each for each in _members(_PROTOCOLS[offer.role]) if inspect.getattr_static(made, each, None) is None]
+    lacking = [each for each in _members(offer.role) if inspect.getattr_static(made, each, None) is None]
     if lacking:
         raise PluginError(
             f"the {offer.role} {provider.name!r} of plugin {offer.plugin} ({offer.origin}) lacks "
@@ -131,8 +107,9 @@ def _naming_plugin(offer: Offer) -> Iterator[None]:
         ) from None
 
 
-def _members(protocol: type) -> list[str]:
-    """List the public methods, properties and attributes that a protocol requires."""
+def _members(role: str) -> list[str]:
+    """List the public methods, properties and attributes that a role requires. Its protocol is named after the role."""
+    protocol: type = getattr(api, role.capitalize())
     found: dict[str, None] = {}
     for base in protocol.__mro__:
         if base.__module__ == protocol.__module__:

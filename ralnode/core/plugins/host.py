@@ -24,7 +24,6 @@ from ralnode.core.plugins.finder import BUILT_IN, Candidate, Refused, Where, fin
 from ralnode.core.plugins.roles import ROLES
 
 _NAME: Final = re.compile(r"[a-z][a-z0-9_-]{0,63}")
-_COMMANDS: Final = "register_commands"
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,9 +82,8 @@ class PluginSet:
         """
         offers = {each.provider.name: each for each in self.offers if each.role == role}
         if role == "planner" and rarest.NAME in named and (successor := offers.get(rarest.SUCCESSOR)):
-            offers.setdefault(
-                rarest.NAME, dataclasses.replace(successor, provider=rarest.substitute(successor.provider))
-            )
+            substitute = dataclasses.replace(successor, provider=rarest.substitute(successor.provider))
+            offers.setdefault(rarest.NAME, substitute)
         return list(offers.values())
 
     def rows(self, active: frozenset[tuple[str, str]] = frozenset()) -> list[Loaded]:
@@ -96,11 +94,10 @@ class PluginSet:
         for plugin in self.plugins:
             mine = [each for each in self.offers if each.plugin == plugin.name]
             for role in sorted({each.role for each in mine}, key=ROLES.index) or [""]:
-                names = tuple(each.provider.name for each in mine if each.role == role)
+                providers = [each.provider for each in mine if each.role == role]
+                names = tuple(each.name for each in providers)
                 used = any((role, name) in active for name in names)
-                summary = "; ".join(
-                    each.provider.summary for each in mine if each.role == role and each.provider.summary
-                )
+                summary = "; ".join(each.summary for each in providers if each.summary)
                 rows.append(Loaded(plugin.name, plugin.origin, plugin.version, role, names, used, summary))
         for name, (plugin, command) in self.cli_commands.items():
             if not plugin.is_feature:
@@ -125,7 +122,7 @@ class PluginSet:
     def register_commands(self, app: Any) -> list[Refused]:
         """Let every plugin add its commands to the typer app. Record and return the plugins whose hook failed."""
         failed = []
-        for implementation in getattr(self._manager.hook, _COMMANDS).get_hookimpls():
+        for implementation in self._manager.hook.register_commands.get_hookimpls():
             try:
                 _call(implementation, {"app": app})
             except _RefusedError as error:
@@ -147,7 +144,8 @@ class PluginSet:
             self._check_new(offers)
             self.node_commands |= self._collect_node_commands(candidate)
         except _RefusedError as error:
-            self._forget(candidate)
+            if self._manager.has_plugin(candidate.name) and not self._origin(candidate.name):  # else it is another's
+                self._manager.unregister(name=candidate.name)
             self.refused.append(Refused(candidate.name, candidate.origin, str(error)))
             return
         self.offers += offers
@@ -172,9 +170,7 @@ class PluginSet:
 
     def _collect_node_commands(self, candidate: Candidate) -> dict[str, tuple[Candidate, NodeCommand]]:
         found = {}
-        for implementation in self._manager.hook.provide_node_commands.get_hookimpls():
-            if implementation.plugin_name != candidate.name:
-                continue
+        for implementation in self._implementations("provide_node_commands", candidate):
             commands = _call(implementation, {}) or ()
             if not isinstance(commands, (list, tuple)) or not all(map(_is_node_command, commands)):
                 raise _RefusedError(
@@ -202,19 +198,19 @@ class PluginSet:
             raise _RefusedError(f"it has no hook; put @hookimpl before a function such as {_hint(module, known)}")
 
     def _collect(self, candidate: Candidate) -> Iterator[Offer]:
+        module = "" if candidate.is_builtin else candidate.imported_as
         for role in ROLES:
             hook = f"provide_{role}"
-            for implementation in getattr(self._manager.hook, hook).get_hookimpls():
-                if implementation.plugin_name == candidate.name:
-                    if implementation.wrapper or implementation.hookwrapper:
-                        raise _RefusedError(
-                            f"{hook} is a hook wrapper; plugins offer providers, they do not wrap others'"
-                        )
-                    provider = _call(implementation, {})
-                    if provider is not None:
-                        _check_provider(hook, provider)
-                        module = "" if candidate.is_builtin else candidate.imported_as
-                        yield Offer(role, provider, candidate.name, candidate.origin, module)
+            for implementation in self._implementations(hook, candidate):
+                if implementation.wrapper or implementation.hookwrapper:
+                    raise _RefusedError(f"{hook} is a hook wrapper; plugins offer providers, they do not wrap others'")
+                if (provider := _call(implementation, {})) is not None:
+                    _check_provider(hook, provider)
+                    yield Offer(role, provider, candidate.name, candidate.origin, module)
+
+    def _implementations(self, hook: str, candidate: Candidate) -> list[pluggy.HookImpl]:
+        found = getattr(self._manager.hook, hook).get_hookimpls()
+        return [each for each in found if each.plugin_name == candidate.name]
 
     def _check_new(self, offers: list[Offer]) -> None:
         for offer in offers:
@@ -224,11 +220,6 @@ class PluginSet:
                         f"its {offer.role} is called {offer.provider.name!r}, as that of {other.plugin} "
                         f"({other.origin}); give one of them another name"
                     )
-
-    def _forget(self, candidate: Candidate) -> None:
-        is_other = bool(self._origin(candidate.name))
-        if self._manager.has_plugin(candidate.name) and not is_other:
-            self._manager.unregister(name=candidate.name)
 
     def _origin(self, name: str) -> str:
         return next((each.origin for each in self.plugins if each.name == name), "")

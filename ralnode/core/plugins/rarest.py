@@ -1,5 +1,5 @@
 """Lets a configuration that names `rarest`, a planner of release 5bd0c8b, start with a warning on the default planner.
-core/plugins/host.py offers the substitute.
+host.py offers the substitute.
 
 `rarest` chose blocks by what other nodes held, which nodes no longer tell each other.
 """

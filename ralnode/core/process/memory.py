@@ -38,12 +38,9 @@ _STATM: Final = Path("/proc/self/statm")
 
 def keep_buffers() -> None:
     """Make glibc reuse block-sized buffers. Call this at the start of the process, before it has threads."""
-    for name, value in (
-        (_MMAP_THRESHOLD, _MAPPED_BYTES_MIN),
-        (_TRIM_THRESHOLD, _FREE_BYTES_MAX),
-        (_ARENA_MAX, _ARENAS),
-    ):
-        _call("mallopt", name, value)
+    _call("mallopt", _MMAP_THRESHOLD, _MAPPED_BYTES_MIN)
+    _call("mallopt", _TRIM_THRESHOLD, _FREE_BYTES_MAX)
+    _call("mallopt", _ARENA_MAX, _ARENAS)
 
 
 def freeze_gc() -> None:

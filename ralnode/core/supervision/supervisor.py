@@ -63,26 +63,20 @@ async def run_essential(name: str, work: Awaitable[None]) -> None:
     raise LocalError(f"{name} stopped by itself")
 
 
+@dataclass(eq=False)
 class SupervisedService:
     """The supervisor of one optional service. It calls `start` whenever `state` says that the service is not
     running.
     """
 
-    def __init__(
-        self,
-        service: Service,
-        start: Callable[[], Awaitable[None]],
-        state: ServiceState,
-        log: logging.Logger,
-        delays_seconds: Sequence[float] = RESTART_DELAYS_SECONDS,
-        sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
-    ) -> None:
-        self._service = service
-        self._start = start
-        self._state = state
-        self._log = log
-        self._delays_seconds = delays_seconds
-        self._sleep = sleep
+    service: Service
+    start: Callable[[], Awaitable[None]]
+    state: ServiceState
+    log: logging.Logger
+    delays_seconds: Sequence[float] = RESTART_DELAYS_SECONDS
+    sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
+
+    def __post_init__(self) -> None:
         self._failures = 0
 
     async def run(self) -> None:
@@ -93,32 +87,30 @@ class SupervisedService:
         while True:
             began = loop.time()
             try:
-                if not self._state.is_running:
-                    await self._start()
-                    self._state.is_running = True
-                await self._service.wait()
-                self._state.reason = "it stopped by itself"
+                if not self.state.is_running:
+                    await self.start()
+                    self.state.is_running = True
+                await self.service.wait()
+                self.state.reason = "it stopped by itself"
             except Exception as error:  # a plugin may raise anything; the node does not depend on it
-                self._state.reason = str(error) or type(error).__name__
-                self._log.debug("service %s failed", self._state.name, exc_info=True)
+                self.state.reason = str(error) or type(error).__name__
+                self.log.debug("service %s failed", self.state.name, exc_info=True)
             if loop.time() - began > STEADY_SECONDS:
                 self._failures, reported = 0, ""
-            if self._state.reason != reported:  # once, not every few seconds
-                reported = self._state.reason
-                self._log.warning(
-                    "%s is down: %s; it is started again and again", self._state.name, reported.rstrip(".")
-                )
+            if self.state.reason != reported:  # once, not every few seconds
+                reported = self.state.reason
+                self.log.warning("%s is down: %s; it is started again and again", self.state.name, reported.rstrip("."))
             await self._back_off()
 
     async def _back_off(self) -> None:
         """Mark the service as down, stop what is left of it, and wait for the next restart delay."""
-        delay = self._delays_seconds[min(self._failures, len(self._delays_seconds) - 1)]
+        delay = self.delays_seconds[min(self._failures, len(self.delays_seconds) - 1)]
         self._failures += 1
-        self._state.is_running = False
-        self._state.restart_count += 1
+        self.state.is_running = False
+        self.state.restart_count += 1
         with suppress(Exception):
-            await self._service.stop()
-        await self._sleep(delay)
+            await self.service.stop()
+        await self.sleep(delay)
 
 
 async def bounded(name: str, step: Callable[[], Awaitable[object]], seconds: float, log: logging.Logger) -> None:

@@ -111,7 +111,5 @@ def from_traffic(traffic: Mapping[bytes, tuple[int, int]]) -> Iterator[Metric]:
 
 
 def build_info(version: str, planner: str, storage: str) -> Metric:
-    return sample(
-        "ralnode_build_info", 1, version=version, python=platform.python_version(), sqlite=sqlite3.sqlite_version,
-        planner=planner, storage=storage,
-    )  # fmt: skip
+    versions = {"version": version, "python": platform.python_version(), "sqlite": sqlite3.sqlite_version}
+    return sample("ralnode_build_info", 1, **versions, planner=planner, storage=storage)

@@ -93,13 +93,10 @@ class Meters:
         self.tally = Tally()
         self.loop_lag = Histogram("ralnode_loop_lag_seconds")
         self._timed = TimedStorage(storage)
+        self.storage = cast("Storage", self._timed)  # it passes on by __getattr__ what it does not measure
+        """The store, wrapped in `TimedStorage`. The node must use this object for its operations to be measured."""
         self._served_bytes = self._served_blocks = 0
         self._began = time.monotonic()
-
-    @property
-    def storage(self) -> Storage:
-        """The store, wrapped in `TimedStorage`. The node must use this object for its operations to be measured."""
-        return cast("Storage", self._timed)  # it passes on by __getattr__ what it does not measure
 
     async def served(self, batches: AsyncIterator[Sequence[Block]]) -> AsyncIterator[Sequence[Block]]:
         """Pass on batches of blocks for a peer, and count them. Close `batches` even if the consumer stops early."""

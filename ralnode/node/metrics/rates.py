@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from typing import Final, TypeAlias
 
 from ralnode.api import NodeId
@@ -20,25 +21,20 @@ _SMOOTHING: Final = 0.5
 """The weight of the newest sample in the moving average, which keeps the figures on a page from flickering."""
 
 
+@dataclass(eq=False)
 class Rates:
     """The smoothed transfer rates of one node. `late` is called every second with the event loop's lag in seconds."""
 
-    def __init__(
-        self,
-        me: NodeId,
-        traffic: Callable[[], Traffic],
-        clock: Callable[[], float] = time.monotonic,
-        *,
-        late: Callable[[float], None] = lambda seconds: None,
-    ) -> None:
+    me: NodeId
+    traffic: Callable[[], Traffic]
+    clock: Callable[[], float] = time.monotonic
+    late: Callable[[float], None] = lambda seconds: None
+
+    def __post_init__(self) -> None:
         self.loop_lag_seconds_max = 0.0
         """The longest lag of the event loop since the start."""
-        self._me = me
-        self._traffic = traffic
-        self._late = late
-        self._clock = clock
         self._before: Traffic = {}
-        self._at = clock()
+        self._at = self.clock()
         self._rates: dict[NodeId, tuple[float, float]] = {}
 
     @property
@@ -46,21 +42,21 @@ class Rates:
         """The bytes per second (received, sent) for each peer. The entry for this node's own id holds the totals."""
         received = sum(rate[0] for rate in self._rates.values())
         sent = sum(rate[1] for rate in self._rates.values())
-        return {**self._rates, self._me: (received, sent)}
+        return {**self._rates, self.me: (received, sent)}
 
     async def run(self) -> None:
         """Sample the rates and the lag every second, until cancelled."""
         while True:
-            began = self._clock()
+            began = self.clock()
             await asyncio.sleep(SAMPLE_SECONDS)
-            late = max(0.0, self._clock() - began - SAMPLE_SECONDS)
+            late = max(0.0, self.clock() - began - SAMPLE_SECONDS)
             self.loop_lag_seconds_max = max(self.loop_lag_seconds_max, late)
-            self._late(late)
+            self.late(late)
             self.sample()
 
     def sample(self) -> None:
         """Update each peer's moving average with the traffic since the last sample."""
-        now, traffic = self._clock(), dict(self._traffic())
+        now, traffic = self.clock(), dict(self.traffic())
         passed = max(1e-6, now - self._at)
         for node, total in traffic.items():
             before, rate = self._before.get(node, (0, 0)), self._rates.get(node, (0.0, 0.0))

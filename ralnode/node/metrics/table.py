@@ -132,33 +132,3 @@ def sample(name: str, value: float, suffix: str = "", **labels: str) -> Metric:
     given = tuple(each for each in labels if each != "le")
     assert given == spec.labels, f"{name} has the labels {spec.labels}, not {given}"
     return Metric(name + suffix, spec.kind, spec.help, value, labels)
-
-
-_SCRAPE: Final = """\
-```yaml
-scrape_configs:
-  - job_name: ralnode
-    scrape_interval: 30s
-    # From another machine, with the key that `ralnode key add prometheus --scope metrics --days 3650` prints:
-    # authorization: {credentials_file: /etc/prometheus/ralnode-token}
-    static_configs:
-      - targets: ["127.0.0.1:9080"]
-```
-
-Import the [dashboard](../../packaging/grafana-dashboard.json) into Grafana, and list the [alerts](../../packaging/prometheus-alerts.yml)
-under `rule_files:`. [Monitoring](monitoring.md) has checks and notifications that need no Prometheus."""
-
-
-def markdown() -> str:
-    """Return the text of docs/metrics.md."""
-    lines = [
-        "# Metrics",
-        "",
-        "What `/metrics` of the status page exports for Prometheus (text format 0.0.4).",
-        "",
-        _SCRAPE,
-    ]
-    for title, specs in TABLE.items():
-        lines += ["", f"## {title}", "", "| name | kind | labels | meaning |", "|---|---|---|---|"]
-        lines += [f"| `{s.name}` | {s.kind} | {', '.join(s.labels)} | {s.help} |" for s in specs]
-    return "\n".join(lines) + "\n"
