@@ -12,7 +12,7 @@ from ralnode.api import RefusedError, UsageError
 from ralnode.control.commands.registry import Origin, dispatch, run
 from ralnode.control.protocol.answers import ChangePreview, DrainAnswer, ReplacedAnswer
 from ralnode.control.protocol.jsonable import from_jsonable
-from ralnode.control.protocol.params import PageParams
+from ralnode.control.protocol.parameters import PageParams
 from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.events import BlocksListed
 from tests.control.conftest import FILM, listed

@@ -14,7 +14,7 @@ from ralnode.compat.node.status import describe_nodes, status_keys
 from ralnode.control.commands.mutations import page_of
 from ralnode.control.protocol import answers
 from ralnode.control.protocol.jsonable import to_jsonable
-from ralnode.control.protocol.params import HintParams, RemoveParams
+from ralnode.control.protocol.parameters import HintParams, RemoveParams
 from ralnode.dag import cid
 
 if TYPE_CHECKING:

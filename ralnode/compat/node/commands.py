@@ -18,7 +18,7 @@ from ralnode.control.commands.preview import preview
 from ralnode.control.commands.registry import all_commands
 from ralnode.control.protocol.answers import ChangePreview
 from ralnode.control.protocol.jsonable import to_jsonable
-from ralnode.control.protocol.params import Nothing, PreviewParams
+from ralnode.control.protocol.parameters import Nothing, PreviewParams
 from ralnode.core.clock import clock
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from ralnode.api import Health, Metric
 from ralnode.compat.node.census import LEVELS, Census
 from ralnode.compat.node.sources import OLD_HEALTHS, Json, old_health
 from ralnode.control.commands.declaration import command
-from ralnode.control.protocol.params import Nothing
+from ralnode.control.protocol.parameters import Nothing
 from ralnode.dag import cid
 from ralnode.node.metrics.table import sample
 

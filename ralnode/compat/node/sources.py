@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from ralnode.api import EntryStatus, Health, NotFoundError
 from ralnode.compat.node.roots import find_roots, resolve_source
 from ralnode.control.commands.declaration import command
-from ralnode.control.protocol.params import Nothing
+from ralnode.control.protocol.parameters import Nothing
 from ralnode.dag import cid
 
 if TYPE_CHECKING:

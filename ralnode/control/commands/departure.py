@@ -18,7 +18,7 @@ from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.lookup import find_node
 from ralnode.control.protocol import answers
-from ralnode.control.protocol.params import CapacityParams, DrainParams, ReplaceParams
+from ralnode.control.protocol.parameters import CapacityParams, DrainParams, ReplaceParams
 from ralnode.control.protocol.wire import decode_answer, encode
 from ralnode.dag import cid
 from ralnode.engine.blockmap.block_rows import COPY

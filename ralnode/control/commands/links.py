@@ -19,7 +19,7 @@ from ralnode.control.protocol.links import (
     RemovedLinkAnswer,
     RemoveLinkParams,
 )
-from ralnode.control.protocol.params import Nothing
+from ralnode.control.protocol.parameters import Nothing
 from ralnode.core.clock import clock
 from ralnode.core.config.addresses import is_loopback
 from ralnode.files.tree.shared_links import SharedLinks

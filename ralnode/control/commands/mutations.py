@@ -24,7 +24,7 @@ from ralnode.control.commands.declaration import command
 from ralnode.control.commands.lookup import find_dead_node, find_node
 from ralnode.control.protocol import answers
 from ralnode.control.protocol.jsonable import from_jsonable, to_jsonable
-from ralnode.control.protocol.params import (
+from ralnode.control.protocol.parameters import (
     HintParams,
     NodeParams,
     Nothing,

@@ -28,7 +28,7 @@ from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.uploads import uploads
 from ralnode.control.protocol import answers
-from ralnode.control.protocol.params import (
+from ralnode.control.protocol.parameters import (
     DamagedParams,
     EmptyTrashParams,
     FindParams,

@@ -15,7 +15,7 @@ from ralnode.api.measures import host_rooms
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.protocol import answers
-from ralnode.control.protocol.params import Nothing, WhyParams
+from ralnode.control.protocol.parameters import Nothing, WhyParams
 from ralnode.dag import cid
 from ralnode.engine.blockmap.block_rows import COPY, Rows
 from ralnode.engine.blockmap.key_sets import distinct

@@ -13,7 +13,7 @@ from ralnode.control.commands.declaration import command
 from ralnode.control.commands.departure import lacking_room, live_nodes
 from ralnode.control.commands.lookup import find_dead_node
 from ralnode.control.protocol.answers import ChangePreview
-from ralnode.control.protocol.params import PreviewParams
+from ralnode.control.protocol.parameters import PreviewParams
 from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.query import totals
 

@@ -9,7 +9,7 @@ from ralnode.api import ClusterStatus
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.protocol import answers
-from ralnode.control.protocol.params import Nothing
+from ralnode.control.protocol.parameters import Nothing
 from ralnode.core.plugins.host import PluginsAnswer
 from ralnode.core.plugins.selection import effective
 

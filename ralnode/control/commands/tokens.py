@@ -12,7 +12,7 @@ from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.mutations import NO_PAGE, page_of
 from ralnode.control.protocol.answers import SignInLines, TokenLine, TokensAnswer
-from ralnode.control.protocol.params import TokenParams
+from ralnode.control.protocol.parameters import TokenParams
 from ralnode.files.tree.keys import SCOPES
 
 
