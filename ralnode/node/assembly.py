@@ -49,19 +49,10 @@ from ralnode.core.process.sd_notify import StoreProbe
 from ralnode.core.supervision.background import BackgroundService
 from ralnode.core.supervision.services import OptionalServices
 from ralnode.core.supervision.supervisor import bounded, guarded_start, run_essential
+from ralnode.engine import events as ev
 from ralnode.engine.cluster.features import PATH_POLICY
 from ralnode.engine.encoding.fields import INT_MAX
 from ralnode.engine.engine import Engine
-from ralnode.engine.events import (
-    Effect,
-    Event,
-    FeatureActivated,
-    Loaded,
-    NamesChanged,
-    NodeChanged,
-    PeerHinted,
-    Stopping,
-)
 from ralnode.files.ingest.file_index import FileIndex
 from ralnode.files.ingest.ingest import Ingest
 from ralnode.files.ingest.model import Added
@@ -306,7 +297,7 @@ def open_cluster(node: Node, names: NamespaceStore) -> None:
     )
     node.list_cache = ListCache(node.data.path, node.storage, held, engine)
 
-    def watch(events: Sequence[Event], effects: Sequence[Effect]) -> None:
+    def watch(events: Sequence[ev.Event], effects: Sequence[ev.Effect]) -> None:
         node.meters.tally.watch(events, effects)
         node.list_cache.watch(events)
 
@@ -357,7 +348,7 @@ async def _start_engine(node: Node, names: NamespaceStore, repairs: Sequence[str
     Return whether the pool's contents are still to be loaded, which `_load_and_save_lists` does in the background.
     """
 
-    def read_initial_names() -> tuple[NamesChanged, bool]:
+    def read_initial_names() -> tuple[ev.NamesChanged, bool]:
         if names.table.is_checked and not node.list_cache.exists():
             sources, following = names.sources_after(START, PART_CONTENTS_MAX)
             if following is None:
@@ -367,9 +358,9 @@ async def _start_engine(node: Node, names: NamespaceStore, repairs: Sequence[str
     saved = await node.storage.load_state(b"catalogue/")
     initial, is_loading = await asyncio.to_thread(read_initial_names)
     node.effects.carry_out(node.engine.start(saved, initial, node.storage.usage(), clock(), is_loading=is_loading))
-    node.core_loop.turn([NodeChanged(least_copies=node.data.least_copies())])
+    node.core_loop.turn([ev.NodeChanged(least_copies=node.data.least_copies())])
     if PATH_POLICY not in node.engine.active_features and Policies(names.table).within(""):
-        node.core_loop.turn([FeatureActivated(PATH_POLICY)])  # the saved activation was lost with the block index
+        node.core_loop.turn([ev.FeatureActivated(PATH_POLICY)])  # the saved activation was lost with the block index
     node.is_open = True
     node.extensions.load(node)
     node.engine.events.extend(EventLine(clock().unix_ms, "error", text) for text in repairs)
@@ -390,7 +381,7 @@ async def _start_engine(node: Node, names: NamespaceStore, repairs: Sequence[str
 
 async def _stop_engine(node: Node) -> None:
     """Carry out the engine's last effects and make its state durable. A drained node leaves the cluster for good."""
-    node.effects.carry_out(node.engine.handle(Stopping(for_good=node.engine.is_drained), clock()))
+    node.effects.carry_out(node.engine.handle(ev.Stopping(for_good=node.engine.is_drained), clock()))
     await asyncio.shield(node.saver.flush())
 
 
@@ -414,7 +405,7 @@ def _start_tasks(node: Node, *, is_loading: bool) -> None:
         "addresses": node.admin.watch_addresses(limits.ADDRESS_SECONDS),
         "next secret": node.rotation.watch(),
         "parts of adds": node.writes.spiller.run(),
-        "abandoned writes": node.writes.run(lambda size: node.inbox.put(NodeChanged(upload_bytes=size))),
+        "abandoned writes": node.writes.run(lambda size: node.inbox.put(ev.NodeChanged(upload_bytes=size))),
         "names": node.namespace_db.run(),
         "block lists": _load_and_save_lists(node, is_loading=is_loading),
         "repair of names": node.names_guard.repair_when_damaged(),
@@ -436,7 +427,7 @@ async def _load_and_save_lists(node: Node, *, is_loading: bool) -> None:
         await node.namespace_db.load()
         await node.list_cache.recall(lambda event: node.core_loop.turn([event]))
         await node.namespace_db.is_checked.wait()  # until then, what was loaded may be damaged
-        await node.namespace_db.between_changes(lambda: node.core_loop.turn([Loaded()]))
+        await node.namespace_db.between_changes(lambda: node.core_loop.turn([ev.Loaded()]))
     await node.list_cache.run()
 
 
@@ -444,15 +435,15 @@ async def _start_services(node: Node, stack: AsyncExitStack) -> None:
     """Start discovery, gateways, pages and background services, and announce where they listen."""
 
     def offer_hint(hint: Hint) -> None:
-        node.inbox.offer(PeerHinted(hint.address, hint.origin))
+        node.inbox.offer(ev.PeerHinted(hint.address, hint.origin))
 
     for address in node.data.hints():
-        node.inbox.offer(PeerHinted(address, "remembered"))
+        node.inbox.offer(ev.PeerHinted(address, "remembered"))
 
     _on_close(stack, "the optional services", node.services.stop, limits.SERVICES_STOP_SECONDS)
     await node.services.start(offer_hint, node.transport.port)
     if node.pages:
-        node.core_loop.turn([NodeChanged(page_url=node.pages[0].service.url)])
+        node.core_loop.turn([ev.NodeChanged(page_url=node.pages[0].service.url)])
     await node.admin.announce_gateway_port()
     await node.extensions.check_watch(node)
 

@@ -6,9 +6,10 @@ and runs them. The commands of release 5bd0c8b are added when node/assembly.py i
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from inspect import unwrap
+from operator import attrgetter
 from typing import Any, Final, TypeVar
 
 from ralnode.control.access import ControlAccess
@@ -44,7 +45,8 @@ def command(name: str, *, from_peer: bool = True, from_page: bool = False) -> Ca
 
     def declare(handler: _Handler) -> _Handler:
         # Only this annotation is evaluated, since a handler may import its node's type for the type checker alone.
-        params = unwrap(handler).__globals__[list(handler.__annotations__.values())[1]]
+        annotation = list(handler.__annotations__.values())[1]
+        params = attrgetter(annotation)(sys.modules[handler.__module__])
         COMMANDS[name] = Command(name, handler, params, from_peer, from_page)
         return handler
 

@@ -17,8 +17,7 @@ from ralnode.blocks.capacity import refusal
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.lookup import find_node
-from ralnode.control.protocol import answers
-from ralnode.control.protocol.parameters import CapacityParams, DrainParams, ReplaceParams
+from ralnode.control.protocol import answers, parameters
 from ralnode.control.protocol.wire import decode_answer, encode
 from ralnode.dag import cid
 from ralnode.engine.blockmap.block_rows import COPY
@@ -31,7 +30,7 @@ _PLAN_POLL_SECONDS: Final = 0.25
 
 
 @command("capacity", from_page=True)
-async def capacity(node: ControlAccess, params: CapacityParams) -> answers.CapacityAnswer:
+async def capacity(node: ControlAccess, params: parameters.CapacityParams) -> answers.CapacityAnswer:
     """Show or change this node's capacity.
 
     Replicas that no longer fit stay here until other nodes have fetched them.
@@ -54,7 +53,7 @@ async def capacity(node: ControlAccess, params: CapacityParams) -> answers.Capac
 
 
 @command("drain", from_page=True)
-async def drain(node: ControlAccess, params: DrainParams) -> answers.DrainAnswer:
+async def drain(node: ControlAccess, params: parameters.DrainParams) -> answers.DrainAnswer:
     """Start, cancel or show the draining of this node.
 
     The node keeps serving, and releases the replicas that others have fetched.
@@ -79,7 +78,7 @@ async def drain(node: ControlAccess, params: DrainParams) -> answers.DrainAnswer
 
 
 @command("replace")
-async def replace(node: ControlAccess, params: ReplaceParams) -> answers.ReplacedAnswer:
+async def replace(node: ControlAccess, params: parameters.ReplaceParams) -> answers.ReplacedAnswer:
     """Give this node the share of another one, and drain that one if it is online. Raises RefusedError as `drain` does."""
     engine = node.engine
     old = find_node(engine.nodes(), params.node)

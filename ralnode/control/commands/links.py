@@ -11,6 +11,7 @@ from ralnode.api import RefusedError
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.mutations import page_of
+from ralnode.control.protocol import parameters
 from ralnode.control.protocol.links import (
     AddLinkParams,
     LinkLine,
@@ -19,7 +20,6 @@ from ralnode.control.protocol.links import (
     RemovedLinkAnswer,
     RemoveLinkParams,
 )
-from ralnode.control.protocol.parameters import Nothing
 from ralnode.core.clock import clock
 from ralnode.core.config.addresses import is_loopback
 from ralnode.files.tree.shared_links import SharedLinks
@@ -53,7 +53,7 @@ async def add(node: ControlAccess, params: AddLinkParams) -> NewLinkAnswer:
 
 
 @command("link_list", from_page=True)
-async def list_links(node: ControlAccess, _params: Nothing) -> LinksAnswer:
+async def list_links(node: ControlAccess, _params: parameters.Nothing) -> LinksAnswer:
     return LinksAnswer(
         tuple(
             LinkLine(link.id, link.path, link.created_unix_ms, link.expires_unix_ms, is_there)

@@ -22,19 +22,8 @@ from ralnode.api import (
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.lookup import find_dead_node, find_node
-from ralnode.control.protocol import answers
+from ralnode.control.protocol import answers, parameters
 from ralnode.control.protocol.jsonable import from_jsonable, to_jsonable
-from ralnode.control.protocol.parameters import (
-    HintParams,
-    NodeParams,
-    Nothing,
-    PageParams,
-    RotateParams,
-    SecretParams,
-    ShareParams,
-    StopParams,
-    VerifyParams,
-)
 from ralnode.control.protocol.wire import decode_answer, encode
 from ralnode.dag import cid
 from ralnode.engine.health.headline import listed
@@ -48,14 +37,14 @@ _HEARD_LOOKS: Final = 50
 
 
 @command("stop", from_page=True)
-async def stop(node: ControlAccess, params: StopParams) -> answers.StopAnswer:
+async def stop(node: ControlAccess, params: parameters.StopParams) -> answers.StopAnswer:
     away_seconds = None if params.away_minutes is None else params.away_minutes * 60
     await node.admin.stop_soon(away_seconds)
     return answers.StopAnswer(node.engine.me.name, away_seconds, os.getpid())
 
 
 @command("forget", from_page=True)
-async def forget(node: ControlAccess, params: NodeParams) -> answers.ForgottenAnswer:
+async def forget(node: ControlAccess, params: parameters.NodeParams) -> answers.ForgottenAnswer:
     """Remove a dead node from the cluster. Raise RefusedError if it is online."""
     found = find_dead_node(node.engine, params.node)
     await node.admin.forget(found.id)
@@ -63,7 +52,7 @@ async def forget(node: ControlAccess, params: NodeParams) -> answers.ForgottenAn
 
 
 @command("share", from_page=True)
-async def share(node: ControlAccess, params: ShareParams) -> answers.ShareAnswer:
+async def share(node: ControlAccess, params: parameters.ShareParams) -> answers.ShareAnswer:
     """Show who may read files without a password, or change it for the whole cluster."""
     if params.readers is not None:
         await node.admin.share(params.readers)
@@ -94,7 +83,7 @@ def _unheard(engine: PoolView) -> str:
 
 # The answer holds the pool's new secret, so only the machine's owners may ask.
 @command("rotate", from_peer=False)
-async def rotate(node: ControlAccess, params: RotateParams) -> answers.RotatedAnswer:
+async def rotate(node: ControlAccess, params: parameters.RotateParams) -> answers.RotatedAnswer:
     """Give this node and the named ones a new cluster secret.
 
     Raise UnavailableError, with nothing changed, if a named node is offline or does not accept the secret.
@@ -125,7 +114,7 @@ async def rotate(node: ControlAccess, params: RotateParams) -> answers.RotatedAn
 
 
 @command("keep_secret")
-async def keep_secret(node: ControlAccess, params: SecretParams) -> answers.DoneAnswer:
+async def keep_secret(node: ControlAccess, params: parameters.SecretParams) -> answers.DoneAnswer:
     """Save the new cluster secret that the node running `rotate` has sent."""
     try:
         secret = bytes.fromhex(params.secret)
@@ -144,7 +133,7 @@ def page_of(node: ControlAccess) -> ManagedUi | None:
 
 # This gives access to the page, and through it to the pool's secret, so only the machine's owners may ask.
 @command("page", from_peer=False)
-async def page(node: ControlAccess, params: PageParams) -> answers.PageAnswer:
+async def page(node: ControlAccess, params: parameters.PageParams) -> answers.PageAnswer:
     """Show or change who may sign in to this node's status page. Only the control socket may send this."""
     page = page_of(node)
     if page is None:
@@ -155,7 +144,7 @@ async def page(node: ControlAccess, params: PageParams) -> answers.PageAnswer:
 
 
 @command("hint_peer")
-async def hint_peer(node: ControlAccess, params: HintParams) -> answers.DoneAnswer:
+async def hint_peer(node: ControlAccess, params: parameters.HintParams) -> answers.DoneAnswer:
     await node.admin.hint(params.addresses)
     return answers.DoneAnswer(node.engine.me.name)
 
@@ -167,12 +156,12 @@ def join_code(node: ControlAccess) -> str:
 
 # The answer holds the pool's secret, so only the machine's owners and the admins of its page may ask.
 @command("invite", from_peer=False, from_page=True)
-async def invite(node: ControlAccess, _params: Nothing) -> answers.InviteAnswer:
+async def invite(node: ControlAccess, _params: parameters.Nothing) -> answers.InviteAnswer:
     return answers.InviteAnswer(join_code(node), node.config.node.group)
 
 
 @command("verify", from_page=True)
-async def verify(node: ControlAccess, params: VerifyParams) -> answers.VerifyAnswer:
+async def verify(node: ControlAccess, params: parameters.VerifyParams) -> answers.VerifyAnswer:
     """Control or show this node's scrub, of which there is one at a time, or accept a loss."""
     job = node.verify_job
     if params.action == "start":

@@ -11,37 +11,13 @@ from dataclasses import replace
 from functools import wraps
 from typing import Any
 
+from ralnode.api import tree_answers
 from ralnode.api.damaged import DamagedPage
 from ralnode.api.finding import FoundPage, UsagePage
-from ralnode.api.tree_answers import (
-    BroughtBackAnswer,
-    FileAnswer,
-    FolderAnswer,
-    LogAnswer,
-    MovedAnswer,
-    PolicyAnswer,
-    PolicyPreview,
-    RemovedAnswer,
-    TrashAnswer,
-)
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.uploads import uploads
-from ralnode.control.protocol import answers
-from ralnode.control.protocol.parameters import (
-    DamagedParams,
-    EmptyTrashParams,
-    FindParams,
-    ListParams,
-    MoveParams,
-    Nothing,
-    PathParams,
-    RemoveParams,
-    SetParams,
-    UndeleteParams,
-    UsageParams,
-    WalkParams,
-)
+from ralnode.control.protocol import answers, parameters
 from ralnode.control.protocol.uploads import UploadsParams
 from ralnode.dag import cid
 from ralnode.files.tree.node_tree import NodeTree
@@ -62,12 +38,12 @@ def tree_command(name: str) -> Callable[[Callable[[NodeTree, Any], Awaitable[Any
 
 
 @command("entries", from_page=True)
-async def entries(node: ControlAccess, _params: Nothing) -> answers.EntriesAnswer:
+async def entries(node: ControlAccess, _params: parameters.Nothing) -> answers.EntriesAnswer:
     return answers.EntriesAnswer(node.status().entries)
 
 
 @command("copies", from_page=True)
-async def copies(node: ControlAccess, params: PathParams) -> answers.CopiesAnswer:
+async def copies(node: ControlAccess, params: parameters.PathParams) -> answers.CopiesAnswer:
     """Ask all machines whether each file at a path has the copies that its own policy wants."""
     path = (await node.namespace.stat(params.path)).path
     wanted = await node.writes.destinations.wanted_copies(path)
@@ -76,7 +52,7 @@ async def copies(node: ControlAccess, params: PathParams) -> answers.CopiesAnswe
 
 
 @command("cid", from_page=True)
-async def cid_of(node: ControlAccess, params: PathParams) -> answers.CidAnswer:
+async def cid_of(node: ControlAccess, params: parameters.PathParams) -> answers.CidAnswer:
     """Return the CID of a path. A folder's CID is computed on demand, and equals the one that `ipfs add` gives."""
     path = await node.namespace.reader.resolve(params.path.strip("/"))
     found = await node.namespace.reader.open(path)
@@ -84,22 +60,22 @@ async def cid_of(node: ControlAccess, params: PathParams) -> answers.CidAnswer:
 
 
 @tree_command("list")
-async def list_folder(tree: NodeTree, params: ListParams) -> FolderAnswer:
+async def list_folder(tree: NodeTree, params: parameters.ListParams) -> tree_answers.FolderAnswer:
     return await tree.browse(params.path.strip("/"), params.start, params.limit)
 
 
 @tree_command("find")
-async def find(tree: NodeTree, params: FindParams) -> FolderAnswer:
+async def find(tree: NodeTree, params: parameters.FindParams) -> tree_answers.FolderAnswer:
     return await tree.search(params.path.strip("/"), params.words, params.limit, params.start)
 
 
 @tree_command("walk")
-async def walk(tree: NodeTree, params: WalkParams) -> FoundPage:
+async def walk(tree: NodeTree, params: parameters.WalkParams) -> FoundPage:
     return await tree.find(params.path, params, params.start)
 
 
 @command("usage", from_page=True)
-async def usage(node: ControlAccess, params: UsageParams) -> UsagePage:
+async def usage(node: ControlAccess, params: parameters.UsageParams) -> UsagePage:
     page = await node.tree.usage(params.path, params.depth, params.start)
     if params.start or page.time_unix_ms is not None:
         return page
@@ -107,17 +83,17 @@ async def usage(node: ControlAccess, params: UsageParams) -> UsagePage:
 
 
 @tree_command("damaged")
-async def damaged(tree: NodeTree, params: DamagedParams) -> DamagedPage:
+async def damaged(tree: NodeTree, params: parameters.DamagedParams) -> DamagedPage:
     return await tree.damaged(params.path.strip("/"), params.start, params.limit)
 
 
 @tree_command("show")
-async def show(tree: NodeTree, params: PathParams) -> FileAnswer:
+async def show(tree: NodeTree, params: parameters.PathParams) -> tree_answers.FileAnswer:
     return await tree.describe(params.path.strip("/"))
 
 
 @command("rm", from_page=True)
-async def remove(node: ControlAccess, params: RemoveParams) -> RemovedAnswer:
+async def remove(node: ControlAccess, params: parameters.RemoveParams) -> tree_answers.RemovedAnswer:
     removed = await node.tree.remove(params.path.strip("/"), for_good=params.now)
     if params.now:
         await uploads(node, UploadsParams(removed.path, end=True), asks_all=False)
@@ -125,36 +101,36 @@ async def remove(node: ControlAccess, params: RemoveParams) -> RemovedAnswer:
 
 
 @tree_command("empty_trash")
-async def empty_trash(tree: NodeTree, params: EmptyTrashParams) -> RemovedAnswer:
+async def empty_trash(tree: NodeTree, params: parameters.EmptyTrashParams) -> tree_answers.RemovedAnswer:
     return await tree.empty_trash((params.path or "").strip("/"))
 
 
 @tree_command("undelete")
-async def undelete(tree: NodeTree, params: UndeleteParams) -> BroughtBackAnswer:
+async def undelete(tree: NodeTree, params: parameters.UndeleteParams) -> tree_answers.BroughtBackAnswer:
     return await tree.restore(params.path.strip("/"), trash_later=params.trash_later)
 
 
 @tree_command("mv")
-async def move(tree: NodeTree, params: MoveParams) -> MovedAnswer:
+async def move(tree: NodeTree, params: parameters.MoveParams) -> tree_answers.MovedAnswer:
     old, new = params.old.strip("/"), params.new.lstrip("/")
     return await tree.rename(old, new, replaces=params.replaces, into_folder=True)
 
 
 @tree_command("log")
-async def log(tree: NodeTree, params: PathParams) -> LogAnswer:
+async def log(tree: NodeTree, params: parameters.PathParams) -> tree_answers.LogAnswer:
     return await tree.history(params.path.strip("/"))
 
 
 @tree_command("trash")
-async def trash(tree: NodeTree, params: PathParams) -> TrashAnswer:
+async def trash(tree: NodeTree, params: parameters.PathParams) -> tree_answers.TrashAnswer:
     return await tree.trash(params.path.strip("/"))
 
 
 @tree_command("set")
-async def set_policy(tree: NodeTree, params: SetParams) -> PolicyAnswer:
+async def set_policy(tree: NodeTree, params: parameters.SetParams) -> tree_answers.PolicyAnswer:
     return await tree.set_policy(params.path.strip("/"), params.settings, makes_folder=params.create)
 
 
 @tree_command("preview_set")
-async def preview_policy(tree: NodeTree, params: SetParams) -> PolicyPreview:
+async def preview_policy(tree: NodeTree, params: parameters.SetParams) -> tree_answers.PolicyPreview:
     return await tree.preview_policy(params.path.strip("/"), params.settings)

@@ -14,8 +14,7 @@ from ralnode.api import Entry, ExplainingPlanner, UnavailableError, UsageError
 from ralnode.api.measures import host_rooms
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
-from ralnode.control.protocol import answers
-from ralnode.control.protocol.parameters import Nothing, WhyParams
+from ralnode.control.protocol import answers, parameters
 from ralnode.dag import cid
 from ralnode.engine.blockmap.block_rows import COPY, Rows
 from ralnode.engine.blockmap.key_sets import distinct
@@ -24,7 +23,7 @@ from ralnode.engine.pool_view import PoolView
 
 
 @command("plan", from_page=True)
-async def plan(node: ControlAccess, _params: Nothing) -> answers.PlanAnswer:
+async def plan(node: ControlAccess, _params: parameters.Nothing) -> answers.PlanAnswer:
     engine, made = node.engine, _plan_in_force(node.engine)
     share, status = _share(made), node.status()
     machine_count, lines = len(host_rooms(made.view.nodes)), []
@@ -48,7 +47,7 @@ async def plan(node: ControlAccess, _params: Nothing) -> answers.PlanAnswer:
 
 
 @command("plan_why", from_page=True)
-async def plan_why(node: ControlAccess, params: WhyParams) -> answers.WhyAnswer:
+async def plan_why(node: ControlAccess, params: parameters.WhyParams) -> answers.WhyAnswer:
     engine, made = node.engine, _plan_in_force(node.engine)
     seen = await node.namespace.stat(params.path)
     source = engine.content_set.get(seen.row.content.root) if seen.row is not None else None
@@ -80,7 +79,7 @@ async def plan_why(node: ControlAccess, params: WhyParams) -> answers.WhyAnswer:
 
 
 @command("plan_view")
-async def plan_view(node: ControlAccess, _params: Nothing) -> answers.ViewAnswer:
+async def plan_view(node: ControlAccess, _params: parameters.Nothing) -> answers.ViewAnswer:
     engine, made = node.engine, _plan_in_force(node.engine)
     names = {info.id: info.name for info in engine.nodes()}
     held_by = tuple(names.get(holder, "") for holder in made.holders)

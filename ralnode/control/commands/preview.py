@@ -12,14 +12,14 @@ from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.departure import lacking_room, live_nodes
 from ralnode.control.commands.lookup import find_dead_node
+from ralnode.control.protocol import parameters
 from ralnode.control.protocol.answers import ChangePreview
-from ralnode.control.protocol.parameters import PreviewParams
 from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.query import totals
 
 
 @command("preview", from_page=True)
-async def preview(node: ControlAccess, params: PreviewParams) -> ChangePreview:
+async def preview(node: ControlAccess, params: parameters.PreviewParams) -> ChangePreview:
     match params.action:
         case "remove":
             return await _remove(node, params.path.strip("/"), now=params.now)
@@ -56,7 +56,7 @@ async def _remove(node: ControlAccess, path: str, *, now: bool) -> ChangePreview
     return ChangePreview(path, (f"Moves {what} to the trash. {undo_sentence(kept)}",))
 
 
-def _capacity(engine: PoolView, usage: Usage, params: PreviewParams) -> ChangePreview:
+def _capacity(engine: PoolView, usage: Usage, params: parameters.PreviewParams) -> ChangePreview:
     """Preview a new capacity for this node, whose store now has this `usage`."""
     name, capacity_bytes = engine.me.name, params.capacity_bytes
     if capacity_bytes is None:

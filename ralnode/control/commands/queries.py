@@ -8,29 +8,28 @@ from __future__ import annotations
 from ralnode.api import ClusterStatus
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
-from ralnode.control.protocol import answers
-from ralnode.control.protocol.parameters import Nothing
+from ralnode.control.protocol import answers, parameters
 from ralnode.core.plugins.host import PluginsAnswer
 from ralnode.core.plugins.selection import effective
 
 
 @command("status", from_page=True)
-async def status(node: ControlAccess, _params: Nothing) -> ClusterStatus:
+async def status(node: ControlAccess, _params: parameters.Nothing) -> ClusterStatus:
     return node.status()
 
 
 @command("nodes", from_page=True)
-async def nodes(node: ControlAccess, _params: Nothing) -> answers.NodesAnswer:
+async def nodes(node: ControlAccess, _params: parameters.Nothing) -> answers.NodesAnswer:
     return answers.NodesAnswer(node.status().nodes)
 
 
 @command("plugins", from_page=True)
-async def plugins(node: ControlAccess, _params: Nothing) -> PluginsAnswer:
+async def plugins(node: ControlAccess, _params: parameters.Nothing) -> PluginsAnswer:
     return node.plugins.report(node.chosen.active)
 
 
 @command("config")
-async def config(node: ControlAccess, _params: Nothing) -> answers.ConfigAnswer:
+async def config(node: ControlAccess, _params: parameters.Nothing) -> answers.ConfigAnswer:
     found = node.config
     rows = tuple(
         answers.ConfigRow(key, answers.format_value(value), origin)

@@ -11,14 +11,14 @@ from ralnode.api import Door, ManagedUi, NotFoundError, ProgramKey, UsageError
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.mutations import NO_PAGE, page_of
+from ralnode.control.protocol import parameters
 from ralnode.control.protocol.answers import SignInLines, TokenLine, TokensAnswer
-from ralnode.control.protocol.parameters import TokenParams
 from ralnode.files.tree.keys import SCOPES
 
 
 # A key can give access to the pool's secret, so only the machine's owners and the admins of its page may ask.
 @command("token", from_peer=False, from_page=True)
-async def token(node: ControlAccess, params: TokenParams) -> TokensAnswer:
+async def token(node: ControlAccess, params: parameters.TokenParams) -> TokensAnswer:
     page = page_of(node)
     if params.action == "remove":
         await _remove(node, page, params.name)
@@ -29,7 +29,7 @@ async def token(node: ControlAccess, params: TokenParams) -> TokensAnswer:
     raise UsageError(f"there is a key {params.name!r} already. Nothing was changed. To replace it, remove it first")
 
 
-async def _add(node: ControlAccess, page: ManagedUi | None, params: TokenParams) -> TokensAnswer:
+async def _add(node: ControlAccess, page: ManagedUi | None, params: parameters.TokenParams) -> TokensAnswer:
     """Create a gateway key if the scopes are read or write, and otherwise a key of the status page."""
     if set(params.scopes).isdisjoint(SCOPES):
         if params.folder:
@@ -38,7 +38,7 @@ async def _add(node: ControlAccess, page: ManagedUi | None, params: TokenParams)
         return await _answer(node, page, await _tell(page, "add_token", params))
     if not set(params.scopes) <= set(SCOPES):
         raise UsageError("read and write cannot be combined with other scopes. Nothing was changed")
-    if params.days != TokenParams().days:  # the command line sends the default with every key
+    if params.days != parameters.TokenParams().days:  # the command line sends the default with every key
         raise UsageError("a key with the scope read or write cannot expire; leave the days out. Nothing was changed")
     key = await node.program_keys.add(params.name, "write" if "write" in params.scopes else "read", params.folder)
     return await _answer(node, page, key=key)
@@ -50,10 +50,10 @@ async def _remove(node: ControlAccess, page: ManagedUi | None, name: str) -> Non
     elif page is None:
         raise NotFoundError(f"there is no key {name[:80]!r}; see: ralnode key list")
     else:
-        await _tell(page, "remove_token", TokenParams(name=name))
+        await _tell(page, "remove_token", parameters.TokenParams(name=name))
 
 
-async def _tell(page: ManagedUi | None, action: str, params: TokenParams) -> Any:
+async def _tell(page: ManagedUi | None, action: str, params: parameters.TokenParams) -> Any:
     """Have the status page add or remove one of its keys. Raise NotFoundError if the node has no such page."""
     if page is None:
         raise NotFoundError(NO_PAGE)

@@ -10,17 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from ralnode.api import Address, Readers
-from ralnode.api.limits import (
-    BANDWIDTH_BYTES_PER_SECOND_MIN,
-    CAPACITY_BYTES_MIN,
-    COPIES_MAX,
-    DISK_TIMEOUT_SECONDS,
-    GIB,
-    GRACE_LAST_COPY_SECONDS,
-    GRACE_SECONDS,
-    NAME_BYTES_MAX,
-)
+from ralnode.api import Address, Readers, limits
 from ralnode.api.peer_text import GOSSIP_PORT, PAGE_PORT, TRANSPORT_PORT, parse_peer, split_peers
 from ralnode.api.quantities import parse_rate
 
@@ -51,7 +41,7 @@ class Bandwidth(int):
         """Parse a rate or the word `off`. Raise ValueError if the rate is malformed or too low."""
         if text.strip().lower() == "off":
             return cls()
-        if (rate := parse_rate(text)) < BANDWIDTH_BYTES_PER_SECOND_MIN:
+        if (rate := parse_rate(text)) < limits.BANDWIDTH_BYTES_PER_SECOND_MIN:
             raise ValueError('must be at least 500kB/s (4Mbit/s), or writes would time out; "off" is no limit')
         return cls(rate)
 
@@ -76,7 +66,7 @@ class NodeOptions:
     page_port: int = PAGE_PORT
     capacity_bytes: int | None = None
     """The space to share. The default is half of the free space at the first start, which is then saved."""
-    disk_floor_bytes: int = GIB
+    disk_floor_bytes: int = limits.GIB
     """The free space that the node always leaves on the disk."""
     known_peers: tuple[KnownPeer, ...] = ()
     join_code: str = ""
@@ -87,9 +77,9 @@ class NodeOptions:
     """The audience that may read files from this machine without a password. The default is the pool's choice (`ralnode
     share`).
     """
-    repair_grace_seconds: float = GRACE_SECONDS
+    repair_grace_seconds: float = limits.GRACE_SECONDS
     """The wait before a dead node's share is reassigned, while two live replicas remain."""
-    repair_grace_last_copy_seconds: float = GRACE_LAST_COPY_SECONDS
+    repair_grace_last_copy_seconds: float = limits.GRACE_LAST_COPY_SECONDS
     """The wait before a dead node's share is reassigned, when only one live replica remains."""
     log_level: Literal["debug", "info", "warning", "error"] = "info"
     host: str = ""
@@ -100,19 +90,19 @@ class NodeOptions:
     """The certificate for every gateway or page whose own table names none."""
     tls_key: Path | None = None
     """The certificate's private key. By default it is read from the certificate's file."""
-    disk_timeout_seconds: float = DISK_TIMEOUT_SECONDS
+    disk_timeout_seconds: float = limits.DISK_TIMEOUT_SECONDS
     """A disk that leaves one operation unanswered for this long counts as failed until it answers."""
 
     def __post_init__(self) -> None:
         for key in ("name", "group", "zone", "host"):
             _check_word(key, getattr(self, key))
-        if self.capacity_bytes is not None and self.capacity_bytes < CAPACITY_BYTES_MIN:
+        if self.capacity_bytes is not None and self.capacity_bytes < limits.CAPACITY_BYTES_MIN:
             raise ValueError(
-                f"capacity_bytes = {self.capacity_bytes}: less than {CAPACITY_BYTES_MIN:,} (10 MB) is too small. "
+                f"capacity_bytes = {self.capacity_bytes}: less than {limits.CAPACITY_BYTES_MIN:,} (10 MB) is too small. "
                 "A number alone counts bytes; add a unit, as in 500GB"
             )
-        if not 1 <= self.copies <= COPIES_MAX:
-            raise ValueError(f"copies = {self.copies}: from 1 to {COPIES_MAX} copies can be kept")
+        if not 1 <= self.copies <= limits.COPIES_MAX:
+            raise ValueError(f"copies = {self.copies}: from 1 to {limits.COPIES_MAX} copies can be kept")
         if self.disk_timeout_seconds <= 0:
             raise ValueError("disk_timeout must be longer than 0 seconds, or every disk would count as failed")
         if self.tls_key and not self.tls_certificate:
@@ -144,7 +134,7 @@ def _check_word(key: str, value: str) -> None:
     """Raise ValueError unless `value` is safe to show on other people's terminals and short enough for a node
     record.
     """
-    if len(value.encode()) > NAME_BYTES_MAX // 4 or not value.isprintable() or value != value.strip():
+    if len(value.encode()) > limits.NAME_BYTES_MAX // 4 or not value.isprintable() or value != value.strip():
         raise ValueError(
-            f"{key} = {value!r}: must be printable, at most {NAME_BYTES_MAX // 4} bytes, without spaces around it"
+            f"{key} = {value!r}: must be printable, at most {limits.NAME_BYTES_MAX // 4} bytes, without spaces around it"
         )
