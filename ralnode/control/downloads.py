@@ -66,33 +66,33 @@ class Downloads:
 
     async def read(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
         """Send a file, folder or symlink as frames. Only a file can be read in a range."""
-        asked = parse_query(ReadQuery, query, "read")
-        top = await self._node.api.open(asked.ref)
-        if (asked.offset or asked.length is not None) and top.kind != "file":
-            raise UsageError(f"{asked.ref!r} is a {top.kind}; only files have ranges. Leave --offset and --length out")
+        params = parse_query(ReadQuery, query, "read")
+        top = await self._node.api.open(params.ref)
+        if (params.offset or params.length is not None) and top.kind != "file":
+            raise UsageError(f"{params.ref!r} is a {top.kind}; only files have ranges. Leave --offset and --length out")
         await answer.begin(MEDIA_TYPE)
-        async with TreeWriter(answer, keeps_going=asked.keep_going) as writer:
-            await writer.entry(top, "", asked.offset, asked.length)
+        async with TreeWriter(answer, keeps_going=params.keep_going) as writer:
+            await writer.entry(top, "", params.offset, params.length)
             if top.kind == "directory":
                 with bulk_read():
                     await writer.below(top)
 
     async def list(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
         """Send one JSON line for the path itself, then one for each entry of a folder, in the order of the DAG."""
-        asked = parse_query(ListQuery, query, "list")
+        params = parse_query(ListQuery, query, "list")
         try:
-            top = await self._node.api.open(asked.ref)
+            top = await self._node.api.open(params.ref)
         except UnavailableError:  # opening a small file reads its block, but its row is enough for a listing
-            if (line := await self._lost_file(asked.ref)) is None:
+            if (line := await self._lost_file(params.ref)) is None:
                 raise
             await answer.begin(NDJSON)
             await answer.line(to_jsonable(line))
             await answer.end()
             return
         damaged = await self._node.namespace.damaged.paths()
-        path = await self._node.namespace.reader.resolve(asked.ref.strip("/")) if damaged.files else ""
+        path = await self._node.namespace.reader.resolve(params.ref.strip("/")) if damaged.files else ""
 
-        def mark(path: str, root: bytes) -> dict[str, int]:
+        def damage_keys(path: str, root: bytes) -> dict[str, int]:
             """Return the key `unreadable_count` for a damaged entry. Earlier versions and CIDs have no path among the
             live rows, so they are recognised by their root.
             """
@@ -101,12 +101,14 @@ class Downloads:
 
         await answer.begin(NDJSON)
         old_keys = {"ticket": ""}  # a key of release 5bd0c8b, always empty
-        await answer.line(to_jsonable(entry_of(top, top.name)) | old_keys | mark(path, top.cid))
+        await answer.line(to_jsonable(entry_of(top, top.name)) | old_keys | damage_keys(path, top.cid))
         if top.kind == "directory":
-            async for listed, size in self._with_sizes(asked.ref, top):
+            async for listed, size in self._with_sizes(params.ref, top):
                 kind = "" if listed.is_folder is None else "directory" if listed.is_folder else "file"
                 root = cid.to_text(listed.cid) if listed.cid else ""
-                facts = {"mtime_unix_ms": listed.mtime_ms, "kind": kind} | mark(joined(path, listed.name), listed.cid)
+                facts = {"mtime_unix_ms": listed.mtime_ms, "kind": kind} | damage_keys(
+                    joined(path, listed.name), listed.cid
+                )
                 facts |= {"file_count": size.file_count, "total_bytes": size.size_bytes} if size else {}
                 await answer.line({"path": listed.name, "cid": root, "size_bytes": listed.size_bytes, **facts})
         await answer.end()
@@ -131,14 +133,14 @@ class Downloads:
         """Describe an unreadable file from its row alone. Return None if `reference` names no file."""
         namespace = self._node.namespace
         path = await namespace.reader.resolve(reference.strip("/"))
-        seen = await namespace.read(partial(ReadTransaction.stat, path=path))
-        return None if seen is None or seen.is_folder else replace(line_of(seen), unreadable_count=1)
+        stat = await namespace.read(partial(ReadTransaction.stat, path=path))
+        return None if stat is None or stat.is_folder else replace(line_of(stat), unreadable_count=1)
 
     async def watch(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
         """Send the status as a JSON line now and after every change, until the client disconnects."""
-        asked = parse_query(WatchQuery, query, "watch")
+        params = parse_query(WatchQuery, query, "watch")
         await answer.begin(NDJSON)
-        await answer.line(await run(self._node, "status", {}, old_keys=asked.old_keys))
+        await answer.line(await run(self._node, "status", {}, old_keys=params.old_keys))
         async for _ in self._node.api.changes():
-            await answer.line(await run(self._node, "status", {}, old_keys=asked.old_keys))
+            await answer.line(await run(self._node, "status", {}, old_keys=params.old_keys))
         await answer.end()

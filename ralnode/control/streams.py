@@ -80,12 +80,12 @@ class Route:
         self._reads_body = reads_body
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        answer, has_come = Answer(send), asyncio.Event()
+        answer, body_received = Answer(send), asyncio.Event()
         if not self._reads_body:
-            has_come.set()
+            body_received.set()
         try:
-            work = self._work(parse_query(scope["query_string"]), _body(receive, has_come), answer)
-            await _while_connected(work, receive, has_come)
+            work = self._work(parse_query(scope["query_string"]), _body(receive, body_received), answer)
+            await _while_connected(work, receive, body_received)
         except ClientGoneError:
             return
         except RalnodeError as error:
@@ -94,35 +94,35 @@ class Route:
             await answer.json(error_table(error), status_of(error))
 
 
-async def _body(receive: Receive, has_come: asyncio.Event) -> AsyncIterator[bytes]:
-    """Yield the request's body as it arrives, and set `has_come` at its end. Raise ClientGoneError if it is cut off."""
+async def _body(receive: Receive, body_received: asyncio.Event) -> AsyncIterator[bytes]:
+    """Yield the request's body as it arrives, and set `body_received` at its end. Raise ClientGoneError if it is cut off."""
     while True:
         message = await receive()
         if message["type"] == "http.disconnect":
             raise ClientGoneError
         yield message.get("body", b"")
         if not message.get("more_body", False):
-            has_come.set()
+            body_received.set()
             return
 
 
-async def _while_connected(work: Coroutine[Any, Any, None], receive: Receive, has_come: asyncio.Event) -> None:
-    """Run `work`, and cancel it if the client disconnects. The watch for a disconnect begins only when `has_come` is
+async def _while_connected(work: Coroutine[Any, Any, None], receive: Receive, body_received: asyncio.Event) -> None:
+    """Run `work`, and cancel it if the client disconnects. The watch for a disconnect begins only when `body_received` is
     set, because it would consume the request's body.
     """
-    task, gone = asyncio.ensure_future(work), asyncio.ensure_future(_disconnected(receive, has_come))
+    task, disconnect = asyncio.ensure_future(work), asyncio.ensure_future(_disconnected(receive, body_received))
     try:
-        await asyncio.wait((task, gone), return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait((task, disconnect), return_when=asyncio.FIRST_COMPLETED)
     finally:
-        gone.cancel()
+        disconnect.cancel()
         task.cancel()
-        await asyncio.gather(gone, task, return_exceptions=True)
+        await asyncio.gather(disconnect, task, return_exceptions=True)
     if not task.cancelled():
         task.result()
 
 
-async def _disconnected(receive: Receive, has_come: asyncio.Event) -> None:
-    await has_come.wait()
+async def _disconnected(receive: Receive, body_received: asyncio.Event) -> None:
+    await body_received.wait()
     while (await receive())["type"] != "http.disconnect":
         pass
 

@@ -16,7 +16,7 @@ from ralnode.control.protocol.frames import FRAME_BYTES_MAX, Entry, Frame, Tag, 
 from ralnode.control.streams import Answer
 from ralnode.dag import cid
 
-GATHER_BYTES: Final = 64 * 1024
+BUFFER_BYTES: Final = 64 * 1024
 """The size at which buffered frames are sent."""
 
 OPENED_AHEAD: Final = 8
@@ -35,7 +35,7 @@ class TreeWriter:
     def __init__(self, answer: Answer, *, keeps_going: bool = False) -> None:
         self._keeps_going = keeps_going
         self._answer = answer
-        self._gathered = bytearray()
+        self._buffer = bytearray()
 
     async def __aenter__(self) -> TreeWriter:
         return self
@@ -44,20 +44,20 @@ class TreeWriter:
         if error is not None and not isinstance(error, RalnodeError):
             return False
         last = Frame(Tag.END) if error is None else frames.failure(error)
-        self._gathered += frames.encode(last)
-        await self._answer.end(bytes(self._gathered))
+        self._buffer += frames.encode(last)
+        await self._answer.end(bytes(self._buffer))
         return True
 
     async def frame(self, frame: Frame) -> None:
-        self._gathered += frames.encode(frame)
-        if len(self._gathered) >= GATHER_BYTES:
+        self._buffer += frames.encode(frame)
+        if len(self._buffer) >= BUFFER_BYTES:
             await self._flush()
 
     async def data(self, piece: bytes) -> None:
         """Send content, split into as many DATA frames as it needs."""
         for start in range(0, len(piece), FRAME_BYTES_MAX):
             part = piece[start : start + FRAME_BYTES_MAX] if len(piece) > FRAME_BYTES_MAX else piece
-            if len(part) >= GATHER_BYTES:  # buffering would copy the data once more
+            if len(part) >= BUFFER_BYTES:  # buffering would copy the data once more
                 await self._flush()
                 await self._answer.send(frames.head(Tag.DATA, len(part)) + part)
             else:
@@ -109,9 +109,9 @@ class TreeWriter:
         await self.frame(Unreadable(path, str(error), is_folder).encode())
 
     async def _flush(self) -> None:
-        if self._gathered:
-            data = bytes(self._gathered)
-            self._gathered.clear()
+        if self._buffer:
+            data = bytes(self._buffer)
+            self._buffer.clear()
             await self._answer.send(data)
 
 

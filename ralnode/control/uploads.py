@@ -42,7 +42,7 @@ PROGRESS_SECONDS: Final = 0.2
 OFFSETS_BYTES_MAX: Final = 4 << 20
 """The size limit of a JSON request body, enough for 256 files with escaped paths of 4 KiB."""
 
-FILES_ASKED_MAX: Final = 1024
+OFFSETS_FILES_MAX: Final = 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +81,7 @@ class AddQuery:
     """Whether the source is a CAR file, which `add-room` needs to know."""
     new_bytes: int | None = None
     changed_bytes: int = 0
-    """With `new_bytes`, the `Measurement` of a client that has hashed its source."""
+    """This field and `new_bytes` are the `Measurement` of a client that has hashed its source."""
 
     def __post_init__(self) -> None:
         if self.keep_both and (self.replace or self.mirror):
@@ -125,19 +125,19 @@ class Uploads:
 
     async def add(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
         """Ingest an upload that arrives as frames (see control/protocol/frames.py)."""
-        asked = parse_query(AddQuery, query, "add")
-        options = await resolve_options(self._node, asked)
-        announced = uploaded_totals(asked.content_bytes, asked.entry_count, options.profile, asked.here_bytes)
+        params = parse_query(AddQuery, query, "add")
+        options = await resolve_options(self._node, params)
+        announced = uploaded_totals(params.content_bytes, params.entry_count, options.profile, params.here_bytes)
         name, stream = options.name or "upload", UploadStream(body, self._take)
 
-        entries = self._not_ours(stream.entries()) if asked.link else stream.entries()
+        entries = self._refuse_own_files(stream.entries()) if params.link else stream.entries()
 
         ingest, previous_adds = self._node.ingest, self._node.ingest.previous_adds(options)
         folder = self._node.data.path
 
         async def work(report: Report) -> list[Added]:
             added = await ingest.add_tree(
-                name, entries, announced, options, report, spool_folder=folder, measurement=asked.measurement
+                name, entries, announced, options, report, spool_folder=folder, measurement=params.measurement
             )
             assert added.transaction is not None
             async with added.transaction:
@@ -148,7 +148,7 @@ class Uploads:
 
         await stream_add(self._node, answer, work)
 
-    async def _not_ours(self, entries: AsyncIterator[UploadEntry]) -> AsyncIterator[UploadEntry]:
+    async def _refuse_own_files(self, entries: AsyncIterator[UploadEntry]) -> AsyncIterator[UploadEntry]:
         """Pass the entries on, but raise UsageError for a file in the node's own data folder, which holds keys and
         changing segments.
         """
@@ -166,37 +166,37 @@ class Uploads:
         A file can count as unchanged since an earlier add only if the request also has `"stamps": [[path, inode,
         ctime_ns, lineage], …]`. With `confirm`, the answer is `{"stored": [true, …]}`.
         """
-        asked = parse_query(AddQuery, query, "add-offsets")
-        files = _files(await _whole(body))
-        ingest, options = self._node.ingest, await resolve_options(self._node, asked)
-        found = await (ingest.release(files, options) if asked.confirm else ingest.resume_offsets(files, options))
-        await answer.json({"stored" if asked.confirm else "offsets": found})
+        params = parse_query(AddQuery, query, "add-offsets")
+        files = _files(await _read_body(body))
+        ingest, options = self._node.ingest, await resolve_options(self._node, params)
+        found = await (ingest.release(files, options) if params.confirm else ingest.resume_offsets(files, options))
+        await answer.json({"stored" if params.confirm else "offsets": found})
 
     async def room(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
         """Answer `{"fits": true}` if the write with this query fits even if all of its content is new. Otherwise the
         client must measure its source first.
         """
-        asked, writes = parse_query(AddQuery, query, "add-room"), self._node.writes
-        await _whole(body)
-        options = await resolve_options(self._node, asked)
-        totals = uploaded_totals(asked.content_bytes, asked.entry_count, options.profile, asked.here_bytes)
-        size = car_bound(asked.content_bytes) if asked.is_car else upper_bound(totals, is_linked=asked.link)
+        params, writes = parse_query(AddQuery, query, "add-room"), self._node.writes
+        await _read_body(body)
+        options = await resolve_options(self._node, params)
+        totals = uploaded_totals(params.content_bytes, params.entry_count, options.profile, params.here_bytes)
+        size = car_bound(params.content_bytes) if params.is_car else upper_bound(totals, is_linked=params.link)
         fits = await writes.fits_unmeasured(await writes.destinations.resolve(options.place), size)
         await answer.json({"fits": fits})
 
     async def blocks(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
         """Take `{"blocks": [[short key, size], …]}`, and answer `{"new_bytes": […]}` with the room that each would need."""
-        asked, writes = parse_query(AddQuery, query, "add-blocks"), self._node.writes
-        keys, sizes = _blocks(await _whole(body))
-        destination = await writes.destinations.resolve((await resolve_options(self._node, asked)).place)
+        params, writes = parse_query(AddQuery, query, "add-blocks"), self._node.writes
+        keys, sizes = _blocks(await _read_body(body))
+        destination = await writes.destinations.resolve((await resolve_options(self._node, params)).place)
         found = await writes.admission.measure_blocks(keys, sizes, destination.policy.copies)
         await answer.json({"new_bytes": found})
 
 
-async def resolve_options(node: NodeAccess, asked: AddQuery) -> AddOptions:
+async def resolve_options(node: NodeAccess, params: AddQuery) -> AddOptions:
     """Convert a query to ingest options, with the destination path as the namespace resolves it."""
-    options = asked.options(machine_mark(node.engine.me))
-    return options.at(await node.namespace.reader.resolve_new(options.place.path, replaces=asked.replace))
+    options = params.options(machine_mark(node.engine.me))
+    return options.at(await node.namespace.reader.resolve_new(options.place.path, replaces=params.replace))
 
 
 async def stream_add(node: NodeAccess, answer: Answer, work: Callable[[Report], Awaitable[list[Added]]]) -> None:
@@ -211,11 +211,11 @@ async def stream_add(node: NodeAccess, answer: Answer, work: Callable[[Report], 
     await answer.begin(NDJSON)
     job = asyncio.ensure_future(work(report))
     try:
-        told: Progress | None = None
+        reported: Progress | None = None
         while not job.done():
-            if latest != told:
-                told = latest
-                progress = AddProgress(told.bytes_done, told.bytes_total, told.files_done)
+            if latest != reported:
+                reported = latest
+                progress = AddProgress(reported.bytes_done, reported.bytes_total, reported.files_done)
                 await answer.line({"progress": to_jsonable(progress)})
             await asyncio.wait([job], timeout=PROGRESS_SECONDS)
         adds = job.result()
@@ -267,7 +267,7 @@ def _lies_in(path: str, folder: Path) -> bool:
     return Path(path).resolve().is_relative_to(folder.resolve())
 
 
-async def _whole(body: AsyncIterator[bytes]) -> bytes:
+async def _read_body(body: AsyncIterator[bytes]) -> bytes:
     """Read a request's whole body. Raise UsageError if it is longer than OFFSETS_BYTES_MAX."""
     data = bytearray()
     async for piece in body:
@@ -285,8 +285,8 @@ def _files(data: bytes) -> list[UploadFile]:
         files = [UploadFile(origin, size_bytes, mtime_ns, *more) for (origin, size_bytes, mtime_ns), more in rows]
     except (ValueError, TypeError, KeyError, RecursionError) as error:
         raise UsageError(f"add-offsets: malformed: {error}") from error
-    if len(files) > FILES_ASKED_MAX or not all(_is_plain(file) for file in files):
-        raise UsageError(f"add-offsets: malformed, or more than {FILES_ASKED_MAX} files")
+    if len(files) > OFFSETS_FILES_MAX or not all(_is_plain(file) for file in files):
+        raise UsageError(f"add-offsets: malformed, or more than {OFFSETS_FILES_MAX} files")
     return files
 
 

@@ -166,7 +166,7 @@ STORE_STOP_SECONDS: Final = 1.5
 STATUS_SECONDS: Final = 5.0
 """The interval at which the line of health for `systemctl status` is updated."""
 
-PATIENCE_SECONDS: Final = 10.0
+EXTEND_TIMEOUT_SECONDS: Final = 10.0
 """The interval at which a starting node asks systemd to extend its start timeout, each time by three intervals."""
 
 START_SECONDS_MAX: Final = 3600.0

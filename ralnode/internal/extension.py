@@ -1,6 +1,6 @@
 """The hooks through which a bundled plugin takes part in a running node, and the parts of the node that it may use.
 
-A bundled plugin names a subclass of `NodeExtension` in the entry point group `ralnode.extensions`; internal/extension_loader.py
+A bundled plugin names a subclass of `NodeExtension` in the entry point group `ralnode.extensions`; extension_loader.py
 loads and calls it. The group is separate from `ralnode.plugins`, so extensions run whatever `RALNODE_PLUGINS` and
 `[use]` say, and take no name away from third parties.
 """

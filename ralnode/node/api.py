@@ -108,11 +108,11 @@ class Api:
         core loop.
         """
         core_loop = self._node.core_loop
-        seen = core_loop.change_count
+        last_count = core_loop.change_count
         while True:
             await asyncio.sleep(CHANGES_SECONDS_MIN)
-            if core_loop.change_count != seen:
-                seen = core_loop.change_count
+            if core_loop.change_count != last_count:
+                last_count = core_loop.change_count
                 yield
 
     def find(self, root: Root) -> Source | None:
@@ -184,8 +184,8 @@ class Api:
 
     async def add(self, content: Content, pieces: AsyncIterator[bytes]) -> Mapping[str, Any]:
         node, options = self._node, await self._options(content)
-        there = await node.namespace.read(partial(ReadTransaction.stat, path=options.place.path))
-        if there is not None and there.is_folder:
+        existing = await node.namespace.read(partial(ReadTransaction.stat, path=options.place.path))
+        if existing is not None and existing.is_folder:
             raise RefusedError(f"{options.place.path} is a folder here; choose another name. Nothing was stored")
         entry = UploadEntry(
             path="",
@@ -248,7 +248,7 @@ class Api:
 
     async def _publish(self, added: Added) -> Mapping[str, Any]:
         outcome = await self._node.publish(added)
-        (built,) = [made.built for made in added.files if made.built] or (None,)
+        (built,) = [built_file.built for built_file in added.files if built_file.built] or (None,)
         return {
             "name": outcome.path,
             "root": cid.to_text(built.cid) if built else "",
@@ -319,7 +319,7 @@ class Peers:
     async def answer_command(self, peer: NodeId, body: bytes) -> bytes:
         if not self._node.is_open:
             raise UnavailableError("this node is still starting; try again in a moment")
-        with self._node.border.around():
+        with self._node.fault_boundary.around():
             return await answer(self._node, peer, body)
 
     async def has_block(self, key: BlockKey) -> bool:
@@ -328,7 +328,7 @@ class Peers:
     async def block(self, key: BlockKey) -> bytes | None:
         data = await self._node.storage.get(key)
         if data is not None:
-            self._node.meters.served_one(data)
+            self._node.meters.count_served(data)
         return data
 
     def blocks(self, keys: Keys) -> AsyncIterator[Sequence[Block]]:

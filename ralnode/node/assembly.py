@@ -162,7 +162,7 @@ def build_plugins(node: Node) -> None:
     node.planner = build(node.chosen.one("planner"))
     discoveries, node.gateways, node.pages = build_all("discovery"), build_all("gateway"), build_all("ui")
     # GuardedTransport forwards the members that it lacks.
-    node.transport = cast("Transport", GuardedTransport(transport, node.border))
+    node.transport = cast("Transport", GuardedTransport(transport, node.fault_boundary))
     background = [
         Named(role_name(offer), BackgroundService(partial(build, offer))) for offer in node.chosen.by_role["service"]
     ]
@@ -271,7 +271,7 @@ def open_cluster(node: Node, names: NamespaceStore) -> None:
         engine_options(options, node.planner),
         random.Random(secrets.randbits(64)),
         Address(settings.listen_host, node.udp.port),
-        node.border,
+        node.fault_boundary,
     )
     node.problems.sources.append(partial(node.data.monitor.problems, engine.problems))
     node.problems.sources.append(engine.problems)
@@ -302,7 +302,7 @@ def open_cluster(node: Node, names: NamespaceStore) -> None:
         node.list_cache.watch(events)
 
     node.core_loop = CoreLoop(engine, node.inbox, node.effects.carry_out, clock, watch)
-    node.rates = Rates(node.identity.id, node.transport.traffic, late=node.meters.loop_lag.observe)
+    node.rates = Rates(node.identity.id, node.transport.traffic, observe_lag=node.meters.loop_lag.observe)
     names.rules = WriteRules(options.copies, lambda: PATH_POLICY in engine.active_features)
 
 
@@ -418,7 +418,7 @@ def _start_tasks(node: Node, *, is_loading: bool) -> None:
     probe = StoreProbe(node.storage)
     node.core_tasks.spawn("watchdog", node.lifecycle.notifier.watch(probe.reads, probe.writes))
     node.core_tasks.spawn("notes of old adds", forget_stale_checkpoints(node.storage))
-    node.core_tasks.spawn("status line", node.lifecycle.notifier.tell(lambda: node.status().sentence))
+    node.core_tasks.spawn("status line", node.lifecycle.notifier.update_status(lambda: node.status().sentence))
 
 
 async def _load_and_save_lists(node: Node, *, is_loading: bool) -> None:

@@ -38,7 +38,7 @@ class Dispatcher:
         fail: Callable[[BaseException], None],
         log: logging.Logger,
     ) -> None:
-        self._carriers: dict[type, Callable[[Any], None]] = {
+        self._handlers: dict[type, Callable[[Any], None]] = {
             SendDatagram: send,
             ev.SyncWith: exchanges.begin,
             ev.ReplySync: exchanges.reply,
@@ -63,4 +63,4 @@ class Dispatcher:
     def carry_out(self, effects: Sequence[Effect]) -> None:
         """Call the handler of each effect, in order."""
         for effect in effects:
-            self._carriers[type(effect)](effect)
+            self._handlers[type(effect)](effect)

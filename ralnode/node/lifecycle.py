@@ -76,12 +76,12 @@ class Lifecycle:
     async def _open_unless_stopped(self, opening: Awaitable[None]) -> None:
         """Await `opening`, but cancel it if a stop is requested meanwhile. The caller closes the parts that are open."""
         task, stopped = asyncio.ensure_future(opening), asyncio.ensure_future(self.stopping.wait())
-        patience = asyncio.ensure_future(self.notifier.ask_for_patience())
+        extending = asyncio.ensure_future(self.notifier.ask_for_patience())
         try:
             await asyncio.wait([task, stopped], return_when=asyncio.FIRST_COMPLETED)
         finally:
             stopped.cancel()
-            patience.cancel()
+            extending.cancel()
             if not task.done():
                 task.cancel()
                 await asyncio.wait([task])
@@ -91,7 +91,7 @@ class Lifecycle:
     def _warn_of_no_plugins(self) -> None:
         self.notifier.ready()
         self._log.warning("no plugins were loaded, so this node cannot work:")
-        for role, lack in MISSING_ROLE_EFFECT.items():
-            self._log.warning("without a %s %s", role, lack)
+        for role, effect in MISSING_ROLE_EFFECT.items():
+            self._log.warning("without a %s %s", role, effect)
         self._log.warning("stopping; nothing was changed. See `ralnode plugins` for what was refused and why")
         self.notifier.stopping()

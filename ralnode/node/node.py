@@ -172,7 +172,7 @@ class Node:
         """The background tasks, most of which run for as long as the node does."""
         self.lost_blocks = LostBlocks()
         self.watchers: list[Any] = []
-        self.inbox, self.border, self.gc_guard = Inbox(), PeerFaultBoundary(), GcGuard()
+        self.inbox, self.fault_boundary, self.gc_guard = Inbox(), PeerFaultBoundary(), GcGuard()
         self.extensions = Extensions()
         self.problems = ProblemReporter(self.extensions.problems)
         self.udp = UdpEndpoint(self.inbox)

@@ -316,10 +316,10 @@ class FakePage:
     url = "http://127.0.0.1:9080/"
 
     def __init__(self) -> None:
-        self.told: list[Mapping[str, Any]] = []
+        self.requests: list[Mapping[str, Any]] = []
 
     async def administer(self, _action: str, params: Mapping[str, Any]) -> Mapping[str, Any]:
-        self.told.append(params)
+        self.requests.append(params)
         return {"accounts": ["admin"]}
 
 
@@ -388,29 +388,29 @@ class ControlNode:
         wire.nodes[self.identity.id] = self
         self.machine.now = self.now
         self._carry(self.engine.start({}, self.machine.names.everything(), self.storage.usage(), self.now))
-        self.machine.listener = self.tell
+        self.machine.listener = self.handle
 
     @property
     def now(self) -> Instant:
         return Instant(self.seconds, int(self.seconds * 1000) + 1_700_000_000_000)
 
-    def tell(self, event: ev.Event) -> None:
+    def handle(self, event: ev.Event) -> None:
         self._carry(self.engine.handle(event, self.now))
 
     def _carry(self, effects: Sequence[ev.Effect]) -> None:
         for effect in effects:
             if isinstance(effect, ev.ComputePlan):
-                self.tell(computed(effect, self.planner.plan(effect.view)))
+                self.handle(computed(effect, self.planner.plan(effect.view)))
             elif isinstance(effect, ev.SyncWith):
                 self._exchange(effect)
             elif isinstance(effect, ev.FetchInterior):
-                self.tell(ev.InteriorStored(effect.source.root))
+                self.handle(ev.InteriorStored(effect.source.root))
             elif isinstance(effect, ev.ListBlocks):
-                self.tell(ev.BlocksListed(tuple(listed(source.root, ABSENT) for source in effect.sources)))
+                self.handle(ev.BlocksListed(tuple(listed(source.root, ABSENT) for source in effect.sources)))
             elif isinstance(effect, ev.PullNames):
                 self._pull(effect)
             elif isinstance(effect, ev.ReleaseBlocks):
-                self.tell(ev.BlocksReleased(effect.number, effect.keys))
+                self.handle(ev.BlocksReleased(effect.number, effect.keys))
 
     def _pull(self, effect: ev.PullNames) -> None:
         assert effect.peer.id is not None
@@ -418,23 +418,23 @@ class ControlNode:
         self.machine.tell(
             self.machine.names.merge(other.delta_for(self.machine.names.version_vector()), self.now.unix_ms)
         )
-        self.tell(ev.NamesPulled(effect.peer.id))
+        self.handle(ev.NamesPulled(effect.peer.id))
 
     def loses(self, other: ControlNode) -> None:
         """The other one dies."""
         del self.wire.nodes[other.identity.id]
-        self.tell(ev.DatagramReceived(f"dead {other.key}".encode(), other.address))
+        self.handle(ev.DatagramReceived(f"dead {other.key}".encode(), other.address))
 
     def settle(self) -> None:
         """Until there is a plan for what is known."""
         for _ in range(50):
             self.seconds += 0.5
-            self.tell(ev.Ticked())
+            self.handle(ev.Ticked())
 
     def meets(self, other: ControlNode) -> None:
         """Membership and records, both ways."""
         for one, two in ((self, other), (other, self)):
-            one.tell(ev.DatagramReceived(two.key.encode(), two.address))
+            one.handle(ev.DatagramReceived(two.key.encode(), two.address))
         for one in (self, other, self):
             one.settle()
 
@@ -446,9 +446,9 @@ class ControlNode:
                 replies = peer.engine.handle(request, peer.now)
                 body = next(e.body for e in replies if isinstance(e, ev.ReplySync))
                 peer._carry(replies)
-                self.tell(ev.SyncAnswered(effect.peer, peer.identity.id, peer.address, body, effect.question))
+                self.handle(ev.SyncAnswered(effect.peer, peer.identity.id, peer.address, body, effect.question))
                 return
-        self.tell(ev.SyncFailed(effect.peer, "nobody is there", effect.question))
+        self.handle(ev.SyncFailed(effect.peer, "nobody is there", effect.question))
 
     def status(self) -> ClusterStatus:
         return self.engine.status(self.now)
@@ -458,21 +458,21 @@ class ControlNode:
 
     async def set_capacity(self, capacity_bytes: int) -> None:
         await self.storage.set_capacity(capacity_bytes)
-        self.tell(ev.NodeChanged(capacity_bytes=capacity_bytes))
+        self.handle(ev.NodeChanged(capacity_bytes=capacity_bytes))
 
     async def set_draining(self, draining: bool) -> None:
-        self.tell(ev.NodeChanged(draining=draining))
+        self.handle(ev.NodeChanged(draining=draining))
 
     async def forget(self, node: NodeId) -> None:
-        self.tell(ev.NodeForgotten(node))
+        self.handle(ev.NodeForgotten(node))
 
     readers = Node.readers
 
     async def share(self, readers: Readers) -> None:
-        self.tell(ev.ReadersChosen(readers))
+        self.handle(ev.ReadersChosen(readers))
 
     async def confirm_time(self) -> None:
-        self.tell(ev.TimeConfirmed())
+        self.handle(ev.TimeConfirmed())
 
     async def announce_page_url(self) -> None:
         """It is the same."""
@@ -490,10 +490,10 @@ class ControlNode:
         await self.namespace_db.change(lambda batch: batch.erase(path))
 
     async def accept_one_copy(self, one_copy: bool) -> None:
-        self.tell(ev.NodeChanged(least_copies=1 if one_copy else 2))
+        self.handle(ev.NodeChanged(least_copies=1 if one_copy else 2))
 
     async def take_over(self, node: NodeId) -> None:
-        self.tell(ev.NodeChanged(replaces=node))
+        self.handle(ev.NodeChanged(replaces=node))
 
     async def hint(self, addresses: Sequence[Address]) -> None:
         self.hinted += addresses
@@ -517,19 +517,19 @@ def wire() -> Wire:
 
 @pytest.fixture
 async def node(wire: Wire, make_machine: MakeMachine) -> ControlNode:
-    made = ControlNode("attic", wire, make_machine)
-    await made.fill()
-    return made
+    control_node = ControlNode("attic", wire, make_machine)
+    await control_node.fill()
+    return control_node
 
 
 @pytest.fixture
 async def other(wire: Wire, node: ControlNode, make_machine: MakeMachine) -> ControlNode:
     """A second node that `node` knows, and that knows it."""
-    made = ControlNode("cellar", wire, make_machine)
-    await made.storage.open(lambda keys: None)
-    await made.storage.put([Block(FILM.root, BLOCKS[FILM.root])])
-    node.meets(made)
-    return made
+    control_node = ControlNode("cellar", wire, make_machine)
+    await control_node.storage.open(lambda keys: None)
+    await control_node.storage.put([Block(FILM.root, BLOCKS[FILM.root])])
+    node.meets(control_node)
+    return control_node
 
 
 @pytest.fixture

@@ -155,7 +155,7 @@ async def test_the_plan_says_what_is_planned_and_missing_and_why(node: ControlNo
     assert {each.name: each.missing_count for each in theirs.entries} == {"film": 10, "book": 1}
 
 
-async def test_why_a_block_is_here_is_told_in_names(node: ControlNode, other: ControlNode) -> None:
+async def test_why_a_block_is_here_is_reported_in_names(node: ControlNode, other: ControlNode) -> None:
     found = from_jsonable(WhyAnswer, await run(other, "plan_why", {"path": "film", "index": 3}))
     assert [line.partition(" goes to ")[2] for line in found.lines] in (["attic", "cellar"], ["cellar", "attic"])
     assert (found.wanted_here, found.stored_here, found.holders, found.there) == (True, False, ("attic",), ())
@@ -228,7 +228,7 @@ async def test_the_page_can_command_another_node_but_not_ask_it_for_secrets(
     for name, whom in (("page", "status page"), ("config", "status page"), ("invite", "another node")):
         with pytest.raises(RefusedError, match=whom):
             await dispatch(node, name, {"action": "link"} if name == "page" else {}, "cellar", Origin.PAGE)
-    assert not other.page.told
+    assert not other.page.requests
 
 
 @pytest.mark.parametrize(

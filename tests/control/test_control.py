@@ -65,7 +65,7 @@ def entries_of(frames: list[Frame]) -> dict[str, bytes]:
     return {name: b"".join(pieces) for name, pieces in found.items()}
 
 
-def nothing_there(items: Any) -> list[int]:
+def zero_offsets(items: Any) -> list[int]:
     return [0] * len(items)
 
 
@@ -86,11 +86,11 @@ def tree(folder: Path) -> Path:
 
 
 async def upload(client: NodeClient, top: Path, **params: Any) -> list[dict[str, Any]]:
-    found = survey(top, nothing_there, hidden=False)
+    found = survey(top, zero_offsets, hidden=False)
     sums = {"content_bytes": found.content_bytes, "entry_count": found.entry_count}
     params = {"name": top.name, **sums, **params}
     return await off_loop(
-        lambda: list(client.upload("/v1/add", params, pack(top, nothing_there, not_lent, hidden=False)))
+        lambda: list(client.upload("/v1/add", params, pack(top, zero_offsets, not_lent, hidden=False)))
     )
 
 
@@ -117,7 +117,7 @@ async def test_a_command_for_another_node_goes_there(client: NodeClient, other: 
         await off_loop(lambda: list(client.on("cellar").lines("GET", "/v1/watch")))
 
 
-async def test_a_fault_of_ours_is_told_without_a_traceback(
+async def test_a_fault_of_ours_is_reported_without_a_traceback(
     client: NodeClient, node: ControlNode, caplog: pytest.LogCaptureFixture
 ) -> None:
     node.status = lambda: 1 / 0
@@ -180,14 +180,14 @@ async def test_without_a_node_the_client_says_what_to_do(short_folder: Path) -> 
 
 @pytest.fixture
 def shelf(node: ControlNode, request: pytest.FixtureRequest) -> dict[str, FakeReading]:
-    made = type(node.api).reading
+    reading_class = type(node.api).reading
     node.api.tree = {
-        "film": made("film", "file", bytes(range(256)) * 20_000),
-        "link": made("link", "symlink", target="../elsewhere"),
-        "box": made("box", "directory", children={
-            "a": made("a", "file", b"aa"),
-            "in": made("in", "directory", children={"b": made("b", "file"), "c": made("c", "symlink", target="b")}),
-            "z": made("z", "file", b"z"),
+        "film": reading_class("film", "file", bytes(range(256)) * 20_000),
+        "link": reading_class("link", "symlink", target="../elsewhere"),
+        "box": reading_class("box", "directory", children={
+            "a": reading_class("a", "file", b"aa"),
+            "in": reading_class("in", "directory", children={"b": reading_class("b", "file"), "c": reading_class("c", "symlink", target="b")}),
+            "z": reading_class("z", "file", b"z"),
         }),
     }  # fmt: skip
     return node.api.tree
@@ -219,7 +219,7 @@ async def test_only_files_have_ranges(client: NodeClient, shelf: dict[str, FakeR
         await frames_of(client, "/v1/read", ref="box", offset=1)
 
 
-async def test_a_symlink_is_told_not_followed(client: NodeClient, shelf: dict[str, FakeReading]) -> None:
+async def test_a_symlink_is_reported_not_followed(client: NodeClient, shelf: dict[str, FakeReading]) -> None:
     assert list(entries_of(await frames_of(client, "/v1/read", ref="link"))) == ["@../elsewhere"]
 
 
@@ -263,12 +263,12 @@ async def test_reading_stops_when_the_reader_leaves(client: NodeClient, shelf: d
     film = shelf["film"]
     film.data = bytes(200 * MIB)
 
-    def look() -> None:
+    def read_listing() -> None:
         frames = client.frames("/v1/read", {"ref": "film"})
         next(frames)
         frames.close()
 
-    await off_loop(look)
+    await off_loop(read_listing)
     async with asyncio.timeout(30):
         while film.ended_at is None:
             await asyncio.sleep(0.01)
@@ -312,7 +312,7 @@ async def test_the_profile_decides_the_cid(client: NodeClient, node: ControlNode
     assert lines[-1]["result"]["root"] == cid.to_text(hash_path(top, choose(profile), lambda _: None, hidden=False).cid)
 
 
-async def test_progress_is_told_and_never_goes_back(client: NodeClient, node: ControlNode, tmp_path: Path) -> None:
+async def test_progress_is_reported_and_never_goes_back(client: NodeClient, node: ControlNode, tmp_path: Path) -> None:
     node.storage.capacity_bytes = 10**9
     (tmp_path / "f").write_bytes(bytes(range(256)) * 4096 * 40)
     lines = await upload(client, tmp_path / "f")
@@ -347,7 +347,7 @@ async def test_an_upload_that_breaks_off_publishes_nothing_and_goes_on_later(
     top = tmp_path / "f"
     top.write_bytes(Random(1).randbytes(200 * MIB))
     size = top.stat().st_size
-    whole = list(pack(top, nothing_there, not_lent, hidden=False))
+    whole = list(pack(top, zero_offsets, not_lent, hidden=False))
     sums = {"name": "f", "content_bytes": size, "entry_count": 1}
 
     def broken() -> Iterator[bytes]:
@@ -438,7 +438,7 @@ async def car_of(client: NodeClient, reference: str) -> bytes:
     return b"".join(f.payload for f in await frames_of(client, "/v1/export", ref=reference) if f.tag == Tag.DATA)
 
 
-async def bring(client: NodeClient, car: bytes, **params: Any) -> list[dict[str, Any]]:
+async def import_car(client: NodeClient, car: bytes, **params: Any) -> list[dict[str, Any]]:
     pieces = [car[at : at + 100_000] for at in range(0, len(car), 100_000)]
     query = {"content_bytes": len(car), **params}
     lines = await off_loop(lambda: list(client.upload("/v1/import", query, pieces)))
@@ -457,7 +457,7 @@ async def test_what_is_exported_can_be_imported_elsewhere(
         key for key in list(node.storage._blocks) if key not in {cid.make(cid.RAW, b"leaf %d" % i) for i in range(10)}
     ]
     await node.storage.delete(blocks)
-    (result,) = await bring(client, car, name="again")
+    (result,) = await import_car(client, car, name="again")
     assert (result["path"], result["size_bytes"], result["is_folder"]) == ("again", added["size_bytes"], True)
     found = entries_of(await frames_of(client, "/v1/read", ref="again"))
     assert found["deep/er/large"] == (tmp_path / "t/deep/er/large").read_bytes()
@@ -467,7 +467,7 @@ async def test_what_is_exported_can_be_imported_elsewhere(
 async def test_each_root_of_a_car_becomes_a_source(client: NodeClient, node: ControlNode) -> None:
     one, two = cid.make(cid.RAW, b"one"), cid.make(cid.RAW, b"two")
     car = encode_header([one, two]) + encode_section(one, b"one") + encode_section(two, b"two")
-    results = await bring(client, car, name="ignored for several")
+    results = await import_car(client, car, name="ignored for several")
     assert [result["path"] for result in results] == [cid.to_text(one), cid.to_text(two)]
     assert {source.root for source in node.engine.content_set.all()} >= {one, two}
 
@@ -531,7 +531,7 @@ async def test_a_bad_car_is_refused_and_publishes_nothing(
     monkeypatch.setattr("ralnode.blocks.dag_index.STRANGE_REVISITS_MAX", 2000)
     before = list(node.engine.content_set.all())
     with pytest.raises(UsageError):
-        await bring(client, bad_cars()[name])
+        await import_car(client, bad_cars()[name])
     assert list(node.engine.content_set.all()) == before
     assert node.storage.usage().reserved_bytes == 0
 
@@ -543,7 +543,7 @@ async def test_a_car_that_does_not_fit_is_refused_before_anything_is_stored(
 ) -> None:
     before = node.storage.usage()
     with pytest.raises(StorageFullError, match="aise a capacity"):
-        await bring(client, file_of(b"x").car(), content_bytes=10**9, new_bytes=10**9)
+        await import_car(client, file_of(b"x").car(), content_bytes=10**9, new_bytes=10**9)
     assert node.storage.usage() == before
 
 
@@ -580,7 +580,7 @@ WHOLE = sorted(
 async def test_cars_of_other_tools_come_back_byte_for_byte(client: NodeClient, node: ControlNode, name: str) -> None:
     node.storage.capacity_bytes = 10**8
     data = (FIXTURES / name).read_bytes()
-    (result,) = await bring(client, data)
+    (result,) = await import_car(client, data)
     assert await car_of(client, result["root"]) == data
 
 
@@ -591,7 +591,7 @@ async def test_a_carv2_brings_what_its_carv1_would(client: NodeClient, node: Con
     head += (
         (51 + 100).to_bytes(8, "little") + len(inner).to_bytes(8, "little") + (151 + len(inner)).to_bytes(8, "little")
     )
-    results = await bring(client, head + bytes(100) + inner + b"\x80\x08 an index")
+    results = await import_car(client, head + bytes(100) + inner + b"\x80\x08 an index")
     assert await car_of(client, results[0]["root"]) == inner
 
 
@@ -599,8 +599,8 @@ async def test_a_carv2_brings_what_its_carv1_would(client: NodeClient, node: Con
 async def test_everything_goes_into_one_car(client: NodeClient, node: ControlNode) -> None:
     await off_loop(lambda: client.command("rm", {"path": "book"}))  # it is in a file that is not there
     one, two = cid.make(cid.RAW, b"first"), cid.make(cid.RAW, b"second")
-    await bring(client, encode_header([one]) + encode_section(one, b"first"))
-    await bring(client, encode_header([two]) + encode_section(two, b"second"))
+    await import_car(client, encode_header([one]) + encode_section(one, b"first"))
+    await import_car(client, encode_header([two]) + encode_section(two, b"second"))
     frames = await frames_of(client, "/v1/export")
     data = b"".join(frame.payload for frame in frames if frame.tag == Tag.DATA)
     reader = CarReader()

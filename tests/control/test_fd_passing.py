@@ -39,7 +39,7 @@ async def off_loop(work: Callable[[], T]) -> T:
     return await asyncio.to_thread(work)
 
 
-def nothing_there(items: Any) -> list[int]:
+def zero_offsets(items: Any) -> list[int]:
     return [0] * len(items)
 
 
@@ -69,7 +69,7 @@ def send_lent(client: NodeClient, top: Path, offset: int = 0) -> tuple[dict[str,
             yield piece
 
     with client.lender() as lender:
-        found = survey(top, nothing_there, hidden=False)
+        found = survey(top, zero_offsets, hidden=False)
         body = pack(top, lambda items: [offset] * len(items), lender.lend, hidden=False)
         return send(client, counted(body), found), sent_bytes
 
@@ -104,8 +104,8 @@ async def test_a_lent_tree_becomes_the_same_as_a_sent_one_and_is_not_sent(
     (tmp_path / "t" / "link").symlink_to("deep")
     result, sent_bytes = await off_loop(lambda: send_lent(client, tmp_path / "t"))
     whole = hash_path(tmp_path / "t", V1_2025, lambda _: None, hidden=False)
-    made = await off_loop(lambda: client.command("cid", {"path": "x"}))
-    assert (made["cid"], result["size_bytes"]) == (cid.to_text(whole.cid), sum(sizes))
+    answer_cid = await off_loop(lambda: client.command("cid", {"path": "x"}))
+    assert (answer_cid["cid"], result["size_bytes"]) == (cid.to_text(whole.cid), sum(sizes))
     assert sent_bytes < sum(size for size in sizes if size < LENT_BYTES_MIN) + 10_000
 
 
@@ -114,10 +114,10 @@ async def test_an_upload_goes_on_with_a_lent_file(
 ) -> None:
     top = tmp_path / "f"
     top.write_bytes(Random(5).randbytes(130 * MIB))
-    found = survey(top, nothing_there, hidden=False)
+    found = survey(top, zero_offsets, hidden=False)
 
     def broken() -> Iterator[bytes]:
-        with closing(pack(top, nothing_there, lambda _: "", hidden=False)) as whole:
+        with closing(pack(top, zero_offsets, lambda _: "", hidden=False)) as whole:
             for _ in range(220):
                 yield next(whole)
             raise OSError("the cable was pulled")
@@ -139,8 +139,8 @@ async def test_an_upload_goes_on_with_a_lent_file(
 def link(client: NodeClient, top: Path, lend: Callable[[int], str] | None = None) -> dict[str, Any]:
     """As `ralnode add --link` does it."""
     with client.lender() as lender:
-        found = survey(top, nothing_there, hidden=False)
-        body = pack(top, nothing_there, lend or lender.prove, hidden=False, lent_bytes_min=0)
+        found = survey(top, zero_offsets, hidden=False)
+        body = pack(top, zero_offsets, lend or lender.prove, hidden=False, lent_bytes_min=0)
         params = {"name": "x", "link": True, "content_bytes": found.content_bytes, "entry_count": found.entry_count}
         return dict(list(client.upload("/v1/add", params, body))[-1]["result"])
 
@@ -302,7 +302,7 @@ async def test_hanging_up_ends_the_add(
             asyncio.run_coroutine_threadsafe(begun.wait(), loop).result()
 
     monkeypatch.setattr(node.storage, "put", slow)
-    with client.lender() as lender, closing(pack(tmp_path / "f", nothing_there, lender.lend, hidden=False)) as body:
+    with client.lender() as lender, closing(pack(tmp_path / "f", zero_offsets, lender.lend, hidden=False)) as body:
         params = {"name": "x", "content_bytes": size_bytes, "entry_count": 1}
         loop = asyncio.get_running_loop()
         await off_loop(lambda: interrupted(client.upload("/v1/add", params, body), loop))
@@ -326,18 +326,18 @@ async def test_whoever_speaks_another_language_is_hung_up_on(control_socket: Pat
     path = str(lending_path(control_socket))
     (tmp_path / "f").write_bytes(b"x")
 
-    def say(words: bytes, count: int) -> bytes:
+    def send_token(token: bytes, count: int) -> bytes:
         with closing(socket.socket(socket.AF_UNIX)) as connection, opened(tmp_path / "f") as descriptor:
             connection.settimeout(5)
             connection.connect(path)
-            socket.send_fds(connection, [words], [descriptor] * count)
+            socket.send_fds(connection, [token], [descriptor] * count)
             return connection.recv(1)
 
-    for words, count, answer in (
+    for token, count, answer in (
         (b"GET / HTTP/1.1\r\n", 0, REFUSED), (b"short", 1, b""), (b"short", 0, b""), (b"t" * TOKEN_BYTES, 1, TAKEN),
         (b"u" * TOKEN_BYTES, 0, REFUSED), (b"v" * TOKEN_BYTES, 200, TAKEN),
     ):  # fmt: skip
-        assert await off_loop(lambda args=(words, count): say(*args)) == answer, (words, count)  # type: ignore[misc]
+        assert await off_loop(lambda args=(token, count): send_token(*args)) == answer, (token, count)  # type: ignore[misc]
 
 
 async def test_the_same_people_may_lend_as_may_command(client: NodeClient, control_socket: Path) -> None:

@@ -23,8 +23,8 @@ else:
     ControlNode = Wire = Any
 
 
-async def preview(asked: ControlNode, action: str, **params: Any) -> ChangePreview:
-    return from_jsonable(ChangePreview, await run(asked, "preview", {"action": action, **params}, Origin.PAGE))
+async def preview(request: ControlNode, action: str, **params: Any) -> ChangePreview:
+    return from_jsonable(ChangePreview, await run(request, "preview", {"action": action, **params}, Origin.PAGE))
 
 
 async def test_a_preview_changes_nothing(node: ControlNode, other: ControlNode) -> None:
@@ -102,14 +102,14 @@ def planned(node: ControlNode) -> set[str]:
 
 async def test_draining_takes_a_node_out_of_plans_and_can_be_undone(node: ControlNode, other: ControlNode) -> None:
     """Also in the moment before there is a new plan it is not done."""
-    asked = {"draining": True, "one_copy": True}
+    request = {"draining": True, "one_copy": True}
     for _ in range(2):
-        found = from_jsonable(DrainAnswer, await run(node, "drain", asked))
+        found = from_jsonable(DrainAnswer, await run(node, "drain", request))
         assert (found.draining, found.waiting_count, found.waiting_bytes, found.is_done) == (True, 10, 60, False)
         assert node.status().nodes[0].activity == "draining"
         node.settle()
         other.settle()
-        asked = {}
+        request = {}
     assert planned(node) == planned(other) == {"cellar"}
     await run(node, "drain", {"draining": False})
     node.settle()
@@ -118,7 +118,7 @@ async def test_draining_takes_a_node_out_of_plans_and_can_be_undone(node: Contro
 
 async def test_a_node_is_drained_once_others_have_vouched_for_its_blocks(node: ControlNode, other: ControlNode) -> None:
     await run(node, "drain", {"draining": True, "one_copy": True})
-    other.tell(BlocksListed((listed(FILM.root, COPY),)))
+    other.handle(BlocksListed((listed(FILM.root, COPY),)))
     for _ in range(3):
         other.settle()
         node.settle()
@@ -196,7 +196,7 @@ async def test_a_verification_can_be_paused_and_gone_on_with(node: ControlNode) 
 async def test_only_the_socket_may_say_who_signs_in(node: ControlNode, other: ControlNode) -> None:
     answer = await run(node, "page", {"action": "password", "role": "admin", "password": "secret words"})
     assert answer["accounts"] == ["admin"]
-    assert [told["password"] for told in node.page.told] == ["secret words"]
+    assert [told["password"] for told in node.page.requests] == ["secret words"]
     assert "secret words" not in repr(PageParams("password", password="secret words"))
     with pytest.raises(RefusedError, match="run it on attic itself"):
         await dispatch(other, "page", {"action": "link"}, "attic")

@@ -57,7 +57,7 @@ def test_an_always_on_service_is_chosen_exactly_once(drop_in):
     assert _with_always_on("service", (), plugins) == _with_always_on("service", offers, plugins) == offers
 
 
-def test_a_plugin_words_its_own_problems_only(drop_in):
+def test_a_plugin_describes_its_own_problems_only(drop_in):
     drop_in()
     assert Problem("tape full", 2).summary == "2 tapes are full"
     assert Problem(DISK_GONE).summary == "1 disk has gone"

@@ -70,7 +70,7 @@ async def test_a_reply_goes_out_at_once(bench: Any) -> None:
 
 async def test_every_effect_of_the_engine_has_a_carrier(bench: Any) -> None:
     effects = set(ev.Effect.__args__)  # type: ignore[attr-defined]
-    assert set(Recorder(bench).dispatcher._carriers) == effects
+    assert set(Recorder(bench).dispatcher._handlers) == effects
 
 
 # --- the core loop ------------------------------------------------------------------------------------------------------

@@ -25,7 +25,7 @@ from ralnode.engine.placement.space_offer import shortfall_bytes
 from ralnode.engine.pool_view import PoolView
 
 _PLAN_WAIT_SECONDS: Final = 10.0
-"""How long `replace` waits for the old machine to plan with a new one that has only just joined."""
+"""The longest time that `replace` waits for the old machine to plan with a new one that has only just joined."""
 _PLAN_POLL_SECONDS: Final = 0.25
 
 
@@ -121,33 +121,33 @@ def check_room(engine: PoolView, room_bytes: int, *, one_copy: bool) -> None:
     """Raise RefusedError if replicas that have a place now would lose it when this node offers only `room_bytes`. With
     `one_copy`, it is enough that one replica of every block still fits.
     """
-    reason, is_one_left = lacking_room(engine, room_bytes)
+    reason, is_one_left = describe_shortfall(engine, room_bytes)
     if reason and not (one_copy and is_one_left):
         way = ", or say --one-copy" if is_one_left else ""
         raise RefusedError(f"{reason}. Add a machine or a disk{way}. Nothing was changed")
 
 
-def lacking_room(engine: PoolView, room_bytes: int) -> tuple[str, bool]:
+def describe_shortfall(engine: PoolView, room_bytes: int) -> tuple[str, bool]:
     """Return why not all replicas fit if this node offers only `room_bytes` (empty if they do), and whether one replica
     of everything still fits.
     """
-    made = engine.active_plan
+    active_plan = engine.active_plan
     if engine.is_loading:
         raise UnavailableError(
             f"{engine.me.name} is still loading its list of files. Nothing was changed; try again in a minute"
         )
-    if made is None:
+    if active_plan is None:
         return "", True
-    rooms = {holder: node.room_bytes for holder, node in zip(made.holders, made.view.nodes, strict=True)}
+    rooms = {holder: node.room_bytes for holder, node in zip(active_plan.holders, active_plan.view.nodes, strict=True)}
     before, after = map(engine.machines().rooms, (rooms, rooms | {engine.me.id: room_bytes}))
     demand = engine.table.demand
     block_bytes, copy_bytes = demand.wanted_bytes(1), demand.wanted_bytes(min(2, len(before)))
-    lacking = shortfall_bytes(after, block_bytes, copy_bytes)
-    if lacking <= shortfall_bytes(before, block_bytes, copy_bytes):
+    shortfall_bytes = shortfall_bytes(after, block_bytes, copy_bytes)
+    if shortfall_bytes <= shortfall_bytes(before, block_bytes, copy_bytes):
         return "", True
-    if (homeless := block_bytes - sum(after)) > 0:
-        return f"{format_size(homeless)} would have no place: the other machines have no room for it", False
-    return f"{format_size(lacking)} would be on one machine only: the others have no room for it", True
+    if (unplaced_bytes := block_bytes - sum(after)) > 0:
+        return f"{format_size(unplaced_bytes)} would have no place: the other machines have no room for it", False
+    return f"{format_size(shortfall_bytes)} would be on one machine only: the others have no room for it", True
 
 
 def _capacity(node: ControlAccess, before_bytes: int | None) -> answers.CapacityAnswer:

@@ -10,34 +10,36 @@ from ralnode.core.config.parsing import suggest
 from ralnode.dag import cid
 from ralnode.engine.pool_view import PoolView
 
-_WORD_SHOWN_MAX: Final = 200
+_QUOTED_CHARS_MAX: Final = 200
 
 
-def find_node(nodes: Sequence[NodeInfo], word: str) -> NodeInfo:
+def find_node(nodes: Sequence[NodeInfo], name_or_id: str) -> NodeInfo:
     """Find a node by name, or else by peer id. Raise NotFoundError if none matches, and UsageError if several have the
     name.
     """
-    named = [node for node in nodes if node.name == word]
+    named = [node for node in nodes if node.name == name_or_id]
     if len(named) > 1:
         listed = ", ".join(cid.peer_id(node.id) for node in named[:5])
-        raise UsageError(f"{len(named)} machines are called {_quoted(word)}; use the id instead: {listed}")
+        raise UsageError(f"{len(named)} machines are called {_quoted(name_or_id)}; use the id instead: {listed}")
     for node in named or nodes:
-        if named or cid.peer_id(node.id) == word:
+        if named or cid.peer_id(node.id) == name_or_id:
             return node
-    raise NotFoundError(f"no machine is called {_quoted(word)}{suggest(word, [n.name for n in nodes[:1000]])}")
+    raise NotFoundError(
+        f"no machine is called {_quoted(name_or_id)}{suggest(name_or_id, [n.name for n in nodes[:1000]])}"
+    )
 
 
-def find_dead_node(engine: PoolView, word: str) -> NodeInfo:
+def find_dead_node(engine: PoolView, name_or_id: str) -> NodeInfo:
     """Find a node that is dead or has left, preferring it to a live successor of the same name. Raise RefusedError if
     the match is online.
     """
     nodes = engine.nodes()
     dead = [node for node in nodes if engine.liveness(node.id) in (Liveness.DEAD, Liveness.LEFT)]
-    found = find_node([node for node in dead if word in (node.name, cid.peer_id(node.id))] or nodes, word)
+    found = find_node([node for node in dead if name_or_id in (node.name, cid.peer_id(node.id))] or nodes, name_or_id)
     if found not in dead:
         raise RefusedError(f"{found.name} is online: drain and stop it first. Nothing was changed")
     return found
 
 
-def _quoted(word: str) -> str:
-    return repr(word if len(word) <= _WORD_SHOWN_MAX else word[:_WORD_SHOWN_MAX] + "…")
+def _quoted(name_or_id: str) -> str:
+    return repr(name_or_id if len(name_or_id) <= _QUOTED_CHARS_MAX else name_or_id[:_QUOTED_CHARS_MAX] + "…")

@@ -32,7 +32,7 @@ from ralnode.identity.identity import SECRET_BYTES
 from ralnode.identity.join_code import JoinCode
 
 NO_PAGE: Final = "this node has no status page with sign-in; see [use] ui in the configuration"
-_HEARD_LOOKS: Final = 50
+_SHARE_POLLS_MAX: Final = 50
 """The number of times that `share` checks, at intervals of 0.1 s, whether all live nodes have learned of the change."""
 
 
@@ -56,7 +56,7 @@ async def share(node: ControlAccess, params: parameters.ShareParams) -> answers.
     """Show who may read files without a password, or change it for the whole cluster."""
     if params.readers is not None:
         await node.admin.share(params.readers)
-        for _ in range(_HEARD_LOOKS):
+        for _ in range(_SHARE_POLLS_MAX):
             if set(node.engine.live()).isdisjoint(node.engine.unaware_of_sharing()):
                 break
             await asyncio.sleep(0.1)
@@ -64,11 +64,11 @@ async def share(node: ControlAccess, params: parameters.ShareParams) -> answers.
     port = next((each.port for each in node.open_gateways() if each.port), 0)
     url = f"http://{Address(node.engine.me.addresses[0].host, port)}" if port else ""
     return answers.ShareAnswer(
-        node.engine.readers, node.engine.me.name, node.readers(), is_own, url, _unheard(node.engine)
+        node.engine.readers, node.engine.me.name, node.readers(), is_own, url, _describe_unaware_nodes(node.engine)
     )
 
 
-def _unheard(engine: PoolView) -> str:
+def _describe_unaware_nodes(engine: PoolView) -> str:
     """Return a sentence that names the nodes which have not learned who may read files, or an empty string."""
     names = sorted(info.name for info in map(engine.node, engine.unaware_of_sharing()) if info is not None)
     if not names:
@@ -89,7 +89,7 @@ async def rotate(node: ControlAccess, params: parameters.RotateParams) -> answer
     Raise UnavailableError, with nothing changed, if a named node is offline or does not accept the secret.
     """
     engine = node.engine
-    named = {found.id: found for found in (find_node(engine.nodes(), word) for word in params.nodes)}
+    named = {found.id: found for found in (find_node(engine.nodes(), name) for name in params.nodes)}
     named.pop(engine.me.id, None)
     alive = {info.id for info in engine.nodes() if engine.liveness(info.id) is Liveness.ALIVE}
     for found in named.values():
@@ -99,11 +99,11 @@ async def rotate(node: ControlAccess, params: parameters.RotateParams) -> answer
                 "it join again with the new code"
             )
 
-    async def give(found: NodeInfo, secret: bytes) -> None:
+    async def send_secret(found: NodeInfo, secret: bytes) -> None:
         answer = await node.transport.command(engine.peer(found.id), encode("keep_secret", {"secret": secret.hex()}))
         decode_answer(answer)
 
-    secret = await node.rotation.begin(tuple(named.values()), give)
+    secret = await node.rotation.begin(tuple(named.values()), send_secret)
     others = [info for info in engine.nodes() if info.id != engine.me.id and info.id not in named]
     return answers.RotatedAnswer(
         code=JoinCode(secret, engine.me.addresses).encode(),

@@ -24,9 +24,9 @@ from ralnode.engine.pool_view import PoolView
 
 @command("plan", from_page=True)
 async def plan(node: ControlAccess, _params: parameters.Nothing) -> answers.PlanAnswer:
-    engine, made = node.engine, _plan_in_force(node.engine)
-    share, status = _share(made), node.status()
-    machine_count, lines = len(host_rooms(made.view.nodes)), []
+    engine, active_plan = node.engine, _plan_in_force(node.engine)
+    share, status = _share(active_plan), node.status()
+    machine_count, lines = len(host_rooms(active_plan.view.nodes)), []
     for entry, (leaf_count, planned_count, *counts) in await _count_by_entry(engine):
         why = _reason(entry, planned_count, leaf_count, share, machine_count)
         planned_bytes, missing_count, extra_count = counts
@@ -38,23 +38,23 @@ async def plan(node: ControlAccess, _params: parameters.Nothing) -> answers.Plan
     return answers.PlanAnswer(
         node=engine.me.name,
         planner=status.planner,
-        digest=made.digest.hex(),
+        digest=active_plan.digest.hex(),
         agreement=status.plan_agreement,
         share=share,
-        node_count=len(made.holders),
+        node_count=len(active_plan.holders),
         entries=tuple(lines),
     )
 
 
 @command("plan_why", from_page=True)
 async def plan_why(node: ControlAccess, params: parameters.WhyParams) -> answers.WhyAnswer:
-    engine, made = node.engine, _plan_in_force(node.engine)
-    seen = await node.namespace.stat(params.path)
-    source = engine.content_set.get(seen.row.content.root) if seen.row is not None else None
+    engine, active_plan = node.engine, _plan_in_force(node.engine)
+    stat = await node.namespace.stat(params.path)
+    source = engine.content_set.get(stat.row.content.root) if stat.row is not None else None
     if source is None:
-        raise UsageError(f"{seen.path} is a folder; name one file in it")
+        raise UsageError(f"{stat.path} is a folder; name one file in it")
     if not 0 <= params.index < source.leaf_count:
-        raise UsageError(f"{seen.path} has the blocks 0 to {source.leaf_count - 1}; there is no block {params.index}")
+        raise UsageError(f"{stat.path} has the blocks 0 to {source.leaf_count - 1}; there is no block {params.index}")
     key = cid.short_keys([(await node.dag.leaf_keys(source))[params.index]])
     rows, _ = engine.table.lookup(key)
     found = await node.finder.who_has(key)
@@ -63,11 +63,11 @@ async def plan_why(node: ControlAccess, params: parameters.WhyParams) -> answers
     return answers.WhyAnswer(
         node=engine.me.name,
         root=cid.to_text(source.root),
-        name=seen.path,
+        name=stat.path,
         index=params.index,
         leaf_count=source.leaf_count,
         planner=engine.me.planner,
-        lines=await _explain(node, made, rows),
+        lines=await _explain(node, active_plan, rows),
         wanted_here=bool(rows.rank.any()),
         stored_here=is_copy,
         holders=(
@@ -80,10 +80,10 @@ async def plan_why(node: ControlAccess, params: parameters.WhyParams) -> answers
 
 @command("plan_view")
 async def plan_view(node: ControlAccess, _params: parameters.Nothing) -> answers.ViewAnswer:
-    engine, made = node.engine, _plan_in_force(node.engine)
+    engine, active_plan = node.engine, _plan_in_force(node.engine)
     names = {info.id: info.name for info in engine.nodes()}
-    held_by = tuple(names.get(holder, "") for holder in made.holders)
-    return answers.ViewAnswer(engine.me.planner, made.view.nodes, held_by, tuple(engine.content_set.all()))
+    held_by = tuple(names.get(holder, "") for holder in active_plan.holders)
+    return answers.ViewAnswer(engine.me.planner, active_plan.view.nodes, held_by, tuple(engine.content_set.all()))
 
 
 def _plan_in_force(engine: PoolView) -> ActivePlan:
@@ -115,10 +115,10 @@ async def _count_by_entry(engine: PoolView) -> list[tuple[Entry, list[int]]]:
 def _reason(entry: Entry, planned_count: int, block_count: int, share: float, node_count: int) -> str:
     """Explain in a sentence why this node gets `planned_count` replicas of an entry's blocks."""
     copies = min(entry.copies, node_count)
-    whole = copies * block_count
+    replica_count = copies * block_count
     text = f"{planned_count:,} of {copies} × {block_count:,} copies"
-    if whole:
-        text += f" ({planned_count / whole:.0%}); this node offers {share:.0%} of the room of {_machines(node_count)}"
+    if replica_count:
+        text += f" ({planned_count / replica_count:.0%}); this node offers {share:.0%} of the room of {_machines(node_count)}"
     if copies < entry.copies:
         text += f"; {entry.copies} copies were asked for, but only {_machines(node_count)} can take one each"
     return text
@@ -128,23 +128,27 @@ def _machines(count: int) -> str:
     return "1 machine" if count == 1 else f"{count:,} machines"
 
 
-def _share(made: ActivePlan) -> float:
+def _share(active_plan: ActivePlan) -> float:
     """Return this node's fraction of all space that the plan uses."""
-    total = sum(node.room_bytes for node in made.view.nodes)
-    mine = sum(node.room_bytes for node in made.view.nodes if node.id == made.view.me)
+    total = sum(node.room_bytes for node in active_plan.view.nodes)
+    mine = sum(node.room_bytes for node in active_plan.view.nodes if node.id == active_plan.view.me)
     return mine / total if total else 0.0
 
 
-async def _explain(node: ControlAccess, made: ActivePlan, rows: Rows) -> tuple[str, ...]:
+async def _explain(node: ControlAccess, active_plan: ActivePlan, rows: Rows) -> tuple[str, ...]:
     """Return the planner's reasons for the placement of the block in `rows`, or nothing if it gives none. The planner
     runs in a thread, because explaining can take as long as planning.
     """
-    planner, view = made.rule.planner if made.rule else node.planner, made.view
+    planner, view = active_plan.rule.planner if active_plan.rule else node.planner, active_plan.view
     if not isinstance(planner, ExplainingPlanner) or not len(rows):
         return ()
-    if made.rule is not None:
-        view = replace(view, blocks=rows.blocks) if (*rows.copies, *rows.priority) in made.demand.size_bytes else view
-    elif len(view.blocks) < made.demand.block_count:
+    if active_plan.rule is not None:
+        view = (
+            replace(view, blocks=rows.blocks)
+            if (*rows.copies, *rows.priority) in active_plan.demand.size_bytes
+            else view
+        )
+    elif len(view.blocks) < active_plan.demand.block_count:
         view = replace(view, blocks=await asyncio.to_thread(node.engine.table.snapshot().blocks))
     row = int(np.searchsorted(view.blocks.keys, rows.keys[0]))
     if view.blocks.keys[row : row + 1].tolist() != rows.keys.tolist():

@@ -10,7 +10,7 @@ from ralnode.api.quantities import format_duration, format_size
 from ralnode.blocks.capacity import refusal as capacity_refusal
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
-from ralnode.control.commands.departure import lacking_room, live_nodes
+from ralnode.control.commands.departure import describe_shortfall, live_nodes
 from ralnode.control.commands.lookup import find_dead_node
 from ralnode.control.protocol import parameters
 from ralnode.control.protocol.answers import ChangePreview
@@ -84,7 +84,7 @@ def _drain(engine: PoolView, *, one_copy: bool) -> ChangePreview:
 
 def _room(engine: PoolView, lines: tuple[str, ...], room_bytes: int, *, one_copy: bool) -> ChangePreview:
     """Preview whether the other nodes have space for the replicas that this node would give up."""
-    reason, is_one_left = lacking_room(engine, room_bytes)
+    reason, is_one_left = describe_shortfall(engine, room_bytes)
     if not reason:
         return ChangePreview(engine.me.name, lines)
     if one_copy and is_one_left:
@@ -107,12 +107,12 @@ def _stop(engine: PoolView, away_minutes: float) -> ChangePreview:
     return ChangePreview(me.name, lines, _only_here(me.name) if is_alone and not engine.is_drained else ())
 
 
-def _forget(engine: PoolView, word: str) -> ChangePreview:
-    """Preview forgetting the dead node with the name or peer id `word`."""
+def _forget(engine: PoolView, name_or_id: str) -> ChangePreview:
+    """Preview forgetting the dead node with the name or peer id `name_or_id`."""
     try:
-        found = find_dead_node(engine, word)
+        found = find_dead_node(engine, name_or_id)
     except RefusedError as error:
-        return ChangePreview(word, (), refusal=str(error).removesuffix(" Nothing was changed"))
+        return ChangePreview(name_or_id, (), refusal=str(error).removesuffix(" Nothing was changed"))
     lines = (
         f"The other machines replace the copies that were on {found.name} at once.",
         "If it comes back, it is a member again, with everything on its disk.",

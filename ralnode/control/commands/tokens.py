@@ -35,7 +35,7 @@ async def _add(node: ControlAccess, page: ManagedUi | None, params: parameters.T
         if params.folder:
             raise UsageError("only keys with the scope read or write can be for one folder. Nothing was changed")
         node.check_clock()  # the key expires by this date
-        return await _answer(node, page, await _tell(page, "add_token", params))
+        return await _answer(node, page, await _administer_page(page, "add_token", params))
     if not set(params.scopes) <= set(SCOPES):
         raise UsageError("read and write cannot be combined with other scopes. Nothing was changed")
     if params.days != parameters.TokenParams().days:  # the command line sends the default with every key
@@ -50,10 +50,10 @@ async def _remove(node: ControlAccess, page: ManagedUi | None, name: str) -> Non
     elif page is None:
         raise NotFoundError(f"there is no key {name[:80]!r}; see: ralnode key list")
     else:
-        await _tell(page, "remove_token", parameters.TokenParams(name=name))
+        await _administer_page(page, "remove_token", parameters.TokenParams(name=name))
 
 
-async def _tell(page: ManagedUi | None, action: str, params: parameters.TokenParams) -> Any:
+async def _administer_page(page: ManagedUi | None, action: str, params: parameters.TokenParams) -> Any:
     """Have the status page add or remove one of its keys. Raise NotFoundError if the node has no such page."""
     if page is None:
         raise NotFoundError(NO_PAGE)

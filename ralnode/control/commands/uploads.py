@@ -30,14 +30,14 @@ async def uploads(node: ControlAccess, params: UploadsParams, *, asks_all: bool 
     online = [each for each in engine.nodes() if each.id != engine.me.id and each.id in engine.live()]
     peers = [each for each in online if asks_all or each.upload_bytes]
     passed_on = replace(params, path=path, only_here=True)
-    answers = [] if params.only_here else await asyncio.gather(*(_ask(node, peer, passed_on) for peer in peers))
+    answers = [] if params.only_here else await asyncio.gather(*(_query_peer(node, peer, passed_on) for peer in peers))
     return UploadsAnswer(
         (*own, *(upload for answer in answers for upload in answer.uploads)),
         tuple(name for answer in answers for name in answer.unanswered),
     )
 
 
-async def _ask(node: ControlAccess, peer: NodeInfo, params: UploadsParams) -> UploadsAnswer:
+async def _query_peer(node: ControlAccess, peer: NodeInfo, params: UploadsParams) -> UploadsAnswer:
     """Send the command to one peer. A peer that fails or is too slow is named in the answer as unanswered."""
     try:
         async with asyncio.timeout(_ANSWER_SECONDS):

@@ -44,8 +44,8 @@ def from_jsonable(cls: type[T], data: Any) -> T:
     """Build the dataclass `cls` from JSON values. Unknown keys are ignored, since a newer node may send more. Raise
     PeerError for malformed data.
     """
-    made: T = _convert(data, cls, cls.__name__)
-    return made
+    instance: T = _convert(data, cls, cls.__name__)
+    return instance
 
 
 @lru_cache(maxsize=256)

@@ -19,7 +19,7 @@ _MONTHS: Final = (
 )  # fmt: skip
 _WEEKDAYS: Final = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
 _IN_FILE_NAME: Final = re.compile(r"\d{4}-\d\d-\d\d \d\d\.\d\d")
-"""How the names of conflict copies spell a time. It is UTC there, since all machines must agree on the name."""
+"""The form of a time in the name of a conflict copy. It is UTC there, since all machines must agree on the name."""
 _DAY_AND_CLOCK: Final = re.compile(
     r"(?:(?P<day>.+?)(?:,? (?:at )?|(?<=\d)[t_]))?(?P<hour>\d\d?)"
     r"(?:(?(day)[:.]|:)(?P<minute>\d\d)(?:[:.](?P<second>\d\d))?|(?= ?[ap]m))"
@@ -33,27 +33,27 @@ def parse_time(text: str, now_ms: int) -> int:
 
     Raises NotFoundError, since the text was not part of a name either.
     """
-    words = tidy(text).lower()
-    if len(words) <= _TEXT_MAX:
+    phrase = tidy(text).lower()
+    if len(phrase) <= _TEXT_MAX:
         for read in (_time_ago, _calendar_time, _iso_time):
             with suppress(ValueError, OverflowError, OSError):
-                return read(words, now_ms)
+                return read(phrase, now_ms)
     raise NotFoundError(
         f"{text[:_TEXT_MAX]!r} is neither part of a name nor a time. Times are yesterday, 14:30, 2026-12-01, "
         "2026-12-01T14:30, 3h or 2d"
     )
 
 
-def _time_ago(words: str, now_ms: int) -> int:
-    if words in ("now", "just now"):
+def _time_ago(phrase: str, now_ms: int) -> int:
+    if phrase in ("now", "just now"):
         return now_ms
-    duration = re.sub(r"^(an?|one|last) ", "1 ", words.removesuffix(" ago"))
+    duration = re.sub(r"^(an?|one|last) ", "1 ", phrase.removesuffix(" ago"))
     return max(0, now_ms - round(parse_duration(duration) * 1000))
 
 
-def _calendar_time(words: str, now_ms: int) -> int:
-    rest = re.sub(r" ?(utc|gmt)$", "", words)
-    zone = UTC if rest != words or _IN_FILE_NAME.fullmatch(words) else None
+def _calendar_time(phrase: str, now_ms: int) -> int:
+    rest = re.sub(r" ?(utc|gmt)$", "", phrase)
+    zone = UTC if rest != phrase or _IN_FILE_NAME.fullmatch(phrase) else None
     now = datetime.fromtimestamp(now_ms / 1000, zone)
     found = _DAY_AND_CLOCK.fullmatch(rest)
     if found is None:
@@ -72,34 +72,34 @@ def _end_ms(day: date, second: time, zone: tzinfo | None) -> int:
     return round(datetime.combine(day, second, zone).timestamp()) * 1000 + 999
 
 
-def _day(words: str, today: date) -> date:
+def _day(phrase: str, today: date) -> date:
     """Read a date. Raises ValueError, or NotFoundError if day and month cannot be told apart."""
-    if words in ("today", "yesterday"):
-        return today - timedelta(days=words == "yesterday")
-    if (weekday := words.removeprefix("last ")) in _WEEKDAYS:
+    if phrase in ("today", "yesterday"):
+        return today - timedelta(days=phrase == "yesterday")
+    if (weekday := phrase.removeprefix("last ")) in _WEEKDAYS:
         return today - timedelta(days=(today.weekday() - _WEEKDAYS.index(weekday)) % 7 or 7)
-    if found := re.fullmatch(r"(\d{4})[-/.](\d\d?)[-/.](\d\d?)", words):
+    if found := re.fullmatch(r"(\d{4})[-/.](\d\d?)[-/.](\d\d?)", phrase):
         return date(*map(int, found.groups()))
-    if found := re.fullmatch(r"(\d\d?)[-/.](\d\d?)[-/.](\d{4})", words):
+    if found := re.fullmatch(r"(\d\d?)[-/.](\d\d?)[-/.](\d{4})", phrase):
         low, high, year = *sorted((int(found[1]), int(found[2]))), int(found[3])
         if low < high <= 12:
             raise NotFoundError(
-                f"{words!r} does not say which is the day and which the month. "
+                f"{phrase!r} does not say which is the day and which the month. "
                 f"Write {date(year, low, high)} or {date(year, high, low)}"
             )
         return date(year, low, high)
-    if found := re.fullmatch(r"(?:[a-z]{3}, )?(\w+)\.?[ -](\w+)[.,]?[ -](\d{4})", words):
+    if found := re.fullmatch(r"(?:[a-z]{3}, )?(\w+)\.?[ -](\w+)[.,]?[ -](\d{4})", phrase):
         number, name = sorted((found[1], found[2]))
         (month,) = [index for index, each in enumerate(_MONTHS, 1) if each.startswith(name)]
         return date(int(found[3]), month, int(re.sub(r"(st|nd|rd|th)$", "", number)))
-    if len(words) > len("20261201") and "-" not in words:  # Python would ignore the last two digits
+    if len(phrase) > len("20261201") and "-" not in phrase:  # Python would ignore the last two digits
         raise ValueError("no date")
-    return date.fromisoformat(words.upper())
+    return date.fromisoformat(phrase.upper())
 
 
-def _iso_time(words: str, _now_ms: int) -> int:
+def _iso_time(phrase: str, _now_ms: int) -> int:
     """Read an exact instant, as programs write it."""
-    if _FRACTION_WITHOUT_SECONDS.search(words):  # Python would read 20.15 as 0.15 seconds after 20:00
+    if _FRACTION_WITHOUT_SECONDS.search(phrase):  # Python would read 20.15 as 0.15 seconds after 20:00
         raise ValueError("only seconds have a fraction")
-    instant = re.sub(r" (?=[+-]\d)", "", re.sub(r" ?(utc|gmt)$", "z", words))
+    instant = re.sub(r" (?=[+-]\d)", "", re.sub(r" ?(utc|gmt)$", "z", phrase))
     return round(datetime.fromisoformat(instant.upper()).timestamp() * 1000)

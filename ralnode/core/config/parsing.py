@@ -161,10 +161,10 @@ def _convert_list(value: Any, annotation: Any, name: str, where: str) -> Any:
         raise TypeError(f"{name}: tuples of fixed length are no options")
     several = getattr(inner, "parse_several", None)
     items = [value] if several and isinstance(value, str) else _of_type(value, (list, tuple), "a list")
-    made: list[Any] = []
+    converted: list[Any] = []
     for item in items:
-        made += several(item) if several and isinstance(item, str) else [_convert(item, inner, name, where)]
-    return made if get_origin(annotation) is list else tuple(made)
+        converted += several(item) if several and isinstance(item, str) else [_convert(item, inner, name, where)]
+    return converted if get_origin(annotation) is list else tuple(converted)
 
 
 def _convert_plain(value: Any, annotation: Any, name: str) -> Any:
@@ -233,10 +233,10 @@ def _one_of(value: Any, known: Iterable[Any]) -> Any:
     return value
 
 
-def _of_type(value: Any, kind: Any, words: str) -> Any:
+def _of_type(value: Any, kind: Any, expected: str) -> Any:
     if not isinstance(value, kind):
-        remedy = _REMEDIES.get((words, type(value)), "")
-        raise ValueError(f"must be {words}, not {_kind(value)}{remedy}")
+        remedy = _REMEDIES.get((expected, type(value)), "")
+        raise ValueError(f"must be {expected}, not {_kind(value)}{remedy}")
     return value
 
 

@@ -95,7 +95,7 @@ class NodeOptions:
 
     def __post_init__(self) -> None:
         for key in ("name", "group", "zone", "host"):
-            _check_word(key, getattr(self, key))
+            _check_label(key, getattr(self, key))
         if self.capacity_bytes is not None and self.capacity_bytes < limits.CAPACITY_BYTES_MIN:
             raise ValueError(
                 f"capacity_bytes = {self.capacity_bytes}: less than {limits.CAPACITY_BYTES_MIN:,} (10 MB) is too small. "
@@ -130,7 +130,7 @@ class UseOptions:
         return (value,) if isinstance(value, str) else value
 
 
-def _check_word(key: str, value: str) -> None:
+def _check_label(key: str, value: str) -> None:
     """Raise ValueError unless `value` is safe to show on other people's terminals and short enough for a node
     record.
     """

@@ -75,7 +75,7 @@ def build_one(offer: Offer, config: Config, context: Context) -> Any:
         with _naming_plugin(offer):
             context = adapt_context(offer.role, context, offer.module)
     try:
-        made = build(context, options)
+        instance = build(context, options)
     except RalnodeError:
         raise
     except Exception as error:
@@ -84,15 +84,15 @@ def build_one(offer: Offer, config: Config, context: Context) -> Any:
             f"{type(error).__name__}: {error}. Nothing was started"
         ) from error
     with _naming_plugin(offer):
-        check_supported(offer.role, made)
+        check_supported(offer.role, instance)
     # Look the members up statically, because a property such as `port` may raise before the start.
-    lacking = [each for each in _members(offer.role) if inspect.getattr_static(made, each, None) is None]
-    if lacking:
+    missing = [each for each in _members(offer.role) if inspect.getattr_static(instance, each, None) is None]
+    if missing:
         raise PluginError(
             f"the {offer.role} {provider.name!r} of plugin {offer.plugin} ({offer.origin}) lacks "
-            f"{', '.join(lacking)}. Nothing was started"
+            f"{', '.join(missing)}. Nothing was started"
         )
-    return adapt(offer.role, made)
+    return adapt(offer.role, instance)
 
 
 @contextmanager

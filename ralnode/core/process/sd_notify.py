@@ -13,7 +13,7 @@ from typing import Final
 
 from ralnode.api import BlockKey, RalnodeError, Storage, StorageError
 from ralnode.core.limits import (
-    PATIENCE_SECONDS,
+    EXTEND_TIMEOUT_SECONDS,
     PROGRESS_SECONDS_MAX,
     START_SECONDS_MAX,
     STATUS_SECONDS,
@@ -57,7 +57,7 @@ class Notifier:
     def ping(self) -> None:
         self._send("WATCHDOG=1")
 
-    async def ask_for_patience(self, every_seconds: float = PATIENCE_SECONDS) -> None:
+    async def ask_for_patience(self, every_seconds: float = EXTEND_TIMEOUT_SECONDS) -> None:
         """Keep extending systemd's start timeout, up to START_SECONDS_MAX, since upgrading or repairing a store can
         take long.
         """
@@ -73,7 +73,7 @@ class Notifier:
         self.status(line)
         self._send(f"EXTEND_TIMEOUT_USEC={int(PROGRESS_SECONDS_MAX * 1e6)}")
 
-    async def tell(self, sentence: Callable[[], str], every_seconds: float = STATUS_SECONDS) -> None:
+    async def update_status(self, sentence: Callable[[], str], every_seconds: float = STATUS_SECONDS) -> None:
         """Keep the status line set to `sentence()` until cancelled. Return at once without systemd."""
         while self._address:
             self.status(sentence())

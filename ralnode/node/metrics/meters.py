@@ -68,7 +68,7 @@ class TimedStorage:
     async def save_state(self, items: Mapping[bytes, bytes | None]) -> None:
         await self._timed("state", self._storage.save_state(items))
 
-    def measured(self) -> Iterator[Metric]:
+    def samples(self) -> Iterator[Metric]:
         yield sample("ralnode_lost_blocks_total", self._lost_count)
         for each in CHANGES:
             yield from self._seconds[each].samples()
@@ -111,7 +111,7 @@ class Meters:
             if close is not None:
                 await close()
 
-    def served_one(self, data: bytes) -> None:
+    def count_served(self, data: bytes) -> None:
         """Count a single block that is sent to a peer."""
         self._served_blocks += 1
         self._served_bytes += len(data)
@@ -121,5 +121,5 @@ class Meters:
         yield sample("ralnode_served_bytes_total", self._served_bytes)
         yield sample("ralnode_served_blocks_total", self._served_blocks)
         yield from self.tally.samples()
-        yield from self._timed.measured()
+        yield from self._timed.samples()
         yield from self.loop_lag.samples()

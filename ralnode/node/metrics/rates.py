@@ -23,12 +23,12 @@ _SMOOTHING: Final = 0.5
 
 @dataclass(eq=False)
 class Rates:
-    """The smoothed transfer rates of one node. `late` is called every second with the event loop's lag in seconds."""
+    """The smoothed transfer rates of one node. `observe_lag` is called every second with the event loop's lag in seconds."""
 
     me: NodeId
     traffic: Callable[[], Traffic]
     clock: Callable[[], float] = time.monotonic
-    late: Callable[[float], None] = lambda seconds: None
+    observe_lag: Callable[[float], None] = lambda seconds: None
 
     def __post_init__(self) -> None:
         self.loop_lag_seconds_max = 0.0
@@ -49,9 +49,9 @@ class Rates:
         while True:
             began = self.clock()
             await asyncio.sleep(SAMPLE_SECONDS)
-            late = max(0.0, self.clock() - began - SAMPLE_SECONDS)
-            self.loop_lag_seconds_max = max(self.loop_lag_seconds_max, late)
-            self.late(late)
+            lag_seconds = max(0.0, self.clock() - began - SAMPLE_SECONDS)
+            self.loop_lag_seconds_max = max(self.loop_lag_seconds_max, lag_seconds)
+            self.observe_lag(lag_seconds)
             self.sample()
 
     def sample(self) -> None:

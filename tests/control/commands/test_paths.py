@@ -238,7 +238,7 @@ async def test_removed_files_can_be_brought_back_until_they_are_deleted_for_good
     await until(lambda: attic.storage.usage().block_count == 0)
 
 
-async def test_it_is_said_when_what_comes_back_is_nowhere(
+async def test_it_is_reported_when_what_comes_back_is_nowhere(
     attic: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "ROOM_SECONDS", 0.01)

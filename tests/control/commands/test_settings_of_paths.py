@@ -34,9 +34,9 @@ async def cli(attic, tmp_path, monkeypatch, capsys):
     async def run(line, code=0):
         capsys.readouterr()
         ended = await asyncio.to_thread(main, ["--socket", "unused", *shlex.split(line)])
-        said = " ".join("".join(capsys.readouterr()).split())
-        assert ended == code, said
-        return said
+        output = " ".join("".join(capsys.readouterr()).split())
+        assert ended == code, output
+        return output
 
     monkeypatch.setattr(NodeClient, "command", command)
     monkeypatch.setenv("HOME", str(tmp_path))
@@ -64,8 +64,8 @@ async def trashed(node):
 
 async def test_settings_are_inherited_shown_with_their_origin_and_removed(attic, cli):
     await put(attic, "a/b/one", "a/two")
-    said = await cli("set a --copies 3 --priority -5 --keep 7d --quota 150B --sync")
-    assert "3 copies need 3 machines" in said and "a is over its quota" in said
+    output = await cli("set a --copies 3 --priority -5 --keep 7d --quota 150B --sync")
+    assert "3 copies need 3 machines" in output and "a is over its quota" in output
     await cli("set a/b/ --copies 1 --no-sync")
     assert (
         "copies 1 (from a/b) priority -5 (from a) keep 7 days (from a) quota 150 B (from a) sync no (from a/b) "
@@ -180,14 +180,14 @@ async def test_only_an_admin_changes_settings_on_the_page(attic, cli, admin):
     await cli("rm a/gone")
     await cli("set a --quota 1GiB --copies 3")
     assert 'name="quota" value="1.1 GB"' in (await admin.get("/settings/a")).text
-    looked = (await Client(admin.port).get("/settings/a/stays")).text
-    assert "3 (from a)" in looked and "/actions/set" not in looked
+    settings_page = (await Client(admin.port).get("/settings/a/stays")).text
+    assert "3 (from a)" in settings_page and "/actions/set" not in settings_page
     form = {"path": "a", "confirmed": "yes", "quota": "1.1 GB", "was_quota": "1.1 GB", "copies": "", "keep": "0"}
     key = await attic.program_keys.add("restic", "write", "a")
     for other in (Client(admin.port), Client(admin.port, key.secret)):
         assert (await other.post("/actions/set", form | {"typed": "a"})).status in (401, 403)
-    asked = await admin.post("/actions/set", form)
-    assert asked.status == 400 and "1 removed file or old version (100 B)" in asked.text
+    response = await admin.post("/actions/set", form)
+    assert response.status == 400 and "1 removed file or old version (100 B)" in response.text
     assert (await admin.post("/actions/set", form | {"typed": "a"})).status == 303
     policy = (await attic.api.tree.policy("a")).policy
     assert (policy.copies, policy.keep_seconds, policy.quota_bytes) == (2, 0, 1 << 30)

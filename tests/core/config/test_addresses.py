@@ -36,11 +36,11 @@ CASES = [
 
 
 @pytest.mark.parametrize(("listen", "hosts"), CASES)
-def test_what_peers_can_reach_is_told(listen: str, hosts: list[str]) -> None:
+def test_what_peers_can_reach_is_reported(listen: str, hosts: list[str]) -> None:
     assert addresses_of(listen, 10) == tuple(Address(host, 10) for host in hosts)
 
 
-def test_the_owners_word_comes_first() -> None:
+def test_announced_addresses_come_first() -> None:
     assert addresses_of("192.168.1.7", 10, [Address("nat.example", 99)]) == (
         Address("nat.example", 99),
         Address("192.168.1.7", 10),

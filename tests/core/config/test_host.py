@@ -365,7 +365,7 @@ def test_a_table_for_a_provider_that_is_not_there_is_a_typo(drop_in: Path) -> No
 # --- commands -----------------------------------------------------------------------------------------------------------
 
 
-def test_plugins_add_words_to_the_command_line_and_one_that_fails_is_refused(drop_in: Path) -> None:
+def test_plugins_add_commands_to_the_command_line_and_one_that_fails_is_refused(drop_in: Path) -> None:
     write(drop_in, "words", HEAD + "@hookimpl\ndef register_commands(app):\n    app.command('hello')(lambda: None)\n")
     write(drop_in, "fails", HEAD + "@hookimpl\ndef register_commands(app):\n    raise RuntimeError('no')\n")
     found, app = load_from(drop_in), typer.Typer()

@@ -29,7 +29,7 @@ def test_the_node_and_install_read_a_file_from_windows(tmp_path: Path, encoding:
     ('known_peers = ["http://nas:8080"]', "nas:10090"), ('known_peers = ["nas 10090"]', "not an address"),
     ("join_code = ral1hush", 'join_code = "..."'), ("[node]", "twice"),
 ])  # fmt: skip
-def test_a_mistake_is_told_with_its_line_and_cure(tmp_path: Path, line: str, cure: str) -> None:
+def test_a_mistake_is_reported_with_its_line_and_remedy(tmp_path: Path, line: str, cure: str) -> None:
     with pytest.raises(ConfigError, match="line 3") as caught:
         read(tmp_path, f"[node]\n\n{line}\n")
     assert cure in str(caught.value) and "hush" not in str(caught.value)

@@ -80,7 +80,9 @@ FAULTS: list[tuple[Callable[[View], Any], str]] = [
 
 
 @pytest.mark.parametrize(("plan", "reason"), FAULTS)
-async def test_a_planner_that_fails_is_told_with_a_reason(bench: Any, plan: Callable[[View], Any], reason: str) -> None:
+async def test_a_planner_that_fails_is_reported_with_a_reason(
+    bench: Any, plan: Callable[[View], Any], reason: str
+) -> None:
     found = await computed(bench, plan)
     assert found.outcome is None
     assert reason in found.reason

@@ -31,8 +31,8 @@ class SlowStorage(MemoryStorage):
 
 class Bench:
     def __init__(self, storage: MemoryStorage) -> None:
-        self.said: list[str] = []
-        self.saver = StateSaver(storage, lambda _level, text: self.said.append(text), retry_seconds=0.01)
+        self.logged: list[str] = []
+        self.saver = StateSaver(storage, lambda _level, text: self.logged.append(text), retry_seconds=0.01)
         self.task = asyncio.create_task(self.saver.run())
 
 
@@ -82,8 +82,8 @@ async def test_a_disk_that_takes_nothing_is_a_state_and_is_tried_again(
     async with asyncio.timeout(30):
         while await storage.load_state(b"") != {b"a": b"1", b"b": b"2"}:
             await asyncio.sleep(0.005)
-    assert len([text for text in bench.said if "cannot be saved" in text]) == 1
-    assert bench.said[-1] == "state can be saved again"
+    assert len([text for text in bench.logged if "cannot be saved" in text]) == 1
+    assert bench.logged[-1] == "state can be saved again"
 
 
 async def test_any_other_failure_of_the_store_ends_the_service(storage: SlowStorage, bench: Bench) -> None:

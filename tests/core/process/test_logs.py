@@ -24,7 +24,7 @@ def _restore() -> Iterator[None]:
     ours.setLevel(our_level)
 
 
-def said(environ: Mapping[str, str], level: str, out: TextIO) -> None:
+def log_samples(environ: Mapping[str, str], level: str, out: TextIO) -> None:
     logs.set_up(level, environ, out)
     log = logs.logger("node")
     log.debug("d")
@@ -41,14 +41,14 @@ def said(environ: Mapping[str, str], level: str, out: TextIO) -> None:
 
 def lines(level: str = "info") -> list[str]:
     out = io.StringIO()
-    said({}, level, out)
+    log_samples({}, level, out)
     return out.getvalue().splitlines()
 
 
 def test_every_line_for_the_journal_carries_its_priority(tmp_path: Path) -> None:
     with (tmp_path / "journal").open("w+") as journal:
         found = os.fstat(journal.fileno())
-        said({"JOURNAL_STREAM": f"{found.st_dev}:{found.st_ino}"}, "info", journal)
+        log_samples({"JOURNAL_STREAM": f"{found.st_dev}:{found.st_ino}"}, "info", journal)
         journal.seek(0)
         shown = journal.read().splitlines()
     assert shown[:4] == ["<6>i 1", "<4>w", "<3>e", "<3>Traceback (most recent call last):"]
@@ -58,7 +58,7 @@ def test_every_line_for_the_journal_carries_its_priority(tmp_path: Path) -> None
 def test_a_stream_that_is_not_the_journal_s_shows_no_priorities(tmp_path: Path) -> None:
     """A terminal inherits JOURNAL_STREAM from the service that it was started by."""
     with (tmp_path / "other").open("w+") as other:
-        said({"JOURNAL_STREAM": "8:1"}, "info", other)
+        log_samples({"JOURNAL_STREAM": "8:1"}, "info", other)
         other.seek(0)
         assert "<6>" not in other.read()
     assert not logs.is_journal({"JOURNAL_STREAM": "8:1"}, io.StringIO())

@@ -20,7 +20,7 @@ class Systemd:
         self.socket.bind("\0" + address[1:] if address.startswith("@") else address)
         self.socket.setblocking(False)
 
-    def heard(self) -> list[str]:
+    def received(self) -> list[str]:
         found = []
         while True:
             try:
@@ -32,19 +32,19 @@ class Systemd:
 @pytest.fixture(params=["file", "abstract"])
 def systemd(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[Systemd, dict[str, str]]]:
     address = str(tmp_path / "notify") if request.param == "file" else f"@ralnode-test-{tmp_path.name}-{id(request)}"
-    made = Systemd(address)
-    yield made, {"NOTIFY_SOCKET": address}
-    made.socket.close()
+    manager = Systemd(address)
+    yield manager, {"NOTIFY_SOCKET": address}
+    manager.socket.close()
 
 
-def test_ready_status_and_stopping_are_told(systemd: tuple[Systemd, dict[str, str]]) -> None:
+def test_ready_status_and_stopping_are_reported(systemd: tuple[Systemd, dict[str, str]]) -> None:
     listener, environ = systemd
     notifier = Notifier(environ)
     notifier.ready()
     notifier.status("All 3 files\nhave 2 copies.")
     notifier.status("All 3 files have 2 copies.")
     notifier.stopping()
-    assert listener.heard() == [
+    assert listener.received() == [
         "READY=1",
         "STATUS=All 3 files have 2 copies.",
         "STOPPING=1",
@@ -58,7 +58,7 @@ def test_without_systemd_nothing_is_sent_and_nothing_fails(
     monkeypatch.setenv("NOTIFY_SOCKET", environ["NOTIFY_SOCKET"])  # only the environment that is handed in counts
     Notifier({}).ready()
     Notifier({"NOTIFY_SOCKET": str(tmp_path / "gone")}).ready()
-    assert listener.heard() == []
+    assert listener.received() == []
 
 
 def test_a_full_queue_does_not_block_the_node(systemd: tuple[Systemd, dict[str, str]]) -> None:
@@ -66,19 +66,21 @@ def test_a_full_queue_does_not_block_the_node(systemd: tuple[Systemd, dict[str, 
     notifier = Notifier(environ)
     for _ in range(2000):
         notifier.ping()
-    assert 0 < len(listener.heard()) < 2000
+    assert 0 < len(listener.received()) < 2000
 
 
-async def test_systemd_is_asked_for_patience_while_the_node_opens(systemd: tuple[Systemd, dict[str, str]]) -> None:
+async def test_systemd_is_asked_to_extend_its_timeout_while_the_node_opens(
+    systemd: tuple[Systemd, dict[str, str]],
+) -> None:
     listener, environ = systemd
     asking = asyncio.create_task(Notifier(environ).ask_for_patience(0.01))
-    heard: list[str] = []
+    received: list[str] = []
     async with asyncio.timeout(30):
-        while len(heard) < 2:
+        while len(received) < 2:
             await asyncio.sleep(0.005)
-            heard += listener.heard()
+            received += listener.received()
     asking.cancel()
-    assert set(heard) == {"EXTEND_TIMEOUT_USEC=30000"}
+    assert set(received) == {"EXTEND_TIMEOUT_USEC=30000"}
 
 
 @pytest.mark.parametrize("text", ["", "x", "0", "-5"])
@@ -106,11 +108,11 @@ async def test_the_watchdog_is_pinged_while_the_store_answers(systemd: tuple[Sys
     notifier = Notifier({**environ, "WATCHDOG_USEC": "20000", "WATCHDOG_PID": "1"})
 
     task = asyncio.create_task(notifier.watch(answers, answers))
-    heard: list[str] = []
+    received: list[str] = []
     async with asyncio.timeout(30):
-        while heard.count("WATCHDOG=1") < 3:
+        while received.count("WATCHDOG=1") < 3:
             await asyncio.sleep(0.005)
-            heard += listener.heard()
+            received += listener.received()
     task.cancel()
 
 
@@ -122,43 +124,43 @@ async def test_no_ping_is_sent_while_the_store_does_not_answer(
     notifier = Notifier({**environ, "WATCHDOG_USEC": "20000"})
 
     task = asyncio.create_task(notifier.watch(never if kind == "hangs" else fails, fails))
-    heard: list[str] = []
+    received: list[str] = []
     async with asyncio.timeout(30):
-        while "STATUS=the block store does not answer" not in heard:
+        while "STATUS=the block store does not answer" not in received:
             await asyncio.sleep(0.005)
-            heard += listener.heard()
+            received += listener.received()
     await asyncio.sleep(0.05)
     task.cancel()
-    assert ("WATCHDOG=1" in heard) == (kind == "hangs"), "a disk that spins up is no hang"
-    assert listener.heard() == []
+    assert ("WATCHDOG=1" in received) == (kind == "hangs"), "a disk that spins up is no hang"
+    assert listener.received() == []
 
 
 async def test_the_ping_ends_when_a_write_never_comes_back(systemd: tuple[Systemd, dict[str, str]]) -> None:
     listener, environ = systemd
     notifier = Notifier({**environ, "WATCHDOG_USEC": "20000"})
     task = asyncio.create_task(notifier.watch(answers, never))
-    heard: list[str] = []
+    received: list[str] = []
     async with asyncio.timeout(30):
-        while "STATUS=the block store does not write" not in heard:
+        while "STATUS=the block store does not write" not in received:
             await asyncio.sleep(0.005)
-            heard += listener.heard()
+            received += listener.received()
     await asyncio.sleep(0.05)
     task.cancel()
-    assert heard[0] == "WATCHDOG=1", "a slow disk is no hang"
-    assert "WATCHDOG=1" not in listener.heard()
+    assert received[0] == "WATCHDOG=1", "a slow disk is no hang"
+    assert "WATCHDOG=1" not in listener.received()
 
 
 async def test_a_store_that_refuses_to_write_is_alive(systemd: tuple[Systemd, dict[str, str]]) -> None:
     """It is full, or read-only: a state that no restart heals."""
     listener, environ = systemd
     task = asyncio.create_task(Notifier({**environ, "WATCHDOG_USEC": "20000"}).watch(answers, fails))
-    heard: list[str] = []
+    received: list[str] = []
     async with asyncio.timeout(30):
-        while heard.count("WATCHDOG=1") < 20:
+        while received.count("WATCHDOG=1") < 20:
             await asyncio.sleep(0.005)
-            heard += listener.heard()
+            received += listener.received()
     task.cancel()
-    assert set(heard) == {"WATCHDOG=1"}
+    assert set(received) == {"WATCHDOG=1"}
 
 
 def test_progress_is_the_status_and_buys_time(systemd: tuple[Systemd, dict[str, str]]) -> None:
@@ -166,4 +168,4 @@ def test_progress_is_the_status_and_buys_time(systemd: tuple[Systemd, dict[str, 
     thread = threading.Thread(target=Notifier(environ).progress, args=("upgrading: 20 s so far",))
     thread.start()
     thread.join()
-    assert listener.heard() == ["STATUS=upgrading: 20 s so far", "EXTEND_TIMEOUT_USEC=300000000"]
+    assert listener.received() == ["STATUS=upgrading: 20 s so far", "EXTEND_TIMEOUT_USEC=300000000"]

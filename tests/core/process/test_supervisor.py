@@ -109,7 +109,7 @@ async def test_a_start_that_fails_is_named() -> None:
         await guarded_start("the page", fails())
 
 
-async def test_a_task_that_fails_is_told_and_all_end_at_closing() -> None:
+async def test_a_task_that_fails_is_reported_and_all_end_at_closing() -> None:
     failures: list[BaseException] = []
     tasks = Tasks(failures.append)
 

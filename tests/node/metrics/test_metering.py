@@ -85,7 +85,7 @@ def test_a_sample_that_is_not_in_the_table_cannot_be_made() -> None:
 # --- the cluster ------------------------------------------------------------------------------------------------------
 
 
-def test_the_cluster_is_told_by_health_and_liveness() -> None:
+def test_the_cluster_is_reported_by_health_and_liveness() -> None:
     found = values(list(cluster.from_status(STATUS)))
     assert [each for each in Health if found[("ralnode_health", each.value)]] == [Health.REPAIRING]
     assert found[("ralnode_files", "repairing")] == 1 and found[("ralnode_files", "full")] == 0
@@ -104,11 +104,11 @@ def test_nodes_have_samples_of_their_own_up_to_a_bound_and_the_dead_are_left_out
 def test_each_node_says_how_far_it_is_from_its_plan() -> None:
     found = values(list(cluster.from_nodes(STATUS.nodes)))
     kinds = ("capacity", "copy", "cache", "planned", "missing")
-    told = [found[(f"ralnode_node_{kind}_bytes", "attic", "12D3attic")] for kind in kinds]
-    assert told == [1000, 300, 100, 350, 50]
+    reported = [found[(f"ralnode_node_{kind}_bytes", "attic", "12D3attic")] for kind in kinds]
+    assert reported == [1000, 300, 100, 350, 50]
 
 
-def test_parts_of_the_node_are_told() -> None:
+def test_parts_of_the_node_are_reported() -> None:
     verify = VerifyState("running", VerifyProgress(3, 10, 99), bad_count=2)
     found = values([
         *cluster.from_usage(Usage(10, 5, read_only_reason="fsync failed")),
@@ -208,12 +208,12 @@ async def test_commits_are_timed_failures_counted_and_the_rest_passes_through() 
 
 
 async def test_lost_blocks_are_counted_on_their_way_to_who_repairs_them() -> None:
-    class Failing(MemoryStorage):
+    class FailingStorage(MemoryStorage):
         async def open(self, on_lost) -> None:
             await super().open(on_lost)
             on_lost([b"k1", b"k2"])
 
-    meters, lost = Meters(Failing(1000)), []
+    meters, lost = Meters(FailingStorage(1000)), []
     await meters.storage.open(lost.extend)
     assert lost == [b"k1", b"k2"]
     assert values(list(meters.samples()))[("ralnode_lost_blocks_total",)] == 2
@@ -233,7 +233,7 @@ async def test_blocks_given_to_peers_are_counted_and_a_stream_left_early_is_clos
     served = meters.served(stream())
     assert len(await anext(served)) == 2
     await served.aclose()  # type: ignore[attr-defined]
-    meters.served_one(b"12345")
+    meters.count_served(b"12345")
     found = values(list(meters.samples()))
     assert closed == [True]
     assert (found[("ralnode_served_bytes_total",)], found[("ralnode_served_blocks_total",)]) == (10, 3)
