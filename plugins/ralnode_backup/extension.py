@@ -41,7 +41,7 @@ class BackupExtension(NodeExtension):
         names = await node.namespace_db.delta_for({})
         contents = await asyncio.to_thread(collect, Origin(node.identity, node.data.path, node.config), state, names)
         archive = await asyncio.to_thread(pack, contents)
-        node.say("info", "a backup of this node's identity and catalogue was made")
+        node.log_event("info", "a backup of this node's identity and catalogue was made")
         await answer.begin(MEDIA_TYPE)
         async with TreeWriter(answer) as writer:
             await writer.frame(Entry("", "file", len(archive)).encode())

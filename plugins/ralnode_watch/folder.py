@@ -224,5 +224,5 @@ class FolderWatcher:
                 first = next(each for each in self.left_out() if each.reason is warning)
                 more = f" and {state.left_out[warning] - 1:,} more" if state.left_out[warning] > 1 else ""
                 warning = f"left out of {self.folder.path}: {escape_path(first.path)}{more} ({first.detail})"
-            self._node.say("warning", warning)
+            self._node.log_event("warning", warning)
         self._logged = self._logged | warnings if state.is_scanning else warnings

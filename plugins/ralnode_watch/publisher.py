@@ -252,7 +252,7 @@ class Publisher:
     async def _warn_of_outside_links(self, links: Sequence[Item]) -> None:
         if links and (found := await self.disk.run(lambda: list(filter(self.files.leads_out, links)))):
             more = f"; likewise {len(found) - 1:,} more" if len(found) > 1 else ""
-            self.node.say(
+            self.node.log_event(
                 "warning",
                 f"{found[0].pool_path} in {self.folder.path} is stored as a link, without what it leads to{more}",
             )

@@ -67,7 +67,7 @@ class FolderRegistry:
             try:
                 await self._save(self._saved)
             except LocalError as error:  # a node must start on a full disk
-                self._node.say("warning", str(error))
+                self._node.log_event("warning", str(error))
         await self._add_flags(flags)
         self._run_watchers()
 
@@ -127,14 +127,16 @@ class FolderRegistry:
         causes a warning.
         """
         if self._node.watchers and (same := await self._find(str(path))):
-            self._node.say("warning", f"{path} is already watched, and still goes to /{same.folder.to} in the pool")
+            self._node.log_event(
+                "warning", f"{path} is already watched, and still goes to /{same.folder.to} in the pool"
+            )
             return
         known = next(filter(_is_sources, self._saved.values()), None)
         folder = await _identify_sources(self._node, path, known, is_inherited=is_inherited)
         try:
             await asyncio.to_thread(check_apart, folder, [each.folder for each in self._node.watchers])
         except RefusedError as error:
-            self._node.say("warning", f"two watched folders overlap, and both are stored: {error}")
+            self._node.log_event("warning", f"two watched folders overlap, and both are stored: {error}")
         watcher = self._watcher_for(folder, is_new=folder.id not in self._saved and not folder.has_seeds)
         with suppress(LocalError):  # the watcher tries again, and reports it
             await watcher.save_is_new()

@@ -58,7 +58,7 @@ class NodeAccess(Protocol):
     def engine(self) -> PoolView:
         """The read-only view of the pool's state."""
 
-    def say(self, level: str, text: str) -> None:
+    def log_event(self, level: str, text: str) -> None:
         """Write a line to the log and the event log. `level` is info, warning or error."""
 
     def check_clock(self) -> None:

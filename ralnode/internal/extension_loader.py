@@ -71,7 +71,7 @@ class Extensions:
                     self.loaded[point.name] = point.load()(node)
             except RalnodeError as error:
                 self._refusals[point.name] = f"the plugin {point.name} was refused: {error}"
-                node.say("warning", self._refusals[point.name])
+                node.log_event("warning", self._refusals[point.name])
 
     def warning(self) -> str:
         """Name the extensions that could not be loaded, for the status."""

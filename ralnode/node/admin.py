@@ -59,7 +59,9 @@ class Admin:
             if usage.capacity_bytes < min(wanted_bytes, usage.capacity_bytes * 11 // 10) <= capacity_bytes:
                 await self._node.storage.set_capacity(capacity_bytes)
                 await self._node.inbox.put(NodeChanged(capacity_bytes=capacity_bytes))
-                self._node.say("info", f"the disk has room again: this machine shares {format_size(capacity_bytes)}")
+                self._node.log_event(
+                    "info", f"the disk has room again: this machine shares {format_size(capacity_bytes)}"
+                )
 
     async def set_draining(self, draining: bool) -> None:
         """Begin or end draining, which moves this node's replicas to its peers. The choice survives a restart."""
@@ -165,10 +167,10 @@ class Admin:
             await asyncio.sleep(every_seconds)
             if self._node.readers() != readers:
                 readers = self._node.readers()
-                self._node.say("info", READERS_SENTENCES[readers])
+                self._node.log_event("info", READERS_SENTENCES[readers])
             found = await asyncio.to_thread(self._node.addresses)
             if found != self._node.engine.me.addresses:
-                self._node.say("info", f"this node's address is now {found[0]}")
+                self._node.log_event("info", f"this node's address is now {found[0]}")
                 await self._node.inbox.put(NodeChanged(addresses=found))
             await self.announce_gateway_port()
             await self.announce_page_url()

@@ -273,7 +273,7 @@ class Api:
         return await dispatch(self._node, name, params, node, Origin.PAGE, old_keys=True)
 
     def note(self, level: str, text: str) -> None:
-        self._node.say(level, text)
+        self._node.log_event(level, text)
 
     # --- for services -----------------------------------------------------------------------------------------------
 

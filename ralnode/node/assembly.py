@@ -135,7 +135,7 @@ def _open_data_folder(node: Node, stack: AsyncExitStack) -> None:
     record_start(node.config, node.environ)
     wanted_bytes = node.data.wanted_capacity(options.capacity_bytes)
     for note in node.data.notes:
-        node.say("warning", note)
+        node.log_event("warning", note)
     node.settings = settings_of(options, node.data.path, wanted_bytes or INT_MAX, code.addresses if code else ())
 
 
@@ -197,7 +197,7 @@ async def _fit_capacity(node: Node) -> None:
         await node.storage.set_capacity(capacity_bytes)
     node.settings = replace(node.settings, capacity_bytes=capacity_bytes)
     if is_lost:  # the owner may not have wanted half of the disk
-        node.say(
+        node.log_event(
             "warning",
             f"the capacity of this node was lost with {node.data.path / NODE_FILE}: using {format_size(capacity_bytes)}, so "
             "that it takes no more of the disk. Set it with `ralnode capacity SIZE`",
@@ -205,7 +205,7 @@ async def _fit_capacity(node: Node) -> None:
     elif wanted_bytes is None:
         await node.admin.write_data_folder(partial(node.data.declare_capacity, capacity_bytes))
     elif capacity_bytes < wanted_bytes:
-        node.say(
+        node.log_event(
             "warning",
             f"the disk has room for {format_size(room_bytes(usage) or 0)}, not for {format_size(wanted_bytes)}: using "
             f"{format_size(capacity_bytes)} until it has more",
@@ -232,13 +232,13 @@ async def open_namespace(node: Node, stack: AsyncExitStack) -> tuple[NamespaceSt
 
     Return the open store and the errors that the repair has logged. Raise LocalError on failure.
     """
-    format1 = Format1Upgrade(node.storage, node.data, node.say)
+    format1 = Format1Upgrade(node.storage, node.data, node.log_event)
     node.upgrade_advice = format1.advice
     await format1.load()
     repairs: list[str] = []
 
     def log_repair(level: str, text: str) -> None:
-        node.say(level, text)
+        node.log_event(level, text)
         if level == "error":
             repairs.append(text.encode(errors="backslashreplace").decode())
 
@@ -278,16 +278,16 @@ def open_cluster(node: Node, names: NamespaceStore) -> None:
     stored, held = node.usage.changed, node.store if isinstance(node.store, ListsHeld) else None
     fetches = Fetches(node.storage, node.transport, node.inbox, node.tasks, stored, limit=node.bandwidth)
     node.inventory = Inventory(
-        node.storage, node.transport, node.dag, node.inbox, node.tasks, node.gc_guard, node.say, stored, held,
+        node.storage, node.transport, node.dag, node.inbox, node.tasks, node.gc_guard, node.log_event, stored, held,
     )  # fmt: skip
-    node.saver = StateSaver(node.storage, node.say)
+    node.saver = StateSaver(node.storage, node.log_event)
     node.namespace_sync = NamespaceSync(
         node.namespace_db, node.transport, node.inbox, node.tasks, lambda: engine.active_features
     )
     node.effects = Dispatcher(
         saver=node.saver,
         exchanges=node.exchanges,
-        planning=PlannerThread(node.planner, node.inbox, node.tasks, node.say),
+        planning=PlannerThread(node.planner, node.inbox, node.tasks, node.log_event),
         fetches=fetches,
         inventory=node.inventory,
         send=node.udp.send,
@@ -310,7 +310,7 @@ def open_files(node: Node, stack: AsyncExitStack) -> None:
     """Build the read and write paths on top of the store, the namespace and the engine."""
     node.folders = folders = FolderDags(node.storage, node.namespace_db)
     node.names_guard = names_guard = IntegrityGuard(
-        node.namespace_db, node.namespace_sync, folders, node.engine, node.say
+        node.namespace_db, node.namespace_sync, folders, node.engine, node.log_event
     )
     node.problems.sources.append(names_guard.problems)
     node.problems.sources.append(node.services.problems)
@@ -325,7 +325,7 @@ def open_files(node: Node, stack: AsyncExitStack) -> None:
         storage=node.storage, index=node.dag, engine=node.engine, names=node.namespace_db, finder=finder,
         guard=node.gc_guard, trash=trash,
         destinations=Destinations(node.namespace_db, node.config.node.copies, policies.prepare),
-        say=partial(node.say, "info"),
+        say=partial(node.log_event, "info"),
     )  # fmt: skip
     node.file_index = file_index = FileIndex(node.data.path, node.data.monitor)
     previous_adds = partial(PreviousAdds, file_index, node.namespace_db, namespace.copies.whole)
@@ -365,13 +365,13 @@ async def _start_engine(node: Node, names: NamespaceStore, repairs: Sequence[str
     node.extensions.load(node)
     node.engine.events.extend(EventLine(clock().unix_ms, "error", text) for text in repairs)
     if initial.is_incomplete and not initial.is_lost and names.table.is_checked:
-        node.say(
+        node.log_event(
             "warning",
             "part of the list of files is missing on this machine: names.db was damaged, or is older than the blocks. "
             "It comes back from any machine that knows it; until then no block is freed here",
         )
     if initial.is_lost:
-        node.say(
+        node.log_event(
             "warning",
             "the list of files was lost on this machine. It comes back from the others as soon as one is online; until then nothing is "
             "deleted here. If there is no other machine, restore a backup: ralnode restore FILE",
@@ -393,7 +393,7 @@ def _start_tasks(node: Node, *, is_loading: bool) -> None:
         "transport": node.transport.wait(),
         "gossip socket": node.udp.wait(),
         "disk usage": node.usage.run(),
-        "disk faults": node.usage.watch_faults(node.say),
+        "disk faults": node.usage.watch_faults(node.log_event),
         "recovered blocks": node.recoveries.run(
             node.storage, node.engine.table, node.inbox, node.inventory.finish_listings
         ),
@@ -461,4 +461,4 @@ def _start_reporting(node: Node, stack: AsyncExitStack) -> None:
 async def prepare_add(node: Node, added: Added) -> None:
     """Prepare the namespace for publishing `added`, which includes moving aside an entry of data format 1."""
     await node.namespace.prepare(added.place.path)
-    await make_way(node.namespace, added, node.say)
+    await make_way(node.namespace, added, node.log_event)

@@ -186,7 +186,7 @@ class Node:
         """Request a clean shutdown. This may be called repeatedly, and also during the start."""
         self.lifecycle.request_stop()
 
-    def say(self, level: str, text: str) -> None:
+    def log_event(self, level: str, text: str) -> None:
         """Write a line to the log and, once the node is open, to the event log. `level` is info, warning or error."""
         text = text.encode(errors="backslashreplace").decode()  # it may name a path that is not UTF-8
         self.log.log(LEVELS[level], "%s", text)

@@ -480,7 +480,7 @@ class ControlNode:
     def check_clock(self) -> None:
         """It is right."""
 
-    def say(self, level: str, text: str) -> None:
+    def log_event(self, level: str, text: str) -> None:
         """Drop the line: this node keeps no log."""
 
     publish = Node.publish

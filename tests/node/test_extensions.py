@@ -24,7 +24,7 @@ def node_in(folder, sources_dir=None, expect="0 5"):
         config=SimpleNamespace(node=SimpleNamespace(sources_dir=sources_dir)),
         data=SimpleNamespace(path=folder, sources=lambda: None),
         api=SimpleNamespace(pool_settings=pool_settings),
-        say=lambda _level, _text: None,
+        log_event=lambda _level, _text: None,
     )
 
 

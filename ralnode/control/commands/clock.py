@@ -27,7 +27,7 @@ async def show_or_confirm(node: ControlAccess, params: ClockParams) -> ClockAnsw
     if params.unix_ms and abs(now.unix_ms - params.unix_ms) > CLOCK_AHEAD_MS_MAX:
         raise RefusedError("this machine's clock no longer shows the time that you confirmed. Nothing was changed")
     await node.admin.confirm_time()
-    node.say("info", "the owner has confirmed this machine's clock")
+    node.log_event("info", "the owner has confirmed this machine's clock")
     return replace(await _describe(node), future_count=before.future_count, expiring_count=before.expiring_count)
 
 

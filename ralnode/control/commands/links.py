@@ -46,7 +46,7 @@ async def add(node: ControlAccess, params: AddLinkParams) -> NewLinkAnswer:
             "Run this on another machine, or see [use] ui in the configuration"
         )
     link, secret = await links_of(node).add(params.path, params.expires_seconds)
-    node.say("info", f"the link {link.id} shares {link.path}")
+    node.log_event("info", f"the link {link.id} shares {link.path}")
     host = urlsplit(page_url).hostname or ""
     warning = _LOOPBACK.format(host=host) if is_loopback(host) else ""
     return NewLinkAnswer(link.id, link.path, link.expires_unix_ms, f"{page_url.rstrip('/')}/s/{secret}", warning)
@@ -65,5 +65,5 @@ async def list_links(node: ControlAccess, _params: parameters.Nothing) -> LinksA
 @command("link_remove", from_page=True)
 async def remove(node: ControlAccess, params: RemoveLinkParams) -> RemovedLinkAnswer:
     link = await links_of(node).remove(params.link)
-    node.say("info", f"the link {link.id} to {link.path} was revoked")
+    node.log_event("info", f"the link {link.id} to {link.path} was revoked")
     return RemovedLinkAnswer(link.id, link.path)

@@ -176,7 +176,7 @@ async def verify(node: ControlAccess, params: parameters.VerifyParams) -> answer
         if not node.engine.content_set.is_lost and not node.engine.content_set.differing_count:
             raise RefusedError(f"no names are missing on {node.engine.me.name}. Nothing was changed")
         await node.namespace_db.accept_loss()
-        node.say("warning", "the owner has accepted the loss of names: blocks of no known file may now be freed")
+        node.log_event("warning", "the owner has accepted the loss of names: blocks of no known file may now be freed")
     state = job.state
     return answers.VerifyAnswer(
         node=node.engine.me.name,
