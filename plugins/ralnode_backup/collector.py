@@ -19,7 +19,7 @@ from ralnode.dag import cid
 from ralnode.engine.cluster.node_records import PREFIX, NodeRecords
 from ralnode.identity.identity import KEY_FILE, SECRET_FILE, NodeIdentity
 from ralnode.internal.format1_catalogue import read_catalogue
-from ralnode.internal.offline_store import store_alone
+from ralnode.internal.offline_store import open_offline_store
 from ralnode.namespace.integrity.repair_state import has_gaps
 from ralnode.namespace.model.table import FILE, MEMORY
 from ralnode.namespace.store import NamespaceStore
@@ -55,7 +55,7 @@ async def collect_offline(config: Config, plugins: PluginSet, environ: Mapping[s
     assert folder is not None, "config.load fills it in"
     if not (folder / KEY_FILE).exists():
         raise NotFoundError(f"there is no node in {folder}. Point to it with --data or [node] data_dir")
-    async with store_alone(config, plugins, environ) as (identity, storage):
+    async with open_offline_store(config, plugins, environ) as (identity, storage):
         state = await storage.load_state(PREFIX)
         database = folder / FILE if (folder / FILE).exists() else MEMORY  # a backup must not create the file
         names = NamespaceStore(database, identity.id, config.node.name, bytes(4))

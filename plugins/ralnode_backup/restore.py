@@ -26,7 +26,7 @@ from ralnode.dag import cid
 from ralnode.identity.data_dir import LOCK_FILE, DataDir
 from ralnode.identity.identity import KEY_FILE, SECRET_BYTES, SECRET_FILE
 from ralnode.identity.join_source import find_join_code
-from ralnode.internal.offline_store import store_alone
+from ralnode.internal.offline_store import open_offline_store
 from ralnode.namespace.store import NamespaceStore
 from ralnode_backup.archive import Contents
 
@@ -67,7 +67,7 @@ async def restore(
             )
         moved_to = _move_aside(folder) if _entries(folder) else ""
         _write_files(folder, contents)
-    async with store_alone(config, plugins, environ) as (_identity, storage):
+    async with open_offline_store(config, plugins, environ) as (_identity, storage):
         await storage.save_state(contents.state)
     if contents.names:  # else the first start upgrades a catalogue of format 1
         _restore_names(folder, me, config.node.name, contents)

@@ -18,7 +18,7 @@ from typing import Final
 from ralnode.api import BlockKey, CheckStatus, RalnodeError, RefusedError, Storage, VerifyProgress
 from ralnode.blocks.disk_retry import retry_while_disk_fails
 from ralnode.core.clock import clock
-from ralnode.core.limits import CHECK_BYTES_PER_SECOND, CHECK_LOOK_SECONDS, CHECK_SAVE_SECONDS
+from ralnode.core.limits import CHECK_BYTES_PER_SECOND, CHECK_POLL_SECONDS, CHECK_SAVE_SECONDS
 
 BAD_SHOWN_MAX: Final = 100
 DOCUMENT: Final = b"verify"
@@ -94,7 +94,7 @@ class VerifyJob:
         await retry_while_disk_fails(self._storage(), self.load)
         while True:
             self.begin_if_due()
-            await asyncio.sleep(CHECK_LOOK_SECONDS)
+            await asyncio.sleep(CHECK_POLL_SECONDS)
 
     async def load(self) -> None:
         """Load the state that an earlier run of this node has saved. Without one, schedule the first scrub in about a

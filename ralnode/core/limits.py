@@ -86,7 +86,7 @@ LOST_SECONDS: Final = 1.0
 CHECK_BYTES_PER_SECOND: Final = 10 * MIB
 """The read rate of the automatic scrub. It takes a tenth of a hard disk's time, and covers 25 TB a month."""
 
-CHECK_LOOK_SECONDS: Final = 60.0
+CHECK_POLL_SECONDS: Final = 60.0
 """The interval at which the node checks whether a scrub is due."""
 
 CHECK_SAVE_SECONDS: Final = 300.0

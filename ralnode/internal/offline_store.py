@@ -27,7 +27,7 @@ from ralnode.identity.move_marker import is_occupied
 
 
 @asynccontextmanager
-async def store_alone(
+async def open_offline_store(
     config: Config, plugins: PluginSet, environ: Mapping[str, str]
 ) -> AsyncIterator[tuple[NodeIdentity, Storage]]:
     """Yield the node's identity and its open store, and close the store afterwards. Raise UnavailableError if the node

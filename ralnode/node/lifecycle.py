@@ -76,7 +76,7 @@ class Lifecycle:
     async def _open_unless_stopped(self, opening: Awaitable[None]) -> None:
         """Await `opening`, but cancel it if a stop is requested meanwhile. The caller closes the parts that are open."""
         task, stopped = asyncio.ensure_future(opening), asyncio.ensure_future(self.stopping.wait())
-        extending = asyncio.ensure_future(self.notifier.ask_for_patience())
+        extending = asyncio.ensure_future(self.notifier.extend_start_timeout())
         try:
             await asyncio.wait([task, stopped], return_when=asyncio.FIRST_COMPLETED)
         finally:

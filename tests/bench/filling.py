@@ -21,7 +21,7 @@ from ralnode.dag.profile import Profile
 from ralnode.engine.blockmap.block_lists import BlockLists, Leaves
 from ralnode.engine.blockmap.block_rows import CACHED
 from ralnode.engine.blockmap.key_sets import key_ranges
-from ralnode.internal.offline_store import store_alone
+from ralnode.internal.offline_store import open_offline_store
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.store import NamespaceStore
 
@@ -38,7 +38,7 @@ def fill(config: Path, folder: Path, chunk_bytes: int) -> None:
 async def _fill(path: Path, folder: Path, profile: Profile) -> None:
     environ = {"HOME": str(path.parent)}
     config, by_prefix = load_config(environ, path=path), [list[Block]() for _ in range(256)]
-    async with store_alone(config, load(Where(environ)), environ) as (identity, storage):
+    async with open_offline_store(config, load(Where(environ)), environ) as (identity, storage):
         names = NamespaceStore.in_folder(config.node.data_dir, identity.id, config.node.name, secrets.token_bytes(4))
         end = 0
         for each in sorted(folder.iterdir()):
@@ -85,7 +85,7 @@ def drop_cache(config: Path) -> None:
 
     async def delete() -> None:
         environ = {"HOME": str(config.parent)}
-        async with store_alone(load_config(environ, path=config), load(Where(environ)), environ) as (_, storage):
+        async with open_offline_store(load_config(environ, path=config), load(Where(environ)), environ) as (_, storage):
             for first, last in key_ranges(storage.usage().block_count, 8 * BLOCKS_AT_ONCE):
                 keys, held = await storage.held_between(first, last)
                 await storage.delete(await storage.find(keys[held == CACHED]))

@@ -57,7 +57,7 @@ class Notifier:
     def ping(self) -> None:
         self._send("WATCHDOG=1")
 
-    async def ask_for_patience(self, every_seconds: float = EXTEND_TIMEOUT_SECONDS) -> None:
+    async def extend_start_timeout(self, every_seconds: float = EXTEND_TIMEOUT_SECONDS) -> None:
         """Keep extending systemd's start timeout, up to START_SECONDS_MAX, since upgrading or repairing a store can
         take long.
         """

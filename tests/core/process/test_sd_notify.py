@@ -73,7 +73,7 @@ async def test_systemd_is_asked_to_extend_its_timeout_while_the_node_opens(
     systemd: tuple[Systemd, dict[str, str]],
 ) -> None:
     listener, environ = systemd
-    asking = asyncio.create_task(Notifier(environ).ask_for_patience(0.01))
+    asking = asyncio.create_task(Notifier(environ).extend_start_timeout(0.01))
     received: list[str] = []
     async with asyncio.timeout(30):
         while len(received) < 2:

@@ -114,7 +114,7 @@ async def test_without_progress_it_waits_as_long_as_the_node_asks_for_patience(
 ) -> None:
     """The event loop must be free for it while the store is upgraded."""
     monkeypatch.setattr(sd_notify, "PROGRESS_SECONDS_MAX", 0)
-    monkeypatch.setattr(sd_notify.Notifier.ask_for_patience, "__defaults__", (START_SECONDS / 3,))
+    monkeypatch.setattr(sd_notify.Notifier.extend_start_timeout, "__defaults__", (START_SECONDS / 3,))
     await start(tmp_path, manager)
     assert not manager.killed
 

@@ -18,7 +18,7 @@ from ralnode.dag import cid
 from ralnode.identity.data_dir import DataDir
 from ralnode.identity.identity import KEY_FILE, open_identity
 from ralnode.identity.join_code import JoinCode
-from ralnode.internal.offline_store import store_alone
+from ralnode.internal.offline_store import open_offline_store
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.model.table import FILE
 from ralnode.namespace.store import NamespaceStore
@@ -49,7 +49,7 @@ async def backup(tmp_path: Path, plugins: PluginSet) -> Contents:
     (folder / "page.json").write_text('{"password": "hashed"}')
     (folder / "index.db-wal.json.new").write_text("not a document")
     (folder / "elsewhere.json").symlink_to("/etc/passwd")
-    async with store_alone(config(folder, file), plugins, {}) as (identity, storage):
+    async with open_offline_store(config(folder, file), plugins, {}) as (identity, storage):
         await storage.save_state({b"catalogue/x": b"1", b"ingest/x": b"1"})
     names = NamespaceStore.in_folder(folder, identity.id, "attic", bytes(4))
     names.change(lambda writing: writing.put("film", Content(Kind.FILE, cid.make(cid.RAW, b"film"), 5)), NOW_MS)
@@ -68,7 +68,7 @@ async def test_everything_that_makes_the_node_comes_back(backup: Contents, plugi
     assert Path(done.config_copy).read_text() == (tmp_path / "ralnode.toml").read_text()
     assert (done.moved_to, done.warnings) == ("", ())
     assert cid.peer_id(open_identity(new).id) == backup.about.node
-    async with store_alone(config(new), plugins, {}) as (_identity, storage):
+    async with open_offline_store(config(new), plugins, {}) as (_identity, storage):
         saved = await storage.load_state(b"catalogue/")
     assert saved == {b"catalogue/x": b"1"}
     again = await collect_offline(config(new), plugins, {})
