@@ -142,12 +142,12 @@ def describe_shortfall(engine: PoolView, room_bytes: int) -> tuple[str, bool]:
     before, after = map(engine.machines().rooms, (rooms, rooms | {engine.me.id: room_bytes}))
     demand = engine.table.demand
     block_bytes, copy_bytes = demand.wanted_bytes(1), demand.wanted_bytes(min(2, len(before)))
-    shortfall_bytes = shortfall_bytes(after, block_bytes, copy_bytes)
-    if shortfall_bytes <= shortfall_bytes(before, block_bytes, copy_bytes):
+    shortfall = shortfall_bytes(after, block_bytes, copy_bytes)
+    if shortfall <= shortfall_bytes(before, block_bytes, copy_bytes):
         return "", True
     if (unplaced_bytes := block_bytes - sum(after)) > 0:
         return f"{format_size(unplaced_bytes)} would have no place: the other machines have no room for it", False
-    return f"{format_size(shortfall_bytes)} would be on one machine only: the others have no room for it", True
+    return f"{format_size(shortfall)} would be on one machine only: the others have no room for it", True
 
 
 def _capacity(node: ControlAccess, before_bytes: int | None) -> answers.CapacityAnswer:
