@@ -1,24 +1,26 @@
 """Finds out which blocks a content consists of, by walking its interior nodes in the local store.
 
 The engine's listings (inventory.py), the write path and the answers to peers use `DagIndex`. It walks with
-`ralnode.dag.walk`, decodes in threads, and caches recent results (dag_cache.py). It never changes the store, and never
+`ralnode.dag.walk`, decodes in threads, and caches recent results. It never changes the store, and never
 asks a peer.
 """
 
 from __future__ import annotations
 
+import asyncio
+from collections import OrderedDict
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from contextlib import aclosing, suppress
 from functools import partial
 from itertools import pairwise
 from typing import Final, TypeAlias
+from weakref import WeakValueDictionary
 
 import numpy as np
 
 from ralnode.api import Block, NotFoundError, Root, Source, Storage
 from ralnode.api.limits import BLOCK_BYTES_MAX, KIB, MIB
 from ralnode.blocks.block_listing import NO_STATES, all_held, in_thread_if_many, list_files, states_of
-from ralnode.blocks.dag_cache import DagCache
 from ralnode.blocks.read_groups import read_in_groups
 from ralnode.dag import cid as cids
 from ralnode.dag.drive import drive
@@ -46,6 +48,60 @@ _Plain: TypeAlias = dict[Root, tuple[list[bytes], int, int]]
 """The files that `flat_leaves` could read from their root alone: their leaf keys, their chunk size, and the total size
 of their leaves.
 """
+IDLE_SECONDS: Final = 60.0
+"""The time for which a DAG larger than the whole cache stays after its last use. The list of 10 TB in 1 MiB leaves
+takes 400 MiB.
+"""
+
+
+class DagCache:
+    """An LRU cache of DAGs, limited by the memory that they take.
+
+    The most recent DAG stays even if it exceeds the limit, so that a reader that asks group by group need not walk it
+    each time. Such a DAG is dropped after `idle_seconds` without use.
+    """
+
+    def __init__(self, size_bytes_max: int, idle_seconds: float = IDLE_SECONDS) -> None:
+        self._size_bytes_max = size_bytes_max
+        self._idle_seconds = idle_seconds
+        self._timer: asyncio.TimerHandle | None = None
+        self._dags: OrderedDict[Root, Dag] = OrderedDict()
+        self.size_bytes = 0
+
+    def get(self, root: Root) -> Dag | None:
+        dag = self._dags.get(root)
+        if dag is not None:
+            self._dags.move_to_end(root)
+            self._restart_idle_timer()
+        return dag
+
+    def put(self, root: Root, dag: Dag) -> None:
+        self.forget(root)
+        self._dags[root] = dag
+        self.size_bytes += _memory_bytes(dag)
+        while self.size_bytes > self._size_bytes_max and len(self._dags) > 1:
+            self.forget(next(iter(self._dags)))
+        self._restart_idle_timer()
+
+    def forget(self, root: Root) -> None:
+        dag = self._dags.pop(root, None)
+        if dag is not None:
+            self.size_bytes -= _memory_bytes(dag)
+
+    def _restart_idle_timer(self) -> None:
+        """Restart the timer that drops an oversized DAG, if the cache holds one."""
+        if self.size_bytes > self._size_bytes_max:
+            if self._timer is not None:
+                self._timer.cancel()
+            self._timer = asyncio.get_running_loop().call_later(self._idle_seconds, self._drop_oversize)
+
+    def _drop_oversize(self) -> None:
+        while self.size_bytes > self._size_bytes_max:
+            self.forget(next(iter(self._dags)))
+
+
+def _memory_bytes(dag: Dag) -> int:
+    return dag.leaves.memory_bytes + dag.interior.memory_bytes + 512
 
 
 class DagIndex:
@@ -54,6 +110,8 @@ class DagIndex:
     def __init__(self, storage: Storage, cache_bytes: int = CACHE_BYTES) -> None:
         self._storage = storage
         self._cache = DagCache(cache_bytes)
+        self._locks: WeakValueDictionary[Root, asyncio.Lock] = WeakValueDictionary()
+        """A lock for each root that is in use, so that two tasks do not walk the same DAG at once."""
 
     async def leaf_keys(self, source: Source) -> LeafKeys:
         """Return the leaves of a content. Raise NotFoundError as `dag` does."""
@@ -63,7 +121,7 @@ class DagIndex:
         """Return all blocks of a content, from the cache if possible. Raise NotFoundError if interior nodes are
         missing, or do not match the counts in `source`.
         """
-        async with self._cache.lock(source.root):
+        async with self._locks.setdefault(source.root, asyncio.Lock()):
             dag = self._cache.get(source.root)
             if dag is None:
                 dag = await self._walk(source.root, bounds_of(source))
@@ -104,15 +162,12 @@ class DagIndex:
             if source.root not in done and source.root not in absent and await self.has_interior(source):
                 dags[source.root] = await self.dag(source)
         states = await states_of(self._storage, [key for keys, _, _ in plain.values() for key in keys])
+        unlisted = [each.root for each in larger if each.root not in dags and each.root not in plain]
         return [
             *await self._list_single([source for source in sources if not source.interior_count]),
             *await in_thread_if_many(link_count, partial(_list_plain, plain, states)),
             *await list_files(self._storage, list(dags.items())),
-            *(
-                Listed(each.root, None, NO_STATES)
-                for each in larger
-                if each.root not in dags and each.root not in plain
-            ),
+            *(Listed(root, None, NO_STATES) for root in unlisted),
         ]
 
     async def _list_single(self, sources: Sequence[Source]) -> list[Listed]:

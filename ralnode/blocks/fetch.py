@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import aclosing
+from dataclasses import dataclass
 from typing import Any
 
 from ralnode.api import (
@@ -28,7 +29,7 @@ from ralnode.api.limits import FETCH_TASKS_MAX, PUT_BATCH_BLOCKS
 from ralnode.blocks.bandwidth import BandwidthLimit, Batches
 from ralnode.blocks.guarded_transport import copy_fetcher
 from ralnode.blocks.peer_streams import store_stream, with_limits
-from ralnode.blocks.writer import GroupWriter, MemoryBudget
+from ralnode.blocks.writer import GroupWriter, MemoryBudget, reserved
 from ralnode.core.limits import COPY_RETRY_SECONDS, GROUP_BYTES
 from ralnode.core.loop.inbox import Inbox
 from ralnode.core.loop.tasks import Tasks
@@ -36,28 +37,20 @@ from ralnode.dag import cid
 from ralnode.engine.events import BlocksGone, BlocksStored, CopyLinked, FetchBlocks, FetchEnded
 
 
+@dataclass(eq=False, repr=False)
 class Fetches:
     """Runs the fetches of one node as tasks. At most FETCH_TASKS_MAX run at once, however many the engine requests."""
 
-    def __init__(
-        self,
-        storage: Storage,
-        transport: Transport,
-        inbox: Inbox,
-        tasks: Tasks,
-        stored: Callable[[], None],
-        copy_retry_seconds: float = COPY_RETRY_SECONDS,
-        *,
-        limit: BandwidthLimit | None = None,
-    ) -> None:
-        """Create the runner. `stored` is called whenever the disk usage has changed."""
-        self._storage = storage
-        self._transport = transport
-        self._limit = limit
-        self._inbox = inbox
-        self._tasks = tasks
-        self._on_usage_changed = stored
-        self._copy_retry_seconds = copy_retry_seconds
+    storage: Storage
+    transport: Transport
+    inbox: Inbox
+    tasks: Tasks
+    on_usage_changed: Callable[[], None]
+    """Called whenever the disk usage has changed."""
+    copy_retry_seconds: float = COPY_RETRY_SECONDS
+    limit: BandwidthLimit | None = None
+
+    def __post_init__(self) -> None:
         self._slots = asyncio.Semaphore(FETCH_TASKS_MAX)
         self._budget = MemoryBudget()
         self._running: dict[int, asyncio.Task[None]] = {}
@@ -75,7 +68,7 @@ class Fetches:
             self._running[task].cancel()
 
     def _begin(self, number: int, work: Coroutine[Any, Any, None]) -> None:
-        task = self._tasks.spawn(f"fetch {number}", self._supervise(number, work))
+        task = self.tasks.spawn(f"fetch {number}", self._supervise(number, work))
         if task is None:
             work.close()
             return
@@ -97,27 +90,24 @@ class Fetches:
         work.close()
         del self._running[number]
         ended = self._outcomes.pop(number, FetchEnded(number, reason="cancelled"))
-        self._on_usage_changed()
-        if not self._inbox.offer(ended):
-            self._tasks.spawn("fetch ended", self._inbox.put(ended))
+        self.on_usage_changed()
+        if not self.inbox.offer(ended):
+            self.tasks.spawn("fetch ended", self.inbox.put(ended))
 
     def _failed(self, number: int, error: Exception) -> FetchEnded:
         """Describe a failure for the engine. A store that has become read-only counts as full."""
-        full = isinstance(error, StorageFullError) or bool(self._storage.usage().read_only_reason)
+        full = isinstance(error, StorageFullError) or bool(self.storage.usage().read_only_reason)
         reason = str(error) or type(error).__name__
         return FetchEnded(number, reason, peer_fault=isinstance(error, BadBlockError), full=full)
 
     async def _fetch(self, effect: FetchBlocks) -> None:
         def fetch(keys: Keys) -> Batches:
-            return with_limits(copy_fetcher(self._transport)(effect.peer, keys))
+            return with_limits(copy_fetcher(self.transport)(effect.peer, keys))
 
-        reservation = await self._storage.reserve(effect.size_bytes)
-        try:
-            stream = self._limit.receive(fetch, effect.keys, effect.size_bytes) if self._limit else fetch(effect.keys)
+        async with reserved(self.storage, effect.size_bytes) as reservation:
+            stream = self.limit.receive(fetch, effect.keys, effect.size_bytes) if self.limit else fetch(effect.keys)
             async with self._writer(effect.task, reservation) as writer, aclosing(stream) as batches:
                 await store_stream(batches, writer)
-        finally:
-            await asyncio.shield(reservation.release())
 
     async def _copy(self, effect: CopyLinked) -> None:
         """Copy linked blocks from a user's file, which may have changed. Pause before reporting a local failure, so
@@ -127,32 +117,26 @@ class Fetches:
             await self._copy_blocks(effect)
         except (LocalError, OSError) as error:
             if not isinstance(error, StorageFullError):
-                await asyncio.sleep(self._copy_retry_seconds)
+                await asyncio.sleep(self.copy_retry_seconds)
             raise
 
     async def _copy_blocks(self, effect: CopyLinked) -> None:
-        storage, keys, gone = self._storage, await self._storage.find(effect.keys), list[BlockKey]()
-        reservation = await storage.reserve(effect.size_bytes)
-        try:
-            async with self._writer(effect.task, reservation) as writer:
-                for part in _portions(keys, effect.size_bytes // max(1, len(effect.keys))):
-                    data = await storage.get_many(part)
-                    gone += [key for key, each in zip(part, data, strict=True) if each is None]
-                    await writer.add(
-                        [Block(key, each) for key, each in zip(part, data, strict=True) if each is not None]
-                    )
-                await writer.finish()
-        finally:
-            await asyncio.shield(reservation.release())
+        storage, keys, gone = self.storage, await self.storage.find(effect.keys), list[BlockKey]()
+        async with reserved(storage, effect.size_bytes) as room, self._writer(effect.task, room) as writer:
+            for part in _portions(keys, effect.size_bytes // max(1, len(effect.keys))):
+                read = list(zip(part, await storage.get_many(part), strict=True))
+                gone += [key for key, data in read if data is None]
+                await writer.add([Block(key, data) for key, data in read if data is not None])
+            await writer.finish()
         if gone:  # tell the engine before it asks for the same again
-            await self._inbox.put(BlocksGone(cid.short_keys(gone)))
+            await self.inbox.put(BlocksGone(cid.short_keys(gone)))
 
     def _writer(self, task: int, reservation: Reservation) -> GroupWriter:
         async def stored(keys: Sequence[BlockKey], size_bytes: int) -> None:
-            self._on_usage_changed()
-            await self._inbox.put(BlocksStored(task, cid.short_keys(keys), size_bytes))
+            self.on_usage_changed()
+            await self.inbox.put(BlocksStored(task, cid.short_keys(keys), size_bytes))
 
-        return GroupWriter(self._storage, reservation, stored, budget=self._budget)
+        return GroupWriter(self.storage, reservation, stored, budget=self._budget)
 
 
 def _portions(keys: Sequence[BlockKey], block_bytes: int) -> list[Sequence[BlockKey]]:

@@ -98,23 +98,18 @@ class _Search:
         return [key for key in self.holders if key not in self.found]
 
 
+@dataclass(eq=False, repr=False)
 class BlockFinder:
     """Reads blocks from anywhere in the pool. The caller limits how many blocks it requests at once."""
 
-    def __init__(
-        self,
-        storage: Storage,
-        transport: Transport,
-        engine: PoolView,
-        folders: FolderDags,
-        silence_seconds: float = SILENCE_SECONDS_MAX,
-    ) -> None:
-        self._storage = storage
-        self._folders = folders
-        self._transport = transport
-        self._engine = engine
-        self._silence_seconds = silence_seconds
-        self._hedge = HedgedRead(silence_seconds)
+    storage: Storage
+    transport: Transport
+    engine: PoolView
+    folders: FolderDags
+    silence_seconds: float = SILENCE_SECONDS_MAX
+
+    def __post_init__(self) -> None:
+        self._hedge = HedgedRead(self.silence_seconds)
         self._turn = itertools.count()
         self._avoided: dict[NodeId | None, float] = {}
         """The peers that fell silent, each with the time until which other peers are preferred."""
@@ -151,7 +146,7 @@ class BlockFinder:
     ) -> list[bytes]:
         found, failure = await self._hedge.read(wanted.keys, from_store, from_others)
         if missing := [key for key in wanted.keys if found.get(key) is None]:
-            wanted = replace(wanted, source=self._engine.content_set.get(root)) if root else wanted
+            wanted = replace(wanted, source=self.engine.content_set.get(root)) if root else wanted
             reason = self._unavailable_reason(wanted, missing)
             if failure is not None:
                 reason = f"{_cannot_read(wanted, missing)}: no other machine has sent it, and here {str(failure).rstrip('.')}"
@@ -168,9 +163,9 @@ class BlockFinder:
             return [None] * len(keys)
 
     async def _stored(self, keys: Sequence[BlockKey]) -> list[bytes | None]:
-        found = await self._storage.get_many(keys)
-        if None in found and await self._folders.restore(cids.short_keys(_lacking(keys, found))):
-            found = await self._storage.get_many(keys)
+        found = await self.storage.get_many(keys)
+        if None in found and await self.folders.restore(cids.short_keys(_lacking(keys, found))):
+            found = await self.storage.get_many(keys)
         return found
 
     async def are_here(self, keys: Sequence[BlockKey]) -> list[bool]:
@@ -178,10 +173,10 @@ class BlockFinder:
         fails, it has none.
         """
         try:
-            held = await self._storage.held(keys)
+            held = await self.storage.held(keys)
         except StorageError:
             return [False] * len(keys)
-        made = self._folders.can_make(cids.short_keys(keys))
+        made = self.folders.can_make(cids.short_keys(keys))
         return [each is not Held.NO or bool(can) for each, can in zip(held, made, strict=True)]
 
     async def holders(self, key: BlockKey) -> list[NodeId]:
@@ -191,7 +186,7 @@ class BlockFinder:
         short = cids.short_keys([key])
         (is_here,) = await self.are_here([key])
         there = await self.who_has(short)
-        here = [self._engine.me.id] if is_here else []
+        here = [self.engine.me.id] if is_here else []
         return here + [node for node, answer in there.items() if answer.there[0]]
 
     async def peers_with(self, key: BlockKey) -> list[NodeId]:
@@ -200,7 +195,7 @@ class BlockFinder:
         async def has_it(peer: Peer) -> bool:
             try:
                 async with asyncio.timeout(_ASKED_SECONDS_MAX):
-                    return await self._transport.has_block(peer, key)
+                    return await self.transport.has_block(peer, key)
             except (PeerError, UnavailableError, LocalError, TimeoutError):
                 return False
 
@@ -233,7 +228,7 @@ class BlockFinder:
             return None
         try:
             async with asyncio.timeout(_ASKED_SECONDS_MAX):
-                _, _, body = await self._transport.sync(peer, encode_request(HaveRequest(keys, seen, is_urgent)))
+                _, _, body = await self.transport.sync(peer, encode_request(HaveRequest(keys, seen, is_urgent)))
             answer = decode_response(body, len(keys))
         except (PeerError, UnavailableError, LocalError, TimeoutError, ValueError):
             breaker.failed(peer.id, "have", asked_at, _now())
@@ -244,10 +239,10 @@ class BlockFinder:
     # --- fetching from peers ------------------------------------------------------------------------------------------
 
     def _author_of(self, source: Source | None) -> Peer | None:
-        return self._engine.author_of(source.root) if source else None
+        return self.engine.author_of(source.root) if source else None
 
     async def _files_from_others(self, keys: Sequence[BlockKey]) -> list[bytes | None]:
-        found = await self._from_others({key: self._engine.author_of(key) for key in keys})
+        found = await self._from_others({key: self.engine.author_of(key) for key in keys})
         return [found[key] for key in keys]
 
     async def _from_others(self, lacking: Mapping[BlockKey, Peer | None]) -> Mapping[BlockKey, bytes | None]:
@@ -255,7 +250,7 @@ class BlockFinder:
         file.
         """
         found: dict[BlockKey, bytes | None] = dict.fromkeys(lacking)
-        named = self._engine.holders_of(cids.short_keys(lacking))
+        named = self.engine.holders_of(cids.short_keys(lacking))
         start = next(self._turn)
         holders = {
             key: [*_rotated(peers, start), *([author] if author is not None and author not in peers else [])]
@@ -273,7 +268,7 @@ class BlockFinder:
         """
         short = np.unique(cids.short_keys(keys))
         there = await self.who_has(short)
-        peers = {node: self._engine.peer(node) for node in there}
+        peers = {node: self.engine.peer(node) for node in there}
         at = {key: int(np.searchsorted(short, cids.short_key(key))) for key in keys}
         found = {key: [peers[node] for node, answer in there.items() if answer.there[at[key]]] for key in keys}
         return {key: found[key] or ([] if cids.codec_of(key) == cids.RAW else list(peers.values())) for key in keys}
@@ -291,17 +286,17 @@ class BlockFinder:
                 if not requests:
                     break
                 done, _ = await asyncio.wait(
-                    requests, timeout=self._silence_seconds / 4, return_when=asyncio.FIRST_COMPLETED
+                    requests, timeout=self.silence_seconds / 4, return_when=asyncio.FIRST_COMPLETED
                 )
                 for task in done:
                     del requests[task]
                 if search.lacking:  # no reader of a small file waits for the holder of another
                     self._fetched_together.answer_early(search.found)
                 for task, request in requests.items():
-                    if self._is_silent(request) and request.peer.id not in self._engine.live():
+                    if self._is_silent(request) and request.peer.id not in self.engine.live():
                         task.cancel()
             if ending := [task for task, request in requests.items() if request.has_all]:
-                await asyncio.wait(ending, timeout=self._silence_seconds)  # its connection can be used again then
+                await asyncio.wait(ending, timeout=self.silence_seconds)  # its connection can be used again then
         finally:
             for task in requests:
                 task.cancel()
@@ -328,7 +323,7 @@ class BlockFinder:
         breaker = current_breaker()
         if request.peer.id in breaker.skipped(_now()):
             return
-        stream = with_limits(self._transport.fetch_blocks(request.peer, cids.short_keys(request.keys)))
+        stream = with_limits(self.transport.fetch_blocks(request.peer, cids.short_keys(request.keys)))
         try:
             async with aclosing(stream) as batches:
                 async for batch in batches:
@@ -342,7 +337,7 @@ class BlockFinder:
 
     def _is_silent(self, request: _Request) -> bool:
         """Tell whether a peer has sent nothing for too long. If so, also make later reads avoid it for a while."""
-        if _now() - request.heard_at < self._silence_seconds:
+        if _now() - request.heard_at < self.silence_seconds:
             return False
         self._avoided[request.peer.id] = _now() + AVOIDED_SECONDS
         return True
@@ -357,24 +352,24 @@ class BlockFinder:
         source, block, what = wanted.source, f"block {cids.to_text(missing[0])}", _cannot_read(wanted, missing)
         if wanted.is_local_only:
             return f"{what}: {block} is not on this node, and no other was to be asked"
-        if names := self._engine.names_of_absent(cids.short_keys(missing)):
+        if names := self.engine.names_of_absent(cids.short_keys(missing)):
             return (
                 f"{what}: part of it is on a machine that is offline: {listed(names, 'or')}. Switch it on and try again"
             )
         if skipped := current_breaker().skipped(_now()):
-            names = [node.name for node in self._engine.nodes() if node.id in skipped]
+            names = [node.name for node in self.engine.nodes() if node.id in skipped]
             return f"{what}: part of it may be on a machine that does not answer: {listed(names, 'or')}"
         nobody = f"no machine that is online has {block}"
         if source is None and not wanted.path:
             return f"{nobody}. If you gave a CID, look for a typing mistake. `ralnode status` names the machines that are offline"
-        if len(self._engine.live()) == len(self._engine.nodes()):
+        if len(self.engine.live()) == len(self.engine.nodes()):
             return (
                 f"{what}: no machine can read {block} at present. Try again, or check the disks with `ralnode verify`"
             )
         return f"{what}: {nobody}. `ralnode status` names those that are offline"
 
     def _live_peers(self) -> Sequence[Peer]:
-        return [self._engine.peer(node) for node in self._engine.live() if node != self._engine.me.id]
+        return [self.engine.peer(node) for node in self.engine.live() if node != self.engine.me.id]
 
 
 def _cannot_read(wanted: WantedBlocks, missing: Sequence[BlockKey]) -> str:

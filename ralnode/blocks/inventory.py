@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import aclosing, suppress
+from dataclasses import dataclass
 from functools import partial
 
 import numpy as np
@@ -34,7 +35,7 @@ from ralnode.blocks.disk_retry import retry_while_disk_fails
 from ralnode.blocks.gc_guard import GcGuard, RemovalWatch
 from ralnode.blocks.list_cache import RANGE_BLOCKS
 from ralnode.blocks.peer_streams import store_stream, with_limits
-from ralnode.blocks.writer import GroupWriter
+from ralnode.blocks.writer import GroupWriter, reserved
 from ralnode.core.limits import (
     DELETE_BLOCKS_MAX,
     INTERIOR_BYTES_MARGIN,
@@ -45,28 +46,10 @@ from ralnode.core.limits import (
 from ralnode.core.loop.inbox import Inbox
 from ralnode.core.loop.tasks import Tasks
 from ralnode.dag import cid
+from ralnode.engine import events
 from ralnode.engine.blockmap.block_rows import COPY
-from ralnode.engine.blockmap.key_sets import distinct, key_ranges
-from ralnode.engine.events import (
-    BlocksDeleted,
-    BlocksGone,
-    BlocksKept,
-    BlocksListed,
-    BlocksReleased,
-    CopiesListed,
-    DeleteBlocks,
-    EvictedFound,
-    FetchInterior,
-    FindEvicted,
-    InteriorFailed,
-    InteriorStored,
-    KeepBlocks,
-    ListBlocks,
-    ListCopies,
-    ReleaseBlocks,
-)
+from ralnode.engine.blockmap.key_sets import NO_KEYS, distinct, key_ranges
 
-_NONE = np.empty(0, np.uint64)
 _FOUND_AT_ONCE = 4096
 """The most keys in one request to the store, so that other requests are served in between."""
 
@@ -100,42 +83,33 @@ class LostBlocks:
         return taken
 
 
+@dataclass(eq=False, repr=False)
 class Inventory:
     """Runs the store effects of one node. Releases and deletions skip the blocks that `GcGuard` protects."""
 
-    def __init__(
-        self,
-        storage: Storage,
-        transport: Transport,
-        dag: DagIndex,
-        inbox: Inbox,
-        tasks: Tasks,
-        guard: GcGuard,
-        say: Callable[[str, str], None],
-        stored: Callable[[], None],
-        held: ListsHeld | None = None,
-    ) -> None:
-        """Create the inventory. `say(level, text)` writes to the event log, and `stored` is called whenever the disk
-        usage has changed. `held` is the store, if it can list its blocks by key range.
-        """
-        self._storage = storage
-        self._transport = transport
-        self._dag = dag
-        self._inbox = inbox
-        self._tasks = tasks
-        self._guard = guard
-        self._log_event = say
-        self._on_usage_changed = stored
-        self._held = held
+    storage: Storage
+    transport: Transport
+    dag: DagIndex
+    inbox: Inbox
+    tasks: Tasks
+    guard: GcGuard
+    log_event: Callable[[str, str], None]
+    """Writes a level and a text to the event log."""
+    on_usage_changed: Callable[[], None]
+    """Called whenever the disk usage has changed."""
+    held: ListsHeld | None = None
+    """The store, if it can list its blocks by key range."""
+
+    def __post_init__(self) -> None:
         self._interior_slots = asyncio.Semaphore(INTERIOR_TASKS_MAX)
-        self._interiors: dict[asyncio.Task[None], FetchInterior] = {}
+        self._interiors: dict[asyncio.Task[None], events.FetchInterior] = {}
         self._list_slots = asyncio.Semaphore(LIST_TASKS_MAX)
         self._listings: set[asyncio.Task[None]] = set()
 
     # --- interior nodes ---------------------------------------------------------------------------------------------
 
-    def begin_interior(self, effect: FetchInterior) -> None:
-        task = self._tasks.spawn("fetch metadata", self._interior(effect))
+    def begin_interior(self, effect: events.FetchInterior) -> None:
+        task = self.tasks.spawn("fetch metadata", self._interior(effect))
         if task is not None:
             self._interiors[task] = effect
             task.add_done_callback(self._interior_ended)
@@ -149,48 +123,45 @@ class Inventory:
         effect = self._interiors.pop(task)
         if task.cancelled():
             assert effect.peer.id is not None
-            failed = InteriorFailed(_roots(effect.sources), effect.peer.id, "cancelled", peer_fault=False)
-            if not self._inbox.offer(failed):
-                self._tasks.spawn("metadata ended", self._inbox.put(failed))
+            failed = events.InteriorFailed(_roots(effect.sources), effect.peer.id, "cancelled", peer_fault=False)
+            if not self.inbox.offer(failed):
+                self.tasks.spawn("metadata ended", self.inbox.put(failed))
 
-    async def _interior(self, effect: FetchInterior) -> None:
+    async def _interior(self, effect: events.FetchInterior) -> None:
         lacking: Sequence[Source] = effect.sources
         peer, fault, reason = effect.peer.id, False, "the peer sent only a part of the interior nodes"
         try:
             async with self._interior_slots:
                 await self._fetch_interior(effect)
-                whole = await self._dag.with_interior(effect.sources)
+                whole = await self.dag.with_interior(effect.sources)
                 lacking = [source for source in effect.sources if source.root not in whole]
         except (RalnodeError, OSError) as error:
             peer = None if isinstance(error, LocalError | OSError) else effect.peer.id
             fault, reason = isinstance(error, BadBlockError), str(error) or type(error).__name__
-        self._on_usage_changed()
+        self.on_usage_changed()
         missing = set(_roots(lacking))
         if stored := tuple(root for root in _roots(effect.sources) if root not in missing):
-            await self._inbox.put(InteriorStored(stored))
+            await self.inbox.put(events.InteriorStored(stored))
         if lacking:
-            await self._inbox.put(InteriorFailed(_roots(lacking), peer, reason, fault))
+            await self.inbox.put(events.InteriorFailed(_roots(lacking), peer, reason, fault))
 
-    async def _fetch_interior(self, effect: FetchInterior) -> None:
+    async def _fetch_interior(self, effect: events.FetchInterior) -> None:
         """Fetch and store the interior nodes of some contents. Blocks that arrived before a failure are kept."""
         sources, peer = effect.sources, effect.peer
         size_bytes = sum(source.interior_bytes for source in sources)
-        reservation = await self._storage.reserve(size_bytes)
-        if len(sources) > 1:
-            stream = self._transport.fetch_blocks(peer, distinct(cid.short_keys(map(cid.to_key, _roots(sources)))))
-        else:
-            stream = self._transport.fetch_interior(peer, sources[0].root)
-        try:
+        async with reserved(self.storage, size_bytes) as reservation:
+            if len(sources) > 1:
+                stream = self.transport.fetch_blocks(peer, distinct(cid.short_keys(map(cid.to_key, _roots(sources)))))
+            else:
+                stream = self.transport.fetch_interior(peer, sources[0].root)
             guarded = with_limits(stream, size_bytes + INTERIOR_BYTES_MARGIN)
-            async with GroupWriter(self._storage, reservation) as writer, aclosing(guarded) as batches:
+            async with GroupWriter(self.storage, reservation) as writer, aclosing(guarded) as batches:
                 await store_stream(batches, writer)
-        finally:
-            await asyncio.shield(reservation.release())
 
     # --- listings and losses ------------------------------------------------------------------------------------------
 
-    def begin_list(self, effect: ListBlocks) -> None:
-        if task := self._tasks.spawn("list blocks", self._list(effect.sources)):
+    def begin_list(self, effect: events.ListBlocks) -> None:
+        if task := self.tasks.spawn("list blocks", self._list(effect.sources)):
             self._listings.add(task)
             task.add_done_callback(self._listings.discard)
 
@@ -202,8 +173,8 @@ class Inventory:
     async def _list(self, sources: Sequence[Source]) -> None:
         for portion in portions(sources):
             async with self._list_slots:
-                found = await retry_while_disk_fails(self._storage, partial(self._dag.list_blocks, portion))
-            await self._inbox.put(BlocksListed(tuple(found)))
+                found = await retry_while_disk_fails(self.storage, partial(self.dag.list_blocks, portion))
+            await self.inbox.put(events.BlocksListed(tuple(found)))
 
     async def watch(self, lost: LostBlocks) -> None:
         """Report to the engine the blocks that turn out to be damaged, or whose linked file has changed. Run until
@@ -215,103 +186,103 @@ class Inventory:
             keys, lost_count = lost.take()
             if lost_count:
                 blocks = "1 block here was" if lost_count == 1 else f"{lost_count:,} blocks here were"
-                self._log_event("warning", f"{blocks} lost (damaged, or their file has changed); fetching again")
-            self._on_usage_changed()
-            await self._inbox.put(BlocksGone(cid.short_keys(keys)))
+                self.log_event("warning", f"{blocks} lost (damaged, or their file has changed); fetching again")
+            self.on_usage_changed()
+            await self.inbox.put(events.BlocksGone(cid.short_keys(keys)))
 
     # --- replicas and cache -------------------------------------------------------------------------------------------
 
-    def begin_keep(self, effect: KeepBlocks) -> None:
-        self._tasks.spawn("keep blocks", self._keep(effect))
+    def begin_keep(self, effect: events.KeepBlocks) -> None:
+        self.tasks.spawn("keep blocks", self._keep(effect))
 
-    async def _keep(self, effect: KeepBlocks) -> None:
+    async def _keep(self, effect: events.KeepBlocks) -> None:
         """Turn cached blocks into replicas. A block that cannot be kept is reported as gone, so that the engine fetches
         it; the store reports its own fault.
         """
-        kept = _NONE
+        kept = NO_KEYS
         try:
-            keys = await retry_while_disk_fails(self._storage, partial(self._storage.find, effect.keys))
-            gone = set(await self._storage.keep(keys))
+            keys = await retry_while_disk_fails(self.storage, partial(self.storage.find, effect.keys))
+            gone = set(await self.storage.keep(keys))
             kept = np.unique(cid.short_keys(key for key in keys if key not in gone))
         except StorageError as error:
-            self._log_event("warning", f"cached blocks could not be kept: {error}")
-        self._on_usage_changed()
-        await self._inbox.put(BlocksKept(kept, np.setdiff1d(effect.keys, kept, assume_unique=True)))
+            self.log_event("warning", f"cached blocks could not be kept: {error}")
+        self.on_usage_changed()
+        await self.inbox.put(events.BlocksKept(kept, np.setdiff1d(effect.keys, kept, assume_unique=True)))
 
-    def begin_evicted(self, effect: FindEvicted) -> None:
-        self._tasks.spawn("find evicted blocks", self._evicted(effect))
+    def begin_evicted(self, effect: events.FindEvicted) -> None:
+        self.tasks.spawn("find evicted blocks", self._evicted(effect))
 
-    async def _evicted(self, effect: FindEvicted) -> None:
-        gone = [_NONE]
+    async def _evicted(self, effect: events.FindEvicted) -> None:
+        gone = [NO_KEYS]
         with suppress(LocalError, OSError):  # the store reports a failing disk itself
             for start in range(0, len(effect.keys), _FOUND_AT_ONCE):
                 part = effect.keys[start : start + _FOUND_AT_ONCE]
-                gone.append(np.setdiff1d(part, cid.short_keys(await self._storage.find(part))))
-        await self._inbox.put(EvictedFound(np.concatenate(gone)))
+                gone.append(np.setdiff1d(part, cid.short_keys(await self.storage.find(part))))
+        await self.inbox.put(events.EvictedFound(np.concatenate(gone)))
 
-    def begin_let_go(self, effect: ReleaseBlocks) -> None:
-        self._tasks.spawn("let go of blocks", self._release(effect, self._guard.watch()))
+    def begin_let_go(self, effect: events.ReleaseBlocks) -> None:
+        self.tasks.spawn("let go of blocks", self._release(effect, self.guard.watch()))
 
-    async def _release(self, effect: ReleaseBlocks, watch: RemovalWatch) -> None:
-        keys: Keys = _NONE
+    async def _release(self, effect: events.ReleaseBlocks, watch: RemovalWatch) -> None:
+        keys: Keys = NO_KEYS
         found: Sequence[BlockKey] = ()
         try:
-            found = await self._storage.find(effect.keys)
+            found = await self.storage.find(effect.keys)
             keys = effect.keys[watch.free(effect.keys)]
             free = set(keys.tolist())
-            with self._guard.removing(keys):
-                await self._storage.release([key for key in found if cid.short_key(key) in free])
+            with self.guard.removing(keys):
+                await self.storage.release([key for key in found if cid.short_key(key) in free])
         except StorageError as error:
             keys = await self._no_longer_replicas(found)
-            self._log_event("warning", f"blocks that others have could not be let go of: {error}")
+            self.log_event("warning", f"blocks that others have could not be let go of: {error}")
         finally:
             watch.end()
-        self._on_usage_changed()
-        await self._inbox.put(BlocksReleased(effect.number, keys))
+        self.on_usage_changed()
+        await self.inbox.put(events.BlocksReleased(effect.number, keys))
 
     async def _no_longer_replicas(self, keys: Sequence[BlockKey]) -> Keys:
         """Return the blocks that a failed release has already turned into cache. Peers must not be told that these are
         replicas.
         """
         try:
-            held = await self._storage.held(keys)
+            held = await self.storage.held(keys)
         except StorageError:
-            return _NONE
+            return NO_KEYS
         return np.sort(cid.short_keys([key for key, each in zip(keys, held, strict=True) if each is Held.CACHED]))
 
     # --- unreferenced blocks ------------------------------------------------------------------------------------------
 
-    def begin_delete(self, effect: DeleteBlocks) -> None:
-        self._tasks.spawn("delete blocks", self._delete(effect, self._guard.watch()))
+    def begin_delete(self, effect: events.DeleteBlocks) -> None:
+        self.tasks.spawn("delete blocks", self._delete(effect, self.guard.watch()))
 
-    async def _delete(self, effect: DeleteBlocks, watch: RemovalWatch) -> None:
+    async def _delete(self, effect: events.DeleteBlocks, watch: RemovalWatch) -> None:
         """Delete blocks in portions. Before each portion, skip the blocks that a write has protected meanwhile."""
-        count, keys = 0, _NONE
+        count, keys = 0, NO_KEYS
         try:
             for start in range(0, len(effect.keys), DELETE_BLOCKS_MAX):
-                found = await self._storage.find(effect.keys[start : start + DELETE_BLOCKS_MAX])
+                found = await self.storage.find(effect.keys[start : start + DELETE_BLOCKS_MAX])
                 free = watch.free(cid.short_keys(found))
                 gone = [key for key, is_free in zip(found, free, strict=True) if is_free]
-                with self._guard.removing(cid.short_keys(gone)):
-                    count += await self._storage.delete(gone)
+                with self.guard.removing(cid.short_keys(gone)):
+                    count += await self.storage.delete(gone)
                 keys = np.concatenate([keys, cid.short_keys(gone)])
         except StorageError as error:
-            self._log_event("warning", f"could not delete all blocks of what was removed ({count:,} are gone): {error}")
+            self.log_event("warning", f"could not delete all blocks of what was removed ({count:,} are gone): {error}")
         finally:
             watch.end()
-        self._on_usage_changed()
-        await self._inbox.put(BlocksDeleted(effect.number, distinct(keys)))
+        self.on_usage_changed()
+        await self.inbox.put(events.BlocksDeleted(effect.number, distinct(keys)))
 
-    def begin_copies(self, _effect: ListCopies) -> None:
-        self._tasks.spawn("list copies", self._copies())
+    def begin_copies(self, _effect: events.ListCopies) -> None:
+        self.tasks.spawn("list copies", self._copies())
 
     async def _copies(self) -> None:
-        if self._held is None:
-            await self._inbox.put(CopiesListed(await retry_while_disk_fails(self._storage, self._storage.copies)))
+        if self.held is None:
+            await self.inbox.put(events.CopiesListed(await retry_while_disk_fails(self.storage, self.storage.copies)))
             return
-        for first, last in key_ranges(self._storage.usage().block_count, RANGE_BLOCKS):
-            keys, held = await retry_while_disk_fails(self._storage, partial(self._held.held_between, first, last))
-            await self._inbox.put(CopiesListed(keys[held == COPY]))
+        for first, last in key_ranges(self.storage.usage().block_count, RANGE_BLOCKS):
+            keys, held = await retry_while_disk_fails(self.storage, partial(self.held.held_between, first, last))
+            await self.inbox.put(events.CopiesListed(keys[held == COPY]))
 
 
 def _roots(sources: Iterable[Source]) -> tuple[Root, ...]:

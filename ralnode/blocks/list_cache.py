@@ -19,6 +19,7 @@ import numpy as np
 from ralnode.api import Keys, ListsHeld, Root, Storage, StorageError
 from ralnode.blocks import list_file
 from ralnode.blocks.disk_retry import retry_while_disk_fails
+from ralnode.blocks.writer import reserved
 from ralnode.engine.blockmap.block_lists import BlockLists, Leaves
 from ralnode.engine.blockmap.key_sets import key_ranges
 from ralnode.engine.events import BlocksListed, ContentsChanged, Event, HeldListed, ListsRecalled, NamesChanged
@@ -110,11 +111,8 @@ class ListCache:
 
     async def _write(self, path: Path, start: int, lists: BlockLists) -> int:
         frame = list_file.encode(lists)
-        reservation = await self._storage.reserve(len(frame))
-        try:
+        async with reserved(self._storage, len(frame)):
             return await asyncio.to_thread(list_file.write_frame, path, start, frame)
-        finally:
-            await asyncio.shield(reservation.release())
 
     async def _compact(self) -> None:
         """Rewrite the file without duplicates and without contents that no longer exist."""

@@ -387,3 +387,12 @@ class DagReading:
         except DagError as error:
             raise NotFoundError(f"{name!r} is not a file or folder that ralnode can read: {error}") from error
         return DagReading(found, name, self._get, self._ahead)
+
+
+def imported_folder_above(txn: ReadTransaction, path: str) -> tuple[str, Root] | None:
+    """Return the path and root of the folder above this path that was added by its CID, or None if there is none."""
+    for folder in folders_above(path):
+        row = txn.table.shown_at(folder)
+        if row is not None and row.content.kind is Kind.DAG:
+            return folder, row.content.root
+    return None

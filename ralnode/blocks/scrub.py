@@ -12,7 +12,7 @@ import json
 import random
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import KW_ONLY, dataclass, field, replace
 from typing import Final
 
 from ralnode.api import BlockKey, CheckStatus, RalnodeError, RefusedError, Storage, VerifyProgress
@@ -58,26 +58,20 @@ class VerifyState:
         )
 
 
+@dataclass(eq=False, repr=False)
 class VerifyJob:
-    """The scrub of one node. `storage` is a function, because the store is opened after this object is created."""
+    """The scrub of one node. `storage` returns the node's store."""
 
-    def __init__(
-        self,
-        storage: Callable[[], Storage],
-        unix_ms: Callable[[], int] = lambda: clock().unix_ms,
-        rng: random.Random | None = None,
-        *,
-        check_names: Callable[[], Awaitable[str]] | None = None,
-        missed: Callable[[Sequence[BlockKey]], Sequence[BlockKey]] = list,
-    ) -> None:
-        """Create an idle job. `missed` selects the quarantined blocks that the pool still needs from this node, which
-        count as bad.
-        """
-        self._missed = missed
-        self._check_names = check_names
-        self._storage = storage
-        self._unix_ms = unix_ms
-        self._rng = rng or random.SystemRandom()
+    storage: Callable[[], Storage]
+    unix_ms: Callable[[], int] = lambda: clock().unix_ms
+    rng: random.Random | None = None
+    _: KW_ONLY
+    check_names: Callable[[], Awaitable[str]] | None = None
+    missed: Callable[[Sequence[BlockKey]], Sequence[BlockKey]] = list
+    """Selects the quarantined blocks that the pool still needs from this node, which count as bad."""
+
+    def __post_init__(self) -> None:
+        self._rng = self.rng or random.SystemRandom()
         self._task: asyncio.Task[None] | None = None
         self._is_unpaused = asyncio.Event()
         self._changing = asyncio.Lock()
@@ -91,7 +85,7 @@ class VerifyJob:
 
     async def run(self) -> None:
         """Load the saved state, and start each scrub when it is due. Run until cancelled."""
-        await retry_while_disk_fails(self._storage(), self.load)
+        await retry_while_disk_fails(self.storage(), self.load)
         while True:
             self.begin_if_due()
             await asyncio.sleep(CHECK_POLL_SECONDS)
@@ -100,7 +94,7 @@ class VerifyJob:
         """Load the state that an earlier run of this node has saved. Without one, schedule the first scrub in about a
         month.
         """
-        document = (await self._storage().load_state(DOCUMENT)).get(DOCUMENT, b"")
+        document = (await self.storage().load_state(DOCUMENT)).get(DOCUMENT, b"")
         try:
             position, *numbers = json.loads(document)
             bad_count, ended_unix_ms, due_unix_ms = map(int, numbers)
@@ -115,7 +109,7 @@ class VerifyJob:
 
     def begin_if_due(self) -> None:
         """Start the scheduled scrub if it is due. It continues where the last one was interrupted."""
-        now, due = self._unix_ms(), self.state.due_unix_ms
+        now, due = self.unix_ms(), self.state.due_unix_ms
         is_far = due > now + (1 + _SPREAD) * _INTERVAL_MS  # the clock was wrong when it was set
         if not self._is_running and not self._changing.locked() and (due <= now or is_far):
             self._is_scheduled = True
@@ -123,7 +117,7 @@ class VerifyJob:
             self._begin(CHECK_BYTES_PER_SECOND, position, self.state.bad_count if position else 0)
 
     def _next_month(self) -> int:
-        return self._unix_ms() + round(_INTERVAL_MS * self._rng.uniform(1 - _SPREAD, 1 + _SPREAD))
+        return self.unix_ms() + round(_INTERVAL_MS * self._rng.uniform(1 - _SPREAD, 1 + _SPREAD))
 
     # --- scrubs that a user controls ----------------------------------------------------------------------------------
 
@@ -158,7 +152,7 @@ class VerifyJob:
         """Stop a running scrub, and schedule its continuation a day later. Its findings are kept."""
         async with self._changing:
             if self._is_running:
-                self.state = replace(self.state, due_unix_ms=self._unix_ms() + _DAY_MS)
+                self.state = replace(self.state, due_unix_ms=self.unix_ms() + _DAY_MS)
                 await self._end()
 
     async def close(self) -> None:
@@ -184,7 +178,7 @@ class VerifyJob:
     def _begin(self, bytes_per_second: int | None, position: bytes, bad_count: int) -> None:
         self.state = VerifyState(
             "running", VerifyProgress(0, 0, 0, position=position), bad_count=bad_count,
-            ended_unix_ms=self.state.ended_unix_ms, due_unix_ms=self._unix_ms(),
+            ended_unix_ms=self.state.ended_unix_ms, due_unix_ms=self.unix_ms(),
         )  # fmt: skip
         self._is_unpaused.set()
         self._task = asyncio.create_task(self._check(bytes_per_second, position), name="verify")
@@ -193,24 +187,24 @@ class VerifyJob:
         loop = asyncio.get_running_loop()
         save_at = loop.time() + CHECK_SAVE_SECONDS
         try:
-            if self._check_names is not None:
-                names = await self._check_names()
+            if self.check_names is not None:
+                names = await self.check_names()
                 self.state = replace(self.state, names=names)
-            async for progress in self._storage().verify(bytes_per_second=bytes_per_second, after=position):
+            async for progress in self.storage().verify(bytes_per_second=bytes_per_second, after=position):
                 self._advance(progress)
                 if loop.time() >= save_at:
                     await self._save()
                     save_at = loop.time() + CHECK_SAVE_SECONDS
                 await self._is_unpaused.wait()
             has_checked = bool(position) or self.state.progress.checked_count > 0
-            ended_unix_ms = self._unix_ms() if has_checked else self.state.ended_unix_ms
+            ended_unix_ms = self.unix_ms() if has_checked else self.state.ended_unix_ms
             self.state = replace(self.state, state="done", ended_unix_ms=ended_unix_ms, due_unix_ms=self._next_month())
         except RalnodeError as error:
-            self.state = replace(self.state, state="failed", reason=str(error), due_unix_ms=self._unix_ms() + _DAY_MS)
+            self.state = replace(self.state, state="failed", reason=str(error), due_unix_ms=self.unix_ms() + _DAY_MS)
         await self._save()
 
     def _advance(self, progress: VerifyProgress) -> None:
-        found = (*progress.bad, *(self._missed(progress.quarantined) if progress.quarantined else ()))
+        found = (*progress.bad, *(self.missed(progress.quarantined) if progress.quarantined else ()))
         bad = (*self.state.bad, *found)[:BAD_SHOWN_MAX]
         count = self.state.bad_count + len(found)
         self.state = replace(self.state, progress=progress, bad=bad, bad_count=count)
@@ -222,4 +216,4 @@ class VerifyJob:
         state = self.state
         left = [state.progress.position.hex(), state.bad_count, state.ended_unix_ms, state.due_unix_ms]
         with suppress(RalnodeError):
-            await self._storage().save_state({DOCUMENT: json.dumps(left).encode()})
+            await self.storage().save_state({DOCUMENT: json.dumps(left).encode()})

@@ -10,9 +10,9 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import deque
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import suppress
-from dataclasses import dataclass, field
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import KW_ONLY, dataclass, field
 from functools import partial
 from typing import Final, TypeAlias
 
@@ -49,45 +49,37 @@ class _Group:
     begun_at: float = field(default_factory=time.monotonic)
 
 
+@dataclass(eq=False, repr=False)
 class GroupWriter:
-    """Gathers blocks into groups, and stores several groups concurrently. Its options are:
-
-    - `stored` is awaited with the keys and the size of each group, once the group is durable.
-    - `notes` returns state documents about blocks that are durable already. They are saved with the next group, so that
-      they need no fsync of their own, and once more at the end.
-    - `beside` is other work that runs with each group, and that the group waits for.
-    - `staged` stores the blocks as staged blocks of an unfinished write; see `Storage.put`.
-    - `with_room` finds space for each group and then stores it. It is for writes without a reservation for all blocks.
-    - `under_way_max` limits the groups that are not durable yet, since other writers queue behind them for the disk.
+    """Gathers blocks into groups, and stores several groups concurrently.
 
     Use it as an async context manager. The exit waits for the running writes, also after a cancellation, so that no
     block is stored after its source was dropped.
     """
 
-    def __init__(
-        self,
-        storage: Storage,
-        reservation: Reservation | None = None,
-        stored: Stored | None = None,
-        notes: Notes | None = None,
-        beside: Callable[[], Awaitable[None]] | None = None,
-        *,
-        group_bytes: int = GROUP_BYTES,
-        budget: MemoryBudget | None = None,
-        staged: bool = False,
-        with_room: Callable[[Sequence[Block], Put], Awaitable[None]] | None = None,
-        under_way_max: int = GROUPS_UNDER_WAY_MAX,
-    ) -> None:
-        self._storage = storage
-        self._with_room = with_room
-        self._under_way_max = under_way_max
-        self._staged = staged
-        self._reservation = reservation
-        self._stored = stored
-        self._notes = notes
-        self._beside = beside
-        self._group_bytes = group_bytes
-        self._budget = budget or MemoryBudget(2 * group_bytes)
+    storage: Storage
+    reservation: Reservation | None = None
+    stored: Stored | None = None
+    """Awaited with the keys and the size of each group, once the group is durable."""
+    notes: Notes | None = None
+    """Returns state documents about blocks that are durable already. They are saved with the next group, so that they
+    need no fsync of their own, and once more at the end.
+    """
+    beside: Callable[[], Awaitable[None]] | None = None
+    """Other work that runs with each group, and that the group waits for."""
+    _: KW_ONLY
+    group_bytes: int = GROUP_BYTES
+    budget: MemoryBudget | None = None
+    """The limit on the content in memory. The default is two groups."""
+    staged: bool = False
+    """Whether to store the blocks as staged blocks of an unfinished write; see `Storage.put`."""
+    with_room: Callable[[Sequence[Block], Put], Awaitable[None]] | None = None
+    """Finds space for each group and then stores it. It is for writes without a reservation for all blocks."""
+    under_way_max: int = GROUPS_UNDER_WAY_MAX
+    """The most groups that are not durable yet, since other writers queue behind them for the disk."""
+
+    def __post_init__(self) -> None:
+        self._budget = self.budget or MemoryBudget(2 * self.group_bytes)
         self._scale = 1
         """The factor by which a group's limits on blocks and time are currently raised."""
         self._group = _Group()
@@ -100,12 +92,11 @@ class GroupWriter:
 
     async def __aexit__(self, *exc_info: object) -> None:
         self._budget.held_bytes -= self._group.size_bytes  # of a group that is given up
-        await asyncio.shield(
-            asyncio.gather(*self._running, return_exceptions=True)
-        )  # `add` and `finish` raise the first
-        if self._notes is not None:
+        # `add` and `finish` raise the first failure.
+        await asyncio.shield(asyncio.gather(*self._running, return_exceptions=True))
+        if self.notes is not None:
             with suppress(StorageError):  # a lost note only means that something is read again
-                await self._storage.save_state(await self._notes())
+                await self.storage.save_state(await self.notes())
 
     async def add(self, blocks: Sequence[Block], then: Callable[[], None] | None = None) -> None:
         """Add blocks, and return when there is room for more. `then` is called once they and all earlier blocks are
@@ -128,16 +119,16 @@ class GroupWriter:
 
     def _is_group_full(self) -> bool:
         group = self._group
-        is_large = group.size_bytes >= self._group_bytes or len(group.blocks) >= self._scale * PUT_BATCH_BLOCKS
+        is_large = group.size_bytes >= self.group_bytes or len(group.blocks) >= self._scale * PUT_BATCH_BLOCKS
         is_old = time.monotonic() - group.begun_at > self._scale * GROUP_SECONDS_MAX
         return is_large or is_old or self._budget.is_spent
 
     def _rescale(self, group: _Group) -> None:
         """Let groups grow while tiny blocks keep coming. Each commit rewrites an index page for every row, up to all pages."""
-        if len(group.blocks) < PUT_BATCH_BLOCKS // 2 or group.size_bytes >= self._group_bytes:
+        if len(group.blocks) < PUT_BATCH_BLOCKS // 2 or group.size_bytes >= self.group_bytes:
             self._scale = 1
             return
-        usage = self._storage.usage()
+        usage = self.storage.usage()
         room_bytes = min(usage.capacity_bytes - usage.used_bytes - usage.reserved_bytes, usage.disk_free_bytes)
         self._scale = max(1, min(2 * self._scale, _SCALE_MAX, room_bytes // _ROOM_BYTES_PER_SCALE))
 
@@ -145,11 +136,11 @@ class GroupWriter:
         """Start storing the gathered group. While the budget is spent, wait until this writer's own blocks are written,
         but not for those of other writers.
         """
-        await self._settle(max(1, self._under_way_max // self._scale) - (self._scale == 1))
+        await self._settle(max(1, self.under_way_max // self._scale) - (self._scale == 1))
         group, self._group = self._group, _Group()
         if group.blocks or group.then:
             self._rescale(group)
-            notes = await self._notes() if self._notes is not None else {}
+            notes = await self.notes() if self.notes is not None else {}
             before = self._running[-1] if self._running else None
             self._unwritten_bytes += group.size_bytes
             self._running.append(asyncio.create_task(self._write(group, notes, before), name="store blocks"))
@@ -168,14 +159,14 @@ class GroupWriter:
     ) -> None:
         keys, size_bytes = [block.key for block in group.blocks], group.size_bytes
         drop_content = partial(self._drop_content, group)
-        saving = [self._storage.save_state(notes)] if notes else []
+        saving = [self.storage.save_state(notes)] if notes else []
         putting = [self._put(group.blocks, drop_content)] if keys else []
         try:
-            await await_all(*saving, *putting, *([self._beside()] if self._beside is not None else []))
+            await await_all(*saving, *putting, *([self.beside()] if self.beside is not None else []))
         finally:
             drop_content()  # in case the store failed before it reported the write
-        if self._stored is not None:
-            await self._stored(keys, size_bytes)
+        if self.stored is not None:
+            await self.stored(keys, size_bytes)
         if before is not None:
             await before
         for then in group.then:
@@ -183,9 +174,9 @@ class GroupWriter:
 
     async def _put(self, blocks: Sequence[Block], written: Callable[[], None]) -> None:
         def put(reservation: Reservation | None) -> Awaitable[None]:
-            return self._storage.put(blocks, reservation, written, staged=self._staged)
+            return self.storage.put(blocks, reservation, written, staged=self.staged)
 
-        await (put(self._reservation) if self._with_room is None else self._with_room(blocks, put))
+        await (put(self.reservation) if self.with_room is None else self.with_room(blocks, put))
 
     def _drop_content(self, group: _Group) -> None:
         """Free the memory of a group that the store no longer needs. Idempotent."""
@@ -203,3 +194,13 @@ async def await_all(*work: Awaitable[None]) -> None:
     for outcome in await asyncio.gather(*work, return_exceptions=True):
         if isinstance(outcome, BaseException):
             raise outcome
+
+
+@asynccontextmanager
+async def reserved(storage: Storage, size_bytes: int) -> AsyncIterator[Reservation]:
+    """Reserve space in the store, and release the unused rest on exit, also after a cancellation."""
+    reservation = await storage.reserve(size_bytes)
+    try:
+        yield reservation
+    finally:
+        await asyncio.shield(reservation.release())

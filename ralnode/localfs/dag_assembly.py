@@ -64,11 +64,7 @@ class AssemblerOutput:
     @property
     def finished(self) -> list[tuple[Item, Built]]:
         """Return the files that were read to their end, each with its root."""
-        return [
-            (ingested.item, ingested.built)
-            for ingested in self.ingested
-            if ingested.built is not None and ingested.dag is not None
-        ]
+        return [(file.item, file.built) for file in self.ingested if file.built is not None and file.dag is not None]
 
 
 def leaves_per_checkpoint(profile: Profile) -> int:
@@ -129,14 +125,10 @@ class DagAssembler:
             self._file, self._failed = None, item
         elif item.kind != FILE:
             output.ingested.append(IngestedFile(item))
-        elif part.unchanged is not None:
+        elif part.unchanged is not None or part.known is not None:
             output.reused_bytes += part.content_bytes
             output.file_count += 1
-            output.ingested.append(IngestedFile(item, unchanged=part.unchanged))
-        elif part.known is not None:
-            output.reused_bytes += part.content_bytes
-            output.file_count += 1
-            output.ingested.append(IngestedFile(item, part.known))
+            output.ingested.append(IngestedFile(item, part.known, unchanged=part.unchanged))
         elif part.is_last and len(part.leaves) == 1 and self._file is None and not part.is_resumed:
             self._single_leaf(part, output)
         else:

@@ -15,8 +15,7 @@ from described import describe
 from ralnode.api import Block, FileSlice, NotFoundError, Source
 from ralnode.api.limits import KIB, MIB, PUT_BATCH_BYTES
 from ralnode.blocks.block_listing import list_files
-from ralnode.blocks.dag_cache import DagCache
-from ralnode.blocks.dag_index import DagIndex, portions
+from ralnode.blocks.dag_index import DagCache, DagIndex, portions
 from ralnode.blocks.read_groups import find_blocks
 from ralnode.dag import cid as cids
 from ralnode.dag.errors import DagError

@@ -41,6 +41,7 @@ CREATE INDEX unconfirmed ON files(folder) WHERE presence = 2;
 """
 """The schema. `stamp` is text because inodes and nanosecond dates can exceed SQLite's integers."""
 SCHEMA: Final = Schema("the index of local files", 1, partial(run_script, script=_TABLES))
+_PRAGMAS: Final = ("journal_mode = WAL", "synchronous = FULL", "wal_autocheckpoint = 256", "journal_size_limit = 0")
 _FOLDER: Final = "folder = (SELECT id FROM folders WHERE key = ?)"
 _INODE_MASK: Final = (1 << 63) - 1
 _BULK_ENTRIES: Final = 4096
@@ -275,12 +276,7 @@ class FileIndex:
         self._path.touch(0o600)
         db = sqlite3.connect(database_uri(self._path), uri=True, isolation_level=None, check_same_thread=False)
         try:
-            for setting in (
-                "journal_mode = WAL",
-                "synchronous = FULL",
-                "wal_autocheckpoint = 256",
-                "journal_size_limit = 0",
-            ):
+            for setting in _PRAGMAS:
                 db.execute(f"PRAGMA {setting}")
             migrate(db, self._path, SCHEMA)
             checkpoint_old_wal(db)

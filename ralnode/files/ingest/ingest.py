@@ -4,7 +4,7 @@ call `Ingest`.
 An add is a pipeline of four steps:
 
 1. part_sources.py divides the content into jobs, and skips what an earlier add has stored.
-2. localfs/hashing.py hashes several jobs at once in threads; pipeline.py keeps their order.
+2. localfs/hashing.py hashes several jobs at once in threads; `in_order` keeps their order.
 3. localfs/dag_assembly.py builds the DAG of each file.
 4. A `WriteTransaction` stores the blocks, together with the checkpoints of resume.py.
 
@@ -17,7 +17,7 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field, replace
@@ -34,8 +34,15 @@ from ralnode.dag.path import encode_name
 from ralnode.dag.profile import V1_2025, Profile
 from ralnode.files.ingest.local_measurer import LocalMeasurer
 from ralnode.files.ingest.model import Added, AddOptions, Progress, Report, UploadEntry, UploadFile
-from ralnode.files.ingest.part_sources import Hash, Jobs, linked_jobs, local_jobs, uploaded_jobs
-from ralnode.files.ingest.pipeline import in_order
+from ralnode.files.ingest.part_sources import (
+    Jobs,
+    WorkSource,
+    batched,
+    in_order,
+    linked_work,
+    local_work,
+    uploaded_work,
+)
 from ralnode.files.ingest.previous_adds import PreviousAdds
 from ralnode.files.ingest.resume import Checkpoints
 from ralnode.files.ingest.spooled_files import WHOLE_ENTRIES_MAX, SpooledFiles
@@ -43,7 +50,7 @@ from ralnode.files.write.sizes import Measure, WriteSize, constant_measure
 from ralnode.files.write.spool import Spool
 from ralnode.files.write.transaction import WriteOptions, WritePath, WriteTransaction
 from ralnode.localfs.dag_assembly import CHECKPOINT_BYTES, AssemblerOutput, DagAssembler, LinkedRun
-from ralnode.localfs.hashing import Hasher, Part, Span, changed_error
+from ralnode.localfs.hashing import Hasher, changed_error
 from ralnode.localfs.measurement import Measurement
 from ralnode.localfs.model import FILE, IngestedFile, Item, Stamp
 from ralnode.localfs.walk import ENTRY_BYTES, LEAF_BYTES, Totals, measure, pool_name, resolve, scan, stamp_of
@@ -97,11 +104,7 @@ class _AddState:
             for page in self.ingested.pages:
                 yield await asyncio.to_thread(self.ingested.files_of, page)
         else:
-            yield (
-                [ingested for ingested in self.ingested if ingested.item not in self.failed]
-                if self.failed
-                else self.ingested
-            )
+            yield [file for file in self.ingested if file.item not in self.failed] if self.failed else self.ingested
 
     def count(self, output: AssemblerOutput, transaction: WriteTransaction) -> None:
         """Record output that has become durable, and report the progress. Blocks that may spill to peers get no
@@ -151,11 +154,12 @@ class Ingest:
         totals = await self._in_thread(partial(measure, items, options.profile))
         for reuse in (True, False):
             add = self._begin(options, totals, report)
-            jobs = local_jobs(iter(items), options.profile, add.checkpoints if reuse else None, self._hashing(add))
-            added = await self._run(add, jobs, partial(self._measure, add, items))
+            work = local_work(iter(items), options.profile, add.checkpoints if reuse else None)
+            added = await self._run(add, self._jobs(add, work), partial(self._measure, add, items))
             if added is not None:
                 return added
-            await add.checkpoints.forget(_files(items))  # the resumed blocks were evicted, so read everything again
+            # The resumed blocks were evicted, so read everything again.
+            await add.checkpoints.forget([item for item in items if item.kind == FILE])
         raise LocalError(f"cannot add {options.name}: some of its blocks were deleted while it was added. Try again.")
 
     async def add_tree(
@@ -185,9 +189,9 @@ class Ingest:
         if spool_folder is not None and announced.entry_count > WHOLE_ENTRIES_MAX:
             spool = await asyncio.to_thread(Spool, spool_folder)
         add = self._begin(replace(options, name=name), announced, report, spool)
-        make = partial(linked_jobs, failed=add.failed) if options.link else uploaded_jobs
+        make = partial(linked_work, failed=add.failed) if options.link else uploaded_work
         try:
-            jobs = make(entries, options.profile, add.checkpoints, self._hashing(add))
+            jobs = self._jobs(add, make(entries, options.profile, add.checkpoints))
             added = await self._run(add, jobs, constant_measure(measurement))
         finally:
             self._last_previous_adds = None
@@ -209,21 +213,17 @@ class Ingest:
     async def release(self, files: Sequence[UploadFile], options: AddOptions) -> list[bool]:
         """Tell for each file whether its local original may be deleted. See `PreviousAdds.release`."""
         previous_adds = self.previous_adds(options)
-        return (
-            [False] * len(files)
-            if previous_adds is None
-            else await previous_adds.release(list(map(_asked_item, files)))
-        )
+        if previous_adds is None:
+            return [False] * len(files)
+        return await previous_adds.release(list(map(_asked_item, files)))
 
     def previous_adds(self, options: AddOptions) -> PreviousAdds | None:
         """Return the record of previous adds with the same origin and destination, or None. Only an explicit add with
         an origin has one.
         """
-        return (
-            self._make_previous_adds(options)
-            if self._make_previous_adds and options.origin and options.is_explicit
-            else None
-        )
+        if self._make_previous_adds and options.origin and options.is_explicit:
+            return self._make_previous_adds(options)
+        return None
 
     # --- one add, step by step --------------------------------------------------------------------------------------
 
@@ -247,9 +247,8 @@ class Ingest:
         """Return the record of previous adds if unchanged files may be skipped. Cache it briefly, since a client asks
         about the files of one folder in many requests of 256.
         """
-        if (
-            options.rereads or options.link or not options.is_explicit
-        ):  # an add by reference must restore any links that are missing
+        # An add by reference must restore any links that are missing.
+        if options.rereads or options.link or not options.is_explicit:
             return None
         last, now = self._last_previous_adds, time.monotonic()
         if last is None or last[0] != options or now > last[1] + _PREVIOUS_ADDS_SECONDS:
@@ -279,17 +278,12 @@ class Ingest:
     async def _measure(self, add: _AddState, items: Sequence[Item]) -> Measurement:
         options = add.options
         copies = (await self._writes.destinations.resolve(options.place)).policy.copies
-        jobs_for = partial(local_jobs, profile=options.profile, checkpoints=None, hashing=self._hashing(add))
-        return await self._measurer.measure(items, options.profile, copies, jobs_for)
+        return await self._measurer.measure(items, options.profile, copies, partial(self._jobs, add))
 
-    def _hashing(self, add: _AddState) -> Hash:
+    def _jobs(self, add: _AddState, source: WorkSource) -> Jobs:
         options = add.options
         hasher = Hasher(options.profile, link=options.link, failed=add.failed if options.skips_failed else None)
-
-        def begin(work: Sequence[Span | Part]) -> Awaitable[list[Part]]:
-            return self._in_thread(partial(hasher.run, work))
-
-        return begin
+        return batched(source, options.profile, lambda work: self._in_thread(partial(hasher.run, work)))
 
     async def _store(self, add: _AddState, jobs: Jobs, transaction: WriteTransaction) -> None:
         assembly = DagAssembler(add.options.profile)
@@ -312,10 +306,9 @@ class Ingest:
         checkpoint.
         """
         files = [
-            ingested if ingested.built is None or ingested.dag else await self._with_dag(add, ingested)
-            for ingested in output.ingested
+            file if file.built is None or file.dag else await self._with_dag(add, file) for file in output.ingested
         ]
-        output.ingested = [ingested for ingested in output.ingested if add.checkpoints.is_noted(ingested.item)]
+        output.ingested = [file for file in output.ingested if add.checkpoints.is_noted(file.item)]
         if isinstance(add.ingested, list):
             add.ingested += files
         elif files:
@@ -361,9 +354,9 @@ class Ingest:
         if add.spool is not None and not add.reused_bytes and not has_left:  # all was staged by this add
             return True
         async for files in add.parts():
-            dags = [ingested.dag for ingested in files if ingested.dag is not None]
+            dags = [file.dag for file in files if file.dag is not None]
             if has_left:
-                await add.checkpoints.forget([ingested.item for ingested in files if ingested.dag is not None])
+                await add.checkpoints.forget([file.item for file in files if file.dag is not None])
             elif not await all_held(self._storage, await asyncio.to_thread(all_keys, dags)):
                 return False
         return True
@@ -424,10 +417,6 @@ def _asked_item(file: UploadFile) -> Item:
         raise UsageError(f"cannot add {file.path[:200]!r}: {error}") from error
     stamp = Stamp(file.size_bytes, file.mtime_ns, file.inode, file.ctime_ns)
     return Item(tuple(path.split(b"/")) if path else (), FILE, stamp, file.origin, lineage=file.lineage)
-
-
-def _files(items: Sequence[Item]) -> list[Item]:
-    return [item for item in items if item.kind == FILE]
 
 
 def _check(options: AddOptions) -> None:

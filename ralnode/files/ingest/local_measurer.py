@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import time
 from array import array
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import aclosing
 from typing import Final, TypeAlias
 
 from ralnode.dag import cid as cids
 from ralnode.dag.profile import Profile
-from ralnode.files.ingest.part_sources import Jobs
-from ralnode.files.ingest.pipeline import in_order
+from ralnode.files.ingest.part_sources import Jobs, WorkSource, in_order, local_work
 from ralnode.files.write.admission import Admission
 from ralnode.localfs.measurement import BLOCKS_ASKED_MAX, HashedBlock, Measurement, Tally
 from ralnode.localfs.model import FILE, Item, Stamp
@@ -41,7 +40,7 @@ class LocalMeasurer:
         self._cached_since = time.monotonic()
 
     async def measure(
-        self, items: Sequence[Item], profile: Profile, copies: int, jobs_for: Callable[[Iterator[Item]], Jobs]
+        self, items: Sequence[Item], profile: Profile, copies: int, jobs_for: Callable[[WorkSource], Jobs]
     ) -> Measurement:
         """Return what these items would add to the pool with this number of replicas. `jobs_for` reads the files as the
         add itself will.
@@ -65,7 +64,7 @@ class LocalMeasurer:
         return tally.measurement
 
     async def _leaves(
-        self, items: Sequence[Item], profile: Profile, jobs_for: Callable[[Iterator[Item]], Jobs]
+        self, items: Sequence[Item], profile: Profile, jobs_for: Callable[[WorkSource], Jobs]
     ) -> AsyncIterator[tuple[Item, _Leaves]]:
         unread = []
         for item in (each for each in items if each.kind == FILE):
@@ -74,7 +73,7 @@ class LocalMeasurer:
             else:
                 unread.append(item)
         leaves, has_failed = array("Q"), False
-        async with aclosing(in_order(jobs_for(iter(unread)), _JOBS_AHEAD)) as jobs:
+        async with aclosing(in_order(jobs_for(local_work(iter(unread), profile, None)), _JOBS_AHEAD)) as jobs:
             async for parts in jobs:
                 for part in parts:
                     has_failed |= part.has_failed

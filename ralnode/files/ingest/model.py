@@ -150,12 +150,11 @@ class EntryTotals(NamedTuple):
 
     def plus(self, files: Sequence[IngestedFile]) -> EntryTotals:
         leaves = (
-            ingested.unchanged.leaf_count if ingested.unchanged else len(ingested.dag.leaves) if ingested.dag else 0
-            for ingested in files
+            file.unchanged.leaf_count if file.unchanged else len(file.dag.leaves) if file.dag else 0 for file in files
         )
         return EntryTotals(
-            self.file_count + sum(ingested.item.kind != DIRECTORY for ingested in files),
-            self.size_bytes + sum(ingested.item.stamp.size_bytes for ingested in files),
+            self.file_count + sum(file.item.kind != DIRECTORY for file in files),
+            self.size_bytes + sum(file.item.stamp.size_bytes for file in files),
             self.leaf_count + sum(leaves),
         )
 

@@ -1,18 +1,21 @@
 """Divides the content of an add into hashing jobs, for `Ingest`.
 
 There are three sources: local files, files that a client adds by reference, and a stream that a client uploads. Each
-yields jobs in the order of its entries, and each job results in a list of hashed parts (localfs/hashing.py). Content
-that is unchanged, or that an interrupted add has stored, becomes a part without being read.
+yields spans in the order of its entries. Content that is unchanged, or that an interrupted add has stored, becomes a
+part without being read. `batched` gathers both into jobs, each of which results in a list of hashed parts
+(localfs/hashing.py). `in_order` runs several jobs at once, and keeps their results in order for DAG assembly.
 """
 
 from __future__ import annotations
 
 import asyncio
 import os
+from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import aclosing
 from dataclasses import replace
 from itertools import islice
-from typing import Final, TypeAlias
+from typing import Final, TypeAlias, TypeVar
 
 from ralnode.api import LocalError, UsageError
 from ralnode.api.filenames import escape_path
@@ -30,78 +33,66 @@ from ralnode.localfs.walk import stamp_of
 from ralnode.namespace.model.rows import check_path
 
 Jobs: TypeAlias = AsyncGenerator[Awaitable[list[Part]], None]
+WorkSource: TypeAlias = AsyncGenerator[Span | Part | None, None]
+"""The spans to hash and the parts that need no hashing, in order. None starts a job without waiting for more."""
 Hash: TypeAlias = Callable[[Sequence[Span | Part]], Awaitable[list[Part]]]
 """A function that starts hashing some spans in a thread."""
 _RESUMED_LEAVES: Final = 65_536
 """The most leaves from checkpoints that go into one part."""
+T = TypeVar("T")
 
 
-class _Batch:
-    """Gathers spans and parts until there are enough for one job."""
-
-    def __init__(self, profile: Profile, hashing: Hash) -> None:
-        self.job_bytes = max(1, JOB_BYTES // profile.chunk_bytes) * profile.chunk_bytes
-        self._hashing = hashing
-        self._work: list[Span | Part] = []
-        self._size_bytes = 0
-
-    def add(self, each: Span | Part) -> Iterator[Awaitable[list[Part]]]:
-        """Add a span or part, and yield a job if the batch is now full."""
-        self._work.append(each)
-        self._size_bytes += each.length if isinstance(each, Span) else 0
-        if self._size_bytes >= self.job_bytes or len(self._work) >= JOB_ITEMS:
-            yield from self.rest()
-
-    def rest(self) -> Iterator[Awaitable[list[Part]]]:
-        """Yield a job for whatever has been gathered, if anything."""
-        if self._work:
-            work, self._work, self._size_bytes = self._work, [], 0
-            yield self._hashing(work)
+async def batched(source: WorkSource, profile: Profile, hashing: Hash) -> Jobs:
+    """Gather the spans and parts of a source, and start a job whenever there are enough."""
+    work, size_bytes, job_bytes = list[Span | Part](), 0, _job_bytes(profile)
+    async with aclosing(source):
+        async for each in source:
+            work += [] if each is None else [each]
+            size_bytes += each.length if isinstance(each, Span) else 0
+            if work and (each is None or size_bytes >= job_bytes or len(work) >= JOB_ITEMS):
+                yield hashing(work)
+                work, size_bytes = [], 0
+    if work:
+        yield hashing(work)
 
 
-async def local_jobs(items: Iterator[Item], profile: Profile, checkpoints: Checkpoints | None, hashing: Hash) -> Jobs:
-    """Yield the jobs for items on this machine's disks. If `checkpoints` is None, every file is read in full."""
-    batch = _Batch(profile, hashing)
+def _job_bytes(profile: Profile) -> int:
+    return max(1, JOB_BYTES // profile.chunk_bytes) * profile.chunk_bytes
+
+
+async def local_work(items: Iterator[Item], profile: Profile, checkpoints: Checkpoints | None) -> WorkSource:
+    """Yield the work for items on this machine's disks. If `checkpoints` is None, every file is read in full."""
     while listed := await asyncio.to_thread(lambda: list(islice(items, JOB_ITEMS))):
         for item in listed:
-            async for job in _local(item, checkpoints, batch):
-                yield job
-    for job in batch.rest():
-        yield job
+            for each in await _work_for(item, profile, checkpoints):
+                yield each
 
 
-async def linked_jobs(
-    entries: AsyncIterator[UploadEntry],
-    profile: Profile,
-    checkpoints: Checkpoints,
-    hashing: Hash,
-    *,
-    failed: dict[Item, LocalError],
-) -> Jobs:
-    """Yield the jobs for an add by reference, in which the client names each file and passes a descriptor of it.
+async def linked_work(
+    entries: AsyncIterator[UploadEntry], profile: Profile, checkpoints: Checkpoints, *, failed: dict[Item, LocalError]
+) -> WorkSource:
+    """Yield the work for an add by reference, in which the client names each file and passes a descriptor of it.
 
     Content is read from the descriptor, not from the path, so the node reads nothing that the client may not read
     itself. `failed` collects the files that the node may not open.
     """
-    batch = _Batch(profile, hashing)
     async for entry in entries:
         try:
             item = await asyncio.to_thread(_verified_item, entry)
         except LocalError as error:
             failed[item_of(entry)] = LocalError(str(error))  # without the traceback, which keeps the lent file open
             continue
-        async for job in _local(item, checkpoints, batch, entry.lent):
-            yield job
-        for job in batch.rest():  # descriptors that wait for a full job would keep the client from passing more
-            yield job
+        for each in await _work_for(item, profile, checkpoints, entry.lent):
+            yield each
+        yield None  # descriptors that wait for a full job would keep the client from passing more
 
 
-async def _local(item: Item, checkpoints: Checkpoints | None, batch: _Batch, lent: PassedFile | None = None) -> Jobs:
+async def _work_for(
+    item: Item, profile: Profile, checkpoints: Checkpoints | None, lent: PassedFile | None = None
+) -> Sequence[Span | Part]:
     known = await _known(item, checkpoints)
     offset = sum(part.content_bytes for part in known)
-    for each in (*known, *(() if known and known[-1].is_last else _spans(item, offset, batch.job_bytes, lent))):
-        for job in batch.add(each):
-            yield job
+    return known if known and known[-1].is_last else [*known, *_spans(item, offset, _job_bytes(profile), lent)]
 
 
 def _verified_item(entry: UploadEntry) -> Item:
@@ -130,31 +121,29 @@ def _verified_item(entry: UploadEntry) -> Item:
     return replace(item, stamp=stamp_of(found), local_path=place)
 
 
-async def uploaded_jobs(
-    entries: AsyncIterator[UploadEntry], profile: Profile, checkpoints: Checkpoints, hashing: Hash
-) -> Jobs:
-    """Yield the jobs for entries that a client uploads. Raise UsageError for an invalid entry, or a file whose length
+async def uploaded_work(entries: AsyncIterator[UploadEntry], profile: Profile, checkpoints: Checkpoints) -> WorkSource:
+    """Yield the work for entries that a client uploads. Raise UsageError for an invalid entry, or a file whose length
     differs from the announced one.
     """
-    batch = _Batch(profile, hashing)
+    job_bytes = _job_bytes(profile)
     async for entry in entries:
         item = item_of(entry)
         known = _up_to(entry, await _known(item, checkpoints), profile) if entry.offset else []
         for part in known:
-            for job in batch.add(part):
-                yield job
+            yield part
         if known and known[-1].is_last:
             continue
         if entry.lent is not None:
-            for span in _spans(item, entry.offset, batch.job_bytes, entry.lent):
-                for job in batch.add(span):
-                    yield job
+            for span in _spans(item, entry.offset, job_bytes, entry.lent):
+                yield span
             continue
-        async for work in _unless_withdrawn(item, _received(item, entry, batch.job_bytes)):
-            for job in batch.add(work):
-                yield job
-    for job in batch.rest():
-        yield job
+        try:
+            async for span in _received(item, entry, job_bytes):
+                yield span
+        except WithdrawnError:
+            if not item.path:
+                raise
+            yield Part(item, has_failed=True)
 
 
 def item_of(entry: UploadEntry) -> Item:
@@ -238,16 +227,6 @@ def _spans(item: Item, offset: int, job_bytes: int, lent: PassedFile | None = No
             yield Span(item, start, length, start + length == size, lent=lent)
 
 
-async def _unless_withdrawn(item: Item, spans: AsyncIterator[Span]) -> AsyncIterator[Span | Part]:
-    try:
-        async for span in spans:
-            yield span
-    except WithdrawnError:
-        if not item.path:
-            raise
-        yield Part(item, has_failed=True)
-
-
 async def _received(item: Item, entry: UploadEntry, job_bytes: int) -> AsyncIterator[Span]:
     """Yield the content of an uploaded entry as spans. All but the last consist of whole chunks."""
     if item.kind != FILE:
@@ -273,3 +252,23 @@ def _wrong_size(entry: UploadEntry, found: int) -> UsageError:
         f"cannot add {entry.path or entry.origin!r}: it was announced with {entry.size_bytes} bytes and {found} came. "
         "Nothing was added. Was it changed meanwhile? Add it again."
     )
+
+
+async def in_order(jobs: AsyncGenerator[Awaitable[T], None], ahead_count: int) -> AsyncGenerator[T, None]:
+    """Yield the result of each job in order, with at most `ahead_count` jobs started and not yet yielded.
+
+    Use the result with `aclosing`, which cancels the remaining jobs and waits for them.
+    """
+    waiting: deque[asyncio.Future[T]] = deque()
+    try:
+        async with aclosing(jobs) as begun:
+            async for job in begun:
+                waiting.append(asyncio.ensure_future(job))
+                if len(waiting) >= ahead_count:
+                    yield await waiting.popleft()
+            while waiting:
+                yield await waiting.popleft()
+    finally:
+        for left in waiting:
+            left.cancel()
+        await asyncio.gather(*waiting, return_exceptions=True)

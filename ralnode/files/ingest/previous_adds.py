@@ -158,7 +158,7 @@ class PreviousAdds:
             is_indexed, lineages = False, {}
         return {
             item.pool_path: NEVER if is_indexed else item.since_ms or NEVER
-            for item in (ingested.item for ingested in files)
+            for item in (file.item for file in files)
             if item.lineage and lineages.get(b"/".join(item.path)) != item.lineage
         }
 
@@ -200,7 +200,7 @@ class PreviousAdds:
 
     def _indexed(self, files: Iterable[IngestedFile]) -> Iterator[tuple[Item, IndexEntry]]:
         """Yield the items that the index had before this add, each with its entry."""
-        items = (ingested.item for ingested in files)
+        items = (file.item for file in files)
         while self._state and (page := {b"/".join(item.path): item for item in islice(items, _ASKED_ENTRIES)}):
             yield from ((page[path], entry) for path, entry in self._index.with_paths(self._key, page).items())
 
@@ -256,6 +256,6 @@ def _entries_of(files: Sequence[IngestedFile], place: AddTarget, outcome: AddOut
             )
 
 
-def _live_contents(names: ReadTransaction, roots: Iterable[Root]) -> dict[Root, Content]:
+def _live_contents(txn: ReadTransaction, roots: Iterable[Root]) -> dict[Root, Content]:
     where = f"r.root = :root AND r.root != x'' AND r.ended = {NEVER} LIMIT 1"
-    return {root: row.content for root in roots for row in names.table.rows(where, root=root)}
+    return {root: row.content for root in roots for row in txn.table.rows(where, root=root)}

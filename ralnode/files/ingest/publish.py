@@ -52,11 +52,11 @@ def new_files(files: Sequence[IngestedFile]) -> list[NewFile]:
     """Describe the rows for these entries. A directory gets a row only if it is empty, since the paths below it imply
     the others.
     """
-    filled = {ingested.item.path[:depth] for ingested in files for depth in range(len(ingested.item.path))}
+    filled = {file.item.path[:depth] for file in files for depth in range(len(file.item.path))}
     return [
-        new_file(ingested, ingested.item.pool_path)
-        for ingested in files
-        if ingested.built or ingested.unchanged or ingested.item.kind != DIRECTORY or ingested.item.path not in filled
+        new_file(file, file.item.pool_path)
+        for file in files
+        if file.built or file.unchanged or file.item.kind != DIRECTORY or file.item.path not in filled
     ]
 
 
@@ -95,12 +95,7 @@ async def publish(
             large, named = None, [await asyncio.to_thread(_named, added) for added in adds]
     if large is not None:
         return [await large.publish()]
-    dags = [
-        (ingested.built.cid, ingested.dag)
-        for added in adds
-        for ingested in added.files
-        if ingested.built and ingested.dag
-    ]
+    dags = [(file.built.cid, file.dag) for added in adds for file in added.files if file.built and file.dag]
     contents = ((f"{place.path}/{file.path}".rstrip("/"), file.content) for files, place in named for file in files)
 
     def write(batch: WriteBatch) -> list[AddOutcome]:
@@ -217,8 +212,6 @@ def _inherit_mode(batch: WriteBatch, added: Added, files: list[NewFile]) -> list
 
 
 def _set_folder_modes(batch: WriteBatch, top: str, files: Sequence[IngestedFile]) -> None:
-    for item in (
-        ingested.item for ingested in files if ingested.item.kind == DIRECTORY and ingested.item.mode is not None
-    ):
+    for item in (file.item for file in files if file.item.kind == DIRECTORY and file.item.mode is not None):
         if batch.table.exists(path := f"{top}/{item.pool_path}".rstrip("/")):
             batch.set_folder_mode(path, item.mode)

@@ -18,7 +18,7 @@ import os
 import struct
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import KW_ONLY, dataclass
 from typing import Final
 
 from ralnode.api import Held, Storage, StorageError
@@ -40,80 +40,60 @@ _DOCUMENTS_MAX: Final = 1000
 _SIZES: Final = struct.Struct(">II")
 
 
-@dataclass(frozen=True, slots=True)
-class FinishedFile:
-    """The checkpoint of a file that was read to its end."""
-
-    stamp: Stamp
-    built: Built
-
-
+@dataclass(eq=False, repr=False)
 class Checkpoints:
     """The checkpoints of adds with one profile and one value of `link`. It caches the documents of the folder that it
     was last asked about.
     """
 
-    def __init__(
-        self,
-        storage: Storage,
-        profile: Profile,
-        previous_adds: PreviousAdds | None = None,
-        *,
-        link: bool,
-        bytes_min: int = 0,
-        rereads: bool = False,
-    ) -> None:
-        """Create the view. Files smaller than `bytes_min` get no checkpoint. With `rereads`, checkpoints are written
-        but not used.
-        """
+    storage: Storage
+    profile: Profile
+    previous_adds: PreviousAdds | None = None
+    _: KW_ONLY
+    link: bool
+    bytes_min: int = 0
+    """The smallest file that gets a checkpoint."""
+    rereads: bool = False
+    """Whether checkpoints are only written, and not used."""
+
+    def __post_init__(self) -> None:
         self._small: set[bytes] = set()
         """The documents that another add has left for files smaller than `bytes_min`. They are deleted on
         publishing.
         """
-        self._rereads = rereads
-        self._bytes_min = bytes_min
-        self.previous_adds = previous_adds
-        self._storage = storage
-        self._profile = profile
-        self._checkpoint_bytes = leaves_per_checkpoint(profile) * profile.chunk_bytes
-        self._link = link
-        self._kind = f"{'link' if link else 'keep'} {profile.tag} ".encode()
+        self._checkpoint_bytes = leaves_per_checkpoint(self.profile) * self.profile.chunk_bytes
+        self._kind = f"{'link' if self.link else 'keep'} {self.profile.tag} ".encode()
         self._folder: str | None = None
         self._known: dict[bytes, bytes] = {}
 
     async def finished(self, item: Item) -> Built | None:
         """Return the root of a file that an earlier add has finished and that has not changed since, or None."""
-        if self._rereads or not item.origin:
+        if self.rereads or not item.origin:
             return None
         if (folder := item.origin.rpartition("/")[0]) != self._folder:
             prefix = self._file_name(item.origin)[: len(FILE_PREFIX) + _HASH_BYTES]
-            self._folder, self._known = folder, await self._storage.load_state(prefix)
+            self._folder, self._known = folder, await self.storage.load_state(prefix)
         name = self._file_name(item.origin) if self._known else b""
         if name not in self._known:
             return None
         if not self.is_noted(item):
             self._small.add(name)
-        found = decode_finished(self._known[name])
-        return found.built if found is not None and found.stamp == item.stamp else None
+        return decode_finished(self._known[name], item.stamp)
 
     async def leaves(self, item: Item) -> list[Leaf]:
         """Return the leading leaves of an unfinished file that are still in the store, as a whole number of
         checkpoints.
         """
-        if self._rereads:
-            return []
-        if not item.origin or item.stamp.size_bytes < self._checkpoint_bytes:
+        if self.rereads or not item.origin or item.stamp.size_bytes < self._checkpoint_bytes:
             return []
         key = self._file_hash(item.origin)
-        head = (await self._storage.load_state(HEAD_PREFIX + key)).get(HEAD_PREFIX + key)
+        head = (await self.storage.load_state(HEAD_PREFIX + key)).get(HEAD_PREFIX + key)
         if head != encode_head(item.stamp):
             return []
-        documents, per_document = (
-            await self._storage.load_state(PART_PREFIX + key),
-            leaves_per_checkpoint(self._profile),
-        )
+        documents = await self.storage.load_state(PART_PREFIX + key)
+        per_document = leaves_per_checkpoint(self.profile)
         leaves = decode_leaves(documents, per_document, PART_PREFIX + key)
-        held = await self._storage.held([cid.to_key(leaf.cid) for leaf in leaves])
+        held = await self.storage.held([cid.to_key(leaf.cid) for leaf in leaves])
         return leaves[: held.index(Held.NO) // per_document * per_document] if Held.NO in held else leaves
 
     async def here_bytes(self, item: Item) -> int:
@@ -137,13 +117,13 @@ class Checkpoints:
         """Drop the checkpoints of files whose add is complete. Those of linked files stay, so that adding them again is
         cheap.
         """
-        if self._link:
+        if self.link:
             return
-        items = [ingested.item for ingested in files if ingested.built is not None and self.is_noted(ingested.item)]
+        items = [file.item for file in files if file.built is not None and self.is_noted(file.item)]
         while items or self._small:
             some, items = items[:_DOCUMENTS_MAX], items[_DOCUMENTS_MAX:]
             names, self._small = [*(self._file_name(item.origin) for item in some), *self._small], set()
-            await self._storage.save_state(dict.fromkeys(names))
+            await self.storage.save_state(dict.fromkeys(names))
 
     async def forget(self, items: Iterable[Item]) -> None:
         """Drop the checkpoints of these files, so that they are read again."""
@@ -152,9 +132,9 @@ class Checkpoints:
             documents[self._file_name(item.origin)] = None
             documents |= await self._parts_to_drop(item)
             if len(documents) >= _DOCUMENTS_MAX:
-                await self._storage.save_state(documents)
+                await self.storage.save_state(documents)
                 documents.clear()
-        await self._storage.save_state(documents)
+        await self.storage.save_state(documents)
         self._folder, self._known = None, {}
 
     def _documents(self, outputs: Sequence[AssemblerOutput]) -> dict[bytes, bytes | None]:
@@ -171,7 +151,7 @@ class Checkpoints:
 
     def is_noted(self, item: Item) -> bool:
         """Tell whether a file gets a checkpoint when it is finished."""
-        return bool(item.origin) and item.stamp.size_bytes >= self._bytes_min
+        return bool(item.origin) and item.stamp.size_bytes >= self.bytes_min
 
     def _add_checkpoint(self, checkpoint: Checkpoint, documents: dict[bytes, bytes | None]) -> None:
         item = checkpoint.item
@@ -184,7 +164,7 @@ class Checkpoints:
         if not item.origin or item.stamp.size_bytes < self._checkpoint_bytes:
             return {}
         key = self._file_hash(item.origin)
-        parts = await self._storage.load_state(PART_PREFIX + key)
+        parts = await self.storage.load_state(PART_PREFIX + key)
         return {**dict.fromkeys(parts), HEAD_PREFIX + key: None}
 
     def _file_hash(self, origin: str) -> bytes:
@@ -245,11 +225,12 @@ def decode_part(document: bytes) -> list[Leaf]:
         return []
 
 
-def decode_finished(document: bytes) -> FinishedFile | None:
-    """Decode the checkpoint of a finished file. Return None if the document is damaged or of another version."""
+def decode_finished(document: bytes, stamp: Stamp) -> Built | None:
+    """Return the root from the checkpoint of a finished file. Return None if the document is damaged, or is of another
+    version or stamp.
+    """
     try:
         version, size, mtime, inode, ctime, cid, tsize, content = dagcbor.decode(document)
-        found = FinishedFile(Stamp(size, mtime, inode, ctime), Built(cid, tsize, content))
     except (ValueError, TypeError):
         return None
-    return found if version == _VERSION else None
+    return Built(cid, tsize, content) if version == _VERSION and Stamp(size, mtime, inode, ctime) == stamp else None

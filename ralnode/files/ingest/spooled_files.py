@@ -104,9 +104,7 @@ class SpooledFiles(Sequence[IngestedFile]):
             part.pages.append(Page([], []))
             self._page_count = 0
         page = part.pages[-1]
-        page.rows.append(
-            self._spool.append(zlib.compress(marshal.dumps([_row(ingested, keys) for ingested in files]), 1))
-        )
+        page.rows.append(self._spool.append(zlib.compress(marshal.dumps([_row(file, keys) for file in files]), 1)))
         page.keys.append(self._spool.append(b"".join(keys)))
         part.block_count += page.keys[-1].length // KEY_BYTES
         part.entry_count += len(files)
@@ -126,13 +124,11 @@ class SpooledFiles(Sequence[IngestedFile]):
 
     def files_of(self, page: Page) -> list[IngestedFile]:
         """Read the entries of a page, without those that have failed."""
-        files = [ingested for rows, keys in zip(*page, strict=True) for ingested in self._read(rows, keys)]
-        return [ingested for ingested in files if ingested.item not in self._failed] if self._failed else files
+        files = [file for rows, keys in zip(*page, strict=True) for file in self._read(rows, keys)]
+        return [file for file in files if file.item not in self._failed] if self._failed else files
 
     def dags_of(self, page: Page) -> list[tuple[Root, Dag]]:
-        return [
-            (ingested.built.cid, ingested.dag) for ingested in self.files_of(page) if ingested.built and ingested.dag
-        ]
+        return [(file.built.cid, file.dag) for file in self.files_of(page) if file.built and file.dag]
 
     def stretches(self) -> Iterator[list[SpooledPart]]:
         """Yield runs of parts whose keys fit in memory together."""
@@ -168,7 +164,7 @@ class SpooledFiles(Sequence[IngestedFile]):
         return self._count
 
     def __iter__(self) -> Iterator[IngestedFile]:
-        return (ingested for page in self.pages for ingested in self.files_of(page))
+        return (file for page in self.pages for file in self.files_of(page))
 
     @overload
     def __getitem__(self, index: int) -> IngestedFile: ...

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import TypeVar
 
-from ralnode.api import Instant, RefusedError, limits
+from ralnode.api import Instant, RefusedError, UsageError, limits
 from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.reader import Reader
 from ralnode.blocks.replica_counts import ReplicaCounter
@@ -139,3 +139,10 @@ def check_not_hidden(path: str) -> None:
         raise RefusedError(
             f"names that begin with {HIDDEN!r} belong to ralnode itself. Nothing was changed. Choose another one"
         )
+
+
+def check_given(path: str) -> None:
+    """Raise UsageError for the empty path, which is the whole pool, and RefusedError for a reserved name."""
+    check_not_hidden(path)
+    if not path:
+        raise UsageError("say which file or folder. Nothing was changed")

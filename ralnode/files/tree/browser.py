@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import aclosing
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 
 from ralnode.api import ClusterStatus, Keys, Listed, Root
@@ -29,29 +29,22 @@ from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.query.views import View
 
 
+@dataclass(eq=False, repr=False)
 class Browser:
     """Implements `browse`, `search` and `describe` of `PoolTree`."""
 
-    def __init__(
-        self,
-        namespace: NamespaceAccess,
-        policies: PathPolicies,
-        engine: PoolView,
-        finder: BlockFinder,
-        status: Callable[[], ClusterStatus],
-    ) -> None:
-        self._namespace = namespace
-        self._policies = policies
-        self._engine = engine
-        self._finder = finder
-        self._status = status
+    namespace: NamespaceAccess
+    policies: PathPolicies
+    engine: PoolView
+    finder: BlockFinder
+    status: Callable[[], ClusterStatus]
 
     async def browse(self, path: str, start: str = "", limit: int = 1000) -> FolderAnswer:
-        return await self._marked(await self._list(await self._namespace.reader.resolve(path), start, limit))
+        return await self._marked(await self._list(await self.namespace.reader.resolve(path), start, limit))
 
     async def _marked(self, folder: FolderAnswer) -> FolderAnswer:
         """Return the listing with the number of unreadable files added to the folder and to each entry."""
-        damaged = await self._namespace.damaged.paths()
+        damaged = await self.namespace.damaged.paths()
         if not (count := damaged.count(folder.path)):
             return folder
         counts = (damaged.count(joined(folder.path, line.path)) for line in folder.entries)
@@ -60,20 +53,20 @@ class Browser:
         return replace(folder, entries=entries, unreadable_count=count)
 
     async def _list(self, path: str, start: str, limit: int) -> FolderAnswer:
-        dir_entry = await self._namespace.read(partial(ReadTransaction.stat, path=path))
+        dir_entry = await self.namespace.read(partial(ReadTransaction.stat, path=path))
         if dir_entry is None or (dir_entry.row is not None and dir_entry.row.content.kind is Kind.DAG):
             return replace(await self._list_dag(path, start, limit), is_fixed=dir_entry is None)
         if not dir_entry.is_folder:
             return FolderAnswer(path, is_folder=False)
-        return await self._namespace.read(partial(_folder, path=path, start=start, limit=limit))
+        return await self.namespace.read(partial(_folder, path=path, start=start, limit=limit))
 
     async def _list_dag(self, path: str, start: str, limit: int) -> FolderAnswer:
         """List one page of a folder that was added by its CID, or of a folder inside it."""
-        opened = await self._namespace.reader.open(path)
+        opened = await self.namespace.reader.open(path)
         if opened.kind != "directory":
             return FolderAnswer(path, is_folder=False)
         if not opened.cid:  # a folder at a past time, whose entries cannot be addressed below this path
-            raise await self._namespace.reader.not_found_error(path)
+            raise await self.namespace.reader.not_found_error(path)
         found: list[Listed] = []
         async with aclosing(opened.entries()) as entries:  # type: ignore[type-var]
             async for listed in entries:
@@ -86,14 +79,14 @@ class Browser:
         return FolderAnswer(path, is_folder=True, entries=tuple(lines), next=following)
 
     async def search(self, folder: str, words: str, limit: int = 1000, start: str = "") -> FolderAnswer:
-        folder, pattern, found = await self._namespace.reader.resolve(folder), Pattern(words), list[DirEntry]()
+        folder, pattern, found = await self.namespace.reader.resolve(folder), Pattern(words), list[DirEntry]()
         _, place = parse_cursor(folder, None, start)
 
         def step(txn: ReadTransaction) -> tuple[list[DirEntry], str]:
             return find_step(View(txn), Walk(folder, place), pattern, limit - len(found))
 
         while len(found) < limit:
-            more, place = await self._namespace.read(step)
+            more, place = await self.namespace.read(step)
             found += more
             if not place:
                 break
@@ -103,14 +96,14 @@ class Browser:
         )
 
     async def describe(self, path: str) -> FileAnswer:
-        dir_entry = await self._namespace.stat(path)
-        rows = await self._namespace.below(dir_entry.path)
+        dir_entry = await self.namespace.stat(path)
+        rows = await self.namespace.below(dir_entry.path)
         roots = [row.content.root for row in rows if row.content.root]
-        info = {each.id: each for each in self._engine.nodes()}
-        found = await sample_map(self._finder, self._engine, self._keys_of(roots)) if roots else {}
-        status = next((each for each in self._status().entries if each.name == dir_entry.path.partition("/")[0]), None)
+        info = {each.id: each for each in self.engine.nodes()}
+        found = await sample_map(self.finder, self.engine, self._keys_of(roots)) if roots else {}
+        status = next((each for each in self.status().entries if each.name == dir_entry.path.partition("/")[0]), None)
         is_single = dir_entry.row is not None and bool(dir_entry.row.content.root)
-        settings = await self._policies.describe(dir_entry.path)
+        settings = await self.policies.describe(dir_entry.path)
         return FileAnswer(
             path=dir_entry.path,
             is_folder=dir_entry.is_folder,
@@ -131,13 +124,13 @@ class Browser:
     async def _warning(self, path: str, root: Root) -> str:
         needs = [
             f"It cannot be read now: {format_need(file)}."
-            for file in (await self._namespace.damaged.page(path, limit=1)).files
+            for file in (await self.namespace.damaged.page(path, limit=1)).files
         ]
-        return " ".join([*needs, await self._namespace.reader.fallbacks.warning(path, root)]).strip()
+        return " ".join([*needs, await self.namespace.reader.fallbacks.warning(path, root)]).strip()
 
     def _keys_of(self, roots: list[bytes]) -> Keys:
         """Return the short keys of the leaves of these contents, as far as the block table knows them."""
-        table = self._engine.table
+        table = self.engine.table
         return distinct(table.leaves(table.roots.numbers_of(roots)).keys)
 
 

@@ -18,11 +18,11 @@ from typing import Final, NamedTuple
 from ralnode.api import Instant, Root, UsageError
 from ralnode.api.damaged import PAGE_FILES_MAX, DamagedFile, DamagedPage
 from ralnode.blocks.fallbacks import reference_of
-from ralnode.blocks.reader import Reader
+from ralnode.blocks.reader import Reader, imported_folder_above
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.engine.health.unreadable_contents import Damage
 from ralnode.engine.pool_view import PoolView
-from ralnode.namespace.model.rows import Kind, folders_above, joined
+from ralnode.namespace.model.rows import Kind, joined
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
 
@@ -126,10 +126,8 @@ class DamageIndex:
         path = await self._reader.resolve(typed)
         if await self._db.read(partial(ReadTransaction.stat, path=path)) is not None:
             return path
-        for folder in folders_above(path):
-            above = await self._db.read(partial(ReadTransaction.stat, path=folder))
-            if above is not None and above.row is not None and above.row.content.kind is Kind.DAG:
-                return folder
+        if above := await self._db.read(partial(imported_folder_above, path=path)):
+            return above[0]
         raise await self._reader.not_found_error(typed)
 
     async def _files_with(self, roots: Sequence[Root]) -> Sequence[_File]:

@@ -14,6 +14,7 @@ from typing import Final
 
 from ralnode.api import RefusedError, Root
 from ralnode.blocks.finder import BlockFinder, WantedBlocks
+from ralnode.blocks.reader import imported_folder_above
 from ralnode.dag import cid as cids
 from ralnode.dag.build import Built
 from ralnode.dag.drive import Get, drive, stream
@@ -24,8 +25,7 @@ from ralnode.dag.unixfs import Kind as NodeKind
 from ralnode.dag.walk import Bounds, Dag, enumerate_dag
 from ralnode.files.ingest.publish import new_files
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, IngestedFile, Item, Stamp
-from ralnode.namespace.model.rows import Kind, folders_above, joined
-from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.model.rows import joined
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.service.path_resolver import dag_path
 from ralnode.namespace.write.add_rules import NewFile
@@ -52,7 +52,7 @@ class DagExpander:
         Raise RefusedError if the folder has names that the pool does not allow, and UnavailableError if its blocks
         cannot be fetched. Nothing is changed then.
         """
-        found = await self._namespace_db.read(partial(_dag_above, path=path))
+        found = await self._namespace_db.read(partial(imported_folder_above, path=path))
         if found is None or (must_exist and not await self.is_within(path)):
             return False
         folder, root = found
@@ -65,7 +65,7 @@ class DagExpander:
 
     async def is_within(self, path: str) -> bool:
         """Tell whether this path exists inside a folder that was added by its CID and is not expanded yet."""
-        found = await self._namespace_db.read(partial(_dag_above, path=path))
+        found = await self._namespace_db.read(partial(imported_folder_above, path=path))
         if found is None:
             return False
         folder, root = found
@@ -77,14 +77,6 @@ class DagExpander:
 
     async def _get(self, keys: Sequence[bytes]) -> list[bytes]:
         return await self._finder.get(WantedBlocks(None, keys))
-
-
-def _dag_above(txn: ReadTransaction, path: str) -> tuple[str, Root] | None:
-    for folder in folders_above(path):
-        row = txn.table.shown_at(folder)
-        if row is not None and row.content.kind is Kind.DAG:
-            return folder, row.content.root
-    return None
 
 
 def _open(batch: WriteBatch, folder: str, root: Root, files: Sequence[NewFile]) -> None:
@@ -120,9 +112,8 @@ async def _entries(root: Root, get: Get) -> AsyncIterator[IngestedFile]:
 
 
 async def _read_entry(path: tuple[bytes, ...], root: Root, tsize: int, get: Get) -> IngestedFile:
-    if (
-        cids.codec_of(root) == cids.RAW and cids.identity_data(root) is None
-    ):  # the link describes a raw leaf completely, so the block need not be read
+    # The link describes a raw leaf completely, so the block need not be read.
+    if cids.codec_of(root) == cids.RAW and cids.identity_data(root) is None:
         dag = await drive(enumerate_dag(root, Bounds(single_leaf_bytes=tsize)), get)
         return _file(path, Built(root, tsize, tsize), replace(dag, content_bytes=tsize))
     node = (await drive(read_node(root), get)).node

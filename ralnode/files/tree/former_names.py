@@ -66,7 +66,7 @@ class FormerNames:
         return freed
 
     async def _paths_worth_pruning(self, path: str, pool_bytes: int, quota_share: float) -> list[str]:
-        return await self._names.read(lambda names: paths_worth_pruning(names.table, path, pool_bytes, quota_share))
+        return await self._names.read(lambda txn: paths_worth_pruning(txn.table, path, pool_bytes, quota_share))
 
     async def _is_known_to_all(self) -> bool:
         """Wait until the members that are online have merged all changes so far, and tell whether every member has."""

@@ -17,7 +17,7 @@ from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import BroughtBackAnswer, DeletedLine, LogAnswer, RemovedAnswer, TrashAnswer, VersionLine
 from ralnode.control.protocol.times import parse_time
 from ralnode.dag import cid
-from ralnode.files.tree.access import NamespaceAccess, check_not_hidden
+from ralnode.files.tree.access import NamespaceAccess, check_given
 from ralnode.files.tree.replacement_guard import refuse_unreadable
 from ralnode.namespace.integrity.checksums import digest_of
 from ralnode.namespace.model import retention
@@ -85,15 +85,15 @@ class History:
 
     async def remove(self, path: str, *, for_good: bool = False) -> RemovedAnswer:
         path = await self._namespace.reader.resolve(path, with_trash=for_good)
-        _check_given(path)
+        check_given(path)
         await self._namespace.expander.expand_above(path, must_exist=True)
         kept: tuple[int, ...] = (0,)
         if for_good:
-            found = await self._namespace.read(lambda names: totals.version_totals(names.table, path))
+            found = await self._namespace.read(lambda txn: totals.version_totals(txn.table, path))
         else:
             await self._namespace.stat(path)
             found, kept = await self._namespace.read(
-                lambda names: (totals.shown_totals(names.table, path), totals.keep_times(names.table, path))
+                lambda txn: (totals.shown_totals(txn.table, path), totals.keep_times(txn.table, path))
             )
 
         def work(batch: WriteBatch) -> int:
@@ -106,15 +106,13 @@ class History:
 
     async def restore(self, path: str, *, trash_later: bool = False) -> BroughtBackAnswer:
         path, time_ms = await self._split_time(path)
-        _check_given(path)
+        check_given(path)
         if time_ms is None and trash_later:
             raise UsageError(
                 "to move later files to the trash, give a time, as in photos@yesterday. Nothing was changed"
             )
         if not await self._namespace.read(
-            lambda names: any(
-                names.deletions(path, with_displaced=True) if time_ms is None else names.at(path, time_ms)
-            )
+            lambda txn: any(txn.deletions(path, with_displaced=True) if time_ms is None else txn.at(path, time_ms))
         ):
             raise await self._nothing_to_restore(path, time_ms)
         await self._namespace.prepare(path)
@@ -140,9 +138,7 @@ class History:
         file has the whole text as its name.
         """
         path = await self._namespace.reader.resolve(reference, with_trash=True)
-        if "@" not in path or await self._namespace.read(
-            lambda names: bool(names.stat(path) or names.deleted_last(path))
-        ):
+        if "@" not in path or await self._namespace.read(lambda txn: bool(txn.stat(path) or txn.deleted_last(path))):
             return path, None
         name, _, when = path.rpartition("@")
         time_ms = parse_time(when, self._now().unix_ms)
@@ -171,9 +167,7 @@ class History:
             return RemovedAnswer(path, count, size_bytes, is_for_good=True, keep_seconds=(0,)), batch.clock
 
         if not await self._namespace.read(
-            lambda names: (
-                names.stat(path) or totals.version_totals(names.table, path)[0] or former_bytes(names.table, path)
-            )
+            lambda txn: txn.stat(path) or totals.version_totals(txn.table, path)[0] or former_bytes(txn.table, path)
         ):
             raise await self._namespace.reader.not_found_error(path)
         answer, emptied_ms = await self._namespace.remove(work)
@@ -219,12 +213,6 @@ def _counted(paths: Sequence[str], noun: str, words: str) -> str:
     """Format the number of paths and its noun into the template `words`, and append the first few paths."""
     more = f" and {len(paths) - _EXAMPLE_PATHS_MAX:,} more" if len(paths) > _EXAMPLE_PATHS_MAX else ""
     return f"{words.format(f'{len(paths):,}', noun + 's' * (len(paths) != 1))}: {', '.join(paths[:_EXAMPLE_PATHS_MAX])}{more}"
-
-
-def _check_given(path: str) -> None:
-    check_not_hidden(path)
-    if not path:
-        raise UsageError("say which file or folder. Nothing was changed")
 
 
 def _kept_until(policies: Policies, path: str, ended_ms: int, until_ms: int) -> int:

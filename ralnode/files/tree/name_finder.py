@@ -15,12 +15,13 @@ from ralnode.api.finding import FolderSize, FoundPage, Search, UsagePage
 from ralnode.api.limits import FORBIDDEN_IN_NAMES
 from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import ListingLine
+from ralnode.blocks.reader import imported_folder_above
 from ralnode.control.protocol.times import parse_time
 from ralnode.dag import cid
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.namespace.model import retention
-from ralnode.namespace.model.rows import NEVER, Kind, decode_facts, folders_above, is_within
+from ralnode.namespace.model.rows import NEVER, Kind, decode_facts, is_within
 from ralnode.namespace.query import paged_walk, totals
 from ralnode.namespace.query.paged_walk import Totals, Walk
 from ralnode.namespace.query.patterns import Pattern
@@ -99,13 +100,11 @@ class NameFinder:
         )
 
     async def _missing(self, path: str) -> NotFoundError | RefusedError:
-        for folder in folders_above(path):
-            dir_entry = await self._namespace.read(partial(ReadTransaction.stat, path=folder))
-            if dir_entry is not None and dir_entry.row is not None and dir_entry.row.content.kind is Kind.DAG:
-                return RefusedError(
-                    f"{folder!r} came by its CID, so the names in it cannot be searched or counted. "
-                    f"List them with: ralnode ls {path_argument(path)}"
-                )
+        if above := await self._namespace.read(partial(imported_folder_above, path=path)):
+            return RefusedError(
+                f"{above[0]!r} came by its CID, so the names in it cannot be searched or counted. "
+                f"List them with: ralnode ls {path_argument(path)}"
+            )
         return await self._namespace.reader.not_found_error(path)
 
 

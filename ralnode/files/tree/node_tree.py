@@ -283,10 +283,10 @@ class NodeTree:
         await self._namespace.prepare(new)
         data = None if facts is None else checked_facts(complete_facts(self._now(), facts, source.facts.etag))
 
-        def sources(names: ReadTransaction) -> Iterable[tuple[str, Row]]:
+        def sources(txn: ReadTransaction) -> Iterable[tuple[str, Row]]:
             if source.is_folder:
-                return relocated(names, source.path, new) if replaces and is_deep else []
-            row = version_rows(names, source.path).get(source.version) if names.table.exists(new) else None
+                return relocated(txn, source.path, new) if replaces and is_deep else []
+            row = version_rows(txn, source.path).get(source.version) if txn.table.exists(new) else None
             return [(new, row)] if row else []
 
         def work(batch: WriteBatch) -> tuple[Item, Root]:

@@ -7,15 +7,15 @@ settings need the feature PATH_POLICY, so a change first has that feature activa
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 
-from ralnode.api import Instant, Liveness, NotFoundError, RefusedError, UsageError
+from ralnode.api import Instant, Liveness, NotFoundError, RefusedError
 from ralnode.api.policy import Policy, PolicyChange, check_policy_change
 from ralnode.api.tree_answers import PolicyAnswer, PolicyPreview, QuotaUse
 from ralnode.engine.cluster.features import PATH_POLICY
 from ralnode.engine.pool_view import PoolView
-from ralnode.files.tree.access import NamespaceAccess, check_not_hidden
+from ralnode.files.tree.access import NamespaceAccess, check_given
 from ralnode.namespace.model import retention
 from ralnode.namespace.model.policy import Policies, needs_no_feature
 from ralnode.namespace.model.rows import DAY_MS, Content, Kind, is_within, split
@@ -24,31 +24,24 @@ from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 
 
+@dataclass(eq=False, repr=False)
 class PathPolicies:
     """Implements the policy methods of `PoolTree`. `require_feature` activates a feature, or raises RefusedError if
     some node does not support it.
     """
 
-    def __init__(
-        self,
-        namespace: NamespaceAccess,
-        engine: PoolView,
-        now: Callable[[], Instant],
-        default_copies: int,
-        require_feature: Callable[[str, str], Awaitable[None]],
-    ) -> None:
-        self._namespace = namespace
-        self._engine = engine
-        self._now = now
-        self._default_copies = default_copies
-        self._require_feature = require_feature
+    namespace: NamespaceAccess
+    engine: PoolView
+    now: Callable[[], Instant]
+    default_copies: int
+    require_feature: Callable[[str, str], Awaitable[None]]
 
     async def at(self, path: str) -> Policy:
         """Return the policy in force at a path, whether or not anything is there yet."""
-        return await self._namespace.read(lambda txn: Policies(txn.table).for_write(path, self._default_copies))
+        return await self.namespace.read(lambda txn: Policies(txn.table).for_write(path, self.default_copies))
 
     async def describe(self, path: str) -> PolicyAnswer:
-        path = await self._namespace.reader.resolve(path)
+        path = await self.namespace.reader.resolve(path)
 
         def read(txn: ReadTransaction) -> PolicyAnswer:
             table, policies = txn.table, Policies(txn.table)
@@ -60,13 +53,13 @@ class PathPolicies:
             )
             inside = sorted(policies.within(path).items())
             below = {each: dict(settings) for each, settings in inside if each != path and table.exists(each)}
-            return PolicyAnswer(path, policies.for_write(own, self._default_copies), quotas, below)
+            return PolicyAnswer(path, policies.for_write(own, self.default_copies), quotas, below)
 
-        answer = await self._namespace.read(read)
+        answer = await self.namespace.read(read)
         return replace(answer, warnings=tuple(self._warnings(answer)))
 
     def _warnings(self, answer: PolicyAnswer) -> Iterator[str]:
-        engine, policy = self._engine, answer.policy
+        engine, policy = self.engine, answer.policy
         members = [
             each.id for each in engine.nodes() if not each.draining and engine.liveness(each.id) is not Liveness.LEFT
         ]
@@ -83,26 +76,28 @@ class PathPolicies:
                 yield f"{use.folder} is over its quota. Its files stay, but new ones are refused until they fit. {advice}".strip()
 
     async def preview(self, path: str, change: PolicyChange) -> PolicyPreview:
-        path = await self._namespace.reader.resolve(path)
-        _check(path, change)
+        path = await self.namespace.reader.resolve(path)
+        check_given(path)
+        check_policy_change(change)
         if "keep_seconds" not in change:
             return PolicyPreview()
-        now_ms = self._now().unix_ms
-        return await self._namespace.read(
+        now_ms = self.now().unix_ms
+        return await self.namespace.read(
             partial(_expiring, path=path, keep_seconds=change["keep_seconds"], now_ms=now_ms)
         )
 
     async def set(self, path: str, change: PolicyChange, *, makes_folder: bool = False) -> PolicyAnswer:
-        path = await self._namespace.reader.resolve(path)
-        _check(path, change)
-        has_key = any(is_within(key.folder, path) for key in self._engine.content_set.keys.values())
-        is_there = await self._namespace.read(partial(ReadTransaction.stat, path=path))
-        if not (is_there or makes_folder or has_key or await self._namespace.expander.is_within(path)):
-            raise NotFoundError(f"{await self._namespace.reader.not_found_error(path)}. To make this folder: --create")
+        path = await self.namespace.reader.resolve(path)
+        check_given(path)
+        check_policy_change(change)
+        has_key = any(is_within(key.folder, path) for key in self.engine.content_set.keys.values())
+        is_there = await self.namespace.read(partial(ReadTransaction.stat, path=path))
+        if not (is_there or makes_folder or has_key or await self.namespace.expander.is_within(path)):
+            raise NotFoundError(f"{await self.namespace.reader.not_found_error(path)}. To make this folder: --create")
         if not (change or makes_folder):
             return await self.describe(path)
         await self._check_honoured(path, change)
-        await self._namespace.prepare(path)
+        await self.namespace.prepare(path)
 
         def work(batch: WriteBatch) -> None:
             if not batch.table.exists(path):
@@ -112,16 +107,16 @@ class PathPolicies:
                     batch.put(path, Content(Kind.FOLDER))
             batch.set_policy(path, change)
 
-        await self._namespace.change(work)
+        await self.namespace.change(work)
         if change.get("sync"):  # or a write through another machine would not wait yet
-            await self._namespace.wait_for_peers(path)
+            await self.namespace.wait_for_peers(path)
         return await self.describe(path)
 
     async def prepare(self, path: str, change: PolicyChange) -> None:
         """Check that the pool can accept a write to this path with these settings. Raise the errors of
         `NamespaceAccess.check_write`, or RefusedError if a node is too old for the settings.
         """
-        await self._namespace.check_write(path)
+        await self.namespace.check_write(path)
         await self._check_honoured(path, change)
 
     async def _check_honoured(self, path: str, change: PolicyChange) -> None:
@@ -132,17 +127,10 @@ class PathPolicies:
         if not change:
             return
         try:
-            await self._require_feature(PATH_POLICY, f"a setting for {path}")
+            await self.require_feature(PATH_POLICY, f"a setting for {path}")
         except RefusedError:
             if not needs_no_feature(path, change, await self.at(path)):
                 raise
-
-
-def _check(path: str, change: PolicyChange) -> None:
-    if not path:
-        raise UsageError("say which file or folder. Nothing was changed")
-    check_not_hidden(path)
-    check_policy_change(change)
 
 
 def _settings_path(txn: ReadTransaction, path: str) -> str:

@@ -52,7 +52,7 @@ class ReplacementGuard:
 
     async def unreadable_in_restore(self, path: str, time_ms: int) -> list[str]:
         """Return the files at and below a path whose version of that time differs from today's and cannot be read."""
-        suspects = await self._replacements(lambda names: ((row.path, row) for row in names.at(path, time_ms)))
+        suspects = await self._replacements(lambda txn: ((row.path, row) for row in txn.at(path, time_ms)))
         if len(suspects) > 1 and sum(content.size_bytes for content in suspects.values()) > _RESTORE_READ_BYTES_MAX:
             suspects = await self._doubtful(suspects)
         return await self._unreadable(suspects)
@@ -62,8 +62,8 @@ class ReplacementGuard:
         for less than a day.
         """
 
-        def find_unkept(names: ReadTransaction) -> set[str]:
-            policies = Policies(names.table)
+        def find_unkept(txn: ReadTransaction) -> set[str]:
+            policies = Policies(txn.table)
             return {path for path in contents if policies.at(path).keep_seconds * 1000 < DAY_MS}
 
         unkept = await self._names.read(find_unkept)
@@ -73,9 +73,9 @@ class ReplacementGuard:
     async def _replacements(self, sources: Sources) -> dict[str, Content]:
         """Return, by path, the contents of files that would replace different content."""
 
-        def find(names: ReadTransaction) -> dict[str, Content]:
-            files = [(path, row.content) for path, row in sources(names) if row.content.kind is Kind.FILE]
-            return {path: new for path, new in files if new.root and _has_other_content(names, path, new.root)}
+        def find(txn: ReadTransaction) -> dict[str, Content]:
+            files = [(path, row.content) for path, row in sources(txn) if row.content.kind is Kind.FILE]
+            return {path: new for path, new in files if new.root and _has_other_content(txn, path, new.root)}
 
         return await self._names.read(find)
 
@@ -93,11 +93,11 @@ class ReplacementGuard:
         return True
 
 
-def relocated(names: ReadTransaction, old: str, new: str) -> Iterable[tuple[str, Row]]:
+def relocated(txn: ReadTransaction, old: str, new: str) -> Iterable[tuple[str, Row]]:
     """List the rows at and below `old`, with the paths that they would have at `new`. The list is empty if nothing
     exists at `new`, since nothing would be replaced.
     """
-    return [(new + path[len(old) :], row) for path, row in names.below(old)] if names.table.exists(new) else []
+    return [(new + path[len(old) :], row) for path, row in txn.below(old)] if txn.table.exists(new) else []
 
 
 def refuse_unreadable(paths: list[str]) -> None:
@@ -110,6 +110,6 @@ def refuse_unreadable(paths: list[str]) -> None:
         )
 
 
-def _has_other_content(names: ReadTransaction, path: str, root: Root) -> bool:
-    row = names.table.shown_at(path)
-    return names.table.has_below(path) if row is None else row.content.root != root
+def _has_other_content(txn: ReadTransaction, path: str, root: Root) -> bool:
+    row = txn.table.shown_at(path)
+    return txn.table.has_below(path) if row is None else row.content.root != root

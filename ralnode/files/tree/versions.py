@@ -30,16 +30,16 @@ class FileVersions:
     async def with_deleted(self, present: Sequence[Item], folder: str, start: str, limit: int) -> Sequence[Item]:
         """Merge the names that exist only in the trash into a page of `Tree.list`."""
         found = {item.name + "/" * item.is_folder: item for item in present}
-        for name in await self._namespace.read(lambda names: kept_names(names.table, folder, start, limit)):
+        for name in await self._namespace.read(lambda txn: kept_names(txn.table, folder, start, limit)):
             if name not in found or found[name].is_vacant:
                 found[name] = Item(joined(folder, name.removesuffix("/")), is_folder=name.endswith("/"))
         return [found[name] for name in sorted(found)[:limit]]
 
     async def timeline(self, path: str) -> Sequence[FileVersion]:
-        return await self._namespace.read(lambda names: [_version(path, step) for step in timeline(names.table, path)])
+        return await self._namespace.read(lambda txn: [_version(path, step) for step in timeline(txn.table, path)])
 
     async def deletion(self, path: str) -> FileVersion | None:
-        step = await self._namespace.read(lambda names: deletion(names.table, path))
+        step = await self._namespace.read(lambda txn: deletion(txn.table, path))
         return _version(path, step) if step else None
 
     async def add_deletion(self, path: str, only_if: Condition = ANY) -> FileVersion | None:
@@ -62,7 +62,7 @@ class FileVersions:
             return found, earlier.content.root if earlier else b"", batch.policies.at(path).sync
 
         await self._namespace.prepare(path)
-        steps = await self._namespace.read(lambda names: timeline(names.table, path))
+        steps = await self._namespace.read(lambda txn: timeline(txn.table, path))
         async with self._writes.syncing(path) if version_delete.successor(steps, is_chosen) else nullcontext():
             found, root, has_sync = await self._namespace.remove(work)
         if root:

@@ -41,7 +41,7 @@ from ralnode.files.write.commit import Committer
 from ralnode.files.write.destination import Destination
 from ralnode.files.write.spill import Spill, Spiller
 from ralnode.files.write.trash import Trash, bytes_to_free, planned_host_count
-from ralnode.files.write.upload_evictor import UploadEvictor
+from ralnode.files.write.unfinished import UploadEvictor
 from ralnode.namespace.model.rows import is_within
 
 _INDEX_BYTES: Final = 256
@@ -90,26 +90,20 @@ class SpaceRequest:
     """
 
 
+@dataclass(eq=False, repr=False)
 class Admission:
     """Admits the writes of one node, and shares out its space among them."""
 
-    def __init__(
-        self,
-        storage: Storage,
-        engine: PoolView,
-        spiller: Spiller,
-        trash: Trash,
-        committer: Committer,
-        upload_evictor: UploadEvictor,
-    ) -> None:
+    storage: Storage
+    engine: PoolView
+    spiller: Spiller
+    trash: Trash
+    committer: Committer
+    upload_evictor: UploadEvictor
+
+    def __post_init__(self) -> None:
         self.interrupted: dict[str, InterruptedWrite] = {}
         """The interrupted writes by path. Their blocks are discarded as soon as anything needs the space."""
-        self._storage = storage
-        self._engine = engine
-        self._spiller = spiller
-        self._trash = trash
-        self._committer = committer
-        self._upload_evictor = upload_evictor
         self._queue: list[object] = []
         """The groups that wait for space. They are served in order of arrival, because leaves can spill only after the
         leaves before them.
@@ -131,7 +125,7 @@ class Admission:
         """Return how much the pool must free to hold its files, the open writes and this much new content. Return None
         if there are no peers.
         """
-        spills = self._spiller.spills.values()
+        spills = self.spiller.spills.values()
         pending = [(each.new_bytes + each.left_bytes * each.is_active, each.copies) for each in spills]
         return self._shortfall([*pending, (size_bytes, copies)])[1] if self._has_peers() else None
 
@@ -143,7 +137,7 @@ class Admission:
         """Tell whether the active plan lacks room for some replicas. The result is cached, so this is cheap enough for
         every small file.
         """
-        made = self._engine.active_plan
+        made = self.engine.active_plan
         if made is not None and made is not self._overcommitted[0]:
             self._overcommitted = made, bool(self._shortfall(demand=made.demand)[0])
         return self._overcommitted[1]
@@ -154,9 +148,9 @@ class Admission:
         An offer dips between the deletion of blocks and the return of their space. Such a dip must neither refuse a
         write nor evict trash.
         """
-        made, now, offers = self._engine.active_plan, time.monotonic(), {}
+        made, now, offers = self.engine.active_plan, time.monotonic(), {}
         for node in made.view.nodes if made else ():
-            info = self._engine.node(node.id)
+            info = self.engine.node(node.id)
             key = node.id, info.capacity_bytes if info else 0  # a new capacity counts at once
             higher = [each for each in self._offers.get(key, ()) if each[0] > node.room_bytes and each[1] > now]
             offers[key] = [*higher, (node.room_bytes, now + _FREEING_SECONDS)]
@@ -167,7 +161,7 @@ class Admission:
         )
 
     def _has_peers(self) -> bool:
-        return self._engine.active_plan is not None and len(self._engine.active_plan.view.nodes) > 1
+        return self.engine.active_plan is not None and len(self.engine.active_plan.view.nodes) > 1
 
     def new_sizes(self, keys: Keys, sizes: npt.ArrayLike, copies: int) -> npt.NDArray[np.int64]:
         """Return the bytes that each block adds to the pool, per copy, if it is kept with `copies` copies.
@@ -175,10 +169,10 @@ class Admission:
         A new block adds its size, and a block with enough copies adds nothing. A block that has two of three wanted
         copies adds a third of its size.
         """
-        table, found = self._engine.table, np.array(sizes, np.int64)
+        table, found = self.engine.table, np.array(sizes, np.int64)
         if self._has_peers():
             rows, are_pooled = table.lookup(keys)
-            wanted = min(copies, planned_host_count(self._engine))
+            wanted = min(copies, planned_host_count(self.engine))
             found[are_pooled] = found[are_pooled] * np.maximum(0, wanted - rows.copies.astype(np.int64)) // wanted
         else:
             found[table.held_of(keys) == COPY] = 0
@@ -191,11 +185,11 @@ class Admission:
         yet.
         """
         keys = np.array(short_keys, np.uint64)
-        stored = await self._storage.find(np.unique(keys[~self._engine.table.has(keys)]))
+        stored = await self.storage.find(np.unique(keys[~self.engine.table.has(keys)]))
         stored_keys = cids.short_keys(stored)
-        are_copies = np.array([how is Held.COPY for how in await self._storage.held(stored)], bool)
+        are_copies = np.array([how is Held.COPY for how in await self.storage.held(stored)], bool)
         found = self.new_sizes(keys, sizes, copies)
-        found[np.isin(keys, stored_keys[are_copies | self._committer.uncommitted.are_needed(stored_keys)])] = 0
+        found[np.isin(keys, stored_keys[are_copies | self.committer.uncommitted.are_needed(stored_keys)])] = 0
         return [int(each) for each in found]
 
     def _shortfall(self, extra: Sequence[tuple[int, int]] = (), demand: Demand | None = None) -> tuple[int, int]:
@@ -205,7 +199,7 @@ class Admission:
         if not self._has_peers():
             return 0, 0
         rooms = self.note_offers()
-        demand = self._engine.table.demand if demand is None else demand
+        demand = self.engine.table.demand if demand is None else demand
         block_bytes = demand.wanted_bytes(1) + sum(size for size, _ in extra)
         copy_bytes = demand.wanted_bytes(len(rooms)) + sum(size * min(copies, len(rooms)) for size, copies in extra)
         if not (unplaced := shortfall_bytes(rooms, block_bytes, copy_bytes)):
@@ -215,7 +209,7 @@ class Admission:
     def _may_grow(self) -> bool:
         """Tell whether room may come soon: a machine was silent for a moment, or a failed write is being removed."""
         is_aborting = time.monotonic() < max(self._refused.values(), default=0)
-        return is_aborting or bool(self._engine.left_out(clock())) or self._spiller.has_leftovers()
+        return is_aborting or bool(self.engine.left_out(clock())) or self.spiller.has_leftovers()
 
     # --- before any block -------------------------------------------------------------------------------------------
 
@@ -229,10 +223,10 @@ class Admission:
         and check again. Raise QuotaError if they still are.
         """
         try:
-            await self._trash.check_quotas(path, new_bytes)
+            await self.trash.check_quotas(path, new_bytes)
         except StorageFullError:
-            await self._trash.wait_for_release(path)
-            await self._trash.check_quotas(path, new_bytes)
+            await self.trash.wait_for_release(path)
+            await self.trash.check_quotas(path, new_bytes)
 
     async def check_copies(self, destination: Destination, new_bytes: int) -> None:
         """Raise StorageFullError if the destination requires all its replicas, and no room can be made for them."""
@@ -263,7 +257,7 @@ class Admission:
     async def try_reserve(self, size_bytes: int) -> Reservation | None:
         """Reserve room on this machine, if it has that much."""
         with suppress(StorageFullError):
-            return await self._storage.reserve(size_bytes)
+            return await self.storage.reserve(size_bytes)
         return None
 
     async def fits_here(self, size_bytes: int) -> bool:
@@ -279,8 +273,8 @@ class Admission:
         """
         if await self.fits_here(size_bytes - freeable_bytes):
             return True
-        usage = self._storage.usage()
-        content_room_bytes = usage.room_bytes - self._engine.table.figures().copy_bytes
+        usage = self.storage.usage()
+        content_room_bytes = usage.room_bytes - self.engine.table.figures().copy_bytes
         return size_bytes <= freeable_bytes + min(0, content_room_bytes) and not self._is_disk_full()
 
     async def admit_stream(self, request: SpaceRequest) -> None:
@@ -291,14 +285,14 @@ class Admission:
         otherwise rely on blocks that are about to be deleted.
         """
         deadline, has_waited = time.monotonic() + _SETTLED_SECONDS, False
-        while self._spiller.has_leftovers() or (has_waited and await self._is_freeing()):
+        while self.spiller.has_leftovers() or (has_waited and await self._is_freeing()):
             if time.monotonic() >= deadline:
                 break
             has_waited = True
             await asyncio.sleep(ROOM_SECONDS)
-        self._spiller.expect(request.spill, request.spill.unseen_bytes)
+        self.spiller.expect(request.spill, request.spill.unseen_bytes)
         if not self.interrupted and self.lacking_bytes(request.spill.unseen_bytes, request.spill.copies) == 0:
-            await self._spiller.activate(request.spill)
+            await self.spiller.activate(request.spill)
 
     async def admit_oversize(self, request: SpaceRequest, size_bytes: int) -> None:
         """Admit a measured write that does not fit on this node now, if peers have the space or it can be freed.
@@ -310,14 +304,14 @@ class Admission:
             return
         await self.drop_interrupted()
         await self._expire_trash()
-        await self._storage.measure()  # the namespace's file may have shrunk a moment ago
+        await self.storage.measure()  # the namespace's file may have shrunk a moment ago
         while not await self.fits_here(size_bytes):
             lacking = self._lacking_for(request.spill, size_bytes)
-            freeable_bytes = sum(each.staged_bytes for each in await self._upload_evictor.candidates(destination.path))
+            freeable_bytes = sum(each.staged_bytes for each in await self.upload_evictor.candidates(destination.path))
             if lacking is None:
-                freeable_bytes += await self._trash.reclaimable_bytes(destination.path)
+                freeable_bytes += await self.trash.reclaimable_bytes(destination.path)
             elif not lacking or await self._can_free(lacking, destination.path):
-                await self._spiller.activate(request.spill)
+                await self.spiller.activate(request.spill)
                 return
             if freeable_bytes and await self._would_fit_here(size_bytes, freeable_bytes):
                 return
@@ -337,17 +331,17 @@ class Admission:
         link = "share it from where it is (ralnode add --link), " if can_link and not self._has_peers() else ""
         disk, remedy = "", "raise a capacity (ralnode capacity)"
         if self._is_disk_full():
-            disk = f"The disk of {self._engine.me.name} is full, apart from what `[node] disk_floor` keeps free. "
+            disk = f"The disk of {self.engine.me.name} is full, apart from what `[node] disk_floor` keeps free. "
             remedy = "make room on that disk"
         missing = f"{'up to ' if is_upper_bound else ''}{format_size(missing_bytes)} are missing{purpose}"
         return StorageFullError(
             f"there is no room for {destination.path or 'this upload'}: {missing}. Nothing was stored. {disk}"
-            f"{self._upload_evictor.advice()}{await self._trash.advice()}You can add a machine or a disk, {remedy}, {link}"
+            f"{self.upload_evictor.advice()}{await self.trash.advice()}You can add a machine or a disk, {remedy}, {link}"
             "or delete other files for good (ralnode rm --now)"
         )
 
     def _lacking_here(self, size_bytes: int) -> int:
-        usage = self._storage.usage()
+        usage = self.storage.usage()
         free_bytes = max(0, usage.capacity_bytes - usage.used_bytes - usage.reserved_bytes + usage.cache_bytes)
         return size_bytes - free_bytes if size_bytes > free_bytes else size_bytes
 
@@ -429,17 +423,17 @@ class Admission:
         StorageFullError once no more space can be expected.
         """
         spill, began = request.spill, time.monotonic()
-        held = await self._storage.held([block.key for block in blocks])
+        held = await self.storage.held([block.key for block in blocks])
         here = (Held.COPY,) if margin_bytes else (Held.COPY, Held.CACHED)  # cache may have gone since the first attempt
         absent = {block.key: block for block, how in zip(blocks, held, strict=True) if how not in here}
         size_bytes = _stored_bytes(list(absent.values())) + margin_bytes
-        may_leave = self._engine.content_set.trash_bytes or self._may_grow() or self._spiller.has_blocks()
+        may_leave = self.engine.content_set.trash_bytes or self._may_grow() or self.spiller.has_blocks()
         full_disk_seconds = _SETTLED_SECONDS if may_leave else 2 * ROOM_SECONDS
         while True:
             if self._has_peers():
-                await self._spiller.activate(spill)
+                await self.spiller.activate(spill)
                 if spill.is_due() and not self.lacking_bytes():
-                    await self._spiller.publish(spill)
+                    await self.spiller.publish(spill)
             if (reservation := await self.try_reserve(size_bytes)) is not None:
                 return reservation
             if request.storing_count and not request.is_withdrawn:
@@ -454,9 +448,9 @@ class Admission:
                 full_disk_seconds = max(full_disk_seconds, waited + _FREEING_SECONDS)
             has_hope = not request.is_withdrawn and waited < min(_WAIT_SECONDS_MAX, full_disk_seconds)
             if has_hope and lacking == 0:
-                await self._spiller.publish_all(is_urgent=waited > 4 * ROOM_SECONDS)
+                await self.spiller.publish_all(is_urgent=waited > 4 * ROOM_SECONDS)
             elif not (has_hope and (self._may_grow() or await self._free_for(request, needed_bytes))):
-                await self._storage.measure()
+                await self.storage.measure()
                 if (reservation := await self.try_reserve(size_bytes)) is not None:  # freed while the trash was read
                     return reservation
                 if not request.is_withdrawn:
@@ -480,12 +474,12 @@ class Admission:
         """Tell whether blocks are about to leave this disk: replicas that the plan assigns to other nodes, or those of
         deleted files.
         """
-        figures = self._engine.table.figures()
+        figures = self.engine.table.figures()
         return figures.copy_bytes > figures.planned_bytes - figures.missing_bytes or await self._is_freeing()
 
     def _is_disk_full(self) -> bool:
         """Tell whether the disk has run out while the capacity has not."""
-        usage = self._storage.usage()
+        usage = self.storage.usage()
         has_capacity = usage.capacity_bytes - usage.used_bytes > usage.disk_free_bytes + 2 * _HEADROOM_BYTES
         return bool(usage.disk_total_bytes) and usage.disk_free_bytes < _HEADROOM_BYTES and has_capacity
 
@@ -495,7 +489,7 @@ class Admission:
         paths = [path for path, each in self.interrupted.items() if each.since <= before and is_within(path, folder)]
         going = [self.interrupted.pop(path) for path in paths]
         for each in going:
-            await self._committer.discard(each.keys)
+            await self.committer.discard(each.keys)
         return bool(going)
 
     # --- idle uploads and trash -------------------------------------------------------------------------------------
@@ -510,7 +504,7 @@ class Admission:
             raise QuotaError(
                 f"there is no room for {destination.path} unless old trash or idle uploads go. They were kept, because "
                 f"with up to {format_size(most_charged_bytes)} it may exceed the quota of {folder}. Nothing was stored. "
-                f"{self._upload_evictor.advice()}{await self._trash.advice()}"
+                f"{self.upload_evictor.advice()}{await self.trash.advice()}"
                 "You can also add a machine or a disk, or raise a capacity (ralnode capacity)"
             )
 
@@ -534,22 +528,22 @@ class Admission:
 
     async def make_room_for_copies(self, path: str) -> None:
         """End idle uploads and evict old trash, if that gives every replica of the committed files a place."""
-        if not (self._engine.content_set.trash_bytes or self._spiller.has_blocks()):
+        if not (self.engine.content_set.trash_bytes or self.spiller.has_blocks()):
             return
         if (to_free := self._shortfall()[1]) and await self._can_free(to_free, path, with_staged=False):
             await self._expire_trash()
-            idle, to_free = await self._upload_evictor.candidates(path), self._shortfall()[1]
-            sizes = [each.pool_bytes(planned_host_count(self._engine), with_staged=False) for each in idle]
-            await self._upload_evictor.end(idle, sizes, to_free, path)
+            idle, to_free = await self.upload_evictor.candidates(path), self._shortfall()[1]
+            sizes = [each.pool_bytes(planned_host_count(self.engine), with_staged=False) for each in idle]
+            await self.upload_evictor.end(idle, sizes, to_free, path)
             if to_free > sum(sizes):
-                await self._trash.make_room(to_free - sum(sizes), path)
+                await self.trash.make_room(to_free - sum(sizes), path)
 
     async def make_room_for_planned(self, size_bytes: int) -> None:
         """End idle uploads, if that lets this node store `size_bytes` of the replicas that the plan assigns to it."""
-        idle = await self._upload_evictor.candidates(None)
+        idle = await self.upload_evictor.candidates(None)
         sizes = [each.staged_bytes for each in idle]
         if idle and not await self.fits_here(size_bytes) and await self.fits_here(size_bytes - sum(sizes)):
-            await self._upload_evictor.end(idle, sizes, self._lacking_here(size_bytes), "copies of files")
+            await self.upload_evictor.end(idle, sizes, self._lacking_here(size_bytes), "copies of files")
 
     async def _free_for(self, request: SpaceRequest, needed_bytes: int) -> bool:
         """End idle uploads or evict old trash, if the rest of a write can fit that way. Return whether room is coming.
@@ -561,7 +555,7 @@ class Admission:
         if await self._expire_trash() or await self._is_freeing():
             return True
         step_bytes = min(rest_bytes, max(needed_bytes, (spill.new_bytes + spill.spilled_bytes) // _STEP_PARTS))
-        idle, reclaimable = await self._upload_evictor.candidates(path), await self._trash.reclaimable_bytes(path)
+        idle, reclaimable = await self.upload_evictor.candidates(path), await self.trash.reclaimable_bytes(path)
         rest_bytes += self._announced_bytes(beside=spill)
         sizes, lacking = [each.staged_bytes for each in idle], self._lacking_for(spill, rest_bytes)
         if lacking is None:
@@ -571,42 +565,42 @@ class Admission:
         elif any(sizes) and await self.fits_here(rest_bytes - sum(sizes)):
             can_fit, to_free = True, step_bytes
         else:
-            sizes = [each.pool_bytes(planned_host_count(self._engine)) for each in idle]
+            sizes = [each.pool_bytes(planned_host_count(self.engine)) for each in idle]
             can_fit, to_free = lacking <= sum(sizes) + reclaimable, self._lacking_for(spill, step_bytes) or 0
         if not (can_fit and to_free and (any(sizes) or reclaimable)):
             return False
         await self._check_may_evict(request.destination, request.most_charged_bytes)
         if any(sizes):
-            await self._upload_evictor.end(idle, sizes, to_free, path or "an upload")
+            await self.upload_evictor.end(idle, sizes, to_free, path or "an upload")
             return True
-        return await self._trash.make_room(min(to_free, reclaimable), path)
+        return await self.trash.make_room(min(to_free, reclaimable), path)
 
     def _announced_bytes(self, beside: Spill) -> int:
         """Return the most that the other open writes will still store, apart from what `lacking_bytes` counts."""
-        others = [each for each in self._spiller.spills.values() if each is not beside]
+        others = [each for each in self.spiller.spills.values() if each is not beside]
         return sum(each.unseen_bytes + (0 if each.is_active else each.left_bytes) for each in others)
 
     async def _can_free(self, size_bytes: int, path: str, *, with_staged: bool = True) -> bool:
         """Tell whether evicting idle uploads and old trash would free this much of the pool's space."""
-        idle = await self._upload_evictor.candidates(path)
-        size_bytes -= sum(each.pool_bytes(planned_host_count(self._engine), with_staged=with_staged) for each in idle)
-        return size_bytes <= await self._trash.reclaimable_bytes(path)
+        idle = await self.upload_evictor.candidates(path)
+        size_bytes -= sum(each.pool_bytes(planned_host_count(self.engine), with_staged=with_staged) for each in idle)
+        return size_bytes <= await self.trash.reclaimable_bytes(path)
 
     async def _expire_trash(self) -> bool:
         """Delete the trash that has expired, and return whether there was any."""
-        before = self._engine.content_set.trash_bytes
+        before = self.engine.content_set.trash_bytes
         if before:
-            await self._trash.expire()
-        return self._engine.content_set.trash_bytes < before
+            await self.trash.expire()
+        return self.engine.content_set.trash_bytes < before
 
     async def _is_freeing(self) -> bool:
         """Tell whether recently deleted files still have replicas in the store, whose space will be free soon."""
-        if self._storage.usage().block_count > _LISTED_COPIES_MAX:
-            return self._engine.is_freeing
-        if not self._engine.is_listed():
+        if self.storage.usage().block_count > _LISTED_COPIES_MAX:
+            return self.engine.is_freeing
+        if not self.engine.is_listed():
             return False
-        keys, now = self._engine.table.unused_among(await self._storage.copies()), time.monotonic()
-        keys = keys[~self._committer.uncommitted.are_needed(keys)]  # a write must not wait for its own blocks to go
+        keys, now = self.engine.table.unused_among(await self.storage.copies()), time.monotonic()
+        keys = keys[~self.committer.uncommitted.are_needed(keys)]  # a write must not wait for its own blocks to go
         if (checksum := int(keys.sum())) != self._unnamed[0]:
             self._unnamed = checksum, now
         return len(keys) > 0 and now < self._unnamed[1] + _FREEING_SECONDS

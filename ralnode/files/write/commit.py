@@ -3,6 +3,9 @@ cache.
 
 Write transactions, spills and synchronous commits call `Committer`. Both operations run under the `GcGuard`, so that
 garbage collection cannot remove a block between its becoming a replica and its getting a row.
+
+`UncommittedBlocks` keeps the abort of one write from discarding a block that another open write has also stored. Each
+`WriteTransaction` adds its blocks there before it stores them, and removes them when it ends.
 """
 
 from __future__ import annotations
@@ -11,7 +14,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import TypeAlias, TypeVar
+from typing import Final, TypeAlias, TypeVar
 
 import numpy as np
 
@@ -25,16 +28,45 @@ from ralnode.dag.build import Built
 from ralnode.dag.keys import KeyList
 from ralnode.dag.walk import Dag
 from ralnode.engine.blockmap.block_rows import ABSENT
-from ralnode.engine.blockmap.key_sets import NO_KEYS, distinct
+from ralnode.engine.blockmap.key_sets import NO_KEYS, Flags, distinct
 from ralnode.engine.events import Listed
 from ralnode.engine.pool_view import PoolView
-from ralnode.files.write.uncommitted import UncommittedBlocks
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.batch import WriteBatch
 
 T = TypeVar("T")
 Dags: TypeAlias = Sequence[tuple[Root, Dag]]
+_SLOTS: Final = 2**20
+"""The number of counters in `UncommittedBlocks`, which take 4 MiB. Blocks that share a counter all count as needed
+while one of them is.
+
+If a write is aborted while others have 100 GiB open, a tenth of its blocks therefore stays staged for a day.
+"""
+
+
+class UncommittedBlocks:
+    """A counting filter over short keys. It may report an unneeded block as needed, but never the reverse."""
+
+    def __init__(self) -> None:
+        self._counts = np.zeros(_SLOTS, np.uint32)
+
+    def add(self, keys: Keys) -> None:
+        """Count blocks as needed. Call it before they are stored."""
+        np.add.at(self._counts, keys % _SLOTS, 1)
+
+    def remove(self, keys: Keys) -> None:
+        """Undo `add` for these blocks."""
+        np.subtract.at(self._counts, keys % _SLOTS, 1)
+
+    def remove_all(self, other: UncommittedBlocks) -> None:
+        """Undo `add` for all blocks that another filter has counted too."""
+        self._counts -= other._counts
+
+    def are_needed(self, keys: Keys) -> Flags:
+        """Tell for each block whether an open transaction may need it."""
+        needed: Flags = self._counts[keys % _SLOTS] > 0
+        return needed
 
 
 class Committer:

@@ -16,17 +16,14 @@ from ralnode.engine.health.replica_reports import has_disk_problem
 from ralnode.engine.pool_view import PoolView
 
 
-class CopyCheck:
+class CopyCheck(ReplicaCounter):
     """Checks contents against a wanted number of replicas. A `seen` argument is a version vector that a peer must have
     merged for its replicas to count.
     """
 
     def __init__(self, engine: PoolView, finder: BlockFinder, index: DagIndex) -> None:
-        self._engine = engine
-        self._finder = finder
+        super().__init__(engine, finder)
         self._index = index
-        self._copies = ReplicaCounter(engine, finder)
-        self.have_all_seen = self._copies.have_all_seen
 
     def machine_count(self) -> int:
         """Return how many hosts are online, reachable from here, and accepting replicas."""
@@ -38,7 +35,7 @@ class CopyCheck:
         """Return the lowest replica count of any leaf, and whether every content has its `wanted` replicas, including
         its interior nodes.
         """
-        found = await self._copies.of(wanted, seen, is_urgent=True)
+        found = await self.of(wanted, seen, is_urgent=True)
         least = min((found.get(root, 0) for root in wanted), default=self.machine_count())
         has_leaves = all(found.get(root, 0) >= copies for root, copies in wanted.items())
         return least, has_leaves and await self._have_interiors(wanted)
@@ -47,7 +44,7 @@ class CopyCheck:
         """Return the contents that have their `wanted` replicas, including their interior nodes. Passing `seen` marks
         the requests as urgent, since a write is waiting.
         """
-        found = await self._copies.of(wanted, seen, is_urgent=seen is not None)
+        found = await self.of(wanted, seen, is_urgent=seen is not None)
         copied = {root: copies for root, copies in wanted.items() if found.get(root, 0) >= copies}
         if self._plans_agree():
             return set(copied)

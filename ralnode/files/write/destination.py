@@ -8,12 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple
 
 from ralnode.api import Root
 from ralnode.api.policy import Policy, PolicyChange
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import Content, Kind, is_within
+from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.model.table import within
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
@@ -42,16 +41,6 @@ class Destination:
         return self.policy.sync or ("copies" in self.policy.set_at and self.policy.priority <= 0)
 
 
-class QuotaFolders(NamedTuple):
-    """The paths that have a quota."""
-
-    every: frozenset[str]
-
-    def over(self, path: str) -> frozenset[str]:
-        """Return the paths whose quotas count a file at this path."""
-        return frozenset(folder for folder in self.every if is_within(path, folder))
-
-
 class Destinations:
     """Reads policies for writes. The callback `prepare` raises RefusedError if the pool cannot accept a write with the
     given settings.
@@ -69,8 +58,8 @@ class Destinations:
         path, asked = place.path, place.asked
         await self._prepare(path, asked)
 
-        def read(names: ReadTransaction) -> Destination:
-            policies = Policies(names.table)
+        def read(txn: ReadTransaction) -> Destination:
+            policies = Policies(txn.table)
             found = policies.for_write(path, place.copies or self.default_copies)
             priority = asked.get("priority")
             policy = replace(
@@ -81,39 +70,38 @@ class Destinations:
             )
             below = policies.within(path) if path else {}
             has_sync = policy.sync or any(each.get("sync") for each in below.values())
-            quota_folders = [
-                each for each, set_ in {**policies.along(path), **below}.items() if set_.get("quota_bytes")
-            ]
+            nearby = {**policies.along(path), **below}
+            quota_folders = [folder for folder, settings in nearby.items() if settings.get("quota_bytes")]
             return Destination(path, policy, asked, has_sync, tuple(quota_folders))
 
         return await self._names.read(read)
 
-    async def quota_folders(self) -> QuotaFolders:
+    async def quota_folders(self) -> set[str]:
         """Return all paths of the pool that have a quota."""
-        found = await self._names.read(lambda names: Policies(names.table).within(""))
-        return QuotaFolders(frozenset(path for path, settings in found.items() if "quota_bytes" in settings))
+        found = await self._names.read(lambda txn: Policies(txn.table).within(""))
+        return {path for path, settings in found.items() if "quota_bytes" in settings}
 
     async def least_charged_bytes(self, path: str, size_bytes: int) -> int:
         """Return a lower bound on what quotas will charge for a write of this size, whose content may be there already."""
 
-        def read(names: ReadTransaction) -> int:
-            settings = Policies(names.table).along(path)
+        def read(txn: ReadTransaction) -> int:
+            settings = Policies(txn.table).along(path)
             folder = min((each for each in settings if "quota_bytes" in settings[each]), key=len, default=path)
             where, values = within(folder)
-            if list(names.table.rows(f"r.size = :size AND {where} LIMIT 1", size=size_bytes, **values)):
+            if list(txn.table.rows(f"r.size = :size AND {where} LIMIT 1", size=size_bytes, **values)):
                 return 0
-            is_file = names.table.kind_at(path) is Kind.FILE
-            return size_bytes if is_file else size_bytes - _shown_bytes(names, path, size_bytes)
+            is_file = txn.table.kind_at(path) is Kind.FILE
+            return size_bytes if is_file else size_bytes - _shown_bytes(txn, path, size_bytes)
 
         return await self._names.read(read)
 
     async def wanted_copies(self, path: str) -> dict[Root, int]:
         """Return each content at or below a path, with the highest replica count that any of its files there wants."""
 
-        def read(names: ReadTransaction) -> dict[Root, int]:
-            policies, found = Policies(names.table), dict[Root, int]()
+        def read(txn: ReadTransaction) -> dict[Root, int]:
+            policies, found = Policies(txn.table), dict[Root, int]()
             inherited = policies.for_write(path, self.default_copies).copies
-            for _, row in names.below(path):
+            for _, row in txn.below(path):
                 if root := row.content.root:
                     found[root] = max(policies.at(row.path, inherited).copies, found.get(root, 0))
             return found
@@ -123,8 +111,8 @@ class Destinations:
     async def under_sync(self, destination: Destination, files: Iterable[tuple[str, Content]]) -> dict[Content, int]:
         """Return the contents of those files whose paths have `sync`, with the copies that each needs."""
 
-        def read(names: ReadTransaction) -> dict[Content, int]:
-            policies, found = Policies(names.table), dict[Content, int]()
+        def read(txn: ReadTransaction) -> dict[Content, int]:
+            policies, found = Policies(txn.table), dict[Content, int]()
             for path, content in files:
                 policy = policies.at(path, destination.policy.copies)
                 if policy.sync and content.root:
@@ -136,9 +124,9 @@ class Destinations:
         return await self._names.read(read)
 
 
-def _shown_bytes(names: ReadTransaction, path: str, limit_bytes: int) -> int:
+def _shown_bytes(txn: ReadTransaction, path: str, limit_bytes: int) -> int:
     size_bytes = 0
-    for _, row in names.below(path):
+    for _, row in txn.below(path):
         size_bytes += row.content.size_bytes
         if size_bytes >= limit_bytes:
             return limit_bytes

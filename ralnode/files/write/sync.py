@@ -3,6 +3,9 @@
 The commit has three steps. It first publishes the content under a hidden name, and waits until peers have replicated
 it. It then writes the real rows and erases the hidden ones. Finally it waits until the peers know the new rows.
 `WriteTransaction` calls `SyncCommitter` instead of the plain `Committer` for such paths.
+
+All waiting writes share the one polling task of `ReplicaAcks`, so the number of have requests does not grow with the
+number of writes.
 """
 
 from __future__ import annotations
@@ -11,16 +14,17 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
+from contextvars import Context
+from dataclasses import dataclass
 from functools import partial
 from typing import Final, TypeVar
 
-from ralnode.api import RalnodeError, UnavailableError
-from ralnode.engine.pool_view import PoolView
+from ralnode.api import RalnodeError, Root, UnavailableError
+from ralnode.core.limits import ROOM_SECONDS
 from ralnode.files.write.admission import Admission
 from ralnode.files.write.commit import Committer, Dags
 from ralnode.files.write.copy_check import CopyCheck
 from ralnode.files.write.destination import Destination
-from ralnode.files.write.replica_acks import FIRST_PAUSE_SECONDS, ReplicaAcks, next_pause
 from ralnode.files.write.spill import Spiller
 from ralnode.namespace.model.rows import Content
 from ralnode.namespace.service.database import NamespaceDb
@@ -30,30 +34,117 @@ T = TypeVar("T")
 _TIMEOUT_SECONDS: Final = 60.0
 _BYTES_PER_SECOND_MIN: Final = 500_000
 """The slowest expected rate of replication. The time that the content takes at this rate is added to the timeout."""
+_FIRST_PAUSE_SECONDS: Final = 0.01
+"""The first pause between polls. A peer needs about this long to merge a change, and asking sooner only slows it
+down.
+"""
 
 
+def _next_pause(seconds: float) -> float:
+    """Return the pause that follows this one. Pauses grow up to ROOM_SECONDS."""
+    return min(1.3 * seconds, ROOM_SECONDS)
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class _Waiter:
+    wanted: Mapping[Root, int]
+    check: Callable[[], None]
+    done: asyncio.Future[None]
+
+
+class ReplicaAcks:
+    """Polls the peers for all waiting writes of one node. `seen` returns this node's version vector."""
+
+    def __init__(self, copies: CopyCheck, seen: Callable[[], Mapping[bytes, int]]) -> None:
+        self._copies = copies
+        self._seen = seen
+        self._reached: Mapping[bytes, int] | None = None
+        """The version vector that all peers have confirmed since the last waiter arrived."""
+        self._waiters: set[_Waiter] = set()
+        self._has_new_waiter = asyncio.Event()
+        self._asking: asyncio.Task[None] | None = None
+
+    async def wait(self, wanted: Mapping[Root, int], check: Callable[[], None] = lambda: None) -> None:
+        """Return once every reachable machine has merged all rows written so far, and each content has its `wanted`
+        replicas.
+
+        `check` is called between polls, and its error ends the wait.
+        """
+        loop = asyncio.get_running_loop()
+        self._waiters.add(waiter := _Waiter(wanted, check, loop.create_future()))
+        self._has_new_waiter.set()
+        self._asking = self._asking or loop.create_task(self._ask(), name="confirm writes", context=Context())
+        try:
+            await waiter.done
+        finally:
+            self._waiters.remove(waiter)
+            if not self._waiters and self._asking is not None:
+                self._asking.cancel()
+                self._asking = None
+
+    async def _ask(self) -> None:
+        pause = _FIRST_PAUSE_SECONDS
+        while True:
+            if self._has_new_waiter.is_set():
+                pause, self._reached = _FIRST_PAUSE_SECONDS, None
+            self._has_new_waiter.clear()
+            group = _checked(list(self._waiters))
+            try:
+                await self._ask_for(group, dict(self._seen()))
+            except Exception as error:
+                for waiter in group:
+                    if not waiter.done.done():
+                        waiter.done.set_exception(error)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(pause):
+                    await self._has_new_waiter.wait()
+            pause = _next_pause(pause)
+
+    async def _ask_for(self, group: list[_Waiter], seen: Mapping[bytes, int]) -> None:
+        """Wait until all peers have reached `seen`, then wake the waiters whose replicas are confirmed. The target
+        stays fixed, because peers would never catch up with a moving one while other writes go on.
+        """
+        pause = _FIRST_PAUSE_SECONDS
+        while (group := _checked(group)) and seen != self._reached:
+            if await self._copies.have_all_seen(seen):
+                self._reached = seen
+            else:
+                await asyncio.sleep(pause)
+                pause = _next_pause(pause)
+        most: dict[Root, int] = {}
+        for waiter in group:
+            most.update({root: max(copies, most.get(root, 0)) for root, copies in waiter.wanted.items()})
+        confirmed = await self._copies.confirmed(most, seen)
+        for waiter in group:
+            if not waiter.done.done() and confirmed.issuperset(waiter.wanted):
+                waiter.done.set_result(None)
+
+
+def _checked(group: list[_Waiter]) -> list[_Waiter]:
+    """Fail the waiters whose check raises, and return those that are still waiting."""
+    for waiter in group:
+        try:
+            if not waiter.done.done():
+                waiter.check()
+        except RalnodeError as error:
+            waiter.done.set_exception(error)
+    return [waiter for waiter in group if not waiter.done.done()]
+
+
+@dataclass(eq=False, repr=False)
 class SyncCommitter:
     """Runs the synchronous commits of one node."""
 
-    def __init__(
-        self,
-        engine: PoolView,
-        names: NamespaceDb,
-        copies: CopyCheck,
-        committer: Committer,
-        spiller: Spiller,
-        admission: Admission,
-    ) -> None:
-        self._acks = ReplicaAcks(copies, engine.version_vector)
-        self._names = names
-        self._copies = copies
-        self._committer = committer
-        self._spiller = spiller
-        self._admission = admission
+    acks: ReplicaAcks
+    names: NamespaceDb
+    copies: CopyCheck
+    committer: Committer
+    spiller: Spiller
+    admission: Admission
 
     def check_machines(self, path: str, copies: int) -> None:
         """Raise UnavailableError if too few machines are online to hold this many copies."""
-        if (count := self._copies.machine_count()) < copies:
+        if (count := self.copies.machine_count()) < copies:
             raise UnavailableError(
                 f"{path} is set to sync with {copies} copies, but only {count} of the machines can take one now. Nothing "
                 "was changed. Bring a machine online, or change the setting with `ralnode set`"
@@ -67,7 +158,7 @@ class SyncCommitter:
         """
         path, most = destination.path, max(wanted.values(), default=1)
         self.check_machines(path, most)
-        spills = [self._spiller.open(copies, destination.policy.priority) for copies in set(wanted.values())]
+        spills = [self.spiller.open(copies, destination.policy.priority) for copies in set(wanted.values())]
 
         def hide(batch: WriteBatch) -> None:
             for spill in spills:
@@ -84,20 +175,20 @@ class SyncCommitter:
 
         try:
             roots = {content.root for content in wanted}
-            await self._committer.commit(path, [each for each in dags if each[0] in roots], hide)
-            await self._admission.make_room_for_copies(path)
+            await self.committer.commit(path, [each for each in dags if each[0] in roots], hide)
+            await self.admission.make_room_for_copies(path)
             if not await self._is_confirmed(wanted, partial(self.check_machines, path, most)):
                 raise UnavailableError(
                     f"the copies of {path} were not made in time. Nothing was changed. See: ralnode status"
                 )
-            result = await self._committer.commit(path, dags, publish)
+            result = await self.committer.commit(path, dags, publish)
         except BaseException:
             with suppress(RalnodeError):  # else the spiller erases them
-                await self._names.remove(unhide)
+                await self.names.remove(unhide)
             raise
         finally:
             for spill in spills:
-                self._spiller.close(spill)
+                self.spiller.close(spill)
         await self.confirm(path, wanted)
         return result
 
@@ -113,19 +204,19 @@ class SyncCommitter:
         seconds = _TIMEOUT_SECONDS + sum(content.size_bytes for content in wanted) / _BYTES_PER_SECOND_MIN
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
-                await self._acks.wait({content.root: copies for content, copies in wanted.items()}, check)
+                await self.acks.wait({content.root: copies for content, copies in wanted.items()}, check)
                 return True
         return False
 
 
 async def wait_until_known(path: str, is_known: Callable[[], Awaitable[bool]]) -> None:
     """Poll `is_known` until peers have confirmed a change that wrote only rows. Raise UnavailableError on a timeout."""
-    deadline, pause = time.monotonic() + _TIMEOUT_SECONDS, FIRST_PAUSE_SECONDS
+    deadline, pause = time.monotonic() + _TIMEOUT_SECONDS, _FIRST_PAUSE_SECONDS
     while not await is_known():
         if time.monotonic() > deadline:
             raise _unconfirmed(path)
         await asyncio.sleep(pause)
-        pause = next_pause(pause)
+        pause = _next_pause(pause)
 
 
 def _unconfirmed(path: str) -> UnavailableError:

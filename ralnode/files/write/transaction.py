@@ -30,7 +30,6 @@ from ralnode.blocks.block_listing import count_blocks, in_thread_if_many, states
 from ralnode.blocks.dag_index import DagIndex, untrusted_bounds
 from ralnode.blocks.finder import BlockFinder, WantedBlocks
 from ralnode.blocks.gc_guard import GcGuard
-from ralnode.blocks.replica_counts import ReplicaCounter
 from ralnode.blocks.writer import GroupWriter, MemoryBudget, Notes
 from ralnode.core.limits import GROUPS_UNDER_WAY_MAX
 from ralnode.dag import cid as cids
@@ -40,18 +39,16 @@ from ralnode.engine.blockmap.block_rows import ABSENT
 from ralnode.engine.blockmap.key_sets import Flags
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.admission import Admission, InterruptedWrite, SpaceRequest
-from ralnode.files.write.commit import Committer, Dags
+from ralnode.files.write.commit import Committer, Dags, UncommittedBlocks
 from ralnode.files.write.copy_check import CopyCheck
 from ralnode.files.write.destination import Destination, Destinations
 from ralnode.files.write.group_commit import GroupCommit, NeedsTransactionError
 from ralnode.files.write.sizes import WriteSize, most_charged_bytes
 from ralnode.files.write.spill import Spiller, leaves_among
 from ralnode.files.write.spool import Record, Spool
-from ralnode.files.write.sync import SyncCommitter
+from ralnode.files.write.sync import ReplicaAcks, SyncCommitter
 from ralnode.files.write.trash import Trash
-from ralnode.files.write.uncommitted import UncommittedBlocks
-from ralnode.files.write.unfinished import UnfinishedUploads, UploadPart
-from ralnode.files.write.upload_evictor import UploadEvictor, peers_upload_bytes
+from ralnode.files.write.unfinished import UnfinishedUploads, UploadEvictor, UploadPart, peers_upload_bytes
 from ralnode.namespace.model.rows import Content, Kind, entry_of, is_within
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.add_rules import AddTarget
@@ -438,12 +435,13 @@ class WritePath:
         self.trash = trash
         self.destinations = destinations
         self.copies = CopyCheck(engine, finder, index)
-        self.committer = Committer(storage, guard, names, engine, ReplicaCounter(engine, finder))
+        self.committer = Committer(storage, guard, names, engine, self.copies)
         self.spiller = Spiller(storage, index, engine, names, self.committer)
         self.uploads = UnfinishedUploads()
         upload_evictor = UploadEvictor(self.uploads, destinations, self.spiller, engine, say)
         self.admission = Admission(storage, engine, self.spiller, trash, self.committer, upload_evictor)
-        self.sync = SyncCommitter(engine, names, self.copies, self.committer, self.spiller, self.admission)
+        acks = ReplicaAcks(self.copies, engine.version_vector)
+        self.sync = SyncCommitter(acks, names, self.copies, self.committer, self.spiller, self.admission)
         self.group_commit = GroupCommit(storage, guard, names)
         self.open: dict[str, WriteTransaction] = {}
         """The open transactions, by id."""
@@ -520,7 +518,7 @@ class WritePath:
             self.sync.check_machines(path, destination.policy.copies)
         yield
         if destination.has_sync:
-            files = await self.names.read(lambda names: [(row.path, row.content) for _, row in names.below(path)])
+            files = await self.names.read(lambda txn: [(row.path, row.content) for _, row in txn.below(path)])
             destination = await self.destinations.resolve(AddTarget(path))  # a move brings settings along
             await self.sync.confirm(path, await self.destinations.under_sync(destination, files))
 

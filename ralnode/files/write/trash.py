@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Final
 
 import numpy as np
@@ -32,6 +33,7 @@ _ADVISED_MAX: Final = 2000
 """The number of the largest files in the trash that `advice` checks for blocks shared with other files."""
 
 
+@dataclass(eq=False, repr=False)
 class Trash:
     """The trash of one node, which must keep `run` running. Nothing is deleted while this machine's clock may be wrong.
 
@@ -39,20 +41,15 @@ class Trash:
     for quotas.
     """
 
-    def __init__(
-        self,
-        namespace_db: NamespaceDb,
-        engine: PoolView,
-        clock: Callable[[], Instant],
-        confirm: Callable[[Mapping[Root, int]], Awaitable[set[Root]]],
-    ) -> None:
-        self._namespace_db = namespace_db
-        self._engine = engine
-        self._clock = clock
-        self._confirm = confirm
+    namespace_db: NamespaceDb
+    engine: PoolView
+    clock: Callable[[], Instant]
+    confirm: Callable[[Mapping[Root, int]], Awaitable[set[Root]]]
+
+    def __post_init__(self) -> None:
         self._expiry = TrashExpiry()
         self._keeping_up = asyncio.Lock()
-        namespace_db.judge_ages_by(lambda now_ms: engine.clocks.ages(clock(), now_ms))
+        self.namespace_db.judge_ages_by(lambda now_ms: self.engine.clocks.ages(self.clock(), now_ms))
         self._lock = asyncio.Lock()
         self._freed_bytes = 0
         """The total that `make_room` has freed."""
@@ -74,24 +71,24 @@ class Trash:
     async def expire(self) -> None:
         """Delete the versions whose time is up, and release the holds that are no longer needed."""
         async with self._keeping_up:
-            now = self._clock()
-            if (dates := self._engine.clocks.trusted_dates(now)) is None:
+            now = self.clock()
+            if (dates := self.engine.clocks.trusted_dates(now)) is None:
                 return
-            for task in self._expiry.due(self._engine.content_set, dates, now):
-                await self._namespace_db.run_expiry_task(task)
-            self._expiry.done(self._engine.content_set, dates)
+            for task in self._expiry.due(self.engine.content_set, dates, now):
+                await self.namespace_db.run_expiry_task(task)
+            self._expiry.done(self.engine.content_set, dates)
         await self.release_holds()
-        if await self._namespace_db.read(lambda txn: retention.overdue(txn.table, now.unix_ms)):
-            await self._namespace_db.remove(lambda batch: batch.evict(retention.overdue(batch.table, now.unix_ms)))
+        if await self.namespace_db.read(lambda txn: retention.overdue(txn.table, now.unix_ms)):
+            await self.namespace_db.remove(lambda batch: batch.evict(retention.overdue(batch.table, now.unix_ms)))
 
     async def wait_for_release(self, path: str) -> None:
         """Call `expire`, and repeat it for some seconds while a version of this file is held and peers may be
         replicating its successor.
         """
-        deadline = self._clock().seconds + _RELEASE_SECONDS
+        deadline = self.clock().seconds + _RELEASE_SECONDS
         await self.expire()
-        while len(self._engine.live()) > 1 and self._clock().seconds < deadline:
-            if not await self._namespace_db.read(lambda names: any(row.is_held for row in names.versions_at(path))):
+        while len(self.engine.live()) > 1 and self.clock().seconds < deadline:
+            if not await self.namespace_db.read(lambda txn: any(row.is_held for row in txn.versions_at(path))):
                 return
             await asyncio.sleep(ROOM_SECONDS)
             await self.expire()
@@ -100,21 +97,21 @@ class Trash:
         """Release the held versions whose successors have all their replicas, or as many as the pool has hosts, online
         or not.
         """
-        holds = await self._namespace_db.read(lambda txn: retention.holds(txn.table))
+        holds = await self.namespace_db.read(lambda txn: retention.holds(txn.table))
         if not holds:
             return
-        engine = self._engine
+        engine = self.engine
         count = engine.machines().count
         members = count(
             each.id for each in engine.nodes() if not each.draining and engine.liveness(each.id) is not Liveness.LEFT
         )
         sources = (engine.content_set.get(row.content.root) for hold in holds for row in hold.versions)
         wanted = {source.root: max(1, min(source.copies, members)) for source in sources if source}
-        confirmed = await self._confirm(
+        confirmed = await self.confirm(
             {root: copies for root, copies in wanted.items() if copies <= count(engine.live())}
         )
         if rows := [row for hold in holds for row in hold.released_by(confirmed)]:
-            await self._namespace_db.remove(lambda batch: batch.release(rows))
+            await self.namespace_db.remove(lambda batch: batch.release(rows))
 
     async def reclaimable_bytes(self, path: str = "") -> int:
         """Return the most that `make_room` could free now for a write to this path."""
@@ -136,7 +133,7 @@ class Trash:
             count = int(np.searchsorted(np.cumsum(freed), max(1, size_bytes))) + 1
             if count > len(victims):
                 return False
-            chosen, now_ms = {victim.root for victim in victims[:count]}, self._clock().unix_ms
+            chosen, now_ms = {victim.root for victim in victims[:count]}, self.clock().unix_ms
 
             def evict(batch: WriteBatch) -> bool:
                 still = [each for each in retention.victims(batch.table, now_ms, path) if each.root in chosen]
@@ -144,7 +141,7 @@ class Trash:
                     batch.evict([row for victim in still for row in victim.rows], room_for=path or "copies of files")
                 return len(still) == len(chosen)
 
-            if is_evicted := await self._namespace_db.remove(evict):
+            if is_evicted := await self.namespace_db.remove(evict):
                 self._freed_bytes += int(freed[:count].sum())
             return is_evicted
 
@@ -153,39 +150,39 @@ class Trash:
         content is committed.
         """
         content = Content(Kind.FILE, size_bytes=size_bytes)
-        await self._namespace_db.change(
+        await self.namespace_db.change(
             lambda batch: retention.room_in_quotas(batch.table, batch.policies, path, content, batch.clock)
         )
 
     async def advice(self) -> str:
         """Return the sentence for a refused write that says how large the trash is and what emptying it would free."""
-        files = self._engine.content_set
+        files = self.engine.content_set
         if files.trash_bytes and self._advised_turn != files.turn:
             turn = files.turn
-            roots = await self._namespace_db.read(lambda txn: retention.largest_trash(txn.table, _ADVISED_MAX))
+            roots = await self.namespace_db.read(lambda txn: retention.largest_trash(txn.table, _ADVISED_MAX))
             sizes = [source.size_bytes if (source := files.get(root)) else None for root in roots]
-            if None in sizes or not self._engine.is_listed():
+            if None in sizes or not self.engine.is_listed():
                 return retention.trash_advice(files.trash_bytes)
-            self._unfreed_bytes = sum(filter(None, sizes)) - int(self._engine.table.freed_by(roots, 1).sum())
+            self._unfreed_bytes = sum(filter(None, sizes)) - int(self.engine.table.freed_by(roots, 1).sum())
             self._advised_turn = turn
         return retention.trash_advice(files.trash_bytes, unfreed_bytes=self._unfreed_bytes)
 
     async def _victims(self, path: str) -> Sequence[retention.Victim]:
-        now = self._clock()
-        if not self._engine.content_set.trash_bytes or self._engine.clocks.trusted_dates(now) is None:
+        now = self.clock()
+        if not self.engine.content_set.trash_bytes or self.engine.clocks.trusted_dates(now) is None:
             return []
-        if self._engine.is_freeing_paused:  # the trash would go without freeing any room
+        if self.engine.is_freeing_paused:  # the trash would go without freeing any room
             return []
-        return await self._namespace_db.read(lambda txn: retention.victims(txn.table, now.unix_ms, path))
+        return await self.namespace_db.read(lambda txn: retention.victims(txn.table, now.unix_ms, path))
 
     def _freed_by(self, victims: Sequence[retention.Victim]) -> np.ndarray[tuple[int], np.dtype[np.int64]]:
-        return self._engine.table.freed_by([each.root for each in victims], planned_host_count(self._engine))
+        return self.engine.table.freed_by([each.root for each in victims], planned_host_count(self.engine))
 
     async def _make_room_for_repair(self) -> None:
         """Evict trash if replicas have lacked space for two rounds in a row. Nodes that do this at the same time choose
         the same rows.
         """
-        engine = self._engine
+        engine = self.engine
         made, copies = engine.active_plan, engine.copies()
         lacks_room = bool(copies.unplaced_bytes) and not copies.disagreeing and engine.table.is_planned
         # Do not evict trash for a shortage that the planner causes, or a disk that may be back in a minute.

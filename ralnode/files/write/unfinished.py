@@ -1,7 +1,8 @@
 """Tracks the uploads of gateways, such as S3 multipart uploads, from their first stored part until they become a file.
 
 ingest/staging.py registers each part. An upload is ended, and its parts are discarded, after a day without activity, at
-the owner's request, or when it is idle and another write needs its space (upload_evictor.py).
+the owner's request, or when it is idle and another write needs its space. For the last case, admission asks
+`UploadEvictor` which uploads may be ended and how much each would free.
 """
 
 from __future__ import annotations
@@ -12,8 +13,14 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
+import numpy as np
+
 from ralnode.api import NotFoundError
-from ralnode.files.write.spill import Spill
+from ralnode.api.quantities import format_size
+from ralnode.engine.pool_view import PoolView
+from ralnode.files.write.destination import Destinations
+from ralnode.files.write.spill import Spill, Spiller
+from ralnode.namespace.model.rows import is_within
 
 IDLE_SECONDS: Final = 3600.0
 """An upload that has received nothing for this long gives way to other writes."""
@@ -137,3 +144,91 @@ class UnfinishedUploads:
         before = time.monotonic() - KEPT_SECONDS
         self._ended_parts = {part_id: at for part_id, at in self._ended_parts.items() if at > before}
         await self.end([each for each in self.all() if each.idle_seconds > KEPT_SECONDS])
+
+
+class IdleUpload(NamedTuple):
+    """An idle upload, with the size of the blocks that nothing else needs."""
+
+    upload: Upload
+    staged_bytes: int
+    """The size of its blocks that are only on this node."""
+    spilled_bytes: int
+    """The size of its blocks in spilled parts, which the pool replicates like files."""
+    copies: int
+
+    def pool_bytes(self, machine_count: int, *, with_staged: bool = True) -> int:
+        """Return the space that all replicas of these blocks take, or would take."""
+        return (self.spilled_bytes + self.staged_bytes * with_staged) * min(self.copies, machine_count)
+
+
+@dataclass(eq=False, repr=False)
+class UploadEvictor:
+    """Ends idle uploads. An upload gives way only to a write under exactly the same quotas. `log_event` writes a line
+    to the event log.
+    """
+
+    uploads: UnfinishedUploads
+    destinations: Destinations
+    spiller: Spiller
+    engine: PoolView
+    log_event: Callable[[str], None]
+
+    async def candidates(self, path: str | None) -> list[IdleUpload]:
+        """Return the uploads that may give way to a write to `path`, the longest idle first.
+
+        `path` is None if the space is for replicas of existing files. Those may fall under any quota, so in a pool with
+        quotas no upload gives way to them.
+        """
+        if not self.uploads.idle():
+            return []
+        quotas = await self.destinations.quota_folders()
+        if path is None and quotas:
+            return []
+        own = _quotas_over(path or "", quotas)
+        idle = [each for each in self.uploads.idle() if _quotas_over(each.path, quotas) == own]
+        going = {part.spill.name for upload in idle for part in upload.parts.values()}
+        counted = {key for name, spill in self.spiller.spills.items() if name not in going for key in spill.new_sizes}
+        return [found for upload in idle if (found := self._candidate(upload, counted)).pool_bytes(1)]
+
+    def _candidate(self, upload: Upload, counted: set[int]) -> IdleUpload:
+        """Work out how much an upload would free. Skip the blocks in `counted`, and add the upload's own blocks to that
+        set.
+        """
+        spills = [part.spill for part in upload.parts.values()]
+        sizes = {key: size for spill in spills for key, size in spill.new_sizes.items() if key not in counted}
+        counted.update(sizes)
+        are_pooled = self.engine.table.has(np.fromiter(sizes, np.uint64))
+        staged_bytes = int(np.fromiter(sizes.values(), np.int64)[~are_pooled].sum())
+        return IdleUpload(upload, staged_bytes, sum(spill.spilled_bytes for spill in spills), spills[0].copies)
+
+    async def end(
+        self, candidates: Sequence[IdleUpload], sizes: Sequence[int], needed_bytes: int, purpose: str
+    ) -> None:
+        """End the first candidates whose `sizes` add up to `needed_bytes`, or else all."""
+        still_idle, chosen = set(self.uploads.idle()), []
+        for candidate, size_bytes in zip(candidates, sizes, strict=True):
+            if needed_bytes > 0 and size_bytes and candidate.upload in still_idle:
+                chosen.append(candidate.upload)
+                needed_bytes -= size_bytes
+        if chosen:
+            more = f" and {len(chosen) - 1:,} more" if len(chosen) > 1 else ""
+            size = format_size(sum(each.size_bytes for each in chosen))
+            self.log_event(f"to make room for {purpose}, {size} of idle uploads were discarded: {chosen[0].path}{more}")
+            await self.uploads.end(chosen)
+
+    def advice(self) -> str:
+        """Return the sentence for a refusal that says how much room paused uploads hold; empty if they hold none."""
+        size_bytes = sum(each.size_bytes for each in self.uploads.all() if not each.request_count)
+        size_bytes += peers_upload_bytes(self.engine)
+        ending = "`ralnode du` lists them, and `ralnode rm --uploads` ends them. "
+        return f"Unfinished uploads hold {format_size(size_bytes)}; {ending}" if size_bytes else ""
+
+
+def peers_upload_bytes(engine: PoolView) -> int:
+    """Return the size of the unfinished uploads that online peers have announced. A restart ends a node's uploads."""
+    return sum(each.upload_bytes for each in engine.nodes() if each.id != engine.me.id and each.id in engine.live())
+
+
+def _quotas_over(path: str, quotas: set[str]) -> set[str]:
+    """Return the folders among `quotas` whose quota counts a file at this path."""
+    return {folder for folder in quotas if is_within(path, folder)}

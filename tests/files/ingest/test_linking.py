@@ -14,7 +14,7 @@ from ralnode.api.limits import MIB
 from ralnode.dag.profile import POC_TOOL, V0_2015, V1_2025, Profile
 from ralnode.files.ingest import AddOptions
 from ralnode.files.ingest.model import UploadEntry
-from ralnode.files.ingest.part_sources import linked_jobs
+from ralnode.files.ingest.part_sources import batched, linked_work
 from ralnode.files.ingest.resume import Checkpoints
 from ralnode.localfs.hashing import Hasher, Part, Span
 from ralnode.localfs.model import PassedFile
@@ -123,7 +123,8 @@ async def test_the_lent_file_is_read_and_refused_when_its_name_leads_elsewhere_b
     async def entries() -> AsyncIterator[UploadEntry]:
         yield entry
 
-    jobs = linked_jobs(entries(), V1_2025, Checkpoints(MemoryStorage(MIB), V1_2025, link=True), hashing, failed={})
+    work = linked_work(entries(), V1_2025, Checkpoints(MemoryStorage(MIB), V1_2025, link=True), failed={})
+    jobs = batched(work, V1_2025, hashing)
     with pytest.raises(LocalError, match="changed while it was being read"):
         [await job async for job in jobs]
     assert read == [[entry.lent]]

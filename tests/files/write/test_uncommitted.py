@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from ralnode.files.write.uncommitted import UncommittedBlocks
+from ralnode.files.write.commit import UncommittedBlocks
 
 
 def test_a_block_is_needed_until_the_last_transaction_with_it_has_ended():
