@@ -73,9 +73,9 @@ class BandwidthLimit:
     whole rate.
     """
 
-    def __init__(self, bytes_per_second: int, make_pace: Callable[[int], Pacer] = Pacer) -> None:
+    def __init__(self, bytes_per_second: int, make_pacer: Callable[[int], Pacer] = Pacer) -> None:
         self._bytes_per_second = bytes_per_second
-        self._receiving, self._sending = make_pace(bytes_per_second), make_pace(bytes_per_second)
+        self._receiving, self._sending = make_pacer(bytes_per_second), make_pacer(bytes_per_second)
         self._streams_left = min(_STREAMS_MAX, int(bytes_per_second * _SILENCE_SECONDS_MAX / BLOCK_BYTES_MAX))
 
     @property

@@ -142,8 +142,8 @@ class DagIndex:
         """
         flat = [each.root for each in sources if each.interior_count == 1 and cids.is_hash(each.root)]
         states = await states_of(self._storage, [cids.to_key(root) for root in flat])
-        found, asked = {root for root, state in zip(flat, states.tolist(), strict=True) if state}, set(flat)
-        return found | {each.root for each in sources if each.root not in asked and await self.has_interior(each)}
+        found, looked_up = {root for root, state in zip(flat, states.tolist(), strict=True) if state}, set(flat)
+        return found | {each.root for each in sources if each.root not in looked_up and await self.has_interior(each)}
 
     async def list_blocks(self, sources: Sequence[Source]) -> list[Listed]:
         """Return the block lists of these contents, in any order, with the state of each leaf in the store. Pass one

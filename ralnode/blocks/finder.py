@@ -176,8 +176,8 @@ class BlockFinder:
             held = await self.storage.held(keys)
         except StorageError:
             return [False] * len(keys)
-        made = self.folders.can_make(cids.short_keys(keys))
-        return [each is not Held.NO or bool(can) for each, can in zip(held, made, strict=True)]
+        can_rebuild = self.folders.can_make(cids.short_keys(keys))
+        return [each is not Held.NO or bool(can) for each, can in zip(held, can_rebuild, strict=True)]
 
     async def holders(self, key: BlockKey) -> list[NodeId]:
         """Return live nodes that can send a block, beginning with this node if it can. In a large cluster, only some
@@ -185,9 +185,9 @@ class BlockFinder:
         """
         short = cids.short_keys([key])
         (is_here,) = await self.are_here([key])
-        there = await self.who_has(short)
+        responses = await self.who_has(short)
         here = [self.engine.me.id] if is_here else []
-        return here + [node for node, answer in there.items() if answer.there[0]]
+        return here + [node for node, answer in responses.items() if answer.there[0]]
 
     async def peers_with(self, key: BlockKey) -> list[NodeId]:
         """Return the peers that have a block in their store. Unlike `who_has`, this covers interior nodes."""
@@ -204,21 +204,25 @@ class BlockFinder:
         return [peer.id for peer, is_there in zip(peers, answers, strict=True) if is_there and peer.id]
 
     async def who_has(
-        self, keys: Keys, seen: Mapping[bytes, int] | None = None, *, is_urgent: bool = False
+        self, keys: Keys, version_vector: Mapping[bytes, int] | None = None, *, is_urgent: bool = False
     ) -> Mapping[NodeId, HaveResponse]:
         """Send a have request to the live peers, and return the responses that arrive in time. `keys` must be
         ascending.
 
-        With the version vector `seen`, every peer is asked, and only a peer that has merged those changes may report
+        With the version vector `version_vector`, every peer is asked, and only a peer that has merged those changes may report
         replicas.
         """
         peers = _rotated(self._live_peers(), next(self._turn))
-        peers = peers[:_ASKED_AT_ONCE_MAX] if seen is None else peers  # a count of replicas needs every answer
-        answers = await asyncio.gather(*(self.ask_about(peer, keys, seen, is_urgent=is_urgent) for peer in peers))
+        peers = (
+            peers[:_ASKED_AT_ONCE_MAX] if version_vector is None else peers
+        )  # a count of replicas needs every answer
+        answers = await asyncio.gather(
+            *(self.ask_about(peer, keys, version_vector, is_urgent=is_urgent) for peer in peers)
+        )
         return {peer.id: found for peer, found in zip(peers, answers, strict=True) if peer.id and found is not None}
 
     async def ask_about(
-        self, peer: Peer, keys: Keys, seen: Mapping[bytes, int] | None, *, is_urgent: bool = False
+        self, peer: Peer, keys: Keys, version_vector: Mapping[bytes, int] | None, *, is_urgent: bool = False
     ) -> HaveResponse | None:
         """Ask one peer which of these blocks it has. Return None if it fails to answer in time, or the circuit breaker
         skips it.
@@ -228,7 +232,9 @@ class BlockFinder:
             return None
         try:
             async with asyncio.timeout(_ASKED_SECONDS_MAX):
-                _, _, body = await self.transport.sync(peer, encode_request(HaveRequest(keys, seen, is_urgent)))
+                _, _, body = await self.transport.sync(
+                    peer, encode_request(HaveRequest(keys, version_vector, is_urgent))
+                )
             answer = decode_response(body, len(keys))
         except (PeerError, UnavailableError, LocalError, TimeoutError, ValueError):
             breaker.failed(peer.id, "have", asked_at, _now())
@@ -245,21 +251,21 @@ class BlockFinder:
         found = await self._from_others({key: self.engine.author_of(key) for key in keys})
         return [found[key] for key in keys]
 
-    async def _from_others(self, lacking: Mapping[BlockKey, Peer | None]) -> Mapping[BlockKey, bytes | None]:
-        """Fetch blocks from peers, with None for those not found. `lacking` maps each block to the node that added its
+    async def _from_others(self, authors: Mapping[BlockKey, Peer | None]) -> Mapping[BlockKey, bytes | None]:
+        """Fetch blocks from peers, with None for those not found. `authors` maps each block to the node that added its
         file.
         """
-        found: dict[BlockKey, bytes | None] = dict.fromkeys(lacking)
-        named = self.engine.holders_of(cids.short_keys(lacking))
+        found: dict[BlockKey, bytes | None] = dict.fromkeys(authors)
+        named = self.engine.holders_of(cids.short_keys(authors))
         start = next(self._turn)
         holders = {
             key: [*_rotated(peers, start), *([author] if author is not None and author not in peers else [])]
-            for (key, author), peers in zip(lacking.items(), named, strict=True)
+            for (key, author), peers in zip(authors.items(), named, strict=True)
         }
         found.update(await self._search(_Search(holders)))
-        still = [key for key in lacking if found[key] is None]
-        if still:
-            found.update(await self._search(_Search(await self._ask_all_peers(still))))
+        missing = [key for key in authors if found[key] is None]
+        if missing:
+            found.update(await self._search(_Search(await self._ask_all_peers(missing))))
         return found
 
     async def _ask_all_peers(self, keys: Sequence[BlockKey]) -> Mapping[BlockKey, Sequence[Peer]]:
@@ -267,10 +273,10 @@ class BlockFinder:
         candidate for a possible interior node.
         """
         short = np.unique(cids.short_keys(keys))
-        there = await self.who_has(short)
-        peers = {node: self.engine.peer(node) for node in there}
+        responses = await self.who_has(short)
+        peers = {node: self.engine.peer(node) for node in responses}
         at = {key: int(np.searchsorted(short, cids.short_key(key))) for key in keys}
-        found = {key: [peers[node] for node, answer in there.items() if answer.there[at[key]]] for key in keys}
+        found = {key: [peers[node] for node, answer in responses.items() if answer.there[at[key]]] for key in keys}
         return {key: found[key] or ([] if cids.codec_of(key) == cids.RAW else list(peers.values())) for key in keys}
 
     async def _search(self, search: _Search) -> Mapping[BlockKey, bytes]:

@@ -96,8 +96,8 @@ class GcGuard:
         return RemovalWatch(watch, self._watches)
 
 
-def _not_in(keys: Keys, those: list[Keys]) -> Flags:
+def _not_in(keys: Keys, protected: list[Keys]) -> Flags:
     free = np.ones(len(keys), bool)
-    for each in those:
+    for each in protected:
         free &= ~within(keys, each)
     return free

@@ -27,9 +27,9 @@ class GuardedTransport:
     unchanged.
     """
 
-    def __init__(self, transport: Transport, border: PeerFaultBoundary) -> None:
+    def __init__(self, transport: Transport, boundary: PeerFaultBoundary) -> None:
         self._transport = transport
-        self._boundary = border
+        self._boundary = boundary
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._transport, name)

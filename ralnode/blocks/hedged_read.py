@@ -48,15 +48,15 @@ class HedgedRead:
                 if remote.done() and not _lacking(keys, remote.result()):
                     return ReadResult(remote.result())
             found = await local
-            if lacking := _lacking(keys, found.blocks):
-                found = await _complete(found, lacking, remote or from_others(lacking))
+            if missing := _lacking(keys, found.blocks):
+                found = await _complete(found, missing, remote or from_others(missing))
         finally:
             for task in (local, remote):
                 if task is not None:
                     task.cancel()
-        if found.failure is not None and 0 < len(lacking := _lacking(keys, found.blocks)) < len(keys):
+        if found.failure is not None and 0 < len(missing := _lacking(keys, found.blocks)) < len(keys):
             # The store fails a request as a whole, but may be able to read the rest.
-            again = await _try_store(from_store, lacking)
+            again = await _try_store(from_store, missing)
             return ReadResult({**found.blocks, **again.blocks}, again.failure)
         return found
 
@@ -75,9 +75,9 @@ async def _try_store(from_store: FromStore, keys: Sequence[BlockKey]) -> ReadRes
         return ReadResult({}, error)
 
 
-async def _complete(found: ReadResult, lacking: Sequence[BlockKey], answer: Awaitable[Blocks]) -> ReadResult:
+async def _complete(found: ReadResult, missing: Sequence[BlockKey], answer: Awaitable[Blocks]) -> ReadResult:
     fetched = await answer
-    return ReadResult({**found.blocks, **{key: fetched.get(key) for key in lacking}}, found.failure)
+    return ReadResult({**found.blocks, **{key: fetched.get(key) for key in missing}}, found.failure)
 
 
 def _lacking(keys: Sequence[BlockKey], blocks: Blocks) -> list[BlockKey]:

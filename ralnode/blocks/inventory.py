@@ -128,22 +128,22 @@ class Inventory:
                 self.tasks.spawn("metadata ended", self.inbox.put(failed))
 
     async def _interior(self, effect: events.FetchInterior) -> None:
-        lacking: Sequence[Source] = effect.sources
+        incomplete: Sequence[Source] = effect.sources
         peer, fault, reason = effect.peer.id, False, "the peer sent only a part of the interior nodes"
         try:
             async with self._interior_slots:
                 await self._fetch_interior(effect)
-                whole = await self.dag.with_interior(effect.sources)
-                lacking = [source for source in effect.sources if source.root not in whole]
+                complete = await self.dag.with_interior(effect.sources)
+                incomplete = [source for source in effect.sources if source.root not in complete]
         except (RalnodeError, OSError) as error:
             peer = None if isinstance(error, LocalError | OSError) else effect.peer.id
             fault, reason = isinstance(error, BadBlockError), str(error) or type(error).__name__
         self.on_usage_changed()
-        missing = set(_roots(lacking))
+        missing = set(_roots(incomplete))
         if stored := tuple(root for root in _roots(effect.sources) if root not in missing):
             await self.inbox.put(events.InteriorStored(stored))
-        if lacking:
-            await self.inbox.put(events.InteriorFailed(_roots(lacking), peer, reason, fault))
+        if incomplete:
+            await self.inbox.put(events.InteriorFailed(_roots(incomplete), peer, reason, fault))
 
     async def _fetch_interior(self, effect: events.FetchInterior) -> None:
         """Fetch and store the interior nodes of some contents. Blocks that arrived before a failure are kept."""

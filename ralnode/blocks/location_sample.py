@@ -33,9 +33,9 @@ async def sample_map(finder: BlockFinder, engine: PoolView, leaves: Keys) -> Map
     if not len(leaves):
         return {}
     keys = leaves[places]
-    asked, at = np.unique(keys, return_inverse=True)
-    held = engine.table.held_of(asked)
-    answers = {engine.me.id: HaveResponse(held == COPY, held != ABSENT), **await finder.who_has(asked)}
+    sampled, at = np.unique(keys, return_inverse=True)
+    held = engine.table.held_of(sampled)
+    answers = {engine.me.id: HaveResponse(held == COPY, held != ABSENT), **await finder.who_has(sampled)}
     cells = places * CELLS // len(leaves) if len(leaves) > CELLS else np.arange(len(places))
     return {
         node: (_digits(found.copies[at], cells), _digits(found.there[at], cells)) for node, found in answers.items()
@@ -44,5 +44,5 @@ async def sample_map(finder: BlockFinder, engine: PoolView, leaves: Keys) -> Map
 
 def _digits(flags: Flags, cells: np.ndarray[tuple[int], np.dtype[np.int64]]) -> str:
     total = np.bincount(cells)
-    there = np.bincount(cells, weights=flags)
-    return "".join("0" if not has else str(1 + int(8 * has // all_)) for has, all_ in zip(there, total, strict=True))
+    present = np.bincount(cells, weights=flags)
+    return "".join("0" if not has else str(1 + int(8 * has // all_)) for has, all_ in zip(present, total, strict=True))

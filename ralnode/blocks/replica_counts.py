@@ -34,22 +34,22 @@ class ReplicaCounter:
         self._engine = engine
         self._finder = finder
 
-    async def have_all_seen(self, seen: Mapping[bytes, int]) -> bool:
+    async def have_all_seen(self, version_vector: Mapping[bytes, int]) -> bool:
         """Tell whether every responding peer has merged the changes up to this version vector. The request urges the
         others to catch up.
         """
-        answers = await self._finder.who_has(np.zeros(1, np.uint64), seen, is_urgent=True)
+        answers = await self._finder.who_has(np.zeros(1, np.uint64), version_vector, is_urgent=True)
         return not any(answer.is_behind for answer in answers.values())
 
     async def of(
-        self, roots: Iterable[Root], seen: Mapping[bytes, int] | None = None, *, is_urgent: bool = False
+        self, roots: Iterable[Root], version_vector: Mapping[bytes, int] | None = None, *, is_urgent: bool = False
     ) -> Mapping[Root, int]:
         """Return, for each content, how many machines have a replica of its rarest leaf. Leave out contents whose
         leaves are not known here.
 
-        A peer counts only if it answers and has merged the version vector `seen`, which defaults to this node's.
+        A peer counts only if it answers and has merged the version vector `version_vector`, which defaults to this node's.
         """
-        seen = self._engine.version_vector() if seen is None else seen
+        version_vector = self._engine.version_vector() if version_vector is None else version_vector
         table = self._engine.table
         leaves = {root: keys for root, keys in table.leaves_by_root(roots).items() if len(keys)}
         if not leaves:
@@ -58,7 +58,7 @@ class ReplicaCounter:
         counts = np.zeros(len(keys), np.int64)
         for start in range(0, len(keys), KEYS_MAX):
             part = keys[start : start + KEYS_MAX]
-            answers = await self._finder.who_has(part, seen, is_urgent=is_urgent)
+            answers = await self._finder.who_has(part, version_vector, is_urgent=is_urgent)
             has = {node: answer.copies for node, answer in answers.items()}
             has[self._engine.me.id] = (table.held_of(part) == COPY) & (not has_failed(self._engine.usage))
             counts[start : start + KEYS_MAX] = self._engine.machines().copies(has, len(part))
@@ -95,11 +95,11 @@ class ReplicaCounter:
             return False
         for start in range(0, len(keys), KEYS_MAX):
             part = keys[start : start + KEYS_MAX]
-            there = np.zeros(len(part), bool)
+            present = np.zeros(len(part), bool)
             for _ in range(_ATTEMPTS):
                 for answer in (await self._finder.who_has(part)).values():
-                    there |= answer.there
-                if there.all():
+                    present |= answer.there
+                if present.all():
                     break
                 await asyncio.sleep(limits.ROOM_SECONDS)
             else:

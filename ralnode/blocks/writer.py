@@ -141,9 +141,9 @@ class GroupWriter:
         if group.blocks or group.then:
             self._rescale(group)
             notes = await self.notes() if self.notes is not None else {}
-            before = self._running[-1] if self._running else None
+            previous = self._running[-1] if self._running else None
             self._unwritten_bytes += group.size_bytes
-            self._running.append(asyncio.create_task(self._write(group, notes, before), name="store blocks"))
+            self._running.append(asyncio.create_task(self._write(group, notes, previous), name="store blocks"))
         while self._unwritten_bytes and self._budget.is_spent:
             self._written.clear()
             await self._written.wait()
@@ -155,7 +155,7 @@ class GroupWriter:
             self._running.popleft()
 
     async def _write(
-        self, group: _Group, notes: Mapping[bytes, bytes | None], before: asyncio.Task[None] | None
+        self, group: _Group, notes: Mapping[bytes, bytes | None], previous: asyncio.Task[None] | None
     ) -> None:
         keys, size_bytes = [block.key for block in group.blocks], group.size_bytes
         drop_content = partial(self._drop_content, group)
@@ -167,8 +167,8 @@ class GroupWriter:
             drop_content()  # in case the store failed before it reported the write
         if self.stored is not None:
             await self.stored(keys, size_bytes)
-        if before is not None:
-            await before
+        if previous is not None:
+            await previous
         for then in group.then:
             then()
 

@@ -81,9 +81,9 @@ def is_litter(name: bytes) -> bool:
     return name in _LITTER or name.startswith(_LITTER_PREFIXES)
 
 
-def is_data_folder(place: bytes) -> bool:
+def is_data_folder(local_path: bytes) -> bool:
     """Tell whether a folder holds a node's keys and blocks."""
-    return all(os.path.lexists(place + name) for name in (b"/cluster.secret", b"/storage.lock"))
+    return all(os.path.lexists(local_path + name) for name in (b"/cluster.secret", b"/storage.lock"))
 
 
 def _compile(lines: Iterable[bytes]) -> tuple[Pattern, ...]:

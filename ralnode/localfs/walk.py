@@ -127,20 +127,20 @@ class _Scan:
                 excludes = excludes.enter_folder(b"/".join(item.path), item.local_path)
         yield item
         for name, is_folder in names:
-            path, place = (*item.path, name), item.local_path + b"/" + name
+            path, local_path = (*item.path, name), item.local_path + b"/" + name
             try:
-                skipped = self._reason_to_skip(path, place, excludes, is_folder=is_folder)
+                skipped = self._reason_to_skip(path, local_path, excludes, is_folder=is_folder)
                 if skipped is None:
-                    yield from self.walk(self._storable(local_item(place, path, os.lstat(place))), excludes)
+                    yield from self.walk(self._storable(local_item(local_path, path, os.lstat(local_path))), excludes)
             except (OSError, UsageError) as error:
                 if self.selection is None:
                     raise
-                skipped = "failed", brief_reason(error, os.fsdecode(place))
+                skipped = "failed", brief_reason(error, os.fsdecode(local_path))
             if skipped and self.selection:
                 self.selection.left_out.append(SkippedFile(escape_path(b"/".join(path)), *skipped))
 
     def _reason_to_skip(
-        self, path: tuple[bytes, ...], place: bytes, excludes: Excludes, *, is_folder: bool
+        self, path: tuple[bytes, ...], local_path: bytes, excludes: Excludes, *, is_folder: bool
     ) -> tuple[str, str] | None:
         is_excluded = excludes.match(b"/".join(path), is_folder=is_folder)
         if is_excluded:
@@ -150,7 +150,7 @@ class _Scan:
             return ("excluded", "excluded") if is_obeyed else ("hidden", "hidden; --hidden adds them too")
         if len(escape_name(path[-1]).encode()) > FILE_NAME_BYTES_MAX:
             return "failed", "its name is too long"
-        if self.selection and is_folder and is_data_folder(place):
+        if self.selection and is_folder and is_data_folder(local_path):
             return "data folder", "the data folder of a node"
         return None
 
@@ -170,17 +170,19 @@ def brief_reason(error: Exception, name: str) -> str:
     return text_of(text.replace(". Nothing was added", "").rstrip("."))
 
 
-def local_item(place: bytes, path: tuple[bytes, ...], found: os.stat_result) -> Item:
-    """Describe the entry at `place` on disk, whose path within the add is `path`. Raise UsageError for a pipe, socket
+def local_item(local_path: bytes, path: tuple[bytes, ...], found: os.stat_result) -> Item:
+    """Describe the entry at `local_path` on disk, whose path within the add is `path`. Raise UsageError for a pipe, socket
     or device, and OSError if a link cannot be read.
     """
-    origin, mode = os.fsdecode(place), plain_mode(place, found.st_mode)
+    origin, mode = os.fsdecode(local_path), plain_mode(local_path, found.st_mode)
     if stat.S_ISREG(found.st_mode):
-        return Item(path, FILE, stamp_of(found), origin, place, is_executable=bool(mode & 0o100), mode=mode)
+        return Item(path, FILE, stamp_of(found), origin, local_path, is_executable=bool(mode & 0o100), mode=mode)
     if stat.S_ISDIR(found.st_mode):
-        return Item(path, DIRECTORY, Stamp(0, found.st_mtime_ns, found.st_ino), origin, place, mode=mode)
+        return Item(path, DIRECTORY, Stamp(0, found.st_mtime_ns, found.st_ino), origin, local_path, mode=mode)
     if stat.S_ISLNK(found.st_mode):
-        return Item(path, SYMLINK, Stamp(0, found.st_mtime_ns, found.st_ino), origin, place, os.readlink(place))  # noqa: PTH115 - bytes
+        return Item(
+            path, SYMLINK, Stamp(0, found.st_mtime_ns, found.st_ino), origin, local_path, os.readlink(local_path)
+        )  # noqa: PTH115 - bytes
     raise UsageError(f"cannot add {origin}: it is neither a file, a folder nor a symbolic link. Nothing was added.")
 
 

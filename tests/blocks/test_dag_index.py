@@ -36,10 +36,10 @@ TREE = {"big": content("big", 900), "d/again": content("big", 900), "d/e": b"", 
 
 @pytest.fixture
 async def storage() -> AsyncIterator[MemoryStorage]:
-    made = MemoryStorage(64 * MIB)
-    await made.open(lambda keys: None)
-    yield made
-    await made.close()
+    storage = MemoryStorage(64 * MIB)
+    await storage.open(lambda keys: None)
+    yield storage
+    await storage.close()
 
 
 async def put(storage: MemoryStorage, blocks: Blocks, keys: Sequence[bytes] | None = None) -> None:

@@ -55,8 +55,8 @@ class Failing:
 async def test_an_answer_that_nobody_had_foreseen_is_the_peers_fault(
     ask: str, error: Exception, seen: type[Exception], counted: dict[str, int]
 ) -> None:
-    border, failing = PeerFaultBoundary(), Failing(error)
-    transport = cast("Transport", GuardedTransport(cast("Transport", failing), border))
+    boundary, failing = PeerFaultBoundary(), Failing(error)
+    transport = cast("Transport", GuardedTransport(cast("Transport", failing), boundary))
     found: list[Block] = []
     with pytest.raises(seen):
         if ask.startswith("fetch_") and ask != "fetch_block":
@@ -64,7 +64,7 @@ async def test_an_answer_that_nobody_had_foreseen_is_the_peers_fault(
                 found += batch
         else:
             await getattr(transport, ask)(PEER, b"body")
-    assert border.counts == counted
+    assert boundary.counts == counted
     assert failing.closed == len(found)
     assert transport.port == 7
 

@@ -95,10 +95,10 @@ async def test_metadata_that_are_given_up_fail_once_and_leave_the_peer(bench: An
         await asyncio.Event().wait()
 
     bench.transport.before_batch = before_batch
-    keeping = bench.inventory()
-    keeping.begin_interior(FetchInterior((bare,), bench.peer))
+    inventory = bench.inventory()
+    inventory.begin_interior(FetchInterior((bare,), bench.peer))
     await begun.wait()
-    keeping.cancel_interior(bench.peer.id)
+    inventory.cancel_interior(bench.peer.id)
     assert await bench.until(InteriorFailed) == [InteriorFailed((bare.root,), bench.peer.id, "cancelled", False)]
     assert bench.transport.open_streams == 0
 
@@ -138,15 +138,15 @@ async def test_lost_blocks_are_told_together_and_said_once(bench: Any, monkeypat
 
 
 async def test_blocks_become_cache_and_copies_again_and_those_that_vanished_are_told(bench: Any) -> None:
-    source, keeping = await stored(bench, content("a", SIZE_BYTES)), bench.inventory()
+    source, inventory = await stored(bench, content("a", SIZE_BYTES)), bench.inventory()
     keys = np.sort(await bench.keys(source))
-    keeping.begin_let_go(ReleaseBlocks(3, keys))
+    inventory.begin_let_go(ReleaseBlocks(3, keys))
     (ended,) = await bench.until(BlocksReleased)
     assert (ended.number, ended.keys.tolist()) == (3, keys.tolist())
     assert await bench.states(source) == [CACHED] * 40
     gone = (await bench.dag.leaf_keys(source)).keys[:4]
     await bench.storage.delete(gone)
-    keeping.begin_keep(KeepBlocks(keys))
+    inventory.begin_keep(KeepBlocks(keys))
     (kept,) = await bench.until(BlocksKept)
     assert (len(kept.keys), len(kept.gone)) == (36, 4)
     assert np.union1d(kept.keys, kept.gone).tolist() == keys.tolist()
@@ -160,13 +160,13 @@ async def test_a_store_that_takes_no_changes_keeps_copies_and_makes_none(
     async def refuse(_keys: Any) -> Any:
         raise error
 
-    source, keeping = await stored(bench, content("a", SIZE_BYTES)), bench.inventory()
+    source, inventory = await stored(bench, content("a", SIZE_BYTES)), bench.inventory()
     keys = np.sort(await bench.keys(source))
     monkeypatch.setattr(bench.storage, "release", refuse)
     monkeypatch.setattr(bench.storage, "keep", refuse)
-    keeping.begin_let_go(ReleaseBlocks(3, keys))
+    inventory.begin_let_go(ReleaseBlocks(3, keys))
     assert len((await bench.until(BlocksReleased))[0].keys) == 0
-    keeping.begin_keep(KeepBlocks(keys))
+    inventory.begin_keep(KeepBlocks(keys))
     (kept,) = await bench.until(BlocksKept)
     assert (len(kept.keys), len(kept.gone)) == (0, 40), "they are fetched then, and the store says what is wrong"
     assert [level for level, text in bench.said if str(error) in text] == ["warning"] * 2
@@ -174,11 +174,11 @@ async def test_a_store_that_takes_no_changes_keeps_copies_and_makes_none(
 
 async def test_what_is_being_published_is_neither_let_go_of_nor_deleted(bench: Any) -> None:
     source, guard = await stored(bench, content("a", SIZE_BYTES)), GcGuard()
-    keys, keeping = np.sort(await bench.keys(source)), bench.inventory(guard=guard)
+    keys, inventory = np.sort(await bench.keys(source)), bench.inventory(guard=guard)
     with guard.relying_on(keys[:10]), guard.relying_on(keys[5:15]):
         with guard.relying_on(keys[20:]):
             pass
-        keeping.begin_let_go(ReleaseBlocks(1, keys))
+        inventory.begin_let_go(ReleaseBlocks(1, keys))
         assert (await bench.until(BlocksReleased))[0].keys.tolist() == keys[15:].tolist()
     assert guard.free(keys).all()
 
@@ -186,8 +186,8 @@ async def test_what_is_being_published_is_neither_let_go_of_nor_deleted(bench: A
 async def test_what_was_published_since_it_was_to_go_stays(bench: Any) -> None:
     """The peers that confirmed their replicas know nothing of the new file."""
     source, guard = await stored(bench, content("a", SIZE_BYTES)), GcGuard()
-    keys, keeping = np.sort(await bench.keys(source)), bench.inventory(guard=guard)
-    keeping.begin_let_go(ReleaseBlocks(1, keys))
+    keys, inventory = np.sort(await bench.keys(source)), bench.inventory(guard=guard)
+    inventory.begin_let_go(ReleaseBlocks(1, keys))
     with guard.relying_on(keys[:10]):
         pass
     assert (await bench.until(BlocksReleased))[0].keys.tolist() == keys[10:].tolist()
@@ -253,11 +253,11 @@ async def test_a_deletion_that_breaks_off_tells_what_has_gone(bench: Any, monkey
 
 
 async def test_copies_are_listed_and_cache_is_not(bench: Any) -> None:
-    source, keeping = await stored(bench, content("a", SIZE_BYTES)), bench.inventory()
+    source, inventory = await stored(bench, content("a", SIZE_BYTES)), bench.inventory()
     keys = np.sort(await bench.keys(source))
-    keeping.begin_let_go(ReleaseBlocks(3, keys[:10]))
+    inventory.begin_let_go(ReleaseBlocks(3, keys[:10]))
     await bench.until(BlocksReleased)
-    keeping.begin_copies(ListCopies())
+    inventory.begin_copies(ListCopies())
     (listed,) = await bench.until(CopiesListed)
     assert np.isin(keys, listed.keys).tolist() == [False] * 10 + [True] * 30
 

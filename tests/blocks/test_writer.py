@@ -55,8 +55,8 @@ class Told:
         self.size_bytes += size_bytes
 
 
-def writer_to(store: SlowStore, told: Told, budget: MemoryBudget | None = None) -> GroupWriter:
-    return GroupWriter(cast(Storage, store), None, told, group_bytes=GROUP_BYTES, budget=budget)
+def writer_to(store: SlowStore, stored: Told, budget: MemoryBudget | None = None) -> GroupWriter:
+    return GroupWriter(cast(Storage, store), None, stored, group_bytes=GROUP_BYTES, budget=budget)
 
 
 def blocks(count: int, first: int = 0) -> list[Block]:
@@ -75,49 +75,49 @@ async def is_waiting(work: asyncio.Task[Any]) -> bool:
 
 
 async def test_a_disk_that_syncs_slowly_does_not_hold_up_what_comes() -> None:
-    store, told, budget = SlowStore(), Told(), MemoryBudget(2 * GROUP_BYTES)
+    store, stored, budget = SlowStore(), Told(), MemoryBudget(2 * GROUP_BYTES)
     count = 4 * GROUPS_UNDER_WAY_MAX
-    async with writer_to(store, told, budget) as writer:
+    async with writer_to(store, stored, budget) as writer:
         await writer.add(blocks(count))
         assert len(store.taken) == count
         assert budget.held_bytes == 0
         more = asyncio.create_task(writer.add(blocks(4, count)))
         assert await is_waiting(more), "what is not durable is bounded, too"
-        assert told.keys == []
+        assert stored.keys == []
         store.syncs.set()
         await more
         await writer.finish()
-    assert (sorted(told.keys), told.size_bytes) == (sorted(store.taken), (count + 4) * BLOCK_BYTES)
+    assert (sorted(stored.keys), stored.size_bytes) == (sorted(store.taken), (count + 4) * BLOCK_BYTES)
 
 
 async def test_content_in_memory_is_bounded_over_all_writers() -> None:
-    store, told, budget = SlowStore(writes=False, syncs=True), Told(), MemoryBudget(2 * GROUP_BYTES)
-    async with writer_to(store, told, budget) as one, writer_to(store, told, budget) as other:
+    store, stored, budget = SlowStore(writes=False, syncs=True), Told(), MemoryBudget(2 * GROUP_BYTES)
+    async with writer_to(store, stored, budget) as one, writer_to(store, stored, budget) as other:
         adding = [asyncio.create_task(writer.add(blocks(20, first))) for writer, first in ((one, 0), (other, 100))]
         assert all([await is_waiting(each) for each in adding])
         assert budget.held_bytes <= 2 * GROUP_BYTES + BLOCK_BYTES
         store.writes.set()
         await asyncio.gather(*adding)
         await asyncio.gather(one.finish(), other.finish())
-    assert (len(told.keys), budget.held_bytes) == (40, 0)
+    assert (len(stored.keys), budget.held_bytes) == (40, 0)
 
 
 async def test_a_writer_does_not_wait_for_what_others_gather() -> None:
-    store, told, budget = SlowStore(syncs=True), Told(), MemoryBudget(GROUP_BYTES)
-    async with writer_to(store, told, budget) as idle, writer_to(store, told, budget) as busy:
+    store, stored, budget = SlowStore(syncs=True), Told(), MemoryBudget(GROUP_BYTES)
+    async with writer_to(store, stored, budget) as idle, writer_to(store, stored, budget) as busy:
         await idle.add(blocks(3))
         await asyncio.wait_for(busy.add(blocks(40, 100)), 10)
         await busy.finish()
-        assert len(told.keys) == 40
+        assert len(stored.keys) == 40
     assert budget.held_bytes == 0
 
 
 @pytest.mark.parametrize("writes", [True, False])
 async def test_leaving_waits_for_the_store_and_gives_up_what_was_only_gathered(writes: bool) -> None:
-    store, told, budget = SlowStore(writes=writes), Told(), MemoryBudget()
+    store, stored, budget = SlowStore(writes=writes), Told(), MemoryBudget()
 
     async def work() -> None:
-        async with writer_to(store, told, budget) as writer:
+        async with writer_to(store, stored, budget) as writer:
             await writer.add(blocks(6))
             await asyncio.Event().wait()
 
@@ -129,17 +129,17 @@ async def test_leaving_waits_for_the_store_and_gives_up_what_was_only_gathered(w
     store.syncs.set()
     with pytest.raises(asyncio.CancelledError):
         await working
-    assert (len(store.taken), len(told.keys), budget.held_bytes) == (4, 4, 0)
+    assert (len(store.taken), len(stored.keys), budget.held_bytes) == (4, 4, 0)
 
 
 async def test_what_storing_raised_comes_out_and_nothing_is_told() -> None:
-    store, told, budget = SlowStore(), Told(), MemoryBudget()
+    store, stored, budget = SlowStore(), Told(), MemoryBudget()
     store.error = StorageError("the disk is gone")
     with pytest.raises(StorageError, match="the disk is gone"):
-        async with writer_to(store, told, budget) as writer:
+        async with writer_to(store, stored, budget) as writer:
             await writer.add(blocks(4))
             await writer.finish()
-    assert (told.keys, budget.held_bytes) == ([], 0)
+    assert (stored.keys, budget.held_bytes) == ([], 0)
 
 
 class Noted(SlowStore):

@@ -158,14 +158,14 @@ class FileIndex:
                 if not path:
                     db.execute(update, (folder,))
 
-    def forget_unseen(self, folder: str, seen: Mapping[Writer, int]) -> None:
-        """Drop the entries whose rows are not covered by the version vector `seen`. The namespace has been lost or
+    def forget_unseen(self, folder: str, version_vector: Mapping[Writer, int]) -> None:
+        """Drop the entries whose rows are not covered by the version vector `version_vector`. The namespace has been lost or
         rolled back since they were published.
         """
         with self._transaction() as db:
             query = f"SELECT writer, max(number) FROM files WHERE {_FOLDER} GROUP BY writer"
             for writer, last in db.execute(query, (folder,)).fetchall():
-                if last > (known := seen.get(writer, 0)):
+                if last > (known := version_vector.get(writer, 0)):
                     db.execute(
                         f"DELETE FROM files WHERE {_FOLDER} AND writer = ? AND number > ?", (folder, writer, known)
                     )

@@ -126,8 +126,10 @@ class _AddState:
 class Ingest:
     """Runs the adds of one node. Several may run at once, each with its own bounded memory."""
 
-    def __init__(self, writes: WritePath, make_before: Callable[[AddOptions], PreviousAdds] | None = None) -> None:
-        self._make_previous_adds = make_before
+    def __init__(
+        self, writes: WritePath, make_previous_adds: Callable[[AddOptions], PreviousAdds] | None = None
+    ) -> None:
+        self._make_previous_adds = make_previous_adds
         self._last_previous_adds: tuple[AddOptions, float, PreviousAdds | None] | None = None
         self._writes = writes
         self._storage = writes.storage

@@ -102,9 +102,9 @@ def _verified_item(entry: UploadEntry) -> Item:
     item = item_of(entry)
     if item.kind != FILE:
         return item
-    place = os.fsencode(entry.origin)
+    local_path = os.fsencode(entry.origin)
     try:
-        own = os.open(place, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
+        own = os.open(local_path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
         try:
             found = os.fstat(own)
         finally:
@@ -118,7 +118,7 @@ def _verified_item(entry: UploadEntry) -> Item:
         raise UsageError(
             f"cannot add {entry.origin} by reference: the node did not receive the file. Nothing was added; try again"
         )
-    return replace(item, stamp=stamp_of(found), local_path=place)
+    return replace(item, stamp=stamp_of(found), local_path=local_path)
 
 
 async def uploaded_work(entries: AsyncIterator[UploadEntry], profile: Profile, checkpoints: Checkpoints) -> WorkSource:

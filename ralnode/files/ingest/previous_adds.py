@@ -55,7 +55,7 @@ class PreviousAdds:
     def __init__(
         self,
         index: FileIndex,
-        names: NamespaceDb,
+        namespace_db: NamespaceDb,
         whole: Callable[[Iterable[Root]], Awaitable[set[Root]]],
         options: AddOptions,
     ) -> None:
@@ -63,7 +63,7 @@ class PreviousAdds:
         machine.
         """
         self._index = index
-        self._names = names
+        self._names = namespace_db
         self._whole = whole
         self._profile = options.profile.tag
         self._key = _KEY_PREFIX + json.dumps([options.origin.partition(":/")[2], options.place.path])

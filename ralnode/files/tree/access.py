@@ -65,10 +65,10 @@ class NamespaceAccess:
         """Return the entry at a path that a user has typed. If there is none, raise a NotFoundError that suggests a
         similar name.
         """
-        seen = await self.read(partial(ReadTransaction.stat, path=await self.reader.resolve(path.strip("/"))))
-        if seen is None or not seen.path:
+        dir_entry = await self.read(partial(ReadTransaction.stat, path=await self.reader.resolve(path.strip("/"))))
+        if dir_entry is None or not dir_entry.path:
             raise await self.reader.not_found_error(path)
-        return seen
+        return dir_entry
 
     async def below(self, path: str) -> Sequence[Row]:
         """List the row of a file, or all rows in a folder."""

@@ -80,19 +80,19 @@ class Browser:
 
     async def search(self, folder: str, words: str, limit: int = 1000, start: str = "") -> FolderAnswer:
         folder, pattern, found = await self.namespace.reader.resolve(folder), Pattern(words), list[DirEntry]()
-        _, place = parse_cursor(folder, None, start)
+        _, position = parse_cursor(folder, None, start)
 
         def step(txn: ReadTransaction) -> tuple[list[DirEntry], str]:
-            return find_step(View(txn), Walk(folder, place), pattern, limit - len(found))
+            return find_step(View(txn), Walk(folder, position), pattern, limit - len(found))
 
         while len(found) < limit:
-            more, place = await self.namespace.read(step)
+            more, position = await self.namespace.read(step)
             found += more
-            if not place:
+            if not position:
                 break
         lines = (replace(line_of(dir_entry), path=dir_entry.path[len(folder) :].lstrip("/")) for dir_entry in found)
         return await self._marked(
-            FolderAnswer(folder, is_folder=True, entries=tuple(lines), next=make_cursor(None, place))
+            FolderAnswer(folder, is_folder=True, entries=tuple(lines), next=make_cursor(None, position))
         )
 
     async def describe(self, path: str) -> FileAnswer:

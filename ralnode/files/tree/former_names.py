@@ -6,22 +6,23 @@ explains the consequences.
 """
 
 from __future__ import annotations
-
-import asyncio
-import time
 from contextlib import suppress
-from typing import Final
-
-import numpy as np
-
-from ralnode.api import Liveness, RalnodeError, limits
+from ralnode.api import Liveness
+from ralnode.api import RalnodeError
+from ralnode.api import limits
 from ralnode.blocks.finder import BlockFinder
 from ralnode.core.limits import ROOM_SECONDS
 from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.model.name_sizes import ROW_BYTES
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.batch import WriteBatch
-from ralnode.namespace.write.former_names import drop_former, former_bytes, paths_worth_pruning
+from ralnode.namespace.write.former_names import drop_former
+from ralnode.namespace.write.former_names import former_bytes
+from ralnode.namespace.write.former_names import paths_worth_pruning
+from typing import Final
+import asyncio
+import numpy as np
+import time
 
 _WORTHWHILE_BYTES: Final = 1_000_000
 """Outside quotas, former names that take less space than this are left to expire."""
@@ -37,8 +38,8 @@ class FormerNames:
     the space.
     """
 
-    def __init__(self, names: NamespaceDb, engine: PoolView, finder: BlockFinder) -> None:
-        self._names = names
+    def __init__(self, namespace_db: NamespaceDb, engine: PoolView, finder: BlockFinder) -> None:
+        self._names = namespace_db
         self._engine = engine
         self._finder = finder
 
@@ -70,11 +71,11 @@ class FormerNames:
 
     async def _is_known_to_all(self) -> bool:
         """Wait until the members that are online have merged all changes so far, and tell whether every member has."""
-        engine, seen = self._engine, dict(self._engine.version_vector())
+        engine, version_vector = self._engine, dict(self._engine.version_vector())
         deadline = time.monotonic() + _CONFIRMING_SECONDS
         unaware = {each.id for each in engine.nodes() if engine.liveness(each.id) is not Liveness.LEFT} - {engine.me.id}
         while unaware.intersection(engine.live()) and time.monotonic() < deadline:
-            answers = await self._finder.who_has(np.zeros(1, np.uint64), seen, is_urgent=True)
+            answers = await self._finder.who_has(np.zeros(1, np.uint64), version_vector, is_urgent=True)
             unaware -= {node for node, answer in answers.items() if not answer.is_behind}
             await asyncio.sleep(ROOM_SECONDS if unaware else 0)
         return not unaware

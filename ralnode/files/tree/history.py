@@ -186,7 +186,7 @@ def _restore_answer(
         (done.lost, "{} {} not restored, since the version of that time is no longer kept"),
         (unreadable, "{} {} not restored, since the version of that time cannot be read"),
     )
-    notes = [_counted(paths, "file", words) for paths, words in groups if paths]
+    notes = [_counted(paths, "file", template) for paths, template in groups if paths]
     if done.taken:
         notes.append(f"{_counted(done.taken, 'name', _TAKEN)}. {advice}")
     lost = [*done.lost, *unreadable]
@@ -209,10 +209,10 @@ def _restore_answer(
     )
 
 
-def _counted(paths: Sequence[str], noun: str, words: str) -> str:
-    """Format the number of paths and its noun into the template `words`, and append the first few paths."""
+def _counted(paths: Sequence[str], noun: str, template: str) -> str:
+    """Format the number of paths and its noun into the template `template`, and append the first few paths."""
     more = f" and {len(paths) - _EXAMPLE_PATHS_MAX:,} more" if len(paths) > _EXAMPLE_PATHS_MAX else ""
-    return f"{words.format(f'{len(paths):,}', noun + 's' * (len(paths) != 1))}: {', '.join(paths[:_EXAMPLE_PATHS_MAX])}{more}"
+    return f"{template.format(f'{len(paths):,}', noun + 's' * (len(paths) != 1))}: {', '.join(paths[:_EXAMPLE_PATHS_MAX])}{more}"
 
 
 def _kept_until(policies: Policies, path: str, ended_ms: int, until_ms: int) -> int:

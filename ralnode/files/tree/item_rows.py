@@ -41,9 +41,9 @@ def require_item(batch: WriteBatch, path: str) -> Item:
     return found
 
 
-def check_condition(there: Item | None, path: str, only_if: Condition) -> None:
-    """Raise ChangedError unless the item that is `there` meets the precondition of a write."""
-    if not only_if.allows(there):
+def check_condition(existing: Item | None, path: str, only_if: Condition) -> None:
+    """Raise ChangedError unless the item that is `existing` meets the precondition of a write."""
+    if not only_if.allows(existing):
         raise ChangedError(f"something else is at {path} than expected. Nothing was changed")
 
 

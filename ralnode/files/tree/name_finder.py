@@ -38,19 +38,19 @@ class NameFinder:
 
     async def find(self, reference: str, search: Search, start: str = "", limit: int = 1000) -> FoundPage:
         top, time_ms = await self.locate(reference)
-        time_ms, place = parse_cursor(top.path, time_ms, start)
-        walk = Walk(top.path, place, search.depth)
+        time_ms, position = parse_cursor(top.path, time_ms, start)
+        walk = Walk(top.path, position, search.depth)
         return await self._namespace.read(lambda txn: _find(txn, top, time_ms, walk, search, limit))
 
     async def usage(self, reference: str, depth: int = 1, start: str = "") -> UsagePage:
         top, time_ms = await self.locate(reference)
-        time_ms, place = parse_cursor(top.path, time_ms, start)
+        time_ms, position = parse_cursor(top.path, time_ms, start)
 
         def step(txn: ReadTransaction) -> UsagePage:
             found: Totals = {}
             following = ""
             if top.row is None or top.row.content.kind is Kind.FOLDER:
-                view, walk = view_of(txn, time_ms), Walk(top.path, place)
+                view, walk = view_of(txn, time_ms), Walk(top.path, position)
                 following, _ = paged_walk.count_step(view, walk, found, depth, paged_walk.STEP_NAMES_MAX)
             else:
                 found[top.path] = (1, top.row.content.size_bytes)
@@ -68,8 +68,8 @@ class NameFinder:
             view, work_left = view_of(txn, time_ms), paged_walk.STEP_NAMES_MAX
             while waiting and work_left > 0:
                 walk = waiting.pop()
-                place, work = paged_walk.count_step(view, walk, found, 0, work_left)
-                waiting.extend([replace(walk, start=place)] if place else [])
+                position, work = paged_walk.count_step(view, walk, found, 0, work_left)
+                waiting.extend([replace(walk, start=position)] if position else [])
                 work_left -= work
 
         while waiting:
@@ -116,18 +116,20 @@ def parse_cursor(top: str, time_ms: int | None, start: str) -> tuple[int | None,
     """
     if not start:
         return time_ms, ""
-    time, _, place = start.partition(":")
-    folder, slash, _ = place.rpartition("/")
+    time, _, position = start.partition(":")
+    folder, slash, _ = position.rpartition("/")
     is_time = not time if time_ms is None else time.removeprefix("-").isdecimal() and len(time) < len(str(NEVER))
-    is_place = slash and is_within(folder, top) and not (place.startswith(HIDDEN) or FORBIDDEN_IN_NAMES.search(place))
-    if not (is_time and is_place):
+    is_position = (
+        slash and is_within(folder, top) and not (position.startswith(HIDDEN) or FORBIDDEN_IN_NAMES.search(position))
+    )
+    if not (is_time and is_position):
         raise UsageError("start must be what the page before gave as next")
-    return int(time) if time else None, place
+    return int(time) if time else None, position
 
 
-def make_cursor(time_ms: int | None, place: str) -> str:
+def make_cursor(time_ms: int | None, position: str) -> str:
     """Return the cursor for the next page, or an empty string if there is no further position."""
-    return f"{'' if time_ms is None else time_ms}:{place}" if place else ""
+    return f"{'' if time_ms is None else time_ms}:{position}" if position else ""
 
 
 def _trash_bytes(txn: ReadTransaction, path: str) -> int:
@@ -139,17 +141,19 @@ def _find(
 ) -> FoundPage:
     view, pattern, unopened = view_of(txn, time_ms), Pattern(search.pattern), list[str]()
 
-    def note_unopened(stretch: NameRange) -> None:
-        unopened.extend(path for path, kind, _ in view.folder_rows(stretch) if kind == Kind.DAG and walk.is_read(path))
+    def note_unopened(name_range: NameRange) -> None:
+        unopened.extend(
+            path for path, kind, _ in view.folder_rows(name_range) if kind == Kind.DAG and walk.is_read(path)
+        )
 
     if top.row is None or top.row.content.kind is Kind.FOLDER:
-        found, place = paged_walk.find_step(view, walk, pattern, limit, note_unopened)
+        found, position = paged_walk.find_step(view, walk, pattern, limit, note_unopened)
     else:
-        found, place = [top] if pattern.matches(top.name) else [], ""
+        found, position = [top] if pattern.matches(top.name) else [], ""
         unopened += [top.path] if top.is_folder else []
     lines = (replace(line_of(dir_entry), path=dir_entry.path) for dir_entry in found)
     entries = tuple(line for line in lines if _is_wanted(line, search))
-    return FoundPage(top.path, time_ms, entries, tuple(unopened), make_cursor(time_ms, place))
+    return FoundPage(top.path, time_ms, entries, tuple(unopened), make_cursor(time_ms, position))
 
 
 def _is_wanted(line: ListingLine, search: Search) -> bool:

@@ -240,10 +240,10 @@ class NodeTree:
 
         def work(batch: WriteBatch) -> Item:
             batch.check_name(path)
-            there = item_at(ReadTransaction(batch.table), path)
-            if there is None:
+            existing = item_at(ReadTransaction(batch.table), path)
+            if existing is None:
                 batch.put(path, _FOLDER, data)
-            elif not there.is_folder:
+            elif not existing.is_folder:
                 raise OccupiedError(f"{path} is a file. Nothing was changed")
             elif folders.is_implied(row := batch.table.shown_at(path)):
                 batch.put(path, _FOLDER, inherit_mode(data, row))
@@ -411,10 +411,10 @@ def _fewer_copies(path: str, fewer: Sequence[tuple[int, int, int]]) -> str:
 def _make_free(batch: WriteBatch, path: str, only_if: Condition, *, is_folder: bool, replaces: bool) -> None:
     """Clear the target of a copy or move. A file replaces a file; anything else needs `replaces`."""
     batch.check_name(path)
-    there = item_at(ReadTransaction(batch.table), path)
-    check_condition(there, path, only_if)
-    if there is not None and (there.is_folder or is_folder):
-        if not (replaces or there.is_vacant):
+    existing = item_at(ReadTransaction(batch.table), path)
+    check_condition(existing, path, only_if)
+    if existing is not None and (existing.is_folder or is_folder):
+        if not (replaces or existing.is_vacant):
             raise OccupiedError(f"{path} is there already. Nothing was changed")
         batch.delete(path)
 

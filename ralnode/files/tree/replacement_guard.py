@@ -34,8 +34,8 @@ Sources: TypeAlias = Callable[[ReadTransaction], Iterable[tuple[str, Row]]]
 class ReplacementGuard:
     """Checks the sources of a copy, move or restore before the change is made. It changes nothing itself."""
 
-    def __init__(self, names: NamespaceDb, reader: Reader, copies: ReplicaCounter) -> None:
-        self._names = names
+    def __init__(self, namespace_db: NamespaceDb, reader: Reader, copies: ReplicaCounter) -> None:
+        self._names = namespace_db
         self._reader = reader
         self._copies = copies
 

@@ -61,8 +61,8 @@ class SharedLinks:
         if (await self._namespace.reader.open(path)).kind == "symlink":
             raise UsageError(f"{path} is a symbolic link; share what it points to. Nothing was changed")
         secret, now_ms = base64.b32encode(secrets.token_bytes(_SECRET_BYTES)).decode().lower(), self._now().unix_ms
-        asked = SharedLink(self._digest(secret), self._pool(), path, now_ms, now_ms + round(seconds * 1000))
-        return await self._namespace.change(partial(rows.add_link, asked=asked)), secret
+        link = SharedLink(self._digest(secret), self._pool(), path, now_ms, now_ms + round(seconds * 1000))
+        return await self._namespace.change(partial(rows.add_link, asked=link)), secret
 
     async def all(self) -> list[tuple[SharedLink, bool]]:
         """List the links that have not ended, each with whether its file or folder is still there."""
@@ -72,14 +72,14 @@ class SharedLinks:
             live = (each for each in rows.links_in(txn) if rows.is_live(each, pool, now_ms))
             return [(each, rows.find_through(txn, each) is not None) for each in live]
 
-        return await self._namespace.read(question)
+        return await self._namespace.read(read)
 
-    async def remove(self, word: str) -> SharedLink:
+    async def remove(self, id_or_url: str) -> SharedLink:
         """Revoke a link by its id or URL. Raise NotFoundError if there is no such link, and RefusedError if this node
         may not change the namespace now.
         """
-        secret = _SECRET.search(word.partition("/s/")[2] or word)
-        link_id = self._digest(secret[0])[:ID_CHARS] if secret else word
+        secret = _SECRET.search(id_or_url.partition("/s/")[2] or id_or_url)
+        link_id = self._digest(secret[0])[:ID_CHARS] if secret else id_or_url
         if not re.fullmatch(f"[0-9a-f]{{{ID_CHARS}}}", link_id):
             raise NotFoundError("there is no such link; give its URL, or its ID from: ralnode link list")
         return await self._namespace.remove(partial(rows.remove_link, link_id=link_id))

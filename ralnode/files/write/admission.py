@@ -137,9 +137,9 @@ class Admission:
         """Tell whether the active plan lacks room for some replicas. The result is cached, so this is cheap enough for
         every small file.
         """
-        made = self.engine.active_plan
-        if made is not None and made is not self._overcommitted[0]:
-            self._overcommitted = made, bool(self._shortfall(demand=made.demand)[0])
+        plan = self.engine.active_plan
+        if plan is not None and plan is not self._overcommitted[0]:
+            self._overcommitted = plan, bool(self._shortfall(demand=plan.demand)[0])
         return self._overcommitted[1]
 
     def note_offers(self) -> list[int]:
@@ -148,14 +148,14 @@ class Admission:
         An offer dips between the deletion of blocks and the return of their space. Such a dip must neither refuse a
         write nor evict trash.
         """
-        made, now, offers = self.engine.active_plan, time.monotonic(), {}
-        for node in made.view.nodes if made else ():
+        plan, now, offers = self.engine.active_plan, time.monotonic(), {}
+        for node in plan.view.nodes if plan else ():
             info = self.engine.node(node.id)
             key = node.id, info.capacity_bytes if info else 0  # a new capacity counts at once
             higher = [each for each in self._offers.get(key, ()) if each[0] > node.room_bytes and each[1] > now]
             offers[key] = [*higher, (node.room_bytes, now + _FREEING_SECONDS)]
         self._offers = offers
-        nodes = made.view.nodes if made else ()
+        nodes = plan.view.nodes if plan else ()
         return host_rooms(
             [replace(node, room_bytes=each[0][0]) for node, each in zip(nodes, offers.values(), strict=True)]
         )
@@ -306,11 +306,11 @@ class Admission:
         await self._expire_trash()
         await self.storage.measure()  # the namespace's file may have shrunk a moment ago
         while not await self.fits_here(size_bytes):
-            lacking = self._lacking_for(request.spill, size_bytes)
+            shortfall = self._lacking_for(request.spill, size_bytes)
             freeable_bytes = sum(each.staged_bytes for each in await self.upload_evictor.candidates(destination.path))
-            if lacking is None:
+            if shortfall is None:
                 freeable_bytes += await self.trash.reclaimable_bytes(destination.path)
-            elif not lacking or await self._can_free(lacking, destination.path):
+            elif not shortfall or await self._can_free(shortfall, destination.path):
                 await self.spiller.activate(request.spill)
                 return
             if freeable_bytes and await self._would_fit_here(size_bytes, freeable_bytes):
@@ -318,7 +318,7 @@ class Admission:
             if time.monotonic() - began > _SETTLED_SECONDS or not (self._may_grow() or await self._is_freeing()):
                 if await self.fits_here(size_bytes):  # freed while the store was read
                     return
-                missing_bytes = lacking or self._lacking_here(size_bytes)
+                missing_bytes = shortfall or self._lacking_here(size_bytes)
                 raise await self.refusal(destination, missing_bytes, can_link=request.can_link)
             await asyncio.sleep(ROOM_SECONDS)
 
@@ -443,11 +443,11 @@ class Admission:
                 continue
             group_bytes = sum(self._new_blocks(spill, blocks).values()) if self._has_peers() else size_bytes
             waited, needed_bytes = time.monotonic() - began, max(group_bytes, spill.left_bytes)
-            lacking = self._lacking_for(spill, needed_bytes)
+            shortfall = self._lacking_for(spill, needed_bytes)
             if not self._is_disk_full() or await self._disk_may_empty():
                 full_disk_seconds = max(full_disk_seconds, waited + _FREEING_SECONDS)
             has_hope = not request.is_withdrawn and waited < min(_WAIT_SECONDS_MAX, full_disk_seconds)
-            if has_hope and lacking == 0:
+            if has_hope and shortfall == 0:
                 await self.spiller.publish_all(is_urgent=waited > 4 * ROOM_SECONDS)
             elif not (has_hope and (self._may_grow() or await self._free_for(request, needed_bytes))):
                 await self.storage.measure()
@@ -487,10 +487,10 @@ class Admission:
         """Turn the blocks of the interrupted writes at or below a path into cache. Return whether there were any."""
         before = time.monotonic() - older_than_seconds
         paths = [path for path, each in self.interrupted.items() if each.since <= before and is_within(path, folder)]
-        going = [self.interrupted.pop(path) for path in paths]
-        for each in going:
+        dropped = [self.interrupted.pop(path) for path in paths]
+        for each in dropped:
             await self.committer.discard(each.keys)
-        return bool(going)
+        return bool(dropped)
 
     # --- idle uploads and trash -------------------------------------------------------------------------------------
 
@@ -557,8 +557,8 @@ class Admission:
         step_bytes = min(rest_bytes, max(needed_bytes, (spill.new_bytes + spill.spilled_bytes) // _STEP_PARTS))
         idle, reclaimable = await self.upload_evictor.candidates(path), await self.trash.reclaimable_bytes(path)
         rest_bytes += self._announced_bytes(beside=spill)
-        sizes, lacking = [each.staged_bytes for each in idle], self._lacking_for(spill, rest_bytes)
-        if lacking is None:
+        sizes, shortfall = [each.staged_bytes for each in idle], self._lacking_for(spill, rest_bytes)
+        if shortfall is None:
             if await self.fits_here(needed_bytes):
                 return True
             can_fit, to_free = await self._would_fit_here(rest_bytes, sum(sizes) + reclaimable), step_bytes
@@ -566,7 +566,7 @@ class Admission:
             can_fit, to_free = True, step_bytes
         else:
             sizes = [each.pool_bytes(planned_host_count(self.engine)) for each in idle]
-            can_fit, to_free = lacking <= sum(sizes) + reclaimable, self._lacking_for(spill, step_bytes) or 0
+            can_fit, to_free = shortfall <= sum(sizes) + reclaimable, self._lacking_for(spill, step_bytes) or 0
         if not (can_fit and to_free and (any(sizes) or reclaimable)):
             return False
         await self._check_may_evict(request.destination, request.most_charged_bytes)
@@ -575,9 +575,9 @@ class Admission:
             return True
         return await self.trash.make_room(min(to_free, reclaimable), path)
 
-    def _announced_bytes(self, beside: Spill) -> int:
+    def _announced_bytes(self, other_than: Spill) -> int:
         """Return the most that the other open writes will still store, apart from what `lacking_bytes` counts."""
-        others = [each for each in self.spiller.spills.values() if each is not beside]
+        others = [each for each in self.spiller.spills.values() if each is not other_than]
         return sum(each.unseen_bytes + (0 if each.is_active else each.left_bytes) for each in others)
 
     async def _can_free(self, size_bytes: int, path: str, *, with_staged: bool = True) -> bool:

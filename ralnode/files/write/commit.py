@@ -73,12 +73,12 @@ class Committer:
     """Commits and discards the staged blocks of one node."""
 
     def __init__(
-        self, storage: Storage, guard: GcGuard, names: NamespaceDb, engine: PoolView, copies: ReplicaCounter
+        self, storage: Storage, guard: GcGuard, namespace_db: NamespaceDb, engine: PoolView, copies: ReplicaCounter
     ) -> None:
         self.uncommitted = UncommittedBlocks()
         self._storage = storage
         self._guard = guard
-        self._names = names
+        self._names = namespace_db
         self._engine = engine
         self._copies = copies
 
@@ -117,11 +117,11 @@ class Committer:
     async def _publish(
         self, path: str, blocks: Sequence[Listed], change: Callable[[WriteBatch], T], not_kept: Keys
     ) -> T:
-        lacking = distinct(await in_thread_if_many(len(blocks), partial(_absent, blocks)))
+        absent = distinct(await in_thread_if_many(len(blocks), partial(_absent, blocks)))
         lacks_interior = (
             len(not_kept) and np.isin(np.concatenate([NO_KEYS, *(b.interior for b in blocks)]), not_kept).any()
         )
-        if lacks_interior or (len(lacking) and not await self._copies.are_elsewhere(lacking)):
+        if lacks_interior or (len(absent) and not await self._copies.are_elsewhere(absent)):
             raise UnavailableError(
                 f"blocks of {path} have gone while it was added. Nothing was published. Add it again"
             )
@@ -138,8 +138,8 @@ class Committer:
             are_files_known = engine.is_listed() and not engine.content_set.is_lost
             chosen = set(unused.tolist())
             with self._guard.removing(unused):
-                going = [key for key in found if cids.short_key(key) in chosen]
-                await self._storage.release(going, staged_only=not are_files_known)
+                released = [key for key in found if cids.short_key(key) in chosen]
+                await self._storage.release(released, staged_only=not are_files_known)
             if shared := set(unneeded.tolist()) - chosen:
                 await self._unstage([key for key in found if cids.short_key(key) in shared])
 

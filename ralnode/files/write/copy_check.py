@@ -17,7 +17,7 @@ from ralnode.engine.pool_view import PoolView
 
 
 class CopyCheck(ReplicaCounter):
-    """Checks contents against a wanted number of replicas. A `seen` argument is a version vector that a peer must have
+    """Checks contents against a wanted number of replicas. A `version_vector` argument is a version vector that a peer must have
     merged for its replicas to count.
     """
 
@@ -31,20 +31,22 @@ class CopyCheck(ReplicaCounter):
         infos = filter(None, (self._engine.node(node) for node in self._engine.live() if node not in cut_off))
         return self._engine.machines().count(each.id for each in infos if not (each.draining or has_disk_problem(each)))
 
-    async def count(self, wanted: Mapping[Root, int], seen: Mapping[bytes, int]) -> tuple[int, bool]:
+    async def count(self, wanted: Mapping[Root, int], version_vector: Mapping[bytes, int]) -> tuple[int, bool]:
         """Return the lowest replica count of any leaf, and whether every content has its `wanted` replicas, including
         its interior nodes.
         """
-        found = await self.of(wanted, seen, is_urgent=True)
+        found = await self.of(wanted, version_vector, is_urgent=True)
         least = min((found.get(root, 0) for root in wanted), default=self.machine_count())
         has_leaves = all(found.get(root, 0) >= copies for root, copies in wanted.items())
         return least, has_leaves and await self._have_interiors(wanted)
 
-    async def confirmed(self, wanted: Mapping[Root, int], seen: Mapping[bytes, int] | None = None) -> set[Root]:
-        """Return the contents that have their `wanted` replicas, including their interior nodes. Passing `seen` marks
+    async def confirmed(
+        self, wanted: Mapping[Root, int], version_vector: Mapping[bytes, int] | None = None
+    ) -> set[Root]:
+        """Return the contents that have their `wanted` replicas, including their interior nodes. Passing `version_vector` marks
         the requests as urgent, since a write is waiting.
         """
-        found = await self.of(wanted, seen, is_urgent=seen is not None)
+        found = await self.of(wanted, version_vector, is_urgent=version_vector is not None)
         copied = {root: copies for root, copies in wanted.items() if found.get(root, 0) >= copies}
         if self._plans_agree():
             return set(copied)

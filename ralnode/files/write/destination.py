@@ -21,7 +21,7 @@ from ralnode.namespace.write.add_rules import AddTarget
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """The path of a write and the policy there, with the settings that the user has `asked` for already applied."""
+    """The path of a write and the policy there, with the settings that the user has `requested` for already applied."""
 
     path: str
     policy: Policy = field(default_factory=Policy)
@@ -47,32 +47,32 @@ class Destinations:
     """
 
     def __init__(
-        self, names: NamespaceDb, default_copies: int, prepare: Callable[[str, PolicyChange], Awaitable[None]]
+        self, namespace_db: NamespaceDb, default_copies: int, prepare: Callable[[str, PolicyChange], Awaitable[None]]
     ) -> None:
-        self._names = names
+        self._names = namespace_db
         self.default_copies = default_copies
         self._prepare = prepare
 
     async def resolve(self, place: AddTarget) -> Destination:
         """Return the destination of a write. Raise UsageError or RefusedError for settings that cannot be honoured."""
-        path, asked = place.path, place.asked
-        await self._prepare(path, asked)
+        path, requested = place.path, place.asked
+        await self._prepare(path, requested)
 
         def read(txn: ReadTransaction) -> Destination:
             policies = Policies(txn.table)
             found = policies.for_write(path, place.copies or self.default_copies)
-            priority = asked.get("priority")
+            priority = requested.get("priority")
             policy = replace(
                 found,
-                copies=asked.get("copies") or found.copies,
+                copies=requested.get("copies") or found.copies,
                 priority=found.priority if priority is None else priority,
-                set_at={**found.set_at, **dict.fromkeys(asked, path)},
+                set_at={**found.set_at, **dict.fromkeys(requested, path)},
             )
             below = policies.within(path) if path else {}
             has_sync = policy.sync or any(each.get("sync") for each in below.values())
             nearby = {**policies.along(path), **below}
             quota_folders = [folder for folder, settings in nearby.items() if settings.get("quota_bytes")]
-            return Destination(path, policy, asked, has_sync, tuple(quota_folders))
+            return Destination(path, policy, requested, has_sync, tuple(quota_folders))
 
         return await self._names.read(read)
 

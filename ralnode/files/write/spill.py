@@ -104,14 +104,14 @@ class Spiller:
     """Publishes and erases the parts of one node's writes. The node cannot work without the task that calls `run`."""
 
     def __init__(
-        self, storage: Storage, index: DagIndex, engine: PoolView, names: NamespaceDb, committer: Committer
+        self, storage: Storage, index: DagIndex, engine: PoolView, namespace_db: NamespaceDb, committer: Committer
     ) -> None:
         self.spills: dict[str, Spill] = {}
         """The spills of open transactions, by the name of their hidden folder."""
         self._storage = storage
         self._index = index
         self._engine = engine
-        self._names = names
+        self._names = namespace_db
         self._committer = committer
         self._spare: Reservation | None = None
         """The reservation for interior nodes. All active spills share it, since a dozen reservations would leave a

@@ -53,11 +53,11 @@ class _Waiter:
 
 
 class ReplicaAcks:
-    """Polls the peers for all waiting writes of one node. `seen` returns this node's version vector."""
+    """Polls the peers for all waiting writes of one node. `version_vector` returns this node's version vector."""
 
-    def __init__(self, copies: CopyCheck, seen: Callable[[], Mapping[bytes, int]]) -> None:
+    def __init__(self, copies: CopyCheck, version_vector: Callable[[], Mapping[bytes, int]]) -> None:
         self._copies = copies
-        self._seen = seen
+        self._seen = version_vector
         self._reached: Mapping[bytes, int] | None = None
         """The version vector that all peers have confirmed since the last waiter arrived."""
         self._waiters: set[_Waiter] = set()
@@ -100,21 +100,21 @@ class ReplicaAcks:
                     await self._has_new_waiter.wait()
             pause = _next_pause(pause)
 
-    async def _ask_for(self, group: list[_Waiter], seen: Mapping[bytes, int]) -> None:
-        """Wait until all peers have reached `seen`, then wake the waiters whose replicas are confirmed. The target
+    async def _ask_for(self, group: list[_Waiter], version_vector: Mapping[bytes, int]) -> None:
+        """Wait until all peers have reached `version_vector`, then wake the waiters whose replicas are confirmed. The target
         stays fixed, because peers would never catch up with a moving one while other writes go on.
         """
         pause = _FIRST_PAUSE_SECONDS
-        while (group := _checked(group)) and seen != self._reached:
-            if await self._copies.have_all_seen(seen):
-                self._reached = seen
+        while (group := _checked(group)) and version_vector != self._reached:
+            if await self._copies.have_all_seen(version_vector):
+                self._reached = version_vector
             else:
                 await asyncio.sleep(pause)
                 pause = _next_pause(pause)
         most: dict[Root, int] = {}
         for waiter in group:
             most.update({root: max(copies, most.get(root, 0)) for root, copies in waiter.wanted.items()})
-        confirmed = await self._copies.confirmed(most, seen)
+        confirmed = await self._copies.confirmed(most, version_vector)
         for waiter in group:
             if not waiter.done.done() and confirmed.issuperset(waiter.wanted):
                 waiter.done.set_result(None)

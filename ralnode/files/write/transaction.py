@@ -144,9 +144,9 @@ class WriteTransaction:
 
         This may be called again once more is known about the size.
         """
-        admission, claim = self._writes.admission, self._request
+        admission, request = self._writes.admission, self._request
         self._spill.unseen_bytes = size.stored_bytes
-        claim.most_charged_bytes = most_charged_bytes(size.content_bytes, size.name_count)
+        request.most_charged_bytes = most_charged_bytes(size.content_bytes, size.name_count)
         self._is_sized = bool(size.content_bytes)
         fits_policy = await admission.fits_policy(self.destination, size.content_bytes)
         if fits_policy and await self._take_room(size.stored_bytes):
@@ -154,7 +154,7 @@ class WriteTransaction:
         if size.measure is not None and not (fits_policy and size.is_linked):
             new_bytes, changed_bytes = await size.measure()
             # The files in a CAR can be larger than the CAR itself.
-            claim.most_charged_bytes = most_charged_bytes(max(size.content_bytes, changed_bytes), size.name_count)
+            request.most_charged_bytes = most_charged_bytes(max(size.content_bytes, changed_bytes), size.name_count)
             await admission.check_quotas(self.destination, changed_bytes)
             await admission.check_copies(self.destination, new_bytes)
             await self._admit_exactly(size.stored_bytes if size.is_linked else new_bytes, may_reserve=size.is_linked)
@@ -164,7 +164,7 @@ class WriteTransaction:
         if size.is_linked:
             await self._admit_exactly(size.stored_bytes, may_reserve=True)
         elif fits_policy or not await self._take_room(size.stored_bytes):
-            await admission.admit_stream(claim)
+            await admission.admit_stream(request)
 
     async def _check_least_charge(self, size_bytes: int) -> None:
         """Refuse unread content that would exceed a quota even if it duplicates existing files. The commit makes the
@@ -545,10 +545,10 @@ class WritePath:
 
     async def end_unfinished(self, folder: str = "") -> list[UnfinishedUpload]:
         """End what `unfinished` lists, except the uploads that are being completed, and return what was ended."""
-        going = [each for each in self.uploads.all() if is_within(each.path, folder) and not each.is_joining]
+        ending = [each for each in self.uploads.all() if is_within(each.path, folder) and not each.is_joining]
         staying = {each.path for each in self.uploads.all() if each.is_joining}
         ended = [each for each in self.unfinished(folder) if each.idle_seconds or each.path not in staying]
-        await self.uploads.end(going)
+        await self.uploads.end(ending)
         await self.admission.drop_interrupted(folder=folder)
         return ended
 

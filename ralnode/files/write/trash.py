@@ -183,16 +183,16 @@ class Trash:
         the same rows.
         """
         engine = self.engine
-        made, copies = engine.active_plan, engine.copies()
+        plan, copies = engine.active_plan, engine.copies()
         lacks_room = bool(copies.unplaced_bytes) and not copies.disagreeing and engine.table.is_planned
         # Do not evict trash for a shortage that the planner causes, or a disk that may be back in a minute.
         lacks_room &= not copies.is_crowded and not any(
             map(has_disk_problem, filter(None, map(engine.node, engine.live())))
         )
         is_lasting, self._lacked_room = lacks_room and self._lacked_room, lacks_room
-        if is_lasting and made is not None and made.demand.block_count:
+        if is_lasting and plan is not None and plan.demand.block_count:
             self._lacked_room = False
-            rooms, wanted_bytes = host_rooms(made.view.nodes), made.demand.wanted_bytes
+            rooms, wanted_bytes = host_rooms(plan.view.nodes), plan.demand.wanted_bytes
             await self.make_room(bytes_to_free(rooms, wanted_bytes(1), wanted_bytes(len(rooms)), copies.unplaced_bytes))
 
 

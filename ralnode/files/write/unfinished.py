@@ -186,8 +186,10 @@ class UploadEvictor:
             return []
         own = _quotas_over(path or "", quotas)
         idle = [each for each in self.uploads.idle() if _quotas_over(each.path, quotas) == own]
-        going = {part.spill.name for upload in idle for part in upload.parts.values()}
-        counted = {key for name, spill in self.spiller.spills.items() if name not in going for key in spill.new_sizes}
+        idle_spills = {part.spill.name for upload in idle for part in upload.parts.values()}
+        counted = {
+            key for name, spill in self.spiller.spills.items() if name not in idle_spills for key in spill.new_sizes
+        }
         return [found for upload in idle if (found := self._candidate(upload, counted)).pool_bytes(1)]
 
     def _candidate(self, upload: Upload, counted: set[int]) -> IdleUpload:

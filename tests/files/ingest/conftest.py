@@ -43,22 +43,22 @@ MakeBench = Callable[..., Bench]
 
 @pytest.fixture
 async def make_bench() -> AsyncIterator[MakeBench]:
-    made: list[Bench] = []
+    benches: list[Bench] = []
 
     def make(storage: MemoryStorage | None = None, capacity_bytes: int = GIB) -> Bench:
         store = storage or MemoryStorage(capacity_bytes)
         index = DagIndex(store)
         bench = Bench(store, index, Ingest(lone_writes(store, index)))
-        made.append(bench)
+        benches.append(bench)
         return bench
 
     yield make
-    for bench in made:
+    for bench in benches:
         bench.ingest.close()
 
 
 @pytest.fixture
 async def bench(make_bench: MakeBench) -> Bench:
-    made = make_bench()
-    await made.storage.open(lambda keys: made.lost.extend(keys))
-    return made
+    new_bench = make_bench()
+    await new_bench.storage.open(lambda keys: new_bench.lost.extend(keys))
+    return new_bench

@@ -81,9 +81,9 @@ async def lab(monkeypatch):
             Home(folder).node("attic") as node,
             serve_control(control_app(node, logger("control"), lambda _: None), folder / "sock"),
         ):
-            made = Lab(node, NodeClient([folder / "sock"]), folder)
-            made.write(FILES)
-            yield made
+            new_lab = Lab(node, NodeClient([folder / "sock"]), folder)
+            new_lab.write(FILES)
+            yield new_lab
 
 
 def fail_at_part(monkeypatch, number):

@@ -36,14 +36,14 @@ TREE: Tree = {
 def write_tree(top: Path, tree: Tree) -> None:
     top.mkdir()
     for path, data in tree.items():
-        place = top / path.removesuffix("@")
-        place.parent.mkdir(parents=True, exist_ok=True)
+        local_path = top / path.removesuffix("@")
+        local_path.parent.mkdir(parents=True, exist_ok=True)
         if data is None:
-            place.mkdir()
+            local_path.mkdir()
         elif path.endswith("@"):
-            place.symlink_to(data.decode())
+            local_path.symlink_to(data.decode())
         else:
-            place.write_bytes(data)
+            local_path.write_bytes(data)
 
 
 async def holds(storage: MemoryStorage, blocks: Blocks) -> bool:
@@ -62,8 +62,8 @@ async def test_file_becomes_the_dag_that_everybody_makes_of_it(
     blocks: Blocks = {}
     built = build_file(blocks, data, profile)
     dag = run(enumerate_dag(built.cid), blocks.get)
-    (made,) = added.files
-    assert (added.place.path, made.built) == ("film.mkv", built)
+    (ingested,) = added.files
+    assert (added.place.path, ingested.built) == ("film.mkv", built)
     assert await bench.held(added) == {Held.CACHED: len(dag.leaves)}
     assert await holds(bench.storage, blocks)
     assert bench.storage.usage().block_count == len(blocks)
@@ -118,7 +118,7 @@ async def test_names_that_are_no_text_are_escaped(bench, tmp_path: Path) -> None
     (folder / "good").touch()
     added = await bench.ingest.add_path(folder, AddOptions())
     assert added.place.path == "odd%FF~214c1a9b"
-    assert [made.item.path for made in added.files if made.built] == [(b"good",), (b"\xfe",)]
+    assert [ingested.item.path for ingested in added.files if ingested.built] == [(b"good",), (b"\xfe",)]
     with pytest.raises(UsageError, match="no text"):
         await bench.ingest.add_path(tmp_path, AddOptions(name="\ud800"))
 
@@ -213,10 +213,10 @@ async def test_file_that_may_not_be_read_is_named(bench, tmp_path: Path) -> None
 
 
 async def test_folders_too_deep_are_refused(bench, tmp_path: Path) -> None:
-    place = tmp_path
+    local_path = tmp_path
     for _ in range(130):
-        place = place / "d"
-    place.mkdir(parents=True)
+        local_path = local_path / "d"
+    local_path.mkdir(parents=True)
     with pytest.raises(UsageError, match="deep"):
         await bench.ingest.add_path(tmp_path / "d", AddOptions())
 

@@ -222,8 +222,8 @@ async def test_finished_file_of_an_interrupted_folder_need_not_be_sent_again(bre
     breaking.storage.left_bytes = 70 * MIB
     with pytest.raises(StorageError, match="plug"):
         await breaking.ingest.add_tree("t", entries({"a": 0, "b": 0}), uploaded_totals(81 * MIB, 2), AddOptions())
-    asked = [UploadFile(f"h:/{name}", len(each), 1) for name, each in data.items()]
-    offsets = dict(zip(data, await breaking.ingest.resume_offsets(asked), strict=True))
+    files = [UploadFile(f"h:/{name}", len(each), 1) for name, each in data.items()]
+    offsets = dict(zip(data, await breaking.ingest.resume_offsets(files), strict=True))
     assert offsets["a"] == 21 * MIB
     added = await breaking.again().ingest.add_tree("t", entries(offsets), uploaded_totals(81 * MIB, 2), AddOptions())
     assert root_of(added) == build_tree({}, data).cid

@@ -81,8 +81,8 @@ async def test_a_change_whose_caller_has_gone_harms_nobody(attic: Machine) -> No
 async def test_what_another_node_says_is_taken_in_whole_or_refused(make_machine: MakeMachine, attic: Machine) -> None:
     cellar = make_machine("cellar")
     await asyncio.gather(attic.put("a"), cellar.put("b"))
-    news = await cellar.namespace_db.delta_for(await attic.namespace_db.version_vector())
-    for bad in (news[:-1], b"", b"\x80", news + b"\0"):
+    delta = await cellar.namespace_db.delta_for(await attic.namespace_db.version_vector())
+    for bad in (delta[:-1], b"", b"\x80", delta + b"\0"):
         with pytest.raises(PeerError, match="malformed"):
             await attic.namespace_db.merge(bad)
     cellar.now = attic.now._replace(unix_ms=attic.now.unix_ms + 10 * 86_400_000)
@@ -90,7 +90,7 @@ async def test_what_another_node_says_is_taken_in_whole_or_refused(make_machine:
     with pytest.raises(PeerError, match="clocks is wrong"):
         await attic.namespace_db.merge(await cellar.namespace_db.delta_for(await attic.namespace_db.version_vector()))
     assert await attic.paths() == ["a"]
-    assert isinstance(await attic.namespace_db.merge(news), NamesChanged)
+    assert isinstance(await attic.namespace_db.merge(delta), NamesChanged)
     assert await attic.paths() == ["a", "b"]
     assert set(attic.files.entries) == {"a", "b"}
 
@@ -110,12 +110,12 @@ async def test_the_engine_hears_of_a_change_whose_caller_has_gone(
     """Ctrl-C while old files go to make room."""
     await attic.put("film")
     await attic.namespace_db.change(lambda batch: batch.delete("film"))
-    tend, begun = attic.names.expire_trash, threading.Event()
+    expire_trash, begun = attic.names.expire_trash, threading.Event()
 
     def slow(*dates: int) -> NamesChanged:
         begun.set()
         time.sleep(0.1)
-        return tend(*dates)
+        return expire_trash(*dates)
 
     monkeypatch.setattr(attic.names, "expire_trash", slow)
     attic.now = Instant(attic.now.seconds, attic.now.unix_ms + 2 * KEEP_MS)
@@ -131,18 +131,18 @@ async def test_the_engine_hears_of_a_change_whose_caller_has_gone(
 
 async def test_changes_go_on_while_another_node_is_told(attic: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
     await attic.put("film")
-    may_end, tell = threading.Event(), attic.names.write_delta
+    may_end, write_delta = threading.Event(), attic.names.write_delta
 
     def slow(*arguments: Any) -> None:
         assert may_end.wait(10)
-        tell(*arguments)
+        write_delta(*arguments)
 
     monkeypatch.setattr(attic.names, "write_delta", slow)
-    telling = asyncio.create_task(attic.namespace_db.delta_for({}))
+    delta_task = asyncio.create_task(attic.namespace_db.delta_for({}))
     await asyncio.sleep(0)
     await attic.put("book")
     may_end.set()
-    assert await telling
+    assert await delta_task
 
 
 def test_a_keeper_that_cannot_open_its_readers_closes_the_table(tmp_path: Path) -> None:

@@ -187,8 +187,8 @@ async def test_options_do_not_bring_all_contents_into_memory(sides, monkeypatch,
     monkeypatch.setattr(merge_overflow.MergeOverflow, "added_to", counting)
     assert await one.pull() == ""
     assert max(kept_counts) <= 100
-    told = [(source.root, source.copies) for event in events for source in event.sources]
-    assert sorted(told) == sorted((file(str(each)).root, 3) for each in range(1200))
+    emitted = [(source.root, source.copies) for event in events for source in event.sources]
+    assert sorted(emitted) == sorted((file(str(each)).root, 3) for each in range(1200))
 
 
 async def test_a_pull_that_breaks_off_leaves_nothing(sides: tuple[Side, Side], monkeypatch, tmp_path) -> None:
@@ -226,8 +226,10 @@ async def test_a_full_disk_still_sends_its_names(sides: tuple[Side, Side], monke
 async def test_news_may_take_longer_than_a_request(sides: tuple[Side, Side], monkeypatch) -> None:
     one, two = sides
     await two.machine.put("film")
-    may_end, tell = threading.Event(), two.machine.names.write_delta
-    monkeypatch.setattr(two.machine.names, "write_delta", lambda *arguments: may_end.wait(20) and tell(*arguments))
+    may_end, write_delta = threading.Event(), two.machine.names.write_delta
+    monkeypatch.setattr(
+        two.machine.names, "write_delta", lambda *arguments: may_end.wait(20) and write_delta(*arguments)
+    )
     monkeypatch.setattr(module, "_ANSWER_SECONDS", 0.001)
     of_636bb0d = asyncio.create_task(two.namespace_sync.answer(b"o" * 32, dagcbor.encode([1, 4, b"", 0, 0])))
 
@@ -256,15 +258,15 @@ async def test_a_member_that_is_never_ready_is_given_up(sides: tuple[Side, Side]
 async def test_a_new_node_takes_the_whole_table_from_one_peer(sides: tuple[Side, Side]) -> None:
     one, two = sides
     await two.machine.put("film")
-    asked = []
+    requests = []
 
     async def answer(body: bytes) -> bytes:
-        asked.append(decode_request(body)[0])
+        requests.append(decode_request(body)[0])
         return await two.namespace_sync.answer(bytes(32), body)
 
     one.wire.answer = answer
     await asyncio.gather(one.namespace_sync.pull(PEER), one.namespace_sync.pull(Peer(b"3" * 32, (HERE,))))
-    assert asked.count({}) == 1 and asked[-1]
+    assert requests.count({}) == 1 and requests[-1]
 
 
 async def test_a_member_that_sends_bytes_one_by_one_or_never_answers_is_given_up(
@@ -300,7 +302,7 @@ async def test_malformed_requests_are_refused(sides: tuple[Side, Side], body: by
 
 
 def test_a_request_is_known_by_its_first_bytes() -> None:
-    seen = {bytes(36): 7, b"x" * 36: 1 << 40}
-    body = encode_request(seen, 3, 4)
-    assert is_request(body) and decode_request(body) == (seen, 3, 4)
+    version_vector = {bytes(36): 7, b"x" * 36: 1 << 40}
+    body = encode_request(version_vector, 3, 4)
+    assert is_request(body) and decode_request(body) == (version_vector, 3, 4)
     assert not is_request(b"") and not is_request(dagcbor.encode([1, 1, b"", 0, 0]))

@@ -50,7 +50,7 @@ def test_backups_and_prunes_fit_the_advised_quota_and_cost_no_other_history(
         wait_for(lambda: is_open(nas.gateway_url))
         environ = {"PATH": os.environ["PATH"], "HOME": str(tmp_path), "RESTIC_PASSWORD": "test"}
         documents = write_tree(tmp_path / "Documents", {str(at): os.urandom(MB) for at in range(FILE_COUNT)})
-        words = {
+        replacements = {
             "=SECRET": f"={secret}",
             "http://NAS:9070": nas.gateway_url,
             "~": str(tmp_path),
@@ -60,7 +60,9 @@ def test_backups_and_prunes_fit_the_advised_quota_and_cost_no_other_history(
 
         def run(*lines):
             for line in lines:
-                program, *arguments = shlex.split(re.sub("|".join(words), lambda found: words[found[0]], line))
+                program, *arguments = shlex.split(
+                    re.sub("|".join(replacements), lambda found: replacements[found[0]], line)
+                )
                 if program == "export":
                     environ.update(each.split("=", 1) for each in arguments)
                 elif program == "ralnode":
