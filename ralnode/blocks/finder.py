@@ -46,11 +46,11 @@ from ralnode.engine.pool_view import PoolView
 from ralnode.engine.replication.have import HaveRequest, HaveResponse, decode_response, encode_request
 from ralnode.namespace.service.folder_dags import FolderDags
 
-_ASKED_AT_ONCE_MAX: Final = 16
+_HAVE_PEERS_MAX: Final = 16
 """The most live peers that get a have request in a search for blocks. In a larger cluster, successive searches rotate
 through the peers.
 """
-_ASKED_SECONDS_MAX: Final = 3.0
+_HAVE_SECONDS_MAX: Final = 3.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,7 +164,7 @@ class BlockFinder:
 
     async def _stored(self, keys: Sequence[BlockKey]) -> list[bytes | None]:
         found = await self.storage.get_many(keys)
-        if None in found and await self.folders.restore(cids.short_keys(_lacking(keys, found))):
+        if None in found and await self.folders.restore(cids.short_keys(_missing_keys(keys, found))):
             found = await self.storage.get_many(keys)
         return found
 
@@ -194,7 +194,7 @@ class BlockFinder:
 
         async def has_it(peer: Peer) -> bool:
             try:
-                async with asyncio.timeout(_ASKED_SECONDS_MAX):
+                async with asyncio.timeout(_HAVE_SECONDS_MAX):
                     return await self.transport.has_block(peer, key)
             except (PeerError, UnavailableError, LocalError, TimeoutError):
                 return False
@@ -213,9 +213,7 @@ class BlockFinder:
         replicas.
         """
         peers = _rotated(self._live_peers(), next(self._turn))
-        peers = (
-            peers[:_ASKED_AT_ONCE_MAX] if version_vector is None else peers
-        )  # a count of replicas needs every answer
+        peers = peers[:_HAVE_PEERS_MAX] if version_vector is None else peers  # a count of replicas needs every answer
         answers = await asyncio.gather(
             *(self.ask_about(peer, keys, version_vector, is_urgent=is_urgent) for peer in peers)
         )
@@ -231,7 +229,7 @@ class BlockFinder:
         if peer.id in breaker.skipped(asked_at):
             return None
         try:
-            async with asyncio.timeout(_ASKED_SECONDS_MAX):
+            async with asyncio.timeout(_HAVE_SECONDS_MAX):
                 _, _, body = await self.transport.sync(
                     peer, encode_request(HaveRequest(keys, version_vector, is_urgent))
                 )
@@ -383,7 +381,7 @@ def _cannot_read(wanted: WantedBlocks, missing: Sequence[BlockKey]) -> str:
     return f"cannot read {wanted.path or name}"
 
 
-def _lacking(keys: Sequence[BlockKey], found: Sequence[bytes | None]) -> list[BlockKey]:
+def _missing_keys(keys: Sequence[BlockKey], found: Sequence[bytes | None]) -> list[BlockKey]:
     return [key for key, data in zip(keys, found, strict=True) if data is None]
 
 

@@ -45,16 +45,16 @@ class HedgedRead:
             if not local.done():
                 remote = asyncio.create_task(from_others(keys))
                 await asyncio.wait([local, remote], return_when=asyncio.FIRST_COMPLETED)
-                if remote.done() and not _lacking(keys, remote.result()):
+                if remote.done() and not _missing_keys(keys, remote.result()):
                     return ReadResult(remote.result())
             found = await local
-            if missing := _lacking(keys, found.blocks):
+            if missing := _missing_keys(keys, found.blocks):
                 found = await _complete(found, missing, remote or from_others(missing))
         finally:
             for task in (local, remote):
                 if task is not None:
                     task.cancel()
-        if found.failure is not None and 0 < len(missing := _lacking(keys, found.blocks)) < len(keys):
+        if found.failure is not None and 0 < len(missing := _missing_keys(keys, found.blocks)) < len(keys):
             # The store fails a request as a whole, but may be able to read the rest.
             again = await _try_store(from_store, missing)
             return ReadResult({**found.blocks, **again.blocks}, again.failure)
@@ -80,5 +80,5 @@ async def _complete(found: ReadResult, missing: Sequence[BlockKey], answer: Awai
     return ReadResult({**found.blocks, **{key: fetched.get(key) for key in missing}}, found.failure)
 
 
-def _lacking(keys: Sequence[BlockKey], blocks: Blocks) -> list[BlockKey]:
+def _missing_keys(keys: Sequence[BlockKey], blocks: Blocks) -> list[BlockKey]:
     return [key for key in dict.fromkeys(keys) if blocks.get(key) is None]

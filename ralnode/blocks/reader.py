@@ -36,8 +36,8 @@ from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.service.path_resolver import dag_path, resolve_in_dag, resolve_path
 
 _PAGE: Final = 1000
-_FAR_READS_MAX: Final = 4
-_FAR_WINDOW_BYTES: Final = 8 * MIB
+_LARGE_WINDOWS_MAX: Final = 4
+_LARGE_WINDOW_BYTES: Final = 8 * MIB
 _KINDS: Final = {NodeKind.DIRECTORY: "directory", NodeKind.SHARD: "directory", NodeKind.SYMLINK: "symlink"}
 RECENT_FILE_BYTES_MAX: Final = 128 * KIB
 RECENT_TOTAL_BYTES_MAX: Final = 8 * MIB
@@ -74,17 +74,17 @@ class ReadAhead:
     """
 
     def __init__(self) -> None:
-        self._far_count = 0
+        self._large_count = 0
 
     @contextmanager
     def window_bytes(self) -> Iterator[int]:
         """Yield the window size for one read, and keep its slot until the read ends."""
-        is_far = self._far_count < _FAR_READS_MAX
-        self._far_count += is_far
+        is_far = self._large_count < _LARGE_WINDOWS_MAX
+        self._large_count += is_far
         try:
-            yield _FAR_WINDOW_BYTES if is_far else MIB
+            yield _LARGE_WINDOW_BYTES if is_far else MIB
         finally:
-            self._far_count -= is_far
+            self._large_count -= is_far
 
 
 class Reader:

@@ -34,7 +34,7 @@ class ReplicaCounter:
         self._engine = engine
         self._finder = finder
 
-    async def have_all_seen(self, version_vector: Mapping[bytes, int]) -> bool:
+    async def have_all_merged(self, version_vector: Mapping[bytes, int]) -> bool:
         """Tell whether every responding peer has merged the changes up to this version vector. The request urges the
         others to catch up.
         """

@@ -63,7 +63,7 @@ _JOBS_AHEAD: Final = 6
 """The most jobs that are started but not yet part of a DAG. Together with the blocks being written, they hold about 44
 MiB of content.
 """
-_NOTED_BYTES_MIN: Final = 16 * KIB
+_CHECKPOINT_BYTES_MIN: Final = 16 * KIB
 """The smallest file that gets a checkpoint in a spooled add, or when it is added alone. For a smaller file, a
 checkpoint costs as much as reading it again.
 """
@@ -210,14 +210,14 @@ class Ingest:
         checkpoints = Checkpoints(
             self._storage, options.profile, self._cached_previous_adds(options), link=False, rereads=options.rereads
         )
-        return [await checkpoints.here_bytes(_asked_item(file)) for file in files]
+        return [await checkpoints.here_bytes(_item_of_upload(file)) for file in files]
 
     async def release(self, files: Sequence[UploadFile], options: AddOptions) -> list[bool]:
         """Tell for each file whether its local original may be deleted. See `PreviousAdds.release`."""
         previous_adds = self.previous_adds(options)
         if previous_adds is None:
             return [False] * len(files)
-        return await previous_adds.release(list(map(_asked_item, files)))
+        return await previous_adds.release(list(map(_item_of_upload, files)))
 
     def previous_adds(self, options: AddOptions) -> PreviousAdds | None:
         """Return the record of previous adds with the same origin and destination, or None. Only an explicit add with
@@ -231,7 +231,7 @@ class Ingest:
 
     def _begin(self, options: AddOptions, totals: Totals, report: Report, spool: Spool | None = None) -> _AddState:
         is_large_or_single = spool is not None or totals.entry_count == 1
-        bytes_min = _NOTED_BYTES_MIN if is_large_or_single and not options.link else 0
+        bytes_min = _CHECKPOINT_BYTES_MIN if is_large_or_single and not options.link else 0
         checkpoints = Checkpoints(
             self._storage,
             options.profile,
@@ -310,7 +310,7 @@ class Ingest:
         files = [
             file if file.built is None or file.dag else await self._with_dag(add, file) for file in output.ingested
         ]
-        output.ingested = [file for file in output.ingested if add.checkpoints.is_noted(file.item)]
+        output.ingested = [file for file in output.ingested if add.checkpoints.gets_checkpoint(file.item)]
         if isinstance(add.ingested, list):
             add.ingested += files
         elif files:
@@ -343,7 +343,7 @@ class Ingest:
             return None
         added = Added(ingested, options.place, add.reused_bytes, options.link, transaction, add.failed)
         if isinstance(ingested, SpooledFiles):
-            return replace(added, forget_notes=add.checkpoints.published)
+            return replace(added, drop_checkpoints=add.checkpoints.published)
         (files,) = [each async for each in add.parts()]
         await add.checkpoints.published(files)
         return replace(added, files=files)
@@ -409,7 +409,7 @@ def _is_unchanged(item: Item) -> bool:
         return False
 
 
-def _asked_item(file: UploadFile) -> Item:
+def _item_of_upload(file: UploadFile) -> Item:
     """Convert a file that a client asks about into an item. Raise UsageError if its path cannot be encoded; whether the
     pool accepts the name is checked when the file arrives.
     """

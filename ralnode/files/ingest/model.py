@@ -178,7 +178,7 @@ class Added:
     """The record of previous adds from the same source. Publishing uses it to tell new versions from unrelated files,
     and then updates it.
     """
-    forget_notes: Callable[[Sequence[IngestedFile]], Awaitable[None]] | None = None
+    drop_checkpoints: Callable[[Sequence[IngestedFile]], Awaitable[None]] | None = None
     """A function that drops the checkpoints of some files. It is called for each page of a spooled add once that page
     is published.
     """

@@ -45,7 +45,7 @@ entries ahead of those that it sends.
 """
 _FOLDER_WEIGHT: Final = 12
 """The number of entries that a cached folder counts for by itself."""
-_ASKED_ENTRIES: Final = 900
+_LOOKUP_ENTRIES: Final = 900
 _PAGE_ENTRIES: Final = 5000
 
 
@@ -63,7 +63,7 @@ class PreviousAdds:
         machine.
         """
         self._index = index
-        self._names = namespace_db
+        self._namespace_db = namespace_db
         self._whole = whole
         self._profile = options.profile.tag
         self._key = _KEY_PREFIX + json.dumps([options.origin.partition(":/")[2], options.place.path])
@@ -114,14 +114,14 @@ class PreviousAdds:
     async def _stored(self, entries: Sequence[IndexEntry]) -> _Stored:
         if not entries:
             return {}
-        live = await self._names.read(partial(_live_contents, roots={entry.digest for entry in entries}))
+        live = await self._namespace_db.read(partial(_live_contents, roots={entry.digest for entry in entries}))
         whole = await self._whole(live) if live else set()
         return {entry.path: (entry, live[entry.digest]) for entry in entries if entry.digest in whole}
 
     def _children(self, parent: bytes) -> list[IndexEntry]:
         try:
-            is_same_cut = self._index.state(self._key).get("profile") == self._profile
-            return list(self._index.children(self._key, parent).values()) if is_same_cut else []
+            is_same_profile = self._index.state(self._key).get("profile") == self._profile
+            return list(self._index.children(self._key, parent).values()) if is_same_profile else []
         except LocalError:  # `record` reports it
             return []
 
@@ -168,7 +168,7 @@ class PreviousAdds:
         """Index the files that were published. With `is_last`, also drop the entries of files that are gone. Forget
         long-unused sources too. This blocks, and only logs a failure.
         """
-        now, is_same_cut = int(time.time()), self._state.get("profile") == self._profile
+        now, is_same_profile = int(time.time()), self._state.get("profile") == self._profile
         try:
             new: list[IndexEntry] = []
             for files, outcome in pages:
@@ -178,14 +178,14 @@ class PreviousAdds:
                     self._paths.extend(hash(entry.path) for entry in entries)
                 new += (entry for entry in entries if old.get(entry.path) != entry)
             # While entries of two profiles are mixed, none may be used.
-            state = {"profile": self._profile if is_last or is_same_cut or not self._state else "", "used": now}
-            gone = self._gone(place, is_same_cut=is_same_cut) if is_last and self._state else []
+            state = {"profile": self._profile if is_last or is_same_profile or not self._state else "", "used": now}
+            gone = self._gone(place, is_same_profile=is_same_profile) if is_last and self._state else []
             self._index.update(self._key, new, gone, state)
             self._index.forget_unused(_KEY_PREFIX, now - _UNUSED_SECONDS_MAX)
         except LocalError as error:
             _log.warning("the next add of %s will read every file again: %s", place.path, error)
 
-    def _gone(self, place: AddTarget, *, is_same_cut: bool) -> list[bytes]:
+    def _gone(self, place: AddTarget, *, is_same_profile: bool) -> list[bytes]:
         np.frombuffer(self._paths, np.int64).sort()
 
         def is_added(path: bytes) -> bool:
@@ -195,13 +195,13 @@ class PreviousAdds:
         return [
             path
             for path in (entry.path for entry in self._entries() if not is_added(entry.path))
-            if self._is_refilled(path) or not (is_same_cut and place.leaves_out(escape_path(path)))
+            if self._is_refilled(path) or not (is_same_profile and place.leaves_out(escape_path(path)))
         ]
 
     def _indexed(self, files: Iterable[IngestedFile]) -> Iterator[tuple[Item, IndexEntry]]:
         """Yield the items that the index had before this add, each with its entry."""
         items = (file.item for file in files)
-        while self._state and (page := {b"/".join(item.path): item for item in islice(items, _ASKED_ENTRIES)}):
+        while self._state and (page := {b"/".join(item.path): item for item in islice(items, _LOOKUP_ENTRIES)}):
             yield from ((page[path], entry) for path, entry in self._index.with_paths(self._key, page).items())
 
     def _refilled_folders(self, added: Added) -> set[bytes]:

@@ -76,7 +76,7 @@ class Checkpoints:
         name = self._file_name(item.origin) if self._known else b""
         if name not in self._known:
             return None
-        if not self.is_noted(item):
+        if not self.gets_checkpoint(item):
             self._small.add(name)
         return decode_finished(self._known[name], item.stamp)
 
@@ -119,7 +119,7 @@ class Checkpoints:
         """
         if self.link:
             return
-        items = [file.item for file in files if file.built is not None and self.is_noted(file.item)]
+        items = [file.item for file in files if file.built is not None and self.gets_checkpoint(file.item)]
         while items or self._small:
             some, items = items[:_DOCUMENTS_MAX], items[_DOCUMENTS_MAX:]
             names, self._small = [*(self._file_name(item.origin) for item in some), *self._small], set()
@@ -145,11 +145,11 @@ class Checkpoints:
                 if id(checkpoint.item) not in whole:
                     self._add_checkpoint(checkpoint, documents)
             for item, built in output.finished:
-                if self.is_noted(item):
+                if self.gets_checkpoint(item):
                     documents[self._file_name(item.origin)] = dagcbor.encode([_VERSION, *item.stamp, *built])
         return documents
 
-    def is_noted(self, item: Item) -> bool:
+    def gets_checkpoint(self, item: Item) -> bool:
         """Tell whether a file gets a checkpoint when it is finished."""
         return bool(item.origin) and item.stamp.size_bytes >= self.bytes_min
 

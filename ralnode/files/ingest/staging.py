@@ -31,7 +31,7 @@ from ralnode.namespace.write.add_rules import AddTarget
 from ralnode.namespace.write.batch import WriteBatch
 
 T = TypeVar("T")
-_TURNS: Final = 4
+_CHUNKS_AT_ONCE_MAX: Final = 4
 """The most chunks that are hashed and written at once. Other uploads wait with one chunk in memory, and read no more
 from their clients.
 """
@@ -52,7 +52,7 @@ class Staging:
         self._writes = writes
         self._reader = reader
         self._check_write = check_write
-        self._turns = asyncio.Semaphore(_TURNS)
+        self._chunk_slots = asyncio.Semaphore(_CHUNKS_AT_ONCE_MAX)
         self._options = WriteOptions(budget=MemoryBudget(_HELD_BYTES_MAX), under_way_max=_GROUPS_MAX)
         self._hash_thread = Workers("upload cut")
         self._summer = Workers("upload md5")
@@ -124,15 +124,15 @@ class Staging:
         builder, md5 = FileBuilder(V1_2025), hashlib.md5(usedforsecurity=False)
 
         async def store(chunk: bytes) -> None:
-            await transaction.put(await self._hash_thread.run(partial(_cut, builder, chunk)))
+            await transaction.put(await self._hash_thread.run(partial(_add_chunk, builder, chunk)))
 
         chunk = await chunks.next()
         while True:
-            await self._turns.acquire()
+            await self._chunk_slots.acquire()
             storing = asyncio.create_task(store(chunk), name="store a chunk")
             summing = self._summer.run(partial(md5.update, chunk))
             both = asyncio.gather(storing, summing, return_exceptions=True)
-            both.add_done_callback(lambda _: self._turns.release())
+            both.add_done_callback(lambda _: self._chunk_slots.release())
             chunk = b""  # free the chunk as soon as it is written
             try:
                 chunk = await chunks.next()  # arrives while the previous chunk is hashed
@@ -228,7 +228,7 @@ def _in_memory(content: bytes) -> Staged:
     return Staged(leaf_cid(V1_2025, content), len(content), md5, content=content)
 
 
-def _cut(builder: FileBuilder, chunk: bytes) -> list[Block]:
+def _add_chunk(builder: FileBuilder, chunk: bytes) -> list[Block]:
     leaf, block = make_leaf(V1_2025, chunk)
     return [block, *builder.add(leaf)]
 

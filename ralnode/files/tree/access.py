@@ -101,7 +101,7 @@ class NamespaceAccess:
         """Wait until every reachable machine knows all changes so far. On a timeout, raise an UnavailableError that
         names `path`.
         """
-        await wait_until_known(path, partial(self.copies.have_all_seen, dict(self._engine.version_vector())))
+        await wait_until_known(path, partial(self.copies.have_all_merged, dict(self._engine.version_vector())))
 
     async def prepare(self, path: str) -> None:
         """Make a path writable, by expanding any folder above it that was added by its CID. Raise the errors of

@@ -40,9 +40,9 @@ class Browser:
     status: Callable[[], ClusterStatus]
 
     async def browse(self, path: str, start: str = "", limit: int = 1000) -> FolderAnswer:
-        return await self._marked(await self._list(await self.namespace.reader.resolve(path), start, limit))
+        return await self._with_damage_counts(await self._list(await self.namespace.reader.resolve(path), start, limit))
 
-    async def _marked(self, folder: FolderAnswer) -> FolderAnswer:
+    async def _with_damage_counts(self, folder: FolderAnswer) -> FolderAnswer:
         """Return the listing with the number of unreadable files added to the folder and to each entry."""
         damaged = await self.namespace.damaged.paths()
         if not (count := damaged.count(folder.path)):
@@ -91,7 +91,7 @@ class Browser:
             if not position:
                 break
         lines = (replace(line_of(dir_entry), path=dir_entry.path[len(folder) :].lstrip("/")) for dir_entry in found)
-        return await self._marked(
+        return await self._with_damage_counts(
             FolderAnswer(folder, is_folder=True, entries=tuple(lines), next=make_cursor(None, position))
         )
 

@@ -39,7 +39,7 @@ class FormerNames:
     """
 
     def __init__(self, namespace_db: NamespaceDb, engine: PoolView, finder: BlockFinder) -> None:
-        self._names = namespace_db
+        self._namespace_db = namespace_db
         self._engine = engine
         self._finder = finder
 
@@ -61,13 +61,13 @@ class FormerNames:
             count = sum(drop_former(batch, each, erased_ms) for each in paths)
             return count, before_bytes - former_bytes(batch.table, path)
 
-        freed = await self._names.remove(drop)
+        freed = await self._namespace_db.remove(drop)
         with suppress(RalnodeError):  # the names are gone, and the file shrinks at a later attempt
-            await self._names.compact()
+            await self._namespace_db.compact()
         return freed
 
     async def _paths_worth_pruning(self, path: str, pool_bytes: int, quota_share: float) -> list[str]:
-        return await self._names.read(lambda txn: paths_worth_pruning(txn.table, path, pool_bytes, quota_share))
+        return await self._namespace_db.read(lambda txn: paths_worth_pruning(txn.table, path, pool_bytes, quota_share))
 
     async def _is_known_to_all(self) -> bool:
         """Wait until the members that are online have merged all changes so far, and tell whether every member has."""

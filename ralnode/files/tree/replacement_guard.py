@@ -23,9 +23,9 @@ from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
 
 _MOVE_READ_BYTES_MAX: Final = 16 * MIB
-"""A larger move reads only the files that `_doubtful` returns, since many programs end every upload with a move."""
+"""A larger move reads only the files that `_suspects_to_read` returns, since many programs end every upload with a move."""
 _RESTORE_READ_BYTES_MAX: Final = GIB
-"""A larger restore reads only the versions that `_doubtful` returns, since its command would otherwise wait for hours."""
+"""A larger restore reads only the versions that `_suspects_to_read` returns, since its command would otherwise wait for hours."""
 
 Sources: TypeAlias = Callable[[ReadTransaction], Iterable[tuple[str, Row]]]
 """A function that lists the paths that a change would write, each with the row whose content it would get."""
@@ -35,7 +35,7 @@ class ReplacementGuard:
     """Checks the sources of a copy, move or restore before the change is made. It changes nothing itself."""
 
     def __init__(self, namespace_db: NamespaceDb, reader: Reader, copies: ReplicaCounter) -> None:
-        self._names = namespace_db
+        self._namespace_db = namespace_db
         self._reader = reader
         self._copies = copies
 
@@ -47,17 +47,17 @@ class ReplacementGuard:
         """Raise UnavailableError if a moved file that would replace another one cannot be read."""
         suspects = await self._replacements(partial(relocated, old=old, new=new))
         if sum(content.size_bytes for content in suspects.values()) > _MOVE_READ_BYTES_MAX:
-            suspects = await self._doubtful(suspects)
+            suspects = await self._suspects_to_read(suspects)
         refuse_unreadable(await self._unreadable(suspects))
 
     async def unreadable_in_restore(self, path: str, time_ms: int) -> list[str]:
         """Return the files at and below a path whose version of that time differs from today's and cannot be read."""
         suspects = await self._replacements(lambda txn: ((row.path, row) for row in txn.at(path, time_ms)))
         if len(suspects) > 1 and sum(content.size_bytes for content in suspects.values()) > _RESTORE_READ_BYTES_MAX:
-            suspects = await self._doubtful(suspects)
+            suspects = await self._suspects_to_read(suspects)
         return await self._unreadable(suspects)
 
-    async def _doubtful(self, contents: Mapping[str, Content]) -> dict[str, Content]:
+    async def _suspects_to_read(self, contents: Mapping[str, Content]) -> dict[str, Content]:
         """Return the contents that seem to lack blocks, and those that would replace a file whose old version is kept
         for less than a day.
         """
@@ -66,7 +66,7 @@ class ReplacementGuard:
             policies = Policies(txn.table)
             return {path for path in contents if policies.at(path).keep_seconds * 1000 < DAY_MS}
 
-        unkept = await self._names.read(find_unkept)
+        unkept = await self._namespace_db.read(find_unkept)
         whole = await self._copies.whole(content.root for path, content in contents.items() if path not in unkept)
         return {path: content for path, content in contents.items() if path in unkept or content.root not in whole}
 
@@ -77,7 +77,7 @@ class ReplacementGuard:
             files = [(path, row.content) for path, row in sources(txn) if row.content.kind is Kind.FILE]
             return {path: new for path, new in files if new.root and _has_other_content(txn, path, new.root)}
 
-        return await self._names.read(find)
+        return await self._namespace_db.read(find)
 
     async def _unreadable(self, contents: Mapping[str, Content]) -> list[str]:
         return sorted([path for path, content in contents.items() if not await self._is_readable(content)])

@@ -231,14 +231,14 @@ class Admission:
     async def check_copies(self, destination: Destination, new_bytes: int) -> None:
         """Raise StorageFullError if the destination requires all its replicas, and no room can be made for them."""
         began = time.monotonic()
-        while to_free := self._lacking_for_copies(destination, new_bytes):
+        while to_free := self._shortfall_for_copies(destination, new_bytes):
             if await self._can_free(to_free, destination.path, with_staged=False):
                 return
             if time.monotonic() - began > _SETTLED_SECONDS or not self._may_grow():
                 raise await self.refusal(destination, to_free)
             await asyncio.sleep(ROOM_SECONDS)
 
-    def _lacking_for_copies(self, destination: Destination, new_bytes: int) -> int:
+    def _shortfall_for_copies(self, destination: Destination, new_bytes: int) -> int:
         if not destination.needs_all_copies:
             return 0
         unplaced, to_free = self._shortfall([(new_bytes, destination.policy.copies)])
@@ -252,7 +252,7 @@ class Admission:
             await self.check_quotas(destination, size_bytes)
         except StorageFullError:
             return False
-        return not self._lacking_for_copies(destination, size_bytes)
+        return not self._shortfall_for_copies(destination, size_bytes)
 
     async def try_reserve(self, size_bytes: int) -> Reservation | None:
         """Reserve room on this machine, if it has that much."""
@@ -306,7 +306,7 @@ class Admission:
         await self._expire_trash()
         await self.storage.measure()  # the namespace's file may have shrunk a moment ago
         while not await self.fits_here(size_bytes):
-            shortfall = self._lacking_for(request.spill, size_bytes)
+            shortfall = self._shortfall_for(request.spill, size_bytes)
             freeable_bytes = sum(each.staged_bytes for each in await self.upload_evictor.candidates(destination.path))
             if shortfall is None:
                 freeable_bytes += await self.trash.reclaimable_bytes(destination.path)
@@ -318,7 +318,7 @@ class Admission:
             if time.monotonic() - began > _SETTLED_SECONDS or not (self._may_grow() or await self._is_freeing()):
                 if await self.fits_here(size_bytes):  # freed while the store was read
                     return
-                missing_bytes = shortfall or self._lacking_here(size_bytes)
+                missing_bytes = shortfall or self._local_shortfall(size_bytes)
                 raise await self.refusal(destination, missing_bytes, can_link=request.can_link)
             await asyncio.sleep(ROOM_SECONDS)
 
@@ -340,7 +340,7 @@ class Admission:
             "or delete other files for good (ralnode rm --now)"
         )
 
-    def _lacking_here(self, size_bytes: int) -> int:
+    def _local_shortfall(self, size_bytes: int) -> int:
         usage = self.storage.usage()
         free_bytes = max(0, usage.capacity_bytes - usage.used_bytes - usage.reserved_bytes + usage.cache_bytes)
         return size_bytes - free_bytes if size_bytes > free_bytes else size_bytes
@@ -443,7 +443,7 @@ class Admission:
                 continue
             group_bytes = sum(self._new_blocks(spill, blocks).values()) if self._has_peers() else size_bytes
             waited, needed_bytes = time.monotonic() - began, max(group_bytes, spill.left_bytes)
-            shortfall = self._lacking_for(spill, needed_bytes)
+            shortfall = self._shortfall_for(spill, needed_bytes)
             if not self._is_disk_full() or await self._disk_may_empty():
                 full_disk_seconds = max(full_disk_seconds, waited + _FREEING_SECONDS)
             has_hope = not request.is_withdrawn and waited < min(_WAIT_SECONDS_MAX, full_disk_seconds)
@@ -457,7 +457,9 @@ class Admission:
                     request.is_withdrawn = True
                     self._refused[spill.name] = time.monotonic() + _FREEING_SECONDS
                 rest_bytes = max(needed_bytes, spill.unseen_bytes)
-                missing_bytes = self._lacking_for(spill, rest_bytes) or self._lacking_here(max(size_bytes, rest_bytes))
+                missing_bytes = self._shortfall_for(spill, rest_bytes) or self._local_shortfall(
+                    max(size_bytes, rest_bytes)
+                )
                 raise await self.refusal(
                     request.destination,
                     missing_bytes,
@@ -466,7 +468,7 @@ class Admission:
                 )
             await asyncio.sleep(ROOM_SECONDS)
 
-    def _lacking_for(self, spill: Spill, rest_bytes: int) -> int | None:
+    def _shortfall_for(self, spill: Spill, rest_bytes: int) -> int | None:
         """Return `lacking_bytes`, assuming that the remainder of this write has the size `rest_bytes`."""
         return self.lacking_bytes(rest_bytes - spill.left_bytes * spill.is_active, spill.copies)
 
@@ -543,7 +545,7 @@ class Admission:
         idle = await self.upload_evictor.candidates(None)
         sizes = [each.staged_bytes for each in idle]
         if idle and not await self.fits_here(size_bytes) and await self.fits_here(size_bytes - sum(sizes)):
-            await self.upload_evictor.end(idle, sizes, self._lacking_here(size_bytes), "copies of files")
+            await self.upload_evictor.end(idle, sizes, self._local_shortfall(size_bytes), "copies of files")
 
     async def _free_for(self, request: SpaceRequest, needed_bytes: int) -> bool:
         """End idle uploads or evict old trash, if the rest of a write can fit that way. Return whether room is coming.
@@ -557,7 +559,7 @@ class Admission:
         step_bytes = min(rest_bytes, max(needed_bytes, (spill.new_bytes + spill.spilled_bytes) // _STEP_PARTS))
         idle, reclaimable = await self.upload_evictor.candidates(path), await self.trash.reclaimable_bytes(path)
         rest_bytes += self._announced_bytes(beside=spill)
-        sizes, shortfall = [each.staged_bytes for each in idle], self._lacking_for(spill, rest_bytes)
+        sizes, shortfall = [each.staged_bytes for each in idle], self._shortfall_for(spill, rest_bytes)
         if shortfall is None:
             if await self.fits_here(needed_bytes):
                 return True
@@ -566,7 +568,7 @@ class Admission:
             can_fit, to_free = True, step_bytes
         else:
             sizes = [each.pool_bytes(planned_host_count(self.engine)) for each in idle]
-            can_fit, to_free = shortfall <= sum(sizes) + reclaimable, self._lacking_for(spill, step_bytes) or 0
+            can_fit, to_free = shortfall <= sum(sizes) + reclaimable, self._shortfall_for(spill, step_bytes) or 0
         if not (can_fit and to_free and (any(sizes) or reclaimable)):
             return False
         await self._check_may_evict(request.destination, request.most_charged_bytes)

@@ -78,7 +78,7 @@ class Committer:
         self.uncommitted = UncommittedBlocks()
         self._storage = storage
         self._guard = guard
-        self._names = namespace_db
+        self._namespace_db = namespace_db
         self._engine = engine
         self._copies = copies
 
@@ -125,7 +125,7 @@ class Committer:
             raise UnavailableError(
                 f"blocks of {path} have gone while it was added. Nothing was published. Add it again"
             )
-        return await self._names.change(change, blocks)
+        return await self._namespace_db.change(change, blocks)
 
     async def discard(self, keys: Keys) -> None:
         """Turn these blocks into cache, except those that a file or an open transaction needs."""

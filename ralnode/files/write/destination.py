@@ -49,7 +49,7 @@ class Destinations:
     def __init__(
         self, namespace_db: NamespaceDb, default_copies: int, prepare: Callable[[str, PolicyChange], Awaitable[None]]
     ) -> None:
-        self._names = namespace_db
+        self._namespace_db = namespace_db
         self.default_copies = default_copies
         self._prepare = prepare
 
@@ -74,11 +74,11 @@ class Destinations:
             quota_folders = [folder for folder, settings in nearby.items() if settings.get("quota_bytes")]
             return Destination(path, policy, requested, has_sync, tuple(quota_folders))
 
-        return await self._names.read(read)
+        return await self._namespace_db.read(read)
 
     async def quota_folders(self) -> set[str]:
         """Return all paths of the pool that have a quota."""
-        found = await self._names.read(lambda txn: Policies(txn.table).within(""))
+        found = await self._namespace_db.read(lambda txn: Policies(txn.table).within(""))
         return {path for path, settings in found.items() if "quota_bytes" in settings}
 
     async def least_charged_bytes(self, path: str, size_bytes: int) -> int:
@@ -93,7 +93,7 @@ class Destinations:
             is_file = txn.table.kind_at(path) is Kind.FILE
             return size_bytes if is_file else size_bytes - _shown_bytes(txn, path, size_bytes)
 
-        return await self._names.read(read)
+        return await self._namespace_db.read(read)
 
     async def wanted_copies(self, path: str) -> dict[Root, int]:
         """Return each content at or below a path, with the highest replica count that any of its files there wants."""
@@ -106,7 +106,7 @@ class Destinations:
                     found[root] = max(policies.at(row.path, inherited).copies, found.get(root, 0))
             return found
 
-        return await self._names.read(read)
+        return await self._namespace_db.read(read)
 
     async def under_sync(self, destination: Destination, files: Iterable[tuple[str, Content]]) -> dict[Content, int]:
         """Return the contents of those files whose paths have `sync`, with the copies that each needs."""
@@ -121,7 +121,7 @@ class Destinations:
                     found[content] = max(copies, destination.asked.get("copies") or 0, found.get(content, 0))
             return found
 
-        return await self._names.read(read)
+        return await self._namespace_db.read(read)
 
 
 def _shown_bytes(txn: ReadTransaction, path: str, limit_bytes: int) -> int:

@@ -111,7 +111,7 @@ class Spiller:
         self._storage = storage
         self._index = index
         self._engine = engine
-        self._names = namespace_db
+        self._namespace_db = namespace_db
         self._committer = committer
         self._spare: Reservation | None = None
         """The reservation for interior nodes. All active spills share it, since a dozen reservations would leave a
@@ -193,7 +193,7 @@ class Spiller:
             await self._wait_for_agreement()
             for name in {_folder_of(part) for part in self._engine.content_set.parts() if self._is_over(part)}:
                 with suppress(RalnodeError):  # a wrong clock, a full disk: it is tried again
-                    await self._names.remove(partial(WriteBatch.erase, path=name))
+                    await self._namespace_db.remove(partial(WriteBatch.erase, path=name))
             with suppress(TimeoutError):
                 async with asyncio.timeout(_TEND_SECONDS):
                     await self._closed.wait()

@@ -57,12 +57,12 @@ class ReplicaAcks:
 
     def __init__(self, copies: CopyCheck, version_vector: Callable[[], Mapping[bytes, int]]) -> None:
         self._copies = copies
-        self._seen = version_vector
+        self._version_vector = version_vector
         self._reached: Mapping[bytes, int] | None = None
         """The version vector that all peers have confirmed since the last waiter arrived."""
         self._waiters: set[_Waiter] = set()
         self._has_new_waiter = asyncio.Event()
-        self._asking: asyncio.Task[None] | None = None
+        self._poller: asyncio.Task[None] | None = None
 
     async def wait(self, wanted: Mapping[Root, int], check: Callable[[], None] = lambda: None) -> None:
         """Return once every reachable machine has merged all rows written so far, and each content has its `wanted`
@@ -73,16 +73,16 @@ class ReplicaAcks:
         loop = asyncio.get_running_loop()
         self._waiters.add(waiter := _Waiter(wanted, check, loop.create_future()))
         self._has_new_waiter.set()
-        self._asking = self._asking or loop.create_task(self._ask(), name="confirm writes", context=Context())
+        self._poller = self._poller or loop.create_task(self._poll(), name="confirm writes", context=Context())
         try:
             await waiter.done
         finally:
             self._waiters.remove(waiter)
-            if not self._waiters and self._asking is not None:
-                self._asking.cancel()
-                self._asking = None
+            if not self._waiters and self._poller is not None:
+                self._poller.cancel()
+                self._poller = None
 
-    async def _ask(self) -> None:
+    async def _poll(self) -> None:
         pause = _FIRST_PAUSE_SECONDS
         while True:
             if self._has_new_waiter.is_set():
@@ -90,7 +90,7 @@ class ReplicaAcks:
             self._has_new_waiter.clear()
             group = _checked(list(self._waiters))
             try:
-                await self._ask_for(group, dict(self._seen()))
+                await self._poll_for(group, dict(self._version_vector()))
             except Exception as error:
                 for waiter in group:
                     if not waiter.done.done():
@@ -100,13 +100,13 @@ class ReplicaAcks:
                     await self._has_new_waiter.wait()
             pause = _next_pause(pause)
 
-    async def _ask_for(self, group: list[_Waiter], version_vector: Mapping[bytes, int]) -> None:
+    async def _poll_for(self, group: list[_Waiter], version_vector: Mapping[bytes, int]) -> None:
         """Wait until all peers have reached `version_vector`, then wake the waiters whose replicas are confirmed. The target
         stays fixed, because peers would never catch up with a moving one while other writes go on.
         """
         pause = _FIRST_PAUSE_SECONDS
         while (group := _checked(group)) and version_vector != self._reached:
-            if await self._copies.have_all_seen(version_vector):
+            if await self._copies.have_all_merged(version_vector):
                 self._reached = version_vector
             else:
                 await asyncio.sleep(pause)

@@ -26,7 +26,7 @@ from ralnode.namespace.model.trash_expiry import TrashExpiry
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.batch import WriteBatch
 
-_LOOK_SECONDS: Final = 15.0
+_CHECK_SECONDS: Final = 15.0
 """The interval of the periodic task."""
 _RELEASE_SECONDS: Final = 10.0
 _ADVISED_MAX: Final = 2000
@@ -48,12 +48,12 @@ class Trash:
 
     def __post_init__(self) -> None:
         self._expiry = TrashExpiry()
-        self._keeping_up = asyncio.Lock()
+        self._expiry_lock = asyncio.Lock()
         self.namespace_db.judge_ages_by(lambda now_ms: self.engine.clocks.ages(self.clock(), now_ms))
         self._lock = asyncio.Lock()
         self._freed_bytes = 0
         """The total that `make_room` has freed."""
-        self._lacked_room = False
+        self._was_short_of_room = False
         self._unfreed_bytes = 0
         """The part of the trash's size that emptying it would not free. It was computed when the engine's files had the
         turn `_advised_turn`.
@@ -63,14 +63,14 @@ class Trash:
     async def run(self) -> None:
         """Expire trash, and evict it for replicas that lack space, until cancelled."""
         while True:
-            await asyncio.sleep(_LOOK_SECONDS)
+            await asyncio.sleep(_CHECK_SECONDS)
             with suppress(RalnodeError):  # the disk or a peer has failed; the next round tries again
                 await self.expire()
                 await self._make_room_for_repair()
 
     async def expire(self) -> None:
         """Delete the versions whose time is up, and release the holds that are no longer needed."""
-        async with self._keeping_up:
+        async with self._expiry_lock:
             now = self.clock()
             if (dates := self.engine.clocks.trusted_dates(now)) is None:
                 return
@@ -189,9 +189,9 @@ class Trash:
         lacks_room &= not copies.is_crowded and not any(
             map(has_disk_problem, filter(None, map(engine.node, engine.live())))
         )
-        is_lasting, self._lacked_room = lacks_room and self._lacked_room, lacks_room
+        is_lasting, self._was_short_of_room = lacks_room and self._was_short_of_room, lacks_room
         if is_lasting and plan is not None and plan.demand.block_count:
-            self._lacked_room = False
+            self._was_short_of_room = False
             rooms, wanted_bytes = host_rooms(plan.view.nodes), plan.demand.wanted_bytes
             await self.make_room(bytes_to_free(rooms, wanted_bytes(1), wanted_bytes(len(rooms)), copies.unplaced_bytes))
 
