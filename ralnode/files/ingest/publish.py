@@ -129,7 +129,7 @@ class _SpooledPublisher:
         self._added = added
         self._files = files
         self._transaction = transaction
-        self._namespace_db = LargeAdd(added.place, has_files=files.sums.file_count > 0)
+        self._large_add = LargeAdd(added.place, has_files=files.sums.file_count > 0)
         self._published_count = 0
 
     async def publish(self) -> AddOutcome:
@@ -142,21 +142,21 @@ class _SpooledPublisher:
                     async with keeping as not_kept:
                         for part in parts:
                             await self._write(part, not_kept)
-                await asyncio.to_thread(self._namespace_db.end_parts)
-                while not await names.change(self._namespace_db.settle):
+                await asyncio.to_thread(self._large_add.end_parts)
+                while not await names.change(self._large_add.settle):
                     pass
         except RalnodeError as error:
             if self._published_count:
                 done = f"{self._published_count:,} of {files.sums.file_count:,} files were added before that"
                 error.args = (re.sub(r"\.? Nothing was \w+", "", str(error)).rstrip(".") + f". {done}",)
             raise
-        return self._namespace_db.outcome
+        return self._large_add.outcome
 
     async def _check(self) -> None:
-        if await self._writes.names.read(self._namespace_db.needs_check):
+        if await self._writes.names.read(self._large_add.needs_check):
             for page in (pages := self._files.pages):
                 files = await asyncio.to_thread(new_files, await asyncio.to_thread(self._files.files_of, page))
-                check = partial(self._namespace_db.check, files=files, is_last=page is pages[-1])
+                check = partial(self._large_add.check, files=files, is_last=page is pages[-1])
                 await self._writes.names.change(check)
         if self._added.previous_adds is not None:
             await asyncio.to_thread(self._added.previous_adds.compare, self._added)
@@ -176,7 +176,7 @@ class _SpooledPublisher:
         """Write the rows of a part. Return the outcome and the number of files for each page."""
         previous_adds, written = self._added.previous_adds, []
         for ingested in map(self._files.files_of, part.pages):
-            outcome = self._namespace_db.write(
+            outcome = self._large_add.write(
                 batch, new_files(ingested), previous_adds.newcomers(ingested) if previous_adds else {}
             )
             _set_folder_modes(batch, outcome.path, ingested)
