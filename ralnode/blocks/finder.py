@@ -94,7 +94,7 @@ class _Search:
         self.requests: dict[asyncio.Task[None], _Request] = {}
 
     @property
-    def lacking(self) -> list[BlockKey]:
+    def missing(self) -> list[BlockKey]:
         return [key for key in self.holders if key not in self.found]
 
 
@@ -285,7 +285,7 @@ class BlockFinder:
         """
         requests = search.requests
         try:
-            while search.lacking:
+            while search.missing:
                 self._assign(search)
                 if not requests:
                     break
@@ -294,7 +294,7 @@ class BlockFinder:
                 )
                 for task in done:
                     del requests[task]
-                if search.lacking:  # no reader of a small file waits for the holder of another
+                if search.missing:  # no reader of a small file waits for the holder of another
                     self._fetched_together.answer_early(search.found)
                 for task, request in requests.items():
                     if self._is_silent(request) and request.peer.id not in self.engine.live():
@@ -312,7 +312,7 @@ class BlockFinder:
         """Request each missing block that no responsive peer is sending from its next candidate."""
         awaited = {key for request in search.requests.values() if not self._is_silent(request) for key in request.keys}
         groups: dict[NodeId | None, tuple[Peer, dict[BlockKey, None]]] = {}
-        for key in search.lacking:
+        for key in search.missing:
             holders = search.holders[key]
             if key not in awaited and holders:
                 peer = next((peer for peer in holders if not self._is_avoided(peer)), holders[0])

@@ -79,12 +79,12 @@ class ReadAhead:
     @contextmanager
     def window_bytes(self) -> Iterator[int]:
         """Yield the window size for one read, and keep its slot until the read ends."""
-        is_far = self._large_count < _LARGE_WINDOWS_MAX
-        self._large_count += is_far
+        is_large = self._large_count < _LARGE_WINDOWS_MAX
+        self._large_count += is_large
         try:
-            yield _LARGE_WINDOW_BYTES if is_far else MIB
+            yield _LARGE_WINDOW_BYTES if is_large else MIB
         finally:
-            self._large_count -= is_far
+            self._large_count -= is_large
 
 
 class Reader:
