@@ -61,11 +61,11 @@ class GroupWriter:
     reservation: Reservation | None = None
     stored: Stored | None = None
     """Awaited with the keys and the size of each group, once the group is durable."""
-    notes: Notes | None = None
+    documents: Notes | None = None
     """Returns state documents about blocks that are durable already. They are saved with the next group, so that they
     need no fsync of their own, and once more at the end.
     """
-    beside: Callable[[], Awaitable[None]] | None = None
+    alongside: Callable[[], Awaitable[None]] | None = None
     """Other work that runs with each group, and that the group waits for."""
     _: KW_ONLY
     group_bytes: int = GROUP_BYTES
@@ -94,9 +94,9 @@ class GroupWriter:
         self._budget.held_bytes -= self._group.size_bytes  # of a group that is given up
         # `add` and `finish` raise the first failure.
         await asyncio.shield(asyncio.gather(*self._running, return_exceptions=True))
-        if self.notes is not None:
+        if self.documents is not None:
             with suppress(StorageError):  # a lost note only means that something is read again
-                await self.storage.save_state(await self.notes())
+                await self.storage.save_state(await self.documents())
 
     async def add(self, blocks: Sequence[Block], then: Callable[[], None] | None = None) -> None:
         """Add blocks, and return when there is room for more. `then` is called once they and all earlier blocks are
@@ -140,10 +140,10 @@ class GroupWriter:
         group, self._group = self._group, _Group()
         if group.blocks or group.then:
             self._rescale(group)
-            notes = await self.notes() if self.notes is not None else {}
+            documents = await self.documents() if self.documents is not None else {}
             previous = self._running[-1] if self._running else None
             self._unwritten_bytes += group.size_bytes
-            self._running.append(asyncio.create_task(self._write(group, notes, previous), name="store blocks"))
+            self._running.append(asyncio.create_task(self._write(group, documents, previous), name="store blocks"))
         while self._unwritten_bytes and self._budget.is_spent:
             self._written.clear()
             await self._written.wait()
@@ -155,14 +155,14 @@ class GroupWriter:
             self._running.popleft()
 
     async def _write(
-        self, group: _Group, notes: Mapping[bytes, bytes | None], previous: asyncio.Task[None] | None
+        self, group: _Group, documents: Mapping[bytes, bytes | None], previous: asyncio.Task[None] | None
     ) -> None:
         keys, size_bytes = [block.key for block in group.blocks], group.size_bytes
         drop_content = partial(self._drop_content, group)
-        saving = [self.storage.save_state(notes)] if notes else []
+        saving = [self.storage.save_state(documents)] if documents else []
         putting = [self._put(group.blocks, drop_content)] if keys else []
         try:
-            await await_all(*saving, *putting, *([self.beside()] if self.beside is not None else []))
+            await await_all(*saving, *putting, *([self.alongside()] if self.alongside is not None else []))
         finally:
             drop_content()  # in case the store failed before it reported the write
         if self.stored is not None:

@@ -117,10 +117,10 @@ class _AddState:
         self.progress = Progress(done + output.content_bytes, total, files + output.file_count)
         self.report(self.progress)
 
-    async def notes(self) -> Mapping[bytes, bytes | None]:
+    async def documents(self) -> Mapping[bytes, bytes | None]:
         """Return the checkpoint documents for the output that has become durable since the last call."""
         stored, self.stored = self.stored, []
-        return await self.checkpoints.notes(stored)
+        return await self.checkpoints.documents(stored)
 
 
 class Ingest:
@@ -265,8 +265,8 @@ class Ingest:
             reserves=True,
             is_resumable=True,
             can_link=not is_linked,
-            notes=add.notes,
-            beside=partial(self._link, add),
+            documents=add.documents,
+            alongside=partial(self._link, add),
             spool=add.spool,
         )
         async with await self._writes.begin(add.options.place, size, options) as transaction:

@@ -82,8 +82,8 @@ class WriteOptions:
     """Whether the content is in local files, so that a refusal may suggest `add --link`."""
     spool: Spool | None = None
     """A spool for the keys of the blocks, if they are many. `has` and `close` then know only the most recent keys."""
-    notes: Notes | None = None
-    beside: Callable[[], Awaitable[None]] | None = None
+    documents: Notes | None = None
+    alongside: Callable[[], Awaitable[None]] | None = None
     budget: MemoryBudget | None = None
     under_way_max: int = GROUPS_UNDER_WAY_MAX
 
@@ -290,8 +290,8 @@ class WriteTransaction:
         return GroupWriter(
             self._writes.storage,
             self._reservation,
-            notes=options.notes,
-            beside=options.beside,
+            documents=options.documents,
+            alongside=options.alongside,
             group_bytes=_RESERVED_GROUP_BYTES if is_reserved else _GROUP_BYTES,
             budget=options.budget or MemoryBudget(_BUFFER_BYTES),
             staged=True,
