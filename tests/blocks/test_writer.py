@@ -150,7 +150,7 @@ class Noted(SlowStore):
     def __init__(self) -> None:
         super().__init__(syncs=True)
         self.durable: list[asyncio.Event] = []
-        self.notes: list[tuple[int, bytes]] = []
+        self.documents: list[tuple[int, bytes]] = []
         self.failing: set[int] = set()
 
     async def put(
@@ -169,7 +169,7 @@ class Noted(SlowStore):
             raise StorageError("the disk is gone")
 
     async def save_state(self, items: Mapping[bytes, bytes | None]) -> None:
-        self.notes += [(len(self.taken), name) for name in items]
+        self.documents += [(len(self.taken), name) for name in items]
 
 
 class Work:
@@ -177,9 +177,9 @@ class Work:
 
     def __init__(self, store: Noted) -> None:
         self.words: list[bytes] = []
-        self.writer = GroupWriter(cast(Storage, store), notes=self._notes, group_bytes=GROUP_BYTES)
+        self.writer = GroupWriter(cast(Storage, store), documents=self._documents, group_bytes=GROUP_BYTES)
 
-    async def _notes(self) -> Mapping[bytes, bytes | None]:
+    async def _documents(self) -> Mapping[bytes, bytes | None]:
         words, self.words = self.words, []
         return dict.fromkeys(words)
 
@@ -202,10 +202,10 @@ async def test_what_is_durable_is_told_in_order_and_noted_beside_the_group_that_
         assert work.words == [b"0", b"1"]
         await work.add(2)
         await at_rest()
-        assert store.notes == [(8, b"0"), (8, b"1")]
+        assert store.documents == [(8, b"0"), (8, b"1")]
         store.durable[2].set()
         await work.writer.finish()
-    assert store.notes[2:] == [(12, b"2")]
+    assert store.documents[2:] == [(12, b"2")]
 
 
 async def test_nothing_is_noted_that_comes_after_a_group_that_failed() -> None:
@@ -220,4 +220,4 @@ async def test_nothing_is_noted_that_comes_after_a_group_that_failed() -> None:
             for event in store.durable:
                 event.set()
             await work.writer.finish()
-    assert [name for _, name in store.notes] == [b"0"]
+    assert [name for _, name in store.documents] == [b"0"]

@@ -103,7 +103,7 @@ class Checkpoints:
             return item.stamp.size_bytes
         return sum(leaf.content_bytes for leaf in await self.leaves(item))
 
-    async def notes(self, outputs: Sequence[AssemblerOutput]) -> dict[bytes, bytes | None]:
+    async def documents(self, outputs: Sequence[AssemblerOutput]) -> dict[bytes, bytes | None]:
         """Return the documents to save for outputs that have become durable. A value of None deletes a document."""
         if not any(output.finished or output.checkpoints for output in outputs):
             return {}
