@@ -95,7 +95,7 @@ class GroupWriter:
         # `add` and `finish` raise the first failure.
         await asyncio.shield(asyncio.gather(*self._running, return_exceptions=True))
         if self.documents is not None:
-            with suppress(StorageError):  # a lost note only means that something is read again
+            with suppress(StorageError):  # a lost document only means that something is read again
                 await self.storage.save_state(await self.documents())
 
     async def add(self, blocks: Sequence[Block], then: Callable[[], None] | None = None) -> None:

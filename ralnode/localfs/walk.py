@@ -180,9 +180,8 @@ def local_item(local_path: bytes, path: tuple[bytes, ...], found: os.stat_result
     if stat.S_ISDIR(found.st_mode):
         return Item(path, DIRECTORY, Stamp(0, found.st_mtime_ns, found.st_ino), origin, local_path, mode=mode)
     if stat.S_ISLNK(found.st_mode):
-        return Item(
-            path, SYMLINK, Stamp(0, found.st_mtime_ns, found.st_ino), origin, local_path, os.readlink(local_path)
-        )  # noqa: PTH115 - bytes
+        target = os.readlink(local_path)  # noqa: PTH115 - bytes
+        return Item(path, SYMLINK, Stamp(0, found.st_mtime_ns, found.st_ino), origin, local_path, target)
     raise UsageError(f"cannot add {origin}: it is neither a file, a folder nor a symbolic link. Nothing was added.")
 
 

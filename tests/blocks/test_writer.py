@@ -173,18 +173,18 @@ class Noted(SlowStore):
 
 
 class Work:
-    """A write of three groups. Each adds a word to the notes once it is durable."""
+    """A write of three groups. Each adds a state document once it is durable."""
 
     def __init__(self, store: Noted) -> None:
-        self.words: list[bytes] = []
+        self.names: list[bytes] = []
         self.writer = GroupWriter(cast(Storage, store), documents=self._documents, group_bytes=GROUP_BYTES)
 
     async def _documents(self) -> Mapping[bytes, bytes | None]:
-        words, self.words = self.words, []
-        return dict.fromkeys(words)
+        names, self.names = self.names, []
+        return dict.fromkeys(names)
 
     async def add(self, number: int) -> None:
-        await self.writer.add(blocks(4, 4 * number), then=lambda: self.words.append(b"%d" % number))
+        await self.writer.add(blocks(4, 4 * number), then=lambda: self.names.append(b"%d" % number))
 
 
 async def test_what_is_durable_is_told_in_order_and_noted_beside_the_group_that_follows() -> None:
@@ -196,10 +196,10 @@ async def test_what_is_durable_is_told_in_order_and_noted_beside_the_group_that_
         await at_rest()
         store.durable[1].set()
         await at_rest()
-        assert work.words == [], "the first is missing still"
+        assert work.names == [], "the first is missing still"
         store.durable[0].set()
         await at_rest()
-        assert work.words == [b"0", b"1"]
+        assert work.names == [b"0", b"1"]
         await work.add(2)
         await at_rest()
         assert store.documents == [(8, b"0"), (8, b"1")]

@@ -68,7 +68,7 @@ class SharedLinks:
         """List the links that have not ended, each with whether its file or folder is still there."""
         pool, now_ms = self._pool(), self._now().unix_ms
 
-        def question(txn: ReadTransaction) -> list[tuple[SharedLink, bool]]:
+        def read(txn: ReadTransaction) -> list[tuple[SharedLink, bool]]:
             live = (each for each in rows.links_in(txn) if rows.is_live(each, pool, now_ms))
             return [(each, rows.find_through(txn, each) is not None) for each in live]
 

@@ -21,7 +21,7 @@ from ralnode.namespace.write.add_rules import AddTarget
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """The path of a write and the policy there, with the settings that the user has `requested` for already applied."""
+    """The path of a write and the policy there, with the settings that the user has `asked` for already applied."""
 
     path: str
     policy: Policy = field(default_factory=Policy)

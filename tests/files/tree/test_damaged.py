@@ -152,14 +152,12 @@ async def test_no_bulk_read_passes_for_whole(attic, cli, page, socket, tmp_path,
 
 async def test_a_folder_that_came_by_cid_is_listed_once_and_saved_file_by_file(attic, cli, page, tmp_path):
     inner = {"a": file_of(b"a"), "big": file_of(bytes(range(250)) * 40), "small": file_of(b"s"), "z": file_of(b"z")}
-    folder_blocks = folder_of(inner)
+    built = folder_of(inner)
     lost = {list(inner["big"].blocks)[-1], inner["small"].root}
-    await attic.storage.put([Block(key, data) for key, data in folder_blocks.blocks.items() if key not in lost])
-    dag = Content(
-        Kind.DAG, folder_blocks.root, 10_003, 0, 6, 10_003, 2, sum(map(len, folder_blocks.blocks.values())) - 10_003
-    )
+    await attic.storage.put([Block(key, data) for key, data in built.blocks.items() if key not in lost])
+    dag = Content(Kind.DAG, built.root, 10_003, 0, 6, 10_003, 2, sum(map(len, built.blocks.values())) - 10_003)
     await attic.namespace_db.change(lambda batch: batch.put("album", dag))
-    await found_damaged(attic, folder_blocks.root)
+    await found_damaged(attic, built.root)
     assert await damaged(attic, "album/big") == ["album"]
     assert "(for some of its files)" in (await cli("ls --damaged"))[0]
     got = json.loads((await cli("get album --json", 69))[0])
