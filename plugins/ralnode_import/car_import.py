@@ -66,7 +66,7 @@ class CarImport:
         named = {root: replace(self.options, name=name or cid.to_text(root)) for root in roots}
         measure = constant_measure(self.measurement)
         size = replace(car_bound(self.size_bytes), measure=measure) if self.size_bytes else None
-        async with await self.writes.begin(named[roots[0]].place, size, WriteOptions(reserves=True)) as transaction:
+        async with await self.writes.begin(named[roots[0]].target, size, WriteOptions(reserves=True)) as transaction:
             await transaction.put(blocks, partial(self._report_stored, head_bytes))
             async for piece in pieces:
                 blocks = await asyncio.to_thread(self._parse_blocks, piece)

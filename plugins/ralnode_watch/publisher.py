@@ -145,7 +145,7 @@ class Publisher:
 
     def _reconcile(self, files: Sequence[LocalFile], batch: WriteBatch) -> list[Dot | RalnodeError]:
         me = self.node.engine.me
-        origin = AddOptions(origin=machine_mark(me) + text_of(str(self.folder.path))).place.origin
+        origin = AddOptions(origin=machine_mark(me) + text_of(str(self.folder.path))).target.origin
         return Reconciler(batch, me.name, origin, self.folder.to, is_adopting=self.saved.is_adopting).apply(files)
 
     def _describe(

@@ -144,7 +144,7 @@ class Uploads:
                 if added.failed and not (stream.accepts_partial and added.files):
                     raise next(iter(added.failed.values()))
                 left_out = frozenset(stream.left_out).union(item.pool_path for item in added.failed)
-                return [replace(added, place=replace(added.place, left_out=left_out), previous_adds=previous_adds)]
+                return [replace(added, target=replace(added.target, left_out=left_out), previous_adds=previous_adds)]
 
         await stream_add(self._node, answer, work)
 
@@ -181,14 +181,14 @@ class Uploads:
         options = await resolve_options(self._node, params)
         totals = uploaded_totals(params.content_bytes, params.entry_count, options.profile, params.here_bytes)
         size = car_bound(params.content_bytes) if params.is_car else upper_bound(totals, is_linked=params.link)
-        fits = await writes.fits_unmeasured(await writes.destinations.resolve(options.place), size)
+        fits = await writes.fits_unmeasured(await writes.destinations.resolve(options.target), size)
         await answer.json({"fits": fits})
 
     async def blocks(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
         """Take `{"blocks": [[short key, size], …]}`, and answer `{"new_bytes": […]}` with the room that each would need."""
         params, writes = parse_query(AddQuery, query, "add-blocks"), self._node.writes
         keys, sizes = _blocks(await _read_body(body))
-        destination = await writes.destinations.resolve((await resolve_options(self._node, params)).place)
+        destination = await writes.destinations.resolve((await resolve_options(self._node, params)).target)
         found = await writes.admission.measure_blocks(keys, sizes, destination.policy.copies)
         await answer.json({"new_bytes": found})
 
@@ -196,7 +196,7 @@ class Uploads:
 async def resolve_options(node: NodeAccess, params: AddQuery) -> AddOptions:
     """Convert a query to ingest options, with the destination path as the namespace resolves it."""
     options = params.options(machine_mark(node.engine.me))
-    return options.at(await node.namespace.reader.resolve_new(options.place.path, replaces=params.replace))
+    return options.at(await node.namespace.reader.resolve_new(options.target.path, replaces=params.replace))
 
 
 async def stream_add(node: NodeAccess, answer: Answer, work: Callable[[Report], Awaitable[list[Added]]]) -> None:

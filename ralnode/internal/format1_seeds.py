@@ -98,7 +98,7 @@ def renamed_tops(seeds: Mapping[str, Seeded]) -> dict[str, str]:
 
 def origin_of(node: NodeInfo, folder: Path, name: str) -> str:
     """Return the origin of a watched entry. The same path on another machine is another origin."""
-    return AddOptions(origin=f"{machine_mark(node)}{folder}/{text_of(name)}").place.origin
+    return AddOptions(origin=f"{machine_mark(node)}{folder}/{text_of(name)}").target.origin
 
 
 def signature_of(path: Path) -> str:

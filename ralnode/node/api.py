@@ -184,9 +184,9 @@ class Api:
 
     async def add(self, content: Content, pieces: AsyncIterator[bytes]) -> Mapping[str, Any]:
         node, options = self._node, await self._options(content)
-        existing = await node.namespace.read(partial(ReadTransaction.stat, path=options.place.path))
+        existing = await node.namespace.read(partial(ReadTransaction.stat, path=options.target.path))
         if existing is not None and existing.is_folder:
-            raise RefusedError(f"{options.place.path} is a folder here; choose another name. Nothing was stored")
+            raise RefusedError(f"{options.target.path} is a folder here; choose another name. Nothing was stored")
         entry = UploadEntry(
             path="",
             kind=FILE,
@@ -198,7 +198,7 @@ class Api:
         )
         announced = uploaded_totals(content.size_bytes, 1, options.profile, content.offset)
         added = await node.ingest.add_tree(content.name, _single_entry(entry), announced, options)
-        return await self._publish(replace(added, place=replace(added.place, keeps_both=content.keeps_both)))
+        return await self._publish(replace(added, target=replace(added.target, keeps_both=content.keeps_both)))
 
     async def resume_offset(self, content: Content) -> int:
         if not content.origin:
@@ -208,7 +208,7 @@ class Api:
         return offset
 
     async def name(self, root: Root, path: str, *, replace: bool = False) -> bool:
-        place = AddTarget(path, replaces=replace)
+        target = AddTarget(path, replaces=replace)
 
         def rows_with_root(table: Table) -> list[Row]:
             return [row for form in _cid_forms(root) for row in table.rows("r.root = :root LIMIT 1", root=form)][:1]
@@ -217,7 +217,7 @@ class Api:
             found = next(iter(rows_with_root(batch.table)), None)
             if found is None:
                 return None
-            add(batch, [NewFile("", found.content)], place)
+            add(batch, [NewFile("", found.content)], target)
             return found.content.root
 
         async with self._node.writes.syncing(path):
@@ -265,7 +265,7 @@ class Api:
         if content.size_bytes < 0 or not 0 <= content.offset <= content.size_bytes:
             raise UsageError("the sizes of this upload make no sense. Nothing was stored")
         options = AddOptions(content.name, to=content.folder, replaces=True, asked={"copies": copies} if copies else {})
-        return options.at(await self._node.namespace.reader.resolve_new(options.place.path, replaces=False))
+        return options.at(await self._node.namespace.reader.resolve_new(options.target.path, replaces=False))
 
     # --- commands ---------------------------------------------------------------------------------------------------
 

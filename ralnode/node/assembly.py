@@ -460,5 +460,5 @@ def _start_reporting(node: Node, stack: AsyncExitStack) -> None:
 
 async def prepare_add(node: Node, added: Added) -> None:
     """Prepare the namespace for publishing `added`, which includes moving aside an entry of data format 1."""
-    await node.namespace.prepare(added.place.path)
+    await node.namespace.prepare(added.target.path)
     await make_way(node.namespace, added, node.log_event)

@@ -18,8 +18,8 @@ class NoTrash:
 
 
 class NoSettings:
-    async def resolve(self, place):
-        return Destination(place.path)
+    async def resolve(self, target):
+        return Destination(target.path)
 
 
 def lone_writes(storage, index, names=None):

@@ -90,7 +90,7 @@ class Pull:
         codec = cids.codec_of(root)
         if codec not in (cids.RAW, cids.DAG_PB):
             raise UsageError(f"{cids.to_text(root)} has codec {codec:#x}; only files and folders (UnixFS) can be added")
-        async with await self.writes.begin(options.place) as self._transaction:
+        async with await self.writes.begin(options.target) as self._transaction:
             try:
                 dag = await self._fetch(root)
             except DagError as error:

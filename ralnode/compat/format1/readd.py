@@ -27,29 +27,29 @@ from ralnode.namespace.write.batch import WriteBatch
 
 async def make_way(namespace: NamespaceAccess, added: Added, log_event: Callable[[str, str], None]) -> None:
     """Let the add continue the old entry if both have the same origin or content; else rename the old entry."""
-    place = added.place
-    if "/" in place.path or place.replaces or place.keeps_both or not place.origin:
+    target = added.target
+    if "/" in target.path or target.replaces or target.keeps_both or not target.origin:
         return
-    entry, origin = await namespace.read(lambda txn: (txn.stat(place.path), txn.origin(place.path)))
+    entry, origin = await namespace.read(lambda txn: (txn.stat(target.path), txn.origin(target.path)))
     old = entry.row.content if entry and entry.row else None
     is_dag = old is not None and old.kind is Kind.DAG
-    is_known = is_dag and is_same_origin(origin, place.origin)
+    is_known = is_dag and is_same_origin(origin, target.origin)
     if entry is None or not (is_known or origin == UNKNOWN_ORIGIN):
         return
     files = await asyncio.to_thread(new_files, added.files)
     single = files[0].content.root if len(files) == 1 and not files[0].path else b""
     if old is None or not old.root:  # the folder has become rows since
-        is_known = await namespace.read(partial(_has_same_files, folder=place.path, files=files))
+        is_known = await namespace.read(partial(_has_same_files, folder=target.path, files=files))
     elif not is_known:
         is_known = old.root in ({single} if single else await asyncio.to_thread(_roots, files))
     if is_known:
         with suppress(RefusedError, UnavailableError):  # the old folder has invalid names, or cannot be listed now
             if not single:
-                await namespace.expander.expand_above(f"{place.path}/")
-            await namespace.change(lambda batch: batch.set_origin(place.path, place.origin))
+                await namespace.expander.expand_above(f"{target.path}/")
+            await namespace.change(lambda batch: batch.set_origin(target.path, target.origin))
             return
-    new = await namespace.change(partial(_rename, path=place.path))
-    log_event("info", f"{place.path} was added again; the one from before the upgrade is now called {new}")
+    new = await namespace.change(partial(_rename, path=target.path))
+    log_event("info", f"{target.path} was added again; the one from before the upgrade is now called {new}")
 
 
 def _has_same_files(txn: ReadTransaction, folder: str, files: Sequence[NewFile]) -> bool:

@@ -269,7 +269,7 @@ class Ingest:
             alongside=partial(self._link, add),
             spool=add.spool,
         )
-        async with await self._writes.begin(add.options.place, size, options) as transaction:
+        async with await self._writes.begin(add.options.target, size, options) as transaction:
             await self._store(add, jobs, transaction)
         async with transaction:  # the last checkpoints are saved by now
             added = await self._finish(add, transaction)
@@ -279,7 +279,7 @@ class Ingest:
 
     async def _measure(self, add: _AddState, items: Sequence[Item]) -> Measurement:
         options = add.options
-        copies = (await self._writes.destinations.resolve(options.place)).policy.copies
+        copies = (await self._writes.destinations.resolve(options.target)).policy.copies
         return await self._measurer.measure(items, options.profile, copies, partial(self._jobs, add))
 
     def _jobs(self, add: _AddState, source: WorkSource) -> Jobs:
@@ -341,7 +341,7 @@ class Ingest:
                 await self._in_thread(ingested.recount)
         if add.is_stale or not await self._is_held(add, transaction):
             return None
-        added = Added(ingested, options.place, add.reused_bytes, options.link, transaction, add.failed)
+        added = Added(ingested, options.target, add.reused_bytes, options.link, transaction, add.failed)
         if isinstance(ingested, SpooledFiles):
             return replace(added, drop_checkpoints=add.checkpoints.published)
         (files,) = [each async for each in add.parts()]

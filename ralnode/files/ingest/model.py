@@ -62,10 +62,10 @@ class AddOptions:
     def at(self, path: str) -> AddOptions:
         """Return these options for another spelling of their path."""
         to, _, name = path.rpartition("/")
-        return self if path == self.place.path else replace(self, to=to, name=name)
+        return self if path == self.target.path else replace(self, to=to, name=name)
 
     @property
-    def place(self) -> AddTarget:
+    def target(self) -> AddTarget:
         path = f"{self.to.strip('/')}/{self.name}" if self.to.strip("/") else self.name
         origin = self.origin
         if not origin.isprintable():
@@ -166,7 +166,7 @@ class Added:
     """
 
     files: Sequence[IngestedFile]
-    place: AddTarget
+    target: AddTarget
     reused_bytes: int = 0
     """The size of the content that did not have to be read again."""
     is_linked: bool = False

@@ -66,7 +66,7 @@ class PreviousAdds:
         self._namespace_db = namespace_db
         self._whole = whole
         self._profile = options.profile.tag
-        self._key = _KEY_PREFIX + json.dumps([options.origin.partition(":/")[2], options.place.path])
+        self._key = _KEY_PREFIX + json.dumps([options.origin.partition(":/")[2], options.target.path])
         self._folders: dict[bytes, _Stored] = {}
         self._refilled: set[bytes] = set()
         self._state: dict[str, Any] = {}
@@ -163,7 +163,7 @@ class PreviousAdds:
         }
 
     def record(
-        self, pages: Iterable[tuple[Sequence[IngestedFile], AddOutcome]], place: AddTarget, *, is_last: bool = True
+        self, pages: Iterable[tuple[Sequence[IngestedFile], AddOutcome]], target: AddTarget, *, is_last: bool = True
     ) -> None:
         """Index the files that were published. With `is_last`, also drop the entries of files that are gone. Forget
         long-unused sources too. This blocks, and only logs a failure.
@@ -173,19 +173,19 @@ class PreviousAdds:
             new: list[IndexEntry] = []
             for files, outcome in pages:
                 old = {entry.path: entry for _, entry in self._indexed(files)}
-                entries = list(_entries_of(files, place, outcome))
+                entries = list(_entries_of(files, target, outcome))
                 if self._state:
                     self._paths.extend(hash(entry.path) for entry in entries)
                 new += (entry for entry in entries if old.get(entry.path) != entry)
             # While entries of two profiles are mixed, none may be used.
             state = {"profile": self._profile if is_last or is_same_profile or not self._state else "", "used": now}
-            gone = self._gone(place, is_same_profile=is_same_profile) if is_last and self._state else []
+            gone = self._gone(target, is_same_profile=is_same_profile) if is_last and self._state else []
             self._index.update(self._key, new, gone, state)
             self._index.forget_unused(_KEY_PREFIX, now - _UNUSED_SECONDS_MAX)
         except LocalError as error:
-            _log.warning("the next add of %s will read every file again: %s", place.path, error)
+            _log.warning("the next add of %s will read every file again: %s", target.path, error)
 
-    def _gone(self, place: AddTarget, *, is_same_profile: bool) -> list[bytes]:
+    def _gone(self, target: AddTarget, *, is_same_profile: bool) -> list[bytes]:
         np.frombuffer(self._paths, np.int64).sort()
 
         def is_added(path: bytes) -> bool:
@@ -195,7 +195,7 @@ class PreviousAdds:
         return [
             path
             for path in (entry.path for entry in self._entries() if not is_added(entry.path))
-            if self._is_refilled(path) or not (is_same_profile and place.leaves_out(escape_path(path)))
+            if self._is_refilled(path) or not (is_same_profile and target.leaves_out(escape_path(path)))
         ]
 
     def _indexed(self, files: Iterable[IngestedFile]) -> Iterator[tuple[Item, IndexEntry]]:
@@ -219,7 +219,7 @@ class PreviousAdds:
             for entry in self._entries()
             if entry.kind == FILE
             and (parent := split_local(entry.path)[0]) not in with_survivor
-            and not added.place.leaves_out(escape_path(entry.path))
+            and not added.target.leaves_out(escape_path(entry.path))
         )
         return {parent for parent, count in lost.items() if count > 1}
 
@@ -240,14 +240,14 @@ def _unchanged(item: Item, files: _Stored) -> Content | None:
     return found[1] if found and (found[0].stamp, abs(found[0].birth_ns)) == (item.stamp, item.lineage) else None
 
 
-def _entries_of(files: Sequence[IngestedFile], place: AddTarget, outcome: AddOutcome) -> Iterator[IndexEntry]:
+def _entries_of(files: Sequence[IngestedFile], target: AddTarget, outcome: AddOutcome) -> Iterator[IndexEntry]:
     """Yield the index entries for the files of an add. A file that was stored under another name gets a negated
     lineage, so that it stays a newcomer.
     """
     for ingested in files:
         item = ingested.item
         if item.kind != DIRECTORY:
-            is_renamed = outcome.path != place.path or (
+            is_renamed = outcome.path != target.path or (
                 outcome.stored_as and f"{outcome.path}/{item.pool_path}" in outcome.stored_as
             )
             root = ingested.unchanged.root if ingested.unchanged else ingested.built.cid if ingested.built else b""

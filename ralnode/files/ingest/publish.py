@@ -41,10 +41,10 @@ def added_by_root(root: Root, dag: Dag, options: AddOptions, top: FsNode | None 
     """
     kind = DIRECTORY if dag.is_directory else FILE
     built = Built(root, dag.leaves.total_bytes + dag.interior_bytes, dag.content_bytes)
-    place = replace(options, name=options.name or cids.to_text(root)).place
+    target = replace(options, name=options.name or cids.to_text(root)).target
     stamp = Stamp(dag.content_bytes, top.mtime_ms * 1_000_000 if top else 0)
     return Added(
-        [IngestedFile(Item((), kind, stamp, is_executable=bool(top and top.is_executable)), built, dag)], place
+        [IngestedFile(Item((), kind, stamp, is_executable=bool(top and top.is_executable)), built, dag)], target
     )
 
 
@@ -86,7 +86,7 @@ async def publish(
 
     Raise RefusedError if a name is taken by something else, and any error of `WriteTransaction.commit`.
     """
-    async with adds[0].transaction or await writes.begin(adds[0].place) as transaction:
+    async with adds[0].transaction or await writes.begin(adds[0].target) as transaction:
         for added in adds:
             await prepare(added)
         if isinstance(files := adds[0].files, SpooledFiles) and len(files) > 1:
@@ -96,12 +96,12 @@ async def publish(
     if large is not None:
         return [await large.publish()]
     dags = [(file.built.cid, file.dag) for added in adds for file in added.files if file.built and file.dag]
-    contents = ((f"{place.path}/{file.path}".rstrip("/"), file.content) for files, place in named for file in files)
+    contents = ((f"{target.path}/{file.path}".rstrip("/"), file.content) for files, target in named for file in files)
 
     def write(batch: WriteBatch) -> list[AddOutcome]:
         outcomes = [
-            add(batch, _inherit_mode(batch, added, files), place)
-            for added, (files, place) in zip(adds, named, strict=True)
+            add(batch, _inherit_mode(batch, added, files), target)
+            for added, (files, target) in zip(adds, named, strict=True)
         ]
         for added, outcome in zip(adds, outcomes, strict=True):
             _set_folder_modes(batch, outcome.path, added.files)
@@ -110,15 +110,15 @@ async def publish(
     outcomes = await transaction.commit(dags, contents, write)
     for added, outcome in zip(adds, outcomes, strict=True):
         if added.previous_adds is not None:
-            await asyncio.to_thread(added.previous_adds.record, [(added.files, outcome)], added.place)
+            await asyncio.to_thread(added.previous_adds.record, [(added.files, outcome)], added.target)
     return outcomes
 
 
 def _named(added: Added) -> tuple[list[NewFile], AddTarget]:
     if added.previous_adds is None:
-        return new_files(added.files), added.place
+        return new_files(added.files), added.target
     added.previous_adds.compare(added)
-    return new_files(added.files), replace(added.place, newcomers=added.previous_adds.newcomers(added.files))
+    return new_files(added.files), replace(added.target, newcomers=added.previous_adds.newcomers(added.files))
 
 
 class _SpooledPublisher:
@@ -129,7 +129,7 @@ class _SpooledPublisher:
         self._added = added
         self._files = files
         self._transaction = transaction
-        self._large_add = LargeAdd(added.place, has_files=files.sums.file_count > 0)
+        self._large_add = LargeAdd(added.target, has_files=files.sums.file_count > 0)
         self._published_count = 0
 
     async def publish(self) -> AddOutcome:
@@ -164,7 +164,7 @@ class _SpooledPublisher:
 
     async def _write(self, part: SpooledPart, not_kept: Keys) -> None:
         """Publish a part in one change, with one of its pages in memory at a time."""
-        files, top = self._files, self._added.place.path
+        files, top = self._files, self._added.target.path
         dags = (files.dags_of(page) for page in part.pages)
         named = (file for page in part.pages for file in new_files(files.files_of(page)))
         contents = ((f"{top}/{file.path}".rstrip("/"), file.content) for file in named)
@@ -191,7 +191,7 @@ class _SpooledPublisher:
                 some = slice(start, start + _RECORDED_PAGES)
                 pages = zip(map(files.files_of, part.pages[some]), outcomes[some], strict=True)
                 is_last = part is files.parts[-1] and some.stop >= len(part.pages)
-                await asyncio.to_thread(added.previous_adds.record, pages, added.place, is_last=is_last)
+                await asyncio.to_thread(added.previous_adds.record, pages, added.target, is_last=is_last)
         if added.drop_checkpoints is not None:
             with suppress(StorageError):  # a leftover checkpoint is checked before it is used
                 for page in part.pages:
@@ -204,8 +204,8 @@ def _inherit_mode(batch: WriteBatch, added: Added, files: list[NewFile]) -> list
     """
     if len(added.files) != 1 or (item := added.files[0].item).kind != FILE or item.mode is not None:
         return files
-    batch.check_name(added.place.path)
-    before = batch.table.shown_at(added.place.path)
+    batch.check_name(added.target.path)
+    before = batch.table.shown_at(added.target.path)
     if before is None or before.content.kind is not Kind.FILE:
         return files
     return [replace(file, facts=inherit_mode(file.facts, before)) for file in files]

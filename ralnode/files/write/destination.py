@@ -53,14 +53,14 @@ class Destinations:
         self.default_copies = default_copies
         self._prepare = prepare
 
-    async def resolve(self, place: AddTarget) -> Destination:
+    async def resolve(self, target: AddTarget) -> Destination:
         """Return the destination of a write. Raise UsageError or RefusedError for settings that cannot be honoured."""
-        path, requested = place.path, place.asked
+        path, requested = target.path, target.asked
         await self._prepare(path, requested)
 
         def read(txn: ReadTransaction) -> Destination:
             policies = Policies(txn.table)
-            found = policies.for_write(path, place.copies or self.default_copies)
+            found = policies.for_write(path, target.copies or self.default_copies)
             priority = requested.get("priority")
             policy = replace(
                 found,

@@ -451,16 +451,16 @@ class WritePath:
         """
 
     async def begin(
-        self, place: AddTarget, size: WriteSize | None = None, options: WriteOptions = _PLAIN
+        self, target: AddTarget, size: WriteSize | None = None, options: WriteOptions = _PLAIN
     ) -> WriteTransaction:
         """Open a transaction. If the size is not known yet, pass it to the transaction's `admit` later.
 
         Raise RefusedError for settings that the pool cannot honour, UnavailableError under `sync` with too few
         machines, and any error of `admit`.
         """
-        destination = await self.destinations.resolve(place)
+        destination = await self.destinations.resolve(target)
         if destination.policy.sync:
-            self.sync.check_machines(place.path, destination.policy.copies)
+            self.sync.check_machines(target.path, destination.policy.copies)
         transaction = WriteTransaction(self, destination, options)
         self.open[transaction.id] = transaction
         try:

@@ -63,7 +63,7 @@ async def test_file_becomes_the_dag_that_everybody_makes_of_it(
     built = build_file(blocks, data, profile)
     dag = run(enumerate_dag(built.cid), blocks.get)
     (ingested,) = added.files
-    assert (added.place.path, ingested.built) == ("film.mkv", built)
+    assert (added.target.path, ingested.built) == ("film.mkv", built)
     assert await bench.held(added) == {Held.CACHED: len(dag.leaves)}
     assert await holds(bench.storage, blocks)
     assert bench.storage.usage().block_count == len(blocks)
@@ -77,7 +77,7 @@ async def test_folder_becomes_the_dag_that_everybody_makes_of_it(bench, tmp_path
     blocks: Blocks = {}
     built = build_tree(blocks, TREE, profile)
     assert root_of(added, profile) == built.cid
-    assert (added.place.path, added.place.copies, added.place.priority) == ("tree", 3, 7)
+    assert (added.target.path, added.target.copies, added.target.priority) == ("tree", 3, 7)
     assert added.size_bytes == built.content_bytes
     assert await bench.held(added) == {Held.CACHED: added.leaf_count}
 
@@ -93,7 +93,7 @@ async def test_hidden_files_come_in_only_when_asked(bench, tmp_path: Path) -> No
 
 async def test_hidden_file_that_is_named_itself_is_added(bench, tmp_path: Path) -> None:
     (tmp_path / ".profile").write_bytes(b"x")
-    assert (await bench.ingest.add_path(tmp_path / ".profile", AddOptions())).place.path == ".profile"
+    assert (await bench.ingest.add_path(tmp_path / ".profile", AddOptions())).target.path == ".profile"
 
 
 async def test_link_that_is_named_is_followed_and_links_below_are_kept(bench, tmp_path: Path) -> None:
@@ -101,12 +101,12 @@ async def test_link_that_is_named_is_followed_and_links_below_are_kept(bench, tm
     (tmp_path / "alias").symlink_to("real")
     added = await bench.ingest.add_path(tmp_path / "alias", AddOptions())
     assert root_of(added) == build_tree({}, {"x": b"x", "out@": b"/nowhere"}).cid
-    assert added.place.path == "alias"
+    assert added.target.path == "alias"
 
 
 async def test_name_may_be_given(bench, tmp_path: Path) -> None:
     (tmp_path / "x").write_bytes(b"x")
-    assert (await bench.ingest.add_path(tmp_path / "x", AddOptions(name="talks/1"))).place.path == "talks/1"
+    assert (await bench.ingest.add_path(tmp_path / "x", AddOptions(name="talks/1"))).target.path == "talks/1"
     with pytest.raises(UsageError, match="at most"):
         await bench.ingest.add_path(tmp_path / "x", AddOptions(name="n" * 1025))
 
@@ -117,7 +117,7 @@ async def test_names_that_are_no_text_are_escaped(bench, tmp_path: Path) -> None
     (folder / "\udcfe").touch()
     (folder / "good").touch()
     added = await bench.ingest.add_path(folder, AddOptions())
-    assert added.place.path == "odd%FF~214c1a9b"
+    assert added.target.path == "odd%FF~214c1a9b"
     assert [ingested.item.path for ingested in added.files if ingested.built] == [(b"good",), (b"\xfe",)]
     with pytest.raises(UsageError, match="no text"):
         await bench.ingest.add_path(tmp_path, AddOptions(name="\ud800"))
@@ -126,7 +126,7 @@ async def test_names_that_are_no_text_are_escaped(bench, tmp_path: Path) -> None
 async def test_folder_may_be_named_by_dots(bench, tmp_path: Path) -> None:
     (tmp_path / "here" / "below").mkdir(parents=True)
     added = await bench.ingest.add_path(tmp_path / "here" / "below" / "..", AddOptions())
-    assert added.place.path == "here"
+    assert added.target.path == "here"
 
 
 async def test_progress_rises_to_the_total(bench, tmp_path: Path) -> None:

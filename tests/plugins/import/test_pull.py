@@ -53,7 +53,7 @@ class TestWhole:
         origin.serve(film)
         added = await store.pull(origin.url, film.root, name="film", to="pins", copies=3, priority=2)
         assert (len(origin.asked_cars), origin.asked_blocks) == (1, [])
-        assert added.place == AddTarget("pins/film", copies=3, priority=2)
+        assert added.target == AddTarget("pins/film", copies=3, priority=2)
         assert (added.size_bytes, added.leaf_count) == (len(film.content), 30)
         assert await store.holds(film)
         last = store.progress[-1]
@@ -75,7 +75,7 @@ class TestWhole:
         added = await store.pull(origin.url, film.root)
         assert sorted(origin.asked_blocks) == sorted(film.blocks), "each once"
         assert 1 < origin.at_once_max <= 8
-        assert added.place.path == cids.to_text(film.root)
+        assert added.target.path == cids.to_text(film.root)
 
     async def test_a_folder_with_files_in_another_profile(self, origin, store, tools) -> None:
         old = choose("unixfs-v0-2015", chunk_size="4096", max_links=3)
