@@ -104,7 +104,7 @@ class Publisher:
         is_copied = not self.files.can_link or (
             is_small and await self.node.writes.admission.fits_here(size_bytes + _SPARE_BYTES)
         )
-        options = AddOptions(path, link=not is_copied, skips_failed=True, notes_small_files=False)
+        options = AddOptions(path, link=not is_copied, skips_failed=True, checkpoints_small_files=False)
         items = [each.item for each in group]
         unchanged = {} if is_small or self.files.can_link else await self._find_stored(items)
         added = await self.node.ingest.add_items([item for item in items if item not in unchanged], options)

@@ -220,7 +220,7 @@ class Inventory:
                 gone.append(np.setdiff1d(part, cid.short_keys(await self.storage.find(part))))
         await self.inbox.put(events.EvictedFound(np.concatenate(gone)))
 
-    def begin_let_go(self, effect: events.ReleaseBlocks) -> None:
+    def begin_release(self, effect: events.ReleaseBlocks) -> None:
         self.tasks.spawn("let go of blocks", self._release(effect, self.guard.watch()))
 
     async def _release(self, effect: events.ReleaseBlocks, watch: RemovalWatch) -> None:

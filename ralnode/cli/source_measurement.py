@@ -14,14 +14,14 @@ from ralnode.dag import cid as cids
 from ralnode.dag.car import CarReader
 from ralnode.dag.profile import V1_2025, choose
 from ralnode.localfs.hashing import Hasher, Span
-from ralnode.localfs.measurement import BLOCKS_ASKED_MAX, HashedBlock, Tally
+from ralnode.localfs.measurement import MEASURED_BLOCKS_MAX, HashedBlock, Tally
 from ralnode.localfs.model import FILE, Item, Stamp
 
 
 def measure(client: NodeClient, params: Mapping[str, Any], blocks: Iterable[HashedBlock]) -> dict[str, int]:
     """Ask the node about all blocks, and return the parameters that tell it the result along with the upload."""
     tally, left = Tally(), iter(blocks)
-    while some := list(islice(left, BLOCKS_ASKED_MAX)):
+    while some := list(islice(left, MEASURED_BLOCKS_MAX)):
         request = {"blocks": [[each.short_key, each.size_bytes] for each in some]}
         tally.add(some, client.post("/v1/add-blocks", params, request)["new_bytes"])
     return tally.measurement._asdict()

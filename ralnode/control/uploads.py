@@ -31,7 +31,7 @@ from ralnode.files.ingest.ingest import uploaded_totals, upper_bound
 from ralnode.files.ingest.model import Report
 from ralnode.files.write.sizes import car_bound
 from ralnode.internal.extension import NodeAccess
-from ralnode.localfs.measurement import BLOCKS_ASKED_MAX, Measurement
+from ralnode.localfs.measurement import MEASURED_BLOCKS_MAX, Measurement
 from ralnode.localfs.model import DIRECTORY
 from ralnode.localfs.walk import brief_reason
 from ralnode.namespace.write.add_rules import AddOutcome, machine_mark
@@ -299,8 +299,8 @@ def _blocks(data: bytes) -> tuple[list[int], list[int]]:
     are_plain = all(
         type(key) is type(size) is int and 0 <= key < 1 << 64 and 0 <= size <= BLOCK_BYTES_MAX for key, size in pairs
     )
-    if len(pairs) > BLOCKS_ASKED_MAX or not are_plain:
-        raise UsageError(f"add-blocks: malformed, or more than {BLOCKS_ASKED_MAX} blocks")
+    if len(pairs) > MEASURED_BLOCKS_MAX or not are_plain:
+        raise UsageError(f"add-blocks: malformed, or more than {MEASURED_BLOCKS_MAX} blocks")
     return [key for key, _ in pairs], [size for _, size in pairs]
 
 

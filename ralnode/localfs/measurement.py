@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-BLOCKS_ASKED_MAX: Final = 4096
+MEASURED_BLOCKS_MAX: Final = 4096
 """The most blocks in one request to admission."""
 
 

@@ -49,7 +49,7 @@ class Dispatcher:
             ev.ListBlocks: inventory.begin_list,
             ev.KeepBlocks: inventory.begin_keep,
             ev.FindEvicted: inventory.begin_evicted,
-            ev.ReleaseBlocks: inventory.begin_let_go,
+            ev.ReleaseBlocks: inventory.begin_release,
             ev.FetchBlocks: fetches.begin_fetch,
             ev.CopyLinked: fetches.begin_copy,
             ev.CancelFetch: lambda effect: fetches.cancel(effect.task),

@@ -140,7 +140,7 @@ async def test_lost_blocks_are_told_together_and_said_once(bench: Any, monkeypat
 async def test_blocks_become_cache_and_copies_again_and_those_that_vanished_are_told(bench: Any) -> None:
     source, inventory = await stored(bench, content("a", SIZE_BYTES)), bench.inventory()
     keys = np.sort(await bench.keys(source))
-    inventory.begin_let_go(ReleaseBlocks(3, keys))
+    inventory.begin_release(ReleaseBlocks(3, keys))
     (ended,) = await bench.until(BlocksReleased)
     assert (ended.number, ended.keys.tolist()) == (3, keys.tolist())
     assert await bench.states(source) == [CACHED] * 40
@@ -164,7 +164,7 @@ async def test_a_store_that_takes_no_changes_keeps_copies_and_makes_none(
     keys = np.sort(await bench.keys(source))
     monkeypatch.setattr(bench.storage, "release", refuse)
     monkeypatch.setattr(bench.storage, "keep", refuse)
-    inventory.begin_let_go(ReleaseBlocks(3, keys))
+    inventory.begin_release(ReleaseBlocks(3, keys))
     assert len((await bench.until(BlocksReleased))[0].keys) == 0
     inventory.begin_keep(KeepBlocks(keys))
     (kept,) = await bench.until(BlocksKept)
@@ -178,7 +178,7 @@ async def test_what_is_being_published_is_neither_let_go_of_nor_deleted(bench: A
     with guard.relying_on(keys[:10]), guard.relying_on(keys[5:15]):
         with guard.relying_on(keys[20:]):
             pass
-        inventory.begin_let_go(ReleaseBlocks(1, keys))
+        inventory.begin_release(ReleaseBlocks(1, keys))
         assert (await bench.until(BlocksReleased))[0].keys.tolist() == keys[15:].tolist()
     assert guard.free(keys).all()
 
@@ -187,7 +187,7 @@ async def test_what_was_published_since_it_was_to_go_stays(bench: Any) -> None:
     """The peers that confirmed their replicas know nothing of the new file."""
     source, guard = await stored(bench, content("a", SIZE_BYTES)), GcGuard()
     keys, inventory = np.sort(await bench.keys(source)), bench.inventory(guard=guard)
-    inventory.begin_let_go(ReleaseBlocks(1, keys))
+    inventory.begin_release(ReleaseBlocks(1, keys))
     with guard.relying_on(keys[:10]):
         pass
     assert (await bench.until(BlocksReleased))[0].keys.tolist() == keys[10:].tolist()
@@ -255,7 +255,7 @@ async def test_a_deletion_that_breaks_off_tells_what_has_gone(bench: Any, monkey
 async def test_copies_are_listed_and_cache_is_not(bench: Any) -> None:
     source, inventory = await stored(bench, content("a", SIZE_BYTES)), bench.inventory()
     keys = np.sort(await bench.keys(source))
-    inventory.begin_let_go(ReleaseBlocks(3, keys[:10]))
+    inventory.begin_release(ReleaseBlocks(3, keys[:10]))
     await bench.until(BlocksReleased)
     inventory.begin_copies(ListCopies())
     (listed,) = await bench.until(CopiesListed)

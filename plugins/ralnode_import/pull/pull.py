@@ -39,7 +39,7 @@ from ralnode.files.ingest.model import Report
 from ralnode.files.ingest.publish import added_by_root
 from ralnode.files.write.sizes import WriteSize
 from ralnode.files.write.transaction import WritePath, WriteTransaction
-from ralnode.localfs.measurement import BLOCKS_ASKED_MAX, HashedBlock, Measurement, Tally
+from ralnode.localfs.measurement import MEASURED_BLOCKS_MAX, HashedBlock, Measurement, Tally
 from ralnode_import.pull.carstream import CarStream
 
 LOOKUP_KEYS_MAX: Final = 16_384
@@ -219,8 +219,8 @@ class Pull:
         """Add up the leaves that the pool lacks. For a quota, all of the DAG is one file."""
         tally, copies = Tally(), self._transaction.destination.policy.copies
         keys, sizes = await asyncio.to_thread(lambda: (dag.leaves.keys.short_keys(), dag.leaves.sizes()))
-        for start in range(0, len(keys), BLOCKS_ASKED_MAX):
-            some_keys, some_sizes = (each[start : start + BLOCKS_ASKED_MAX].tolist() for each in (keys, sizes))
+        for start in range(0, len(keys), MEASURED_BLOCKS_MAX):
+            some_keys, some_sizes = (each[start : start + MEASURED_BLOCKS_MAX].tolist() for each in (keys, sizes))
             blocks = [HashedBlock(*each, 0, dag.content_bytes) for each in zip(some_keys, some_sizes, strict=True)]
             tally.add(blocks, await self.writes.admission.measure_blocks(some_keys, some_sizes, copies))
             await asyncio.sleep(0)

@@ -237,7 +237,7 @@ class Ingest:
             options.profile,
             self._cached_previous_adds(options),
             link=options.link,
-            bytes_min=bytes_min if options.notes_small_files else CHECKPOINT_BYTES,
+            bytes_min=bytes_min if options.checkpoints_small_files else CHECKPOINT_BYTES,
             rereads=options.rereads,
         )
         add = _AddState(options, totals, checkpoints, report, Progress(), spool=spool)

@@ -16,7 +16,7 @@ from ralnode.dag import cid as cids
 from ralnode.dag.profile import Profile
 from ralnode.files.ingest.part_sources import Jobs, WorkSource, in_order, local_work
 from ralnode.files.write.admission import Admission
-from ralnode.localfs.measurement import BLOCKS_ASKED_MAX, HashedBlock, Measurement, Tally
+from ralnode.localfs.measurement import MEASURED_BLOCKS_MAX, HashedBlock, Measurement, Tally
 from ralnode.localfs.model import FILE, Item, Stamp
 
 _JOBS_AHEAD: Final = 4
@@ -58,7 +58,7 @@ class LocalMeasurer:
             number += 1
             for key, size_bytes in zip(leaves[::2], leaves[1::2], strict=True):
                 waiting.append(HashedBlock(key, size_bytes, number, item.stamp.size_bytes))
-                if len(waiting) >= BLOCKS_ASKED_MAX:
+                if len(waiting) >= MEASURED_BLOCKS_MAX:
                     await count_waiting()
         await count_waiting()
         return tally.measurement

@@ -49,7 +49,7 @@ class AddOptions:
     """Whether to continue without files that cannot be read or that change meanwhile. They are listed in
     `Added.failed`.
     """
-    notes_small_files: bool = True
+    checkpoints_small_files: bool = True
     """Whether small files get checkpoints too, and not only files that take long to read again."""
     asked: PolicyChange = field(default_factory=dict)
     """Settings that the user has given with this write."""

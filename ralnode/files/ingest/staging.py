@@ -55,7 +55,7 @@ class Staging:
         self._chunk_slots = asyncio.Semaphore(_CHUNKS_AT_ONCE_MAX)
         self._options = WriteOptions(budget=MemoryBudget(_HELD_BYTES_MAX), under_way_max=_GROUPS_MAX)
         self._hash_thread = Workers("upload cut")
-        self._summer = Workers("upload md5")
+        self._md5_thread = Workers("upload md5")
         """The thread that computes MD5 sums. A single thread keeps the chunks in order. This is the slowest step, so
         further chunks queue for it.
         """
@@ -63,7 +63,7 @@ class Staging:
     def close(self) -> None:
         """Stop the worker threads. Call this after the last upload has ended or was cancelled."""
         self._hash_thread.stop()
-        self._summer.stop()
+        self._md5_thread.stop()
 
     async def stage(
         self,
@@ -130,7 +130,7 @@ class Staging:
         while True:
             await self._chunk_slots.acquire()
             storing = asyncio.create_task(store(chunk), name="store a chunk")
-            summing = self._summer.run(partial(md5.update, chunk))
+            summing = self._md5_thread.run(partial(md5.update, chunk))
             both = asyncio.gather(storing, summing, return_exceptions=True)
             both.add_done_callback(lambda _: self._chunk_slots.release())
             chunk = b""  # free the chunk as soon as it is written

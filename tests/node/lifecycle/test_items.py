@@ -150,7 +150,7 @@ async def test_a_small_file_that_is_read_again_needs_no_store(node: Node) -> Non
 
 async def test_the_md5_is_that_of_all_content_when_the_disk_is_quicker(node: Node) -> None:
     film, go_on = Random(1).randbytes(2 * MIB), threading.Event()
-    node.staging._summer.run(lambda: go_on.wait(60))
+    node.staging._md5_thread.run(lambda: go_on.wait(60))
     staging = asyncio.create_task(node.api.tree.stage(pieces(film)))
     await until(lambda: node.storage.usage().block_count == 3)
     go_on.set()
