@@ -121,7 +121,7 @@ class Admission:
 
     # --- the pool ---------------------------------------------------------------------------------------------------
 
-    def lacking_bytes(self, size_bytes: int = 0, copies: int = 0) -> int | None:
+    def shortfall_bytes(self, size_bytes: int = 0, copies: int = 0) -> int | None:
         """Return how much the pool must free to hold its files, the open writes and this much new content. Return None
         if there are no peers.
         """
@@ -291,7 +291,7 @@ class Admission:
             has_waited = True
             await asyncio.sleep(ROOM_SECONDS)
         self.spiller.expect(request.spill, request.spill.unseen_bytes)
-        if not self.interrupted and self.lacking_bytes(request.spill.unseen_bytes, request.spill.copies) == 0:
+        if not self.interrupted and self.shortfall_bytes(request.spill.unseen_bytes, request.spill.copies) == 0:
             await self.spiller.activate(request.spill)
 
     async def admit_oversize(self, request: SpaceRequest, size_bytes: int) -> None:
@@ -432,7 +432,7 @@ class Admission:
         while True:
             if self._has_peers():
                 await self.spiller.activate(spill)
-                if spill.is_due() and not self.lacking_bytes():
+                if spill.is_due() and not self.shortfall_bytes():
                     await self.spiller.publish(spill)
             if (reservation := await self.try_reserve(size_bytes)) is not None:
                 return reservation
@@ -469,8 +469,8 @@ class Admission:
             await asyncio.sleep(ROOM_SECONDS)
 
     def _shortfall_for(self, spill: Spill, rest_bytes: int) -> int | None:
-        """Return `lacking_bytes`, assuming that the remainder of this write has the size `rest_bytes`."""
-        return self.lacking_bytes(rest_bytes - spill.left_bytes * spill.is_active, spill.copies)
+        """Return `shortfall_bytes`, assuming that the remainder of this write has the size `rest_bytes`."""
+        return self.shortfall_bytes(rest_bytes - spill.left_bytes * spill.is_active, spill.copies)
 
     async def _disk_may_empty(self) -> bool:
         """Tell whether blocks are about to leave this disk: replicas that the plan assigns to other nodes, or those of
@@ -578,7 +578,7 @@ class Admission:
         return await self.trash.make_room(min(to_free, reclaimable), path)
 
     def _announced_bytes(self, other_than: Spill) -> int:
-        """Return the most that the other open writes will still store, apart from what `lacking_bytes` counts."""
+        """Return the most that the other open writes will still store, apart from what `shortfall_bytes` counts."""
         others = [each for each in self.spiller.spills.values() if each is not other_than]
         return sum(each.unseen_bytes + (0 if each.is_active else each.left_bytes) for each in others)
 
