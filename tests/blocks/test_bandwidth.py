@@ -146,10 +146,10 @@ async def test_copies_wait_for_the_limit_while_names_and_reads_pass(tmp_path, mo
         await until(lambda: attic.status().health is Health.HEALTHY)
         assert sum(taken) == 4 * MIB, "the copy counts once, and the read not at all"
         if limited == "attic":
-            await assert_requests_of_636bb0d_are_told_apart(attic, cellar.engine.me.id)
+            await assert_requests_of_636bb0d_are_distinguished(attic, cellar.engine.me.id)
 
 
-async def assert_requests_of_636bb0d_are_told_apart(node, peer):
+async def assert_requests_of_636bb0d_are_distinguished(node, peer):
     (source,) = node.engine.content_set.all()
     keys = np.sort(node.engine.table.leaves_of(source.root))
     assert node.peers.limited_blocks(peer, keys[::-1], is_copy=None) is None

@@ -58,12 +58,12 @@ class FakeTransport:
         """Nodes that take requests and say nothing until this is set."""
         self.waiting_count = 0
         self.asked: dict[NodeId, int] = {ANN: 0, BOB: 0}
-        self.question_count = 0
+        self.have_request_count = 0
 
     async def sync(self, peer: Peer, body: bytes) -> tuple[NodeId, Address, bytes]:
         """Answer a have request. Like a real node, report only leaves."""
         assert peer.id
-        self.question_count += 1
+        self.have_request_count += 1
         if peer.id in self.down:
             raise UnavailableError("it does not answer")
         leaves = [key for key in self.held[peer.id] if cids.codec_of(key) == cids.RAW]
@@ -175,7 +175,7 @@ async def cluster(attic: Machine) -> Cluster:
 async def test_a_file_comes_whole_and_in_order_from_several_holders(cluster: Cluster) -> None:
     assert await cluster.read("stuff/film.bin") == FILM
     assert min(cluster.transport.asked.values()) > 30
-    assert cluster.transport.question_count == 0, "the request itself goes to the planned owner"
+    assert cluster.transport.have_request_count == 0, "the request itself goes to the planned owner"
 
 
 @pytest.mark.parametrize(
@@ -280,10 +280,10 @@ async def test_what_the_planned_owner_lacks_comes_from_the_next_one_then_the_aut
         ([], BOB, ANN, True),
     ):
         planned_for(cluster, *planned)
-        cluster.engine.author, transport.question_count = author, 0
+        cluster.engine.author, transport.have_request_count = author, 0
         transport.held = {ANN: {}, BOB: {}, holder: everything}
         assert await cluster.read("stuff/film.bin") == FILM
-        assert bool(transport.question_count) == has_to_ask
+        assert bool(transport.have_request_count) == has_to_ask
 
 
 @pytest.mark.parametrize("author", [None, BOB])

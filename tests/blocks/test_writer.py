@@ -45,7 +45,7 @@ class SlowStore:
         await self.syncs.wait()
 
 
-class Told:
+class StoredBlocks:
     def __init__(self) -> None:
         self.keys: list[BlockKey] = []
         self.size_bytes = 0
@@ -55,7 +55,7 @@ class Told:
         self.size_bytes += size_bytes
 
 
-def writer_to(store: SlowStore, stored: Told, budget: MemoryBudget | None = None) -> GroupWriter:
+def writer_to(store: SlowStore, stored: StoredBlocks, budget: MemoryBudget | None = None) -> GroupWriter:
     return GroupWriter(cast(Storage, store), None, stored, group_bytes=GROUP_BYTES, budget=budget)
 
 
@@ -75,7 +75,7 @@ async def is_waiting(work: asyncio.Task[Any]) -> bool:
 
 
 async def test_a_disk_that_syncs_slowly_does_not_hold_up_what_comes() -> None:
-    store, stored, budget = SlowStore(), Told(), MemoryBudget(2 * GROUP_BYTES)
+    store, stored, budget = SlowStore(), StoredBlocks(), MemoryBudget(2 * GROUP_BYTES)
     count = 4 * GROUPS_UNDER_WAY_MAX
     async with writer_to(store, stored, budget) as writer:
         await writer.add(blocks(count))
@@ -91,7 +91,7 @@ async def test_a_disk_that_syncs_slowly_does_not_hold_up_what_comes() -> None:
 
 
 async def test_content_in_memory_is_bounded_over_all_writers() -> None:
-    store, stored, budget = SlowStore(writes=False, syncs=True), Told(), MemoryBudget(2 * GROUP_BYTES)
+    store, stored, budget = SlowStore(writes=False, syncs=True), StoredBlocks(), MemoryBudget(2 * GROUP_BYTES)
     async with writer_to(store, stored, budget) as one, writer_to(store, stored, budget) as other:
         adding = [asyncio.create_task(writer.add(blocks(20, first))) for writer, first in ((one, 0), (other, 100))]
         assert all([await is_waiting(each) for each in adding])
@@ -103,7 +103,7 @@ async def test_content_in_memory_is_bounded_over_all_writers() -> None:
 
 
 async def test_a_writer_does_not_wait_for_what_others_gather() -> None:
-    store, stored, budget = SlowStore(syncs=True), Told(), MemoryBudget(GROUP_BYTES)
+    store, stored, budget = SlowStore(syncs=True), StoredBlocks(), MemoryBudget(GROUP_BYTES)
     async with writer_to(store, stored, budget) as idle, writer_to(store, stored, budget) as busy:
         await idle.add(blocks(3))
         await asyncio.wait_for(busy.add(blocks(40, 100)), 10)
@@ -114,7 +114,7 @@ async def test_a_writer_does_not_wait_for_what_others_gather() -> None:
 
 @pytest.mark.parametrize("writes", [True, False])
 async def test_leaving_waits_for_the_store_and_gives_up_what_was_only_gathered(writes: bool) -> None:
-    store, stored, budget = SlowStore(writes=writes), Told(), MemoryBudget()
+    store, stored, budget = SlowStore(writes=writes), StoredBlocks(), MemoryBudget()
 
     async def work() -> None:
         async with writer_to(store, stored, budget) as writer:
@@ -133,7 +133,7 @@ async def test_leaving_waits_for_the_store_and_gives_up_what_was_only_gathered(w
 
 
 async def test_what_storing_raised_comes_out_and_nothing_is_told() -> None:
-    store, stored, budget = SlowStore(), Told(), MemoryBudget()
+    store, stored, budget = SlowStore(), StoredBlocks(), MemoryBudget()
     store.error = StorageError("the disk is gone")
     with pytest.raises(StorageError, match="the disk is gone"):
         async with writer_to(store, stored, budget) as writer:
@@ -142,7 +142,7 @@ async def test_what_storing_raised_comes_out_and_nothing_is_told() -> None:
     assert (stored.keys, budget.held_bytes) == ([], 0)
 
 
-class Noted(SlowStore):
+class RecordingStore(SlowStore):
     """A store whose groups become durable separately, in any order. It records the documents that it was given, and
     with how many blocks.
     """
@@ -175,7 +175,7 @@ class Noted(SlowStore):
 class Work:
     """A write of three groups. Each adds a state document once it is durable."""
 
-    def __init__(self, store: Noted) -> None:
+    def __init__(self, store: RecordingStore) -> None:
         self.names: list[bytes] = []
         self.writer = GroupWriter(cast(Storage, store), documents=self._documents, group_bytes=GROUP_BYTES)
 
@@ -188,7 +188,7 @@ class Work:
 
 
 async def test_what_is_durable_is_told_in_order_and_noted_beside_the_group_that_follows() -> None:
-    store = Noted()
+    store = RecordingStore()
     work = Work(store)
     async with work.writer:
         await work.add(0)
@@ -209,7 +209,7 @@ async def test_what_is_durable_is_told_in_order_and_noted_beside_the_group_that_
 
 
 async def test_nothing_is_noted_that_comes_after_a_group_that_failed() -> None:
-    store = Noted()
+    store = RecordingStore()
     store.failing = {1}
     work = Work(store)
     with pytest.raises(StorageError, match="the disk is gone"):

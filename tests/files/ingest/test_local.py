@@ -221,17 +221,17 @@ async def test_folders_too_deep_are_refused(bench, tmp_path: Path) -> None:
         await bench.ingest.add_path(tmp_path / "d", AddOptions())
 
 
-class Meddling(MemoryStorage):
+class InterferingStorage(MemoryStorage):
     """Does something to the user's files while an add is going on."""
 
-    meddle = staticmethod(lambda: None)
+    interfere = staticmethod(lambda: None)
 
     async def put(self, blocks, reservation=None, written=None, *, staged=False) -> None:  # type: ignore[no-untyped-def]
-        self.meddle()
+        self.interfere()
         await super().put(blocks, reservation, written, staged=staged)
 
     async def link(self, path, slices) -> None:  # type: ignore[no-untyped-def]
-        self.meddle()
+        self.interfere()
         await super().link(path, slices)
 
 
@@ -240,14 +240,14 @@ class Meddling(MemoryStorage):
 async def test_file_that_changes_while_it_is_read_is_refused(
     make_bench, tmp_path: Path, change: str, link: bool
 ) -> None:
-    storage = Meddling(1 << 30)
+    storage = InterferingStorage(1 << 30)
     await storage.open(lambda keys: None)
     bench = make_bench(storage)
     file = tmp_path / "log"
     file.write_bytes(content("log", 50 * MIB))
 
-    def meddle() -> None:
-        storage.meddle = lambda: None
+    def interfere() -> None:
+        storage.interfere = lambda: None
         if change == "append":
             with file.open("ab") as out:
                 out.write(b"more")
@@ -259,7 +259,7 @@ async def test_file_that_changes_while_it_is_read_is_refused(
             (tmp_path / "new").write_bytes(content("other", 50 * MIB))
             (tmp_path / "new").replace(file)
 
-    storage.meddle = meddle
+    storage.interfere = interfere
     with pytest.raises(LocalError, match="log changed while it was being read"):
         await bench.ingest.add_path(file, AddOptions(link=link))
     assert storage.usage().reserved_bytes == 0

@@ -23,7 +23,7 @@ from ralnode.testing.memory_storage import MemoryStorage
 BIG = 90 * MIB
 
 
-class Breaking(MemoryStorage):
+class FailingStorage(MemoryStorage):
     """Fails once, after so many bytes were handed to it."""
 
     left_bytes: int | None = None
@@ -45,8 +45,8 @@ class Breaking(MemoryStorage):
 
 
 @pytest.fixture
-async def breaking(make_bench):  # type: ignore[no-untyped-def]
-    storage = Breaking(1 << 30)
+async def failing_bench(make_bench):  # type: ignore[no-untyped-def]
+    storage = FailingStorage(1 << 30)
     await storage.open(lambda keys: None)
     return make_bench(storage)
 
@@ -64,45 +64,47 @@ def expected(profile: Profile, seed: str = "big") -> bytes:
 @pytest.mark.parametrize(
     ("profile", "link"), [(V1_2025, False), (V0_2015, False), (V1_2025, True)], ids=["v1", "v0", "linked"]
 )
-async def test_big_file_goes_on_at_its_last_checkpoint(breaking, tmp_path: Path, profile: Profile, link: bool) -> None:
+async def test_big_file_goes_on_at_its_last_checkpoint(
+    failing_bench, tmp_path: Path, profile: Profile, link: bool
+) -> None:
     write_big(tmp_path / "big")
     options = AddOptions(profile=profile, link=link)
-    breaking.storage.left_bytes = 86 * MIB
+    failing_bench.storage.left_bytes = 86 * MIB
     with pytest.raises(StorageError, match="plug"):
-        await breaking.ingest.add_path(tmp_path / "big", options)
-    again = breaking.again()
+        await failing_bench.ingest.add_path(tmp_path / "big", options)
+    again = failing_bench.again()
     added = await again.ingest.add_path(tmp_path / "big", options, again.progress.append)
     assert added.reused_bytes == 64 * MIB
     assert root_of(added) == expected(profile)
     assert await again.held(added) == {Held.LINKED if link else Held.CACHED: added.leaf_count}
     assert again.progress[-1].bytes_done == BIG
-    notes = await breaking.storage.load_state(b"ingest/")
+    notes = await failing_bench.storage.load_state(b"ingest/")
     assert [name for name in notes if not name.startswith(b"ingest/file/")] == []
     assert len(notes) == link
 
 
-async def test_finished_files_of_a_folder_are_not_read_again(breaking, tmp_path: Path) -> None:
+async def test_finished_files_of_a_folder_are_not_read_again(failing_bench, tmp_path: Path) -> None:
     top = tmp_path / "t"
     top.mkdir()
     tree = {f"{number:02}": content(f"{number}", 5 * MIB) for number in range(16)}
     for name, data in tree.items():
         (top / name).write_bytes(data)
-    breaking.storage.left_bytes = 70 * MIB
+    failing_bench.storage.left_bytes = 70 * MIB
     with pytest.raises(StorageError, match="plug"):
-        await breaking.ingest.add_path(top, AddOptions())
-    added = await breaking.again().ingest.add_path(top, AddOptions())
+        await failing_bench.ingest.add_path(top, AddOptions())
+    added = await failing_bench.again().ingest.add_path(top, AddOptions())
     assert 20 * MIB <= added.reused_bytes <= 70 * MIB
     assert root_of(added) == build_tree({}, tree).cid
-    assert await breaking.held(added) == {Held.CACHED: added.leaf_count}
-    assert await breaking.storage.load_state(b"ingest/") == {}
+    assert await failing_bench.held(added) == {Held.CACHED: added.leaf_count}
+    assert await failing_bench.storage.load_state(b"ingest/") == {}
 
 
 @pytest.mark.parametrize("change", ["content", "profile", "spoilt note", "half a note", "link"])
-async def test_note_that_does_not_fit_is_not_used(breaking, tmp_path: Path, change: str) -> None:
+async def test_note_that_does_not_fit_is_not_used(failing_bench, tmp_path: Path, change: str) -> None:
     write_big(tmp_path / "big")
-    breaking.storage.left_bytes = 86 * MIB
+    failing_bench.storage.left_bytes = 86 * MIB
     with pytest.raises(StorageError, match="plug"):
-        await breaking.ingest.add_path(tmp_path / "big", AddOptions())
+        await failing_bench.ingest.add_path(tmp_path / "big", AddOptions())
     options, seed = AddOptions(), "big"
     if change == "content":
         write_big(tmp_path / "big", seed := "other")
@@ -112,29 +114,29 @@ async def test_note_that_does_not_fit_is_not_used(breaking, tmp_path: Path, chan
     elif change == "link":
         options = AddOptions(link=True)
     else:
-        notes = await breaking.storage.load_state(b"ingest/part/")
+        notes = await failing_bench.storage.load_state(b"ingest/part/")
         spoilt = b"\xff" if change == "spoilt note" else cbor2.dumps([1, 36, b"x" * 36, bytes(8)])
-        await breaking.storage.save_state(dict.fromkeys(notes, spoilt))
-    added = await breaking.again().ingest.add_path(tmp_path / "big", options)
+        await failing_bench.storage.save_state(dict.fromkeys(notes, spoilt))
+    added = await failing_bench.again().ingest.add_path(tmp_path / "big", options)
     assert added.reused_bytes == 0
     assert root_of(added) == expected(options.profile, seed)
 
 
-async def test_note_about_blocks_that_are_gone_is_found_out(breaking, tmp_path: Path) -> None:
+async def test_note_about_blocks_that_are_gone_is_found_out(failing_bench, tmp_path: Path) -> None:
     write_big(tmp_path / "big")
-    breaking.storage.left_bytes = 86 * MIB
+    failing_bench.storage.left_bytes = 86 * MIB
     with pytest.raises(StorageError, match="plug"):
-        await breaking.ingest.add_path(tmp_path / "big", AddOptions())
+        await failing_bench.ingest.add_path(tmp_path / "big", AddOptions())
     first_leaf = build_file(blocks := {}, content("big", MIB)).cid
-    assert await breaking.storage.delete([first_leaf]) == 1
-    added = await breaking.again().ingest.add_path(tmp_path / "big", AddOptions())
+    assert await failing_bench.storage.delete([first_leaf]) == 1
+    added = await failing_bench.again().ingest.add_path(tmp_path / "big", AddOptions())
     assert root_of(added) == expected(V1_2025)
-    assert await breaking.held(added) == {Held.CACHED: 90}
-    assert await breaking.storage.get(first_leaf) == blocks[first_leaf]
+    assert await failing_bench.held(added) == {Held.CACHED: 90}
+    assert await failing_bench.storage.get(first_leaf) == blocks[first_leaf]
 
 
 async def test_interrupted_add_needs_room_only_for_the_rest(make_bench, tmp_path: Path) -> None:
-    storage = Breaking(112 * MIB)
+    storage = FailingStorage(112 * MIB)
     await storage.open(lambda keys: None)
     bench = make_bench(storage)
     write_big(tmp_path / "big")
@@ -172,41 +174,41 @@ async def interrupted_upload(bench, seed: str = "big") -> int:  # type: ignore[n
     return offset
 
 
-async def test_upload_goes_on_where_the_node_says(breaking) -> None:
-    offset = await interrupted_upload(breaking)
+async def test_upload_goes_on_where_the_node_says(failing_bench) -> None:
+    offset = await interrupted_upload(failing_bench)
     assert offset == 64 * MIB
-    added = await upload(breaking.again(), "big", offset)
+    added = await upload(failing_bench.again(), "big", offset)
     assert root_of(added) == expected(V1_2025)
     assert added.reused_bytes == offset
-    assert await breaking.held(added) == {Held.CACHED: 90}
+    assert await failing_bench.held(added) == {Held.CACHED: 90}
 
 
-async def test_upload_may_begin_again_all_the_same(breaking) -> None:
-    await interrupted_upload(breaking)
-    added = await upload(breaking.again(), "big", 0)
+async def test_upload_may_begin_again_all_the_same(failing_bench) -> None:
+    await interrupted_upload(failing_bench)
+    added = await upload(failing_bench.again(), "big", 0)
     assert (root_of(added), added.reused_bytes) == (expected(V1_2025), 0)
 
 
-async def test_offset_is_only_for_the_same_file_and_profile(breaking) -> None:
-    await interrupted_upload(breaking)
+async def test_offset_is_only_for_the_same_file_and_profile(failing_bench) -> None:
+    await interrupted_upload(failing_bench)
     files = [
         UploadFile("host:/home/big", BIG + 1, 5), UploadFile("host:/home/big", BIG, 6),
         UploadFile("host:/home/other", BIG, 5), UploadFile("", BIG, 5), UploadFile("host:/home/big", 10, 5),
     ]  # fmt: skip
-    assert await breaking.ingest.resume_offsets(files) == [0] * 5
-    assert await breaking.ingest.resume_offsets(
+    assert await failing_bench.ingest.resume_offsets(files) == [0] * 5
+    assert await failing_bench.ingest.resume_offsets(
         [UploadFile("host:/home/big", BIG, 5)], AddOptions(profile=V0_2015)
     ) == [0]
 
 
 @pytest.mark.parametrize("offset", [1, 64 * MIB - 1, MIB, 89 * MIB, BIG])
-async def test_offset_that_the_node_did_not_say_is_refused(breaking, offset: int) -> None:
-    await interrupted_upload(breaking)
+async def test_offset_that_the_node_did_not_say_is_refused(failing_bench, offset: int) -> None:
+    await interrupted_upload(failing_bench)
     with pytest.raises(UsageError, match="cannot continue"):
-        await upload(breaking.again(), "big", offset)
+        await upload(failing_bench.again(), "big", offset)
 
 
-async def test_finished_file_of_an_interrupted_folder_need_not_be_sent_again(breaking) -> None:
+async def test_finished_file_of_an_interrupted_folder_need_not_be_sent_again(failing_bench) -> None:
     data = {"a": content("a", 21 * MIB), "b": content("b", 60 * MIB)}
 
     async def entries(offsets: dict[str, int]) -> AsyncIterator[UploadEntry]:
@@ -219,16 +221,18 @@ async def test_finished_file_of_an_interrupted_folder_need_not_be_sent_again(bre
                 name, "file", len(each), origin=f"h:/{name}", mtime_ns=1, offset=offsets[name], chunks=chunks()
             )
 
-    breaking.storage.left_bytes = 70 * MIB
+    failing_bench.storage.left_bytes = 70 * MIB
     with pytest.raises(StorageError, match="plug"):
-        await breaking.ingest.add_tree("t", entries({"a": 0, "b": 0}), uploaded_totals(81 * MIB, 2), AddOptions())
+        await failing_bench.ingest.add_tree("t", entries({"a": 0, "b": 0}), uploaded_totals(81 * MIB, 2), AddOptions())
     files = [UploadFile(f"h:/{name}", len(each), 1) for name, each in data.items()]
-    offsets = dict(zip(data, await breaking.ingest.resume_offsets(files), strict=True))
+    offsets = dict(zip(data, await failing_bench.ingest.resume_offsets(files), strict=True))
     assert offsets["a"] == 21 * MIB
-    added = await breaking.again().ingest.add_tree("t", entries(offsets), uploaded_totals(81 * MIB, 2), AddOptions())
+    added = await failing_bench.again().ingest.add_tree(
+        "t", entries(offsets), uploaded_totals(81 * MIB, 2), AddOptions()
+    )
     assert root_of(added) == build_tree({}, data).cid
     assert added.reused_bytes == sum(offsets.values())
-    assert await breaking.storage.load_state(b"ingest/") == {}
+    assert await failing_bench.storage.load_state(b"ingest/") == {}
 
 
 # --- what may come in an upload -------------------------------------------------------------------------------------
@@ -293,16 +297,16 @@ async def test_upload_that_breaks_off_publishes_nothing(bench) -> None:
     assert bench.storage.usage().reserved_bytes == 0
 
 
-async def test_what_is_gone_after_a_day_is_neither_promised_nor_remembered(breaking) -> None:
-    await interrupted_upload(breaking)
-    await forget_stale_checkpoints(breaking.storage)
-    assert len(await breaking.storage.load_state(b"ingest/")) == 2
+async def test_what_is_gone_after_a_day_is_neither_promised_nor_remembered(failing_bench) -> None:
+    await interrupted_upload(failing_bench)
+    await forget_stale_checkpoints(failing_bench.storage)
+    assert len(await failing_bench.storage.load_state(b"ingest/")) == 2
     first = cids.make(cids.RAW, content("big", BIG)[:MIB])
-    await breaking.storage.release([first])
-    await breaking.storage.delete([first])
-    assert await breaking.again().ingest.resume_offsets([UploadFile("host:/home/big", BIG, 5)]) == [0]
-    await forget_stale_checkpoints(breaking.storage)
-    assert not await breaking.storage.load_state(b"ingest/")
+    await failing_bench.storage.release([first])
+    await failing_bench.storage.delete([first])
+    assert await failing_bench.again().ingest.resume_offsets([UploadFile("host:/home/big", BIG, 5)]) == [0]
+    await forget_stale_checkpoints(failing_bench.storage)
+    assert not await failing_bench.storage.load_state(b"ingest/")
 
 
 async def test_a_small_file_by_itself_costs_no_commits_for_a_note(bench, monkeypatch) -> None:  # type: ignore[no-untyped-def]
