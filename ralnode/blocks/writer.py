@@ -21,7 +21,7 @@ from ralnode.api.limits import MIB, PUT_BATCH_BLOCKS
 from ralnode.core.limits import GROUP_BYTES, GROUP_SECONDS_MAX, GROUPS_BYTES_MAX, GROUPS_UNDER_WAY_MAX
 
 Stored: TypeAlias = Callable[[Sequence[BlockKey], int], Awaitable[None]]
-Notes: TypeAlias = Callable[[], Awaitable[Mapping[bytes, bytes | None]]]
+Documents: TypeAlias = Callable[[], Awaitable[Mapping[bytes, bytes | None]]]
 Put: TypeAlias = Callable[[Reservation], Awaitable[None]]
 _SCALE_MAX: Final = 16
 """The largest factor by which groups of tiny blocks grow. Larger groups would block the event loop."""
@@ -61,7 +61,7 @@ class GroupWriter:
     reservation: Reservation | None = None
     stored: Stored | None = None
     """Awaited with the keys and the size of each group, once the group is durable."""
-    documents: Notes | None = None
+    documents: Documents | None = None
     """Returns state documents about blocks that are durable already. They are saved with the next group, so that they
     need no fsync of their own, and once more at the end.
     """

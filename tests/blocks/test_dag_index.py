@@ -61,7 +61,7 @@ async def tree(profile: Profile = TINY, **more: bytes) -> tuple[Source, Blocks]:
 
 
 @pytest.mark.parametrize("profile", PROFILES, ids=lambda profile: profile.name)
-async def test_record_says_what_the_dag_is(storage: MemoryStorage, profile: Profile) -> None:
+async def test_source_describes_the_dag(storage: MemoryStorage, profile: Profile) -> None:
     source, blocks = await tree(profile)
     await put(storage, blocks)
     dag = run(enumerate_dag(source.root), blocks.get)

@@ -94,15 +94,13 @@ async def test_only_wrong_bytes_are_the_peers_fault(
     assert await fetch(bench, source) == (0, ended)
 
 
-async def test_a_full_store_is_told_as_full_before_anything_is_fetched(bench: Any, source: Source) -> None:
+async def test_a_full_store_is_reported_before_anything_is_fetched(bench: Any, source: Source) -> None:
     await bench.storage.set_capacity(bench.storage.usage().used_bytes + 16 * 1024)
     assert (await fetch(bench, source))[1].full
     assert bench.transport.asked == []
 
 
-async def test_a_store_that_fills_up_in_the_middle_or_went_read_only_is_told_as_full(
-    bench: Any, source: Source
-) -> None:
+async def test_a_store_that_fills_up_or_becomes_read_only_is_reported_as_full(bench: Any, source: Source) -> None:
     bench.storage.faults.next_put = StorageFullError("no room")
     assert await fetch(bench, source) == (0, FetchEnded(7, "no room", full=True))
     bench.storage.faults.read_only_reason = "fsync failed"
@@ -175,7 +173,7 @@ async def test_linked_blocks_become_own_copies(bench: Any, source: Source, linke
     assert await bench.states(source) == [COPY] * 30 + [LINKED] * 10
 
 
-async def test_a_changed_file_is_told_before_the_copy_ends(bench: Any, source: Source, linked: Path) -> None:
+async def test_a_changed_file_is_reported_before_the_copy_ends(bench: Any, source: Source, linked: Path) -> None:
     """Otherwise the engine would request the same copy again and again."""
     linked.write_bytes(b"something else")
     gone, ended = await copy(bench, source)

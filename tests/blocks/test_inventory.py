@@ -55,7 +55,7 @@ async def bare(bench: Any) -> Source:
     return await bench.source(content("a", SIZE_BYTES), with_interior=False)  # type: ignore[no-any-return]
 
 
-async def test_interior_nodes_are_stored_before_it_is_told(bench: Any, bare: Source) -> None:
+async def test_interior_nodes_are_stored_before_they_are_reported(bench: Any, bare: Source) -> None:
     bench.inventory().begin_interior(FetchInterior((bare,), bench.peer))
     assert await bench.until(InteriorStored) == [InteriorStored((bare.root,))]
     assert await bench.dag.has_interior(bare)
@@ -68,7 +68,7 @@ async def failure(bench: Any, source: Source) -> InteriorFailed:
     return failed  # type: ignore[no-any-return]
 
 
-async def test_failures_of_the_peer_and_of_the_store_are_told_apart(bench: Any, bare: Source) -> None:
+async def test_failures_of_the_peer_and_of_the_store_are_distinguished(bench: Any, bare: Source) -> None:
     bench.holder.tamper = lambda blocks: list(blocks)[:1]
     failed = await failure(bench, bare)
     assert (failed.roots, failed.peer, failed.peer_fault) == ((bare.root,), bench.peer.id, False)
@@ -106,7 +106,7 @@ async def test_metadata_that_are_given_up_fail_once_and_leave_the_peer(bench: An
 # --- what is here -----------------------------------------------------------------------------------------------------
 
 
-async def test_listing_tells_the_blocks_of_a_file_and_which_are_here(bench: Any, bare: Source) -> None:
+async def test_listing_reports_the_blocks_of_a_file_and_which_are_stored(bench: Any, bare: Source) -> None:
     source, single = await stored(bench, content("b", SIZE_BYTES)), await bench.source(b"a few bytes")
     bench.inventory().begin_list(ListBlocks((source, bare, single)))
     found = {}
@@ -119,7 +119,7 @@ async def test_listing_tells_the_blocks_of_a_file_and_which_are_here(bench: Any,
     assert found[bare.root].leaves is None, "nobody can tell of which blocks it is made"
 
 
-async def test_lost_blocks_are_told_together_and_said_once(bench: Any, monkeypatch: Any) -> None:
+async def test_lost_blocks_are_reported_together_and_logged_once(bench: Any, monkeypatch: Any) -> None:
     monkeypatch.setattr(module, "LOST_SECONDS", 0.01)
     keys = (await bench.dag.leaf_keys(await bench.source(content("a", SIZE_BYTES)))).keys
     lost = LostBlocks()
@@ -137,7 +137,7 @@ async def test_lost_blocks_are_told_together_and_said_once(bench: Any, monkeypat
 # --- copies and cache -------------------------------------------------------------------------------------------------
 
 
-async def test_blocks_become_cache_and_copies_again_and_those_that_vanished_are_told(bench: Any) -> None:
+async def test_blocks_become_cache_and_replicas_again_and_vanished_blocks_are_reported(bench: Any) -> None:
     source, inventory = await stored(bench, content("a", SIZE_BYTES)), bench.inventory()
     keys = np.sort(await bench.keys(source))
     inventory.begin_release(ReleaseBlocks(3, keys))
@@ -172,7 +172,7 @@ async def test_a_store_that_takes_no_changes_keeps_copies_and_makes_none(
     assert [level for level, text in bench.said if str(error) in text] == ["warning"] * 2
 
 
-async def test_what_is_being_published_is_neither_let_go_of_nor_deleted(bench: Any) -> None:
+async def test_blocks_being_published_are_neither_released_nor_deleted(bench: Any) -> None:
     source, guard = await stored(bench, content("a", SIZE_BYTES)), GcGuard()
     keys, inventory = np.sort(await bench.keys(source)), bench.inventory(guard=guard)
     with guard.relying_on(keys[:10]), guard.relying_on(keys[5:15]):
@@ -203,7 +203,7 @@ async def deleted(bench: Any, keys: Any, **options: Any) -> Any:
     return event.keys
 
 
-async def test_what_is_deleted_is_gone_and_told(bench: Any, monkeypatch: Any) -> None:
+async def test_deleted_blocks_are_gone_and_reported(bench: Any, monkeypatch: Any) -> None:
     monkeypatch.setattr(module, "DELETE_BLOCKS_MAX", 10)
     source = await stored(bench, content("a", SIZE_BYTES))
     keys = np.sort(await bench.keys(source))
@@ -236,7 +236,7 @@ async def test_what_was_added_while_blocks_go_is_not_deleted(bench: Any, monkeyp
     assert len(await bench.storage.find(keys)) == 15
 
 
-async def test_a_deletion_that_breaks_off_tells_what_has_gone(bench: Any, monkeypatch: Any) -> None:
+async def test_an_interrupted_deletion_reports_the_deleted_blocks(bench: Any, monkeypatch: Any) -> None:
     monkeypatch.setattr(module, "DELETE_BLOCKS_MAX", 10)
     source, delete, left = await stored(bench, content("a", SIZE_BYTES)), bench.storage.delete, [2]
     keys = np.sort(await bench.keys(source))

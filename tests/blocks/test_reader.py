@@ -246,7 +246,7 @@ async def test_another_holder_is_asked_when_one_fails(cluster: Cluster, fault: s
     assert await cluster.read("stuff/film.bin") == FILM
 
 
-async def test_another_holder_is_asked_beside_one_that_is_suspended(cluster: Cluster) -> None:
+async def test_another_holder_is_asked_in_parallel_to_a_suspended_one(cluster: Cluster) -> None:
     planned_for(cluster, BOB, ANN)
     for node in (ANN, BOB):
         cluster.transport.held[node] = dict(cluster.blocks)
@@ -346,12 +346,12 @@ async def test_a_block_on_a_machine_that_is_off_names_the_machine(cluster: Clust
 
 
 @pytest.mark.parametrize("reference", ["nothing", "stuff/nothing", "stuff/film.bin/more", "bafyrubbish"])
-async def test_what_is_not_there_is_said_to_be_not_there(cluster: Cluster, reference: str) -> None:
+async def test_a_missing_path_is_reported_as_not_found(cluster: Cluster, reference: str) -> None:
     with pytest.raises(NotFoundError):
         await cluster.reader.open(reference)
 
 
-async def test_after_a_typing_error_the_name_that_was_meant_is_told(cluster: Cluster) -> None:
+async def test_after_a_typing_error_the_intended_name_is_suggested(cluster: Cluster) -> None:
     with pytest.raises(NotFoundError, match=r"called 'stuf/film\.bin'; did you mean 'stuff'"):
         await cluster.reader.open("stuf/film.bin")
 

@@ -132,7 +132,7 @@ async def test_leaving_waits_for_the_store_and_gives_up_what_was_only_gathered(w
     assert (len(store.taken), len(stored.keys), budget.held_bytes) == (4, 4, 0)
 
 
-async def test_what_storing_raised_comes_out_and_nothing_is_told() -> None:
+async def test_an_error_of_the_store_is_raised_and_no_block_is_reported() -> None:
     store, stored, budget = SlowStore(), StoredBlocks(), MemoryBudget()
     store.error = StorageError("the disk is gone")
     with pytest.raises(StorageError, match="the disk is gone"):
@@ -187,7 +187,7 @@ class Work:
         await self.writer.add(blocks(4, 4 * number), then=lambda: self.names.append(b"%d" % number))
 
 
-async def test_what_is_durable_is_told_in_order_and_noted_beside_the_group_that_follows() -> None:
+async def test_durable_groups_are_reported_in_order_and_their_documents_saved_with_the_next_group() -> None:
     store = RecordingStore()
     work = Work(store)
     async with work.writer:
@@ -208,7 +208,7 @@ async def test_what_is_durable_is_told_in_order_and_noted_beside_the_group_that_
     assert store.documents[2:] == [(12, b"2")]
 
 
-async def test_nothing_is_noted_that_comes_after_a_group_that_failed() -> None:
+async def test_no_document_is_saved_for_groups_after_a_failed_one() -> None:
     store = RecordingStore()
     store.failing = {1}
     work = Work(store)

@@ -30,7 +30,7 @@ from ralnode.blocks.block_listing import count_blocks, in_thread_if_many, states
 from ralnode.blocks.dag_index import DagIndex, untrusted_bounds
 from ralnode.blocks.finder import BlockFinder, WantedBlocks
 from ralnode.blocks.gc_guard import GcGuard
-from ralnode.blocks.writer import GroupWriter, MemoryBudget, Notes
+from ralnode.blocks.writer import Documents, GroupWriter, MemoryBudget
 from ralnode.core.limits import GROUPS_UNDER_WAY_MAX
 from ralnode.dag import cid as cids
 from ralnode.dag.drive import drive
@@ -82,7 +82,7 @@ class WriteOptions:
     """Whether the content is in local files, so that a refusal may suggest `add --link`."""
     spool: Spool | None = None
     """A spool for the keys of the blocks, if they are many. `has` and `close` then know only the most recent keys."""
-    documents: Notes | None = None
+    documents: Documents | None = None
     alongside: Callable[[], Awaitable[None]] | None = None
     budget: MemoryBudget | None = None
     under_way_max: int = GROUPS_UNDER_WAY_MAX

@@ -207,7 +207,7 @@ async def test_old_files_of_a_refilled_folder_move_aside_although_the_add_stops_
     ]
 
 
-async def test_other_files_are_kept_beside_the_pools_although_each_is_alone_in_its_page(lab):
+async def test_newcomers_do_not_replace_the_pools_files_although_each_is_alone_in_its_page(lab):
     def file(number, text):
         return NewFile(str(number), Content(Kind.FILE, make_leaf(Profile(), text)[0].cid, 3, 3, 1, 3), b"")
 

@@ -87,7 +87,7 @@ async def test_changed_file_is_read_again_and_the_others_are_not(bench, tmp_path
     assert again.reused_bytes == 200_000
 
 
-async def test_note_about_a_file_whose_blocks_are_gone_is_not_believed(bench, tmp_path: Path) -> None:
+async def test_checkpoint_of_a_file_whose_blocks_are_gone_is_not_used(bench, tmp_path: Path) -> None:
     (tmp_path / "x").write_bytes(content("x", 3 * MIB))
     first = await bench.ingest.add_path(tmp_path / "x", LINK)
     keys = leaves_of(first)

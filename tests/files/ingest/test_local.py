@@ -148,7 +148,7 @@ async def test_what_is_there_already_is_not_stored_twice(bench, tmp_path: Path) 
     assert bench.storage.usage().used_bytes == used
 
 
-async def test_nothing_is_left_reserved_or_noted_after_an_add(bench, tmp_path: Path) -> None:
+async def test_no_reservation_or_checkpoint_is_left_after_an_add(bench, tmp_path: Path) -> None:
     write_tree(tmp_path / "tree", TREE)
     before = len(asyncio.all_tasks())
     await bench.ingest.add_path(tmp_path / "tree", AddOptions())
@@ -157,7 +157,7 @@ async def test_nothing_is_left_reserved_or_noted_after_an_add(bench, tmp_path: P
     assert len(asyncio.all_tasks()) == before
 
 
-async def test_two_adds_beside_each_other_do_not_mix(bench, tmp_path: Path) -> None:
+async def test_two_concurrent_adds_do_not_mix(bench, tmp_path: Path) -> None:
     for name in "abcd":
         (tmp_path / name).write_bytes(content(name, 9 * MIB))
     added = await asyncio.gather(*(bench.ingest.add_path(tmp_path / name, AddOptions()) for name in "abcd"))

@@ -309,7 +309,7 @@ async def test_what_is_gone_after_a_day_is_neither_promised_nor_remembered(faili
     assert not await failing_bench.storage.load_state(b"ingest/")
 
 
-async def test_a_small_file_by_itself_costs_no_commits_for_a_note(bench, monkeypatch) -> None:  # type: ignore[no-untyped-def]
+async def test_a_small_file_by_itself_costs_no_commits_for_a_checkpoint(bench, monkeypatch) -> None:  # type: ignore[no-untyped-def]
     saved: list[bytes] = []
 
     async def save_state(items) -> None:  # type: ignore[no-untyped-def]

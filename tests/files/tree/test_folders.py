@@ -139,7 +139,7 @@ async def test_a_folder_is_forgotten_with_the_versions_it_was_made_of(pool, stor
         assert [again.folders.can_make(key_of(root)) for root in (gone, kept)] == [False, True]
 
 
-async def test_others_are_told_of_folders_that_can_be_made_again(pool) -> None:
+async def test_peers_learn_of_folders_that_can_be_rebuilt(pool) -> None:
     await pool.write(photos_a="1")
     root = await pool.folders.cid_of("photos")
     keys = np.sort(np.concatenate([key_of(root), np.array([1, 2], np.uint64)]))

@@ -142,7 +142,7 @@ async def test_a_download_reaches_the_disk_with_its_modes(node, tmp_path):
 
 
 @pytest.mark.needs_plugin("watch")
-async def test_log_tells_new_permissions_from_new_content(tmp_path):
+async def test_log_distinguishes_new_permissions_from_new_content(tmp_path):
     from watch_lab import watch_lab  # noqa: PLC0415 - the plugin may be absent
 
     async with watch_lab(tmp_path) as lab:

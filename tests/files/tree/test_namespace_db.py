@@ -49,7 +49,7 @@ async def test_a_change_that_fails_leaves_nothing_behind_and_the_others_whole(at
         ("query_only = 1", "query_only = 0", "readonly"),
     ],
 )
-async def test_a_disk_that_takes_nothing_is_told_and_nothing_has_changed(
+async def test_a_disk_that_refuses_writes_is_reported_and_nothing_has_changed(
     attic: Machine, trouble: str, cure: str, says: str
 ) -> None:
     await attic.put("before")
@@ -78,7 +78,7 @@ async def test_a_change_whose_caller_has_gone_harms_nobody(attic: Machine) -> No
     assert set(attic.files.entries) == set(await attic.paths())
 
 
-async def test_what_another_node_says_is_taken_in_whole_or_refused(make_machine: MakeMachine, attic: Machine) -> None:
+async def test_a_peers_delta_is_merged_whole_or_refused(make_machine: MakeMachine, attic: Machine) -> None:
     cellar = make_machine("cellar")
     await asyncio.gather(attic.put("a"), cellar.put("b"))
     delta = await cellar.namespace_db.delta_for(await attic.namespace_db.version_vector())
@@ -129,7 +129,7 @@ async def test_the_engine_hears_of_a_change_whose_caller_has_gone(
     assert not len(attic.files)
 
 
-async def test_changes_go_on_while_another_node_is_told(attic: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_changes_go_on_while_a_delta_is_written(attic: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
     await attic.put("film")
     may_end, write_delta = threading.Event(), attic.names.write_delta
 
@@ -145,7 +145,7 @@ async def test_changes_go_on_while_another_node_is_told(attic: Machine, monkeypa
     assert await delta_task
 
 
-def test_a_keeper_that_cannot_open_its_readers_closes_the_table(tmp_path: Path) -> None:
+def test_a_database_that_cannot_open_its_readers_closes_the_table(tmp_path: Path) -> None:
     names = NamespaceStore.in_folder(tmp_path, bytes(32), "attic", bytes(4))
     with pytest.raises(LocalError, match="cannot open"):
         NamespaceDb(names, tmp_path / "gone", lambda: START, print)

@@ -223,7 +223,7 @@ async def test_a_full_disk_still_sends_its_names(sides: tuple[Side, Side], monke
     assert await one.pull() == "" and len(await one.machine.paths()) == 1200
 
 
-async def test_news_may_take_longer_than_a_request(sides: tuple[Side, Side], monkeypatch) -> None:
+async def test_a_delta_may_take_longer_than_a_request(sides: tuple[Side, Side], monkeypatch) -> None:
     one, two = sides
     await two.machine.put("film")
     may_end, write_delta = threading.Event(), two.machine.names.write_delta
