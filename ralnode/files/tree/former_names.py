@@ -6,23 +6,22 @@ explains the consequences.
 """
 
 from __future__ import annotations
+
+import asyncio
+import time
 from contextlib import suppress
-from ralnode.api import Liveness
-from ralnode.api import RalnodeError
-from ralnode.api import limits
+from typing import Final
+
+import numpy as np
+
+from ralnode.api import Liveness, RalnodeError, limits
 from ralnode.blocks.finder import BlockFinder
 from ralnode.core.limits import ROOM_SECONDS
 from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.model.name_sizes import ROW_BYTES
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.batch import WriteBatch
-from ralnode.namespace.write.former_names import drop_former
-from ralnode.namespace.write.former_names import former_bytes
-from ralnode.namespace.write.former_names import paths_worth_pruning
-from typing import Final
-import asyncio
-import numpy as np
-import time
+from ralnode.namespace.write.former_names import drop_former, former_bytes, paths_worth_pruning
 
 _WORTHWHILE_BYTES: Final = 1_000_000
 """Outside quotas, former names that take less space than this are left to expire."""

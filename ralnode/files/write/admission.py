@@ -35,7 +35,7 @@ from ralnode.core.clock import clock
 from ralnode.core.limits import ROOM_SECONDS
 from ralnode.dag import cid as cids
 from ralnode.engine.blockmap.block_rows import COPY
-from ralnode.engine.placement.space_offer import lacking_bytes
+from ralnode.engine.placement.space_offer import shortfall_bytes
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.commit import Committer
 from ralnode.files.write.destination import Destination
@@ -202,7 +202,7 @@ class Admission:
         demand = self.engine.table.demand if demand is None else demand
         block_bytes = demand.wanted_bytes(1) + sum(size for size, _ in extra)
         copy_bytes = demand.wanted_bytes(len(rooms)) + sum(size * min(copies, len(rooms)) for size, copies in extra)
-        if not (unplaced := lacking_bytes(rooms, block_bytes, copy_bytes)):
+        if not (unplaced := shortfall_bytes(rooms, block_bytes, copy_bytes)):
             return 0, 0
         return unplaced, bytes_to_free(rooms, block_bytes, copy_bytes, unplaced)
 
