@@ -325,7 +325,7 @@ def open_files(node: Node, stack: AsyncExitStack) -> None:
         storage=node.storage, index=node.dag, engine=node.engine, names=node.namespace_db, finder=finder,
         guard=node.gc_guard, trash=trash,
         destinations=Destinations(node.namespace_db, node.config.node.copies, policies.prepare),
-        say=partial(node.log_event, "info"),
+        log_event=partial(node.log_event, "info"),
     )  # fmt: skip
     node.file_index = file_index = FileIndex(node.data.path, node.data.monitor)
     previous_adds = partial(PreviousAdds, file_index, node.namespace_db, namespace.copies.whole)

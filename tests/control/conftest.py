@@ -363,7 +363,7 @@ class ControlNode:
         browser = Browser(self.namespace, self.policies, self.engine, self.finder, self.status)
         self.program_keys = ProgramKeys(self.identity, self.engine, self.namespace)
         self.writes = WritePath(
-            say=print,
+            log_event=print,
             storage=self.storage, index=self.dag, engine=self.engine, names=self.namespace_db, finder=self.finder,
             guard=self.gc_guard, trash=NoTrash(), destinations=Destinations(self.namespace_db, 2, self.policies.prepare),
         )  # fmt: skip

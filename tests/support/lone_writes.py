@@ -35,5 +35,5 @@ def lone_writes(storage, index, names=None):
     )
     return WritePath(
         storage=storage, index=index, engine=engine, names=names, finder=None, guard=GcGuard(), trash=NoTrash(),
-        destinations=NoSettings(), say=print,
+        destinations=NoSettings(), log_event=print,
     )  # fmt: skip

@@ -411,7 +411,7 @@ class WriteTransaction:
 class WritePath:
     """Builds and holds the parts that all writes of one node share, and begins transactions.
 
-    The node must keep `run`, `spiller.run` and `group_commit.run` running. `say` writes a line to the event log.
+    The node must keep `run`, `spiller.run` and `group_commit.run` running. `log_event` writes a line to the event log.
     """
 
     def __init__(
@@ -425,7 +425,7 @@ class WritePath:
         guard: GcGuard,
         trash: Trash,
         destinations: Destinations,
-        say: Callable[[str], None],
+        log_event: Callable[[str], None],
     ) -> None:
         self.storage = storage
         self.names = names
@@ -438,7 +438,7 @@ class WritePath:
         self.committer = Committer(storage, guard, names, engine, self.copies)
         self.spiller = Spiller(storage, index, engine, names, self.committer)
         self.uploads = UnfinishedUploads()
-        upload_evictor = UploadEvictor(self.uploads, destinations, self.spiller, engine, say)
+        upload_evictor = UploadEvictor(self.uploads, destinations, self.spiller, engine, log_event)
         self.admission = Admission(storage, engine, self.spiller, trash, self.committer, upload_evictor)
         acks = ReplicaAcks(self.copies, engine.version_vector)
         self.sync = SyncCommitter(acks, names, self.copies, self.committer, self.spiller, self.admission)
