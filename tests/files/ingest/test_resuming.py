@@ -100,7 +100,7 @@ async def test_finished_files_of_a_folder_are_not_read_again(failing_bench, tmp_
 
 
 @pytest.mark.parametrize("change", ["content", "profile", "spoilt note", "half a note", "link"])
-async def test_note_that_does_not_fit_is_not_used(failing_bench, tmp_path: Path, change: str) -> None:
+async def test_mismatched_checkpoint_is_not_used(failing_bench, tmp_path: Path, change: str) -> None:
     write_big(tmp_path / "big")
     failing_bench.storage.left_bytes = 86 * MIB
     with pytest.raises(StorageError, match="plug"):
@@ -122,7 +122,7 @@ async def test_note_that_does_not_fit_is_not_used(failing_bench, tmp_path: Path,
     assert root_of(added) == expected(options.profile, seed)
 
 
-async def test_note_about_blocks_that_are_gone_is_found_out(failing_bench, tmp_path: Path) -> None:
+async def test_checkpoint_of_evicted_blocks_is_detected(failing_bench, tmp_path: Path) -> None:
     write_big(tmp_path / "big")
     failing_bench.storage.left_bytes = 86 * MIB
     with pytest.raises(StorageError, match="plug"):
@@ -174,7 +174,7 @@ async def interrupted_upload(bench, seed: str = "big") -> int:  # type: ignore[n
     return offset
 
 
-async def test_upload_goes_on_where_the_node_says(failing_bench) -> None:
+async def test_upload_resumes_at_the_offset_from_the_node(failing_bench) -> None:
     offset = await interrupted_upload(failing_bench)
     assert offset == 64 * MIB
     added = await upload(failing_bench.again(), "big", offset)
@@ -202,7 +202,7 @@ async def test_offset_is_only_for_the_same_file_and_profile(failing_bench) -> No
 
 
 @pytest.mark.parametrize("offset", [1, 64 * MIB - 1, MIB, 89 * MIB, BIG])
-async def test_offset_that_the_node_did_not_say_is_refused(failing_bench, offset: int) -> None:
+async def test_offset_that_the_node_did_not_offer_is_refused(failing_bench, offset: int) -> None:
     await interrupted_upload(failing_bench)
     with pytest.raises(UsageError, match="cannot continue"):
         await upload(failing_bench.again(), "big", offset)

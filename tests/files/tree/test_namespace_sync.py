@@ -135,7 +135,7 @@ async def fill(side: Side, monkeypatch: pytest.MonkeyPatch) -> None:
     )
 
 
-async def test_long_news_go_through_files_that_have_no_name(sides: tuple[Side, Side], monkeypatch, tmp_path) -> None:
+async def test_long_deltas_go_through_unnamed_files(sides: tuple[Side, Side], monkeypatch, tmp_path) -> None:
     one, two = sides
     await fill(two, monkeypatch)
     before, counts = set(tmp_path.rglob("*")), []
