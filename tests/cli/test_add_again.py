@@ -10,15 +10,15 @@ import pytest
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from cli_process import Cli, NodeProcess, Result
+    from cli_process import Cli, CliNode, Result
 else:
-    Cli = NodeProcess = Result = Path = Any
+    Cli = CliNode = Result = Path = Any
 
 pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
-def here(node: NodeProcess, tmp_path: Path) -> Cli:
+def here(node: CliNode, tmp_path: Path) -> Cli:
     return type(node.cli)(node.cli.program, tmp_path, node.socket)
 
 

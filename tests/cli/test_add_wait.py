@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 if TYPE_CHECKING:
-    from cli_process import NodeProcess
+    from cli_process import CliNode
 else:
-    NodeProcess = Any
+    CliNode = Any
 
 pytestmark = pytest.mark.slow
 
 
-def test_it_returns_when_every_copy_is_made_and_fails_when_one_cannot_be(node: NodeProcess, tmp_path: Path) -> None:
+def test_it_returns_when_every_copy_is_made_and_fails_when_one_cannot_be(node: CliNode, tmp_path: Path) -> None:
     (tmp_path / "one").write_bytes(b"one")
     (tmp_path / "two").write_bytes(b"two")
     node.cli.ok("add", str(tmp_path / "one"), "--copies", "1", "--wait")
@@ -25,7 +25,7 @@ def test_it_returns_when_every_copy_is_made_and_fails_when_one_cannot_be(node: N
     assert "not all of its 2 copies can be made now" in failed.err
 
 
-def test_a_script_is_told_when_files_were_left_out(node: NodeProcess, tmp_path: Path) -> None:
+def test_a_script_is_told_when_files_were_left_out(node: CliNode, tmp_path: Path) -> None:
     """`add --wait camera && rm -r camera` must not delete what is nowhere else."""
     camera = tmp_path / "camera"
     camera.mkdir()

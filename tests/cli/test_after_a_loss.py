@@ -14,7 +14,7 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from cli_process import SOURCE, NodeProcess
+from cli_process import SOURCE, CliNode
 from page_client import Client, signed_in
 
 from ralnode.api import UnavailableError
@@ -40,11 +40,11 @@ class Pool:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self.nodes: dict[str, NodeProcess] = {}
+        self.nodes: dict[str, CliNode] = {}
         self.files: dict[str, bytes] = {}
 
     @property
-    def first(self) -> NodeProcess:
+    def first(self) -> CliNode:
         return next(iter(self.nodes.values()))
 
     def join(self, *names: str, grace: str) -> None:
@@ -54,7 +54,7 @@ class Pool:
             (place / "config").write_text(CONFIG.format(grace=grace))
             code = ["--join", self.first.ask("invite")["code"]] if self.nodes else []
             options = ["--name", name, "--capacity", "400MB", *code]
-            self.nodes[name] = NodeProcess(SOURCE, place, *options, env={"RALNODE_CONFIG": str(place / "config")})
+            self.nodes[name] = CliNode(SOURCE, place, *options, env={"RALNODE_CONFIG": str(place / "config")})
             self.nodes[name].start()
 
     def add(self, sizes: Mapping[str, int]) -> None:
@@ -69,7 +69,7 @@ class Pool:
         self.await_health()
 
     def await_health(self) -> None:
-        def is_well(node: NodeProcess) -> bool:
+        def is_well(node: CliNode) -> bool:
             status = node.ask("status")
             counts = (len(status["nodes"]), sum(entry["file_count"] for entry in status["entries"]))
             return counts == (len(self.nodes), len(self.files)) and (status["health"] == "healthy" or not self.files)
@@ -98,7 +98,7 @@ class Pool:
                 found.add(path)
         return found
 
-    def check_damage(self, lost: set[str], node: NodeProcess | None = None) -> dict[str, dict]:
+    def check_damage(self, lost: set[str], node: CliNode | None = None) -> dict[str, dict]:
         """Wait until the node counts and lists exactly these files; return its list."""
         node = node or self.first
 
@@ -185,7 +185,7 @@ def test_two_of_four_die_and_everything_else_is_saved(pool: Pool) -> None:
     assert cli.ok("get", "home/photos", "-o", "again", "--json").json["file_count"] == 30
 
 
-async def look_at_page(node: NodeProcess, lost: set[str]) -> dict[str, bytes]:
+async def look_at_page(node: CliNode, lost: set[str]) -> dict[str, bytes]:
     """Check the page's lists and marks, and return the files in its download of what is readable."""
     link = NodeClient([node.socket]).command("page", {"action": "link"})["link"]
     page = await signed_in(Client(int(link.split(":")[2].partition("/")[0])), link)

@@ -12,9 +12,9 @@ from ralnode.api import UsageError
 from ralnode.cli.client import NodeClient
 
 if TYPE_CHECKING:
-    from cli_process import Cli, NodeProcess
+    from cli_process import Cli, CliNode
 else:
-    Cli = NodeProcess = Any
+    Cli = CliNode = Any
 
 pytestmark = pytest.mark.slow
 
@@ -22,7 +22,7 @@ SIZES = {"a/tiny.txt": 2, "b/IMG 1.HEIC": 31_000, "b/deep/Ko\u0308ln.heic": 5, "
 
 
 @pytest.fixture(scope="module")
-def then(node: NodeProcess) -> str:
+def then(node: CliNode) -> str:
     """Fill the pool, and return a time at which `trip/gone` was still there."""
     for path, size_bytes in SIZES.items():
         (file := node.folder / "trip" / path).parent.mkdir(parents=True, exist_ok=True)
@@ -36,7 +36,7 @@ def then(node: NodeProcess) -> str:
     return datetime.fromtimestamp(born_ms / 1000, UTC).isoformat()
 
 
-def test_du_lists_folders_largest_first_and_the_trash(node: NodeProcess, then: str) -> None:
+def test_du_lists_folders_largest_first_and_the_trash(node: CliNode, then: str) -> None:
     now = node.cli.ok("du", "trip", "-d", "2", "--json").json
     assert (now["file_count"], now["size_bytes"], now["trash_bytes"]) == (4, 34_007, 700)
     assert [tuple(each.values()) for each in now["folders"]] == [
@@ -47,7 +47,7 @@ def test_du_lists_folders_largest_first_and_the_trash(node: NodeProcess, then: s
     assert "did you mean 'trip'" in node.cli("du", "trap").err.lower()
 
 
-def test_ls_gives_subfolders_their_size(node: NodeProcess, then: str) -> None:
+def test_ls_gives_subfolders_their_size(node: CliNode, then: str) -> None:
     lines = {each["path"]: each for each in node.cli.ok("ls", f"trip@{then}", "--json").json["entries"]}
     assert [(lines[name]["size_bytes"], lines[name]["total_bytes"]) for name in ("b", "gone")] == [
         (0, 31_005),
@@ -56,7 +56,7 @@ def test_ls_gives_subfolders_their_size(node: NodeProcess, then: str) -> None:
     assert "31.0 kB" in node.cli.ok("ls", "trip").out
 
 
-def test_find_takes_patterns_times_and_filters(node: NodeProcess, then: str) -> None:
+def test_find_takes_patterns_times_and_filters(node: CliNode, then: str) -> None:
     assert node.cli.ok("find", "*.heic", "trip").out == "trip/b/IMG 1.HEIC\ntrip/b/deep/Ko\u0308ln.heic\n"
     assert node.cli.ok("find", "K\u00d6LN", "-0").out == "trip/b/deep/Ko\u0308ln.heic\0"
     assert node.cli.ok("find", "old", f"trip@{then}").out == "trip/gone/old.heic\n"
@@ -71,7 +71,7 @@ def test_find_refuses_what_it_cannot_honour(cli: Cli, words: list[str]) -> None:
     assert cli("find", *words).code == 64
 
 
-def test_a_long_list_is_whole_and_may_be_left_early(node: NodeProcess) -> None:
+def test_a_long_list_is_whole_and_may_be_left_early(node: CliNode) -> None:
     (node.folder / "many").mkdir()
     for number in range(1100):
         (node.folder / "many" / f"{number:0200}").touch()
@@ -91,7 +91,7 @@ def test_a_long_list_is_whole_and_may_be_left_early(node: NodeProcess) -> None:
 
 
 @pytest.mark.needs_plugin("import")
-def test_a_folder_that_came_by_its_cid_is_named_as_left_out(node: NodeProcess, then: str) -> None:
+def test_a_folder_that_came_by_its_cid_is_named_as_left_out(node: CliNode, then: str) -> None:
     node.cli.ok("export", "trip/b", "-o", "b.car")
     node.cli.ok("import", "b.car", "--name", "fixed")
     assert "left out what is in fixed" in node.cli.ok("find", "nothing").err

@@ -9,9 +9,9 @@ from urllib.parse import urlsplit
 import pytest
 
 if TYPE_CHECKING:
-    from cli_process import NodeProcess
+    from cli_process import CliNode
 else:
-    NodeProcess = Any
+    CliNode = Any
 
 pytestmark = pytest.mark.slow
 
@@ -27,7 +27,7 @@ def download(url: str) -> tuple[int, bytes]:
         connection.close()
 
 
-def test_a_link_is_made_listed_and_revoked(node: NodeProcess) -> None:
+def test_a_link_is_made_listed_and_revoked(node: CliNode) -> None:
     (node.folder / "notes").write_text("hello")
     node.cli.ok("add", "notes")
     made = node.cli.ok("link", "add", "notes", "--expires", "2h")

@@ -28,9 +28,9 @@ from ralnode.core.plugins.finder import Where
 from ralnode.core.plugins.host import load
 
 if TYPE_CHECKING:
-    from cli_process import NodeProcess
+    from cli_process import CliNode
 
-NewNode: TypeAlias = "Callable[..., NodeProcess]"
+NewNode: TypeAlias = "Callable[..., CliNode]"
 NUMBERS = (0, -1, 2**63 - 1, 2**63, 2**70, 10**400, 1e300, math.inf, -math.inf, math.nan)
 TEXTS = ("-1", "1e400TB", "inf", "nan", "9" * 39 + "B", "9" * 100 + "TB", "9" * 35 + " PB", "9" * 30 + "d")
 TABLES: dict[str, type] = {"node": NodeOptions} | {
@@ -131,7 +131,7 @@ ARGUMENTS = {
 """`run` is given a file for its data folder, so that it ends where it would begin."""
 
 
-def _try_the_command_line(node: NodeProcess) -> None:
+def _try_the_command_line(node: CliNode) -> None:
     """In this process, since there are hundreds."""
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(node.folder)

@@ -10,15 +10,15 @@ from urllib.parse import urlsplit
 import pytest
 
 if TYPE_CHECKING:
-    from cli_process import Cli, NodeProcess
+    from cli_process import Cli, CliNode
 else:
-    Cli = NodeProcess = Any
+    Cli = CliNode = Any
 
 pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
-def here(node: NodeProcess) -> Cli:
+def here(node: CliNode) -> Cli:
     return node.cli
 
 
@@ -72,7 +72,7 @@ def test_a_token_is_made_used_listed_and_removed(here: Cli) -> None:
 
 
 def test_a_token_for_gateways_is_valid_on_all_machines_until_it_is_removed(
-    new_node: Callable[..., NodeProcess],
+    new_node: Callable[..., CliNode],
 ) -> None:
     one = new_node("--name", "one", "--capacity", "100MB")
     two = new_node("--name", "two", "--capacity", "100MB", "--join", one.cli.ok("invite").out.strip())
@@ -93,7 +93,7 @@ def test_a_token_for_gateways_is_valid_on_all_machines_until_it_is_removed(
     assert again != made["secret"]
 
 
-def test_these_commands_are_for_the_machine_itself(new_node: Callable[..., NodeProcess]) -> None:
+def test_these_commands_are_for_the_machine_itself(new_node: Callable[..., CliNode]) -> None:
     one = new_node("--name", "one", "--capacity", "100MB")
     two = new_node("--name", "two", "--capacity", "100MB", "--join", one.cli.ok("invite").out.strip())
     two.wait_for(lambda: len(two.ask("nodes")["nodes"]) == 2)

@@ -17,16 +17,16 @@ from ralnode.identity.identity import open_identity
 from ralnode.identity.join_code import JoinCode
 
 if TYPE_CHECKING:
-    from cli_process import NodeProcess
+    from cli_process import CliNode
 else:
-    NodeProcess = Any
+    CliNode = Any
 
 pytestmark = pytest.mark.slow
 
-NewNode = Callable[..., NodeProcess]
+NewNode = Callable[..., CliNode]
 
 
-def online(node: NodeProcess) -> list[str]:
+def online(node: CliNode) -> list[str]:
     """Whom it sees; nobody while it is closed."""
     try:
         return sorted(each["name"] for each in node.ask("nodes")["nodes"] if each["liveness"] == "alive")
@@ -34,11 +34,11 @@ def online(node: NodeProcess) -> list[str]:
         return []
 
 
-def code_of(node: NodeProcess) -> str:
+def code_of(node: CliNode) -> str:
     return str(node.ask("invite")["code"])
 
 
-def members(new_node: NewNode, *names: str) -> list[NodeProcess]:
+def members(new_node: NewNode, *names: str) -> list[CliNode]:
     """A cluster of its own. All but the first were told the code at their start, as in a unit file."""
     first = new_node("--name", names[0], "--capacity", "200MB", "--port", str(free_port()))
     others = [
@@ -49,19 +49,19 @@ def members(new_node: NewNode, *names: str) -> list[NodeProcess]:
     return [first, *others]
 
 
-def await_together(nodes: Sequence[NodeProcess], names: Sequence[str]) -> None:
+def await_together(nodes: Sequence[CliNode], names: Sequence[str]) -> None:
     for node in nodes:
         node.wait_for(lambda node=node: online(node) == sorted(names))  # type: ignore[misc]
 
 
-def add(node: NodeProcess, name: str) -> bytes:
+def add(node: CliNode, name: str) -> bytes:
     data = os.urandom(3_000_000)
     (node.folder / name).write_bytes(data)
     node.cli.ok("add", name)
     return data
 
 
-def read(node: NodeProcess, name: str) -> bytes:
+def read(node: CliNode, name: str) -> bytes:
     node.wait_for(lambda: name in [entry["name"] for entry in node.ask("entries")["entries"]])
     node.cli.ok("get", name, "-o", f"{name}.got")
     return (node.folder / f"{name}.got").read_bytes()
@@ -106,7 +106,7 @@ def test_whoever_has_only_the_old_code_is_shut_out_and_the_data_stays(new_node: 
     assert read(away, "after") == after
 
 
-def kill(*nodes: NodeProcess) -> None:
+def kill(*nodes: CliNode) -> None:
     for node in nodes:
         assert node.process is not None
         node.process.kill()

@@ -8,19 +8,19 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 if TYPE_CHECKING:
-    from cli_process import NodeProcess
+    from cli_process import CliNode
 else:
-    NodeProcess = Any
+    CliNode = Any
 
 pytestmark = pytest.mark.slow
 
 
-def readers(node: NodeProcess) -> str:
+def readers(node: CliNode) -> str:
     """In force there."""
     return str(node.ask("status")["readers"])
 
 
-def test_who_may_read_is_decided_once_for_all_machines(new_node: Callable[..., NodeProcess]) -> None:
+def test_who_may_read_is_decided_once_for_all_machines(new_node: Callable[..., CliNode]) -> None:
     one = new_node("--name", "one", "--capacity", "100MB")
     code = one.cli.ok("invite").out.strip()
     two = new_node("--name", "two", "--capacity", "100MB", "--join", code)

@@ -5,12 +5,12 @@ from collections.abc import Callable
 from contextlib import closing
 
 import pytest
-from cli_process import NodeProcess
+from cli_process import CliNode
 
 
 @pytest.mark.slow
 @pytest.mark.needs_plugin("backup")
-def test_verify_ends_with_1_until_the_loss_of_a_name_is_accepted(new_node: Callable[..., NodeProcess]) -> None:
+def test_verify_ends_with_1_until_the_loss_of_a_name_is_accepted(new_node: Callable[..., CliNode]) -> None:
     node = new_node("--name", "shed", "--capacity", "200MB")
     for name in ("kept", "lost"):
         (node.folder / name).write_text(name)

@@ -20,9 +20,9 @@ from ralnode.control.protocol.answers import CapacityAnswer, PlanAnswer
 from ralnode.control.protocol.jsonable import from_jsonable
 
 if TYPE_CHECKING:
-    from cli_process import Cli, NodeProcess
+    from cli_process import Cli, CliNode
 else:
-    Cli = NodeProcess = Any
+    Cli = CliNode = Any
 
 MIB = 1 << 20
 
@@ -30,7 +30,7 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
-def here(node: NodeProcess, tmp_path: Path) -> Cli:
+def here(node: CliNode, tmp_path: Path) -> Cli:
     """The command line in an empty folder, talking to the node of this file."""
     return type(node.cli)(node.cli.program, tmp_path, node.socket)
 
@@ -231,7 +231,7 @@ def test_more_than_fits_is_refused_with_the_ways_out(here: Cli) -> None:
     assert here.ok("capacity", "--json").json["used_bytes"] - before < MIB
 
 
-def test_an_interrupted_add_goes_on_where_it_stopped(here: Cli, node: NodeProcess) -> None:
+def test_an_interrupted_add_goes_on_where_it_stopped(here: Cli, node: CliNode) -> None:
     top = here.home / "big"
     with top.open("wb") as file:
         for number in range(30):
@@ -349,7 +349,7 @@ def test_watching_shows_changes_until_it_is_stopped(here: Cli) -> None:
     assert watcher.returncode == 130
 
 
-def test_the_plan_is_shown_and_a_block_explained(here: Cli, node: NodeProcess) -> None:
+def test_the_plan_is_shown_and_a_block_explained(here: Cli, node: CliNode) -> None:
     (here.home / "w").write_bytes(Random("w").randbytes(2 * MIB))
     here.ok("add", "w", "--name", "why")
     node.wait_for(lambda: bool(node.ask("status")["plan_digest"]))
@@ -394,7 +394,7 @@ def test_an_unknown_node_is_refused_with_those_there_are(here: Cli) -> None:
     assert here("add", "x", "--node", "attic").code in (66, 77)
 
 
-def test_verify_finds_a_flipped_bit_and_ends_with_1(new_node: Callable[..., NodeProcess]) -> None:
+def test_verify_finds_a_flipped_bit_and_ends_with_1(new_node: Callable[..., CliNode]) -> None:
     node = new_node("--name", "shed", "--capacity", "200MB")
     (node.folder / "f").write_bytes(Random("flip").randbytes(5 * MIB))
     node.cli.ok("add", "f")
@@ -409,7 +409,7 @@ def test_verify_finds_a_flipped_bit_and_ends_with_1(new_node: Callable[..., Node
     assert (result.code, result.json["state"], result.json["bad_count"]) == (1, "done", 1)
 
 
-def test_the_index_is_made_anew_while_the_node_is_stopped(new_node: Callable[..., NodeProcess]) -> None:
+def test_the_index_is_made_anew_while_the_node_is_stopped(new_node: Callable[..., CliNode]) -> None:
     node = new_node("--name", "desk", "--capacity", "200MB")
     (node.folder / "f").write_bytes(Random("index").randbytes(5 * MIB))
     node.cli.ok("add", "f")
@@ -429,13 +429,13 @@ def test_the_index_is_made_anew_while_the_node_is_stopped(new_node: Callable[...
     assert same(node.folder / "f", node.folder / "g")
 
 
-def test_a_second_node_on_the_same_data_is_refused(node: NodeProcess, here: Cli) -> None:
+def test_a_second_node_on_the_same_data_is_refused(node: CliNode, here: Cli) -> None:
     result = here("run", "--data", node.folder / "data", "--port", "0", "--gossip-port", "0", "--page-port", "0")
     assert result.code in (69, 74)
     assert "another" in result.err
 
 
-def test_stop_returns_when_the_node_has_gone(new_node: Callable[..., NodeProcess]) -> None:
+def test_stop_returns_when_the_node_has_gone(new_node: Callable[..., CliNode]) -> None:
     node = new_node("--name", "closet", "--capacity", "50MB")
     stopped = node.cli.ok("stop", "--away", "5", "--json").json
     assert (stopped["node"], stopped["away_seconds"]) == ("closet", 300.0)
@@ -444,7 +444,7 @@ def test_stop_returns_when_the_node_has_gone(new_node: Callable[..., NodeProcess
     assert node.cli("status").code == 69
 
 
-def test_two_nodes_command_each_other(new_node: Callable[..., NodeProcess]) -> None:
+def test_two_nodes_command_each_other(new_node: Callable[..., CliNode]) -> None:
     one = new_node("--name", "garage", "--capacity", "100MB")
     code = one.cli.ok("invite").out.strip()
     two = new_node("--name", "cellar", "--capacity", "100MB", "--join", code)
@@ -465,7 +465,7 @@ def test_two_nodes_command_each_other(new_node: Callable[..., NodeProcess]) -> N
 
 
 def test_a_node_that_stands_alone_leaves_its_empty_cluster_to_join_another(
-    new_node: Callable[..., NodeProcess],
+    new_node: Callable[..., CliNode],
 ) -> None:
     one = new_node("--name", "first", "--capacity", "100MB")
     two = new_node("--name", "second", "--capacity", "100MB")
@@ -482,7 +482,7 @@ def test_a_node_that_stands_alone_leaves_its_empty_cluster_to_join_another(
     assert len(two.ask("nodes")["nodes"]) == 2
 
 
-def test_join_leaves_the_first_process_of_a_container_alone(new_node: Callable[..., NodeProcess]) -> None:
+def test_join_leaves_the_first_process_of_a_container_alone(new_node: Callable[..., CliNode]) -> None:
     container = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child"]
     if subprocess.run([*container, "true"], capture_output=True, check=False).returncode:
         pytest.skip("no process namespaces here")

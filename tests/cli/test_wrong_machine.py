@@ -12,9 +12,9 @@ import pytest
 from waits import free_port
 
 if TYPE_CHECKING:
-    from cli_process import NodeProcess
+    from cli_process import CliNode
 else:
-    NodeProcess = Any
+    CliNode = Any
 
 FAKETIME = next((str(path) for path in Path("/usr/lib").glob("*/faketime/libfaketime.so.1")), "")
 
@@ -31,7 +31,7 @@ needs_faketime = pytest.mark.skipif(not FAKETIME, reason="libfaketime is not ins
 
 @needs_faketime
 def test_a_node_with_a_wrong_clock_refuses_changes_until_it_is_right(
-    new_node: Callable[..., NodeProcess], tmp_path: Path
+    new_node: Callable[..., CliNode], tmp_path: Path
 ) -> None:
     right = new_node("--name", "right", "--capacity", "100MB")
     clock = tmp_path / "clock"
@@ -53,7 +53,7 @@ def test_a_node_with_a_wrong_clock_refuses_changes_until_it_is_right(
 
 
 @needs_faketime
-def test_a_node_on_a_copied_disk_ends_and_says_what_to_do(new_node: Callable[..., NodeProcess], tmp_path: Path) -> None:
+def test_a_node_on_a_copied_disk_ends_and_says_what_to_do(new_node: Callable[..., CliNode], tmp_path: Path) -> None:
     """The copy's wall clock is an hour behind, as that of a machine without a clock chip."""
     clock = tmp_path / "clock"
     clock.write_text("+3600\n")

@@ -94,7 +94,7 @@ def cli(program: list[str], tmp_path: Path) -> Cli:
     return Cli(program, tmp_path)
 
 
-class NodeProcess:
+class CliNode:
     """`ralnode run` with its data in a folder with a short path (unix sockets)."""
 
     def __init__(self, program: list[str], folder: Path, *options: str, env: dict[str, str] | None = None) -> None:
@@ -105,7 +105,7 @@ class NodeProcess:
         self._options = options
         self.process: subprocess.Popen[bytes] | None = None
 
-    def start(self) -> NodeProcess:
+    def start(self) -> CliNode:
         data = () if "--data" in self._options else ("--data", str(self.folder / "data"))
         arguments = [
             "run", *data, "--listen", "127.0.0.1", "--port", "0", "--gossip-port", "0",
@@ -160,15 +160,15 @@ class NodeProcess:
 
 
 @pytest.fixture(scope="module")
-def new_node(program: list[str]) -> Iterator[Callable[..., NodeProcess]]:
+def new_node(program: list[str]) -> Iterator[Callable[..., CliNode]]:
     """Makes nodes; they end with the tests of the file, since even idle ones slow down all that follow."""
-    made: list[NodeProcess] = []
+    made: list[CliNode] = []
     with tempfile.TemporaryDirectory(prefix="ral-", dir="/tmp") as folder:
 
-        def make(*options: str, env: dict[str, str] | None = None) -> NodeProcess:
+        def make(*options: str, env: dict[str, str] | None = None) -> CliNode:
             place = Path(folder) / str(len(made))
             place.mkdir()
-            made.append(NodeProcess(program, place, *options, env=env))
+            made.append(CliNode(program, place, *options, env=env))
             return made[-1].start()
 
         yield make
@@ -179,6 +179,6 @@ def new_node(program: list[str]) -> Iterator[Callable[..., NodeProcess]]:
 
 
 @pytest.fixture(scope="module")
-def node(new_node: Callable[..., NodeProcess]) -> NodeProcess:
+def node(new_node: Callable[..., CliNode]) -> CliNode:
     """One for all tests of a file that do not get in each other's way."""
     return new_node("--name", "attic", "--capacity", "900MB")

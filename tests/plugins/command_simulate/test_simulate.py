@@ -12,9 +12,9 @@ from ralnode.api import UnavailableError
 from ralnode.cli.main import main
 
 if TYPE_CHECKING:
-    from cli_process import Cli, NodeProcess
+    from cli_process import Cli, CliNode
 else:
-    Cli = NodeProcess = Any
+    Cli = CliNode = Any
 
 GUIDE = Path(__file__).parents[3] / "ralnode/docs/plugins.md"
 LAB = ["--nodes", "4TB,attic=2TB@roof,1TB*2", "--files", "film=1TB,300GB*2", "--blocks", "1500"]
@@ -131,7 +131,7 @@ def test_help_teaches_with_an_example(alone: None, capsys: pytest.CaptureFixture
     assert "ralnode plan simulate --nodes 4TB,2TB,500GB --lose 1" in capsys.readouterr().out
 
 
-def planned_sources(node: NodeProcess) -> set[str]:
+def planned_sources(node: CliNode) -> set[str]:
     try:
         return {line["name"] for line in node.ask("plan_view")["sources"]}
     except UnavailableError:  # no plan yet
@@ -139,7 +139,7 @@ def planned_sources(node: NodeProcess) -> set[str]:
 
 
 @pytest.mark.slow
-def test_the_present_cluster_is_what_the_running_node_plans_for(node: NodeProcess) -> None:
+def test_the_present_cluster_is_what_the_running_node_plans_for(node: CliNode) -> None:
     (node.folder / "film").write_bytes(bytes(range(256)) * 20_000)
     node.cli.ok("add", "film")
     node.wait_for(lambda: "film" in planned_sources(node))

@@ -8,7 +8,7 @@ from urllib.parse import urljoin
 from urllib.request import urlopen
 
 import pytest
-from cli_process import NodeProcess
+from cli_process import CliNode
 
 from ralnode.api.left_out import FolderSummary, LeftOutFile
 from ralnode_watch.left_out_command import Machine, _lines
@@ -16,7 +16,7 @@ from ralnode_watch.left_out_command import Machine, _lines
 
 @pytest.mark.slow
 @pytest.mark.needs_plugin("doctor")
-def test_what_is_left_out_shows_on_every_machine(new_node: Callable[..., NodeProcess], tmp_path: Path) -> None:
+def test_what_is_left_out_shows_on_every_machine(new_node: Callable[..., CliNode], tmp_path: Path) -> None:
     folder = tmp_path / "photos"
     folder.mkdir()
     for name in ("good.jpg", ".ralignore", "junk"):
