@@ -3,8 +3,6 @@
 import asyncio
 import base64
 import http.client
-import logging
-import random
 from collections.abc import Mapping
 from contextlib import closing
 from pathlib import Path
@@ -12,30 +10,19 @@ from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 from xml.etree import ElementTree
 
-from ralnode.api import Context, ProgramKey, Settings
-from ralnode.testing.fake_identity import FakeIdentity
-from ralnode.testing.memory_tree import MemoryTree
+from memory_node import MemoryNode
+
+from ralnode.api import ProgramKey
 from ralnode_gateway_webdav.options import WebdavOptions
 from ralnode_gateway_webdav.server import WebdavGateway
 
 SECRET = "geheim"
-
-
-class MemoryNode:
-    def __init__(self) -> None:
-        self.tree = MemoryTree()
-        self.keys = {
-            key.name: key
-            for key in (
-                ProgramKey("ann", SECRET, "write"),
-                ProgramKey("eve", SECRET, "write"),
-                ProgramKey("tv", SECRET, "read"),
-                ProgramKey("camera", SECRET, "write", "photos/camera"),
-            )
-        }
-
-    def program_keys(self) -> Mapping[str, ProgramKey]:
-        return self.keys
+KEYS = (
+    ProgramKey("ann", SECRET, "write"),
+    ProgramKey("eve", SECRET, "write"),
+    ProgramKey("tv", SECRET, "read"),
+    ProgramKey("camera", SECRET, "write", "photos/camera"),
+)
 
 
 class Answer(NamedTuple):
@@ -59,11 +46,9 @@ class Answer(NamedTuple):
 class Drive:
     """The gateway and a client of it, with one connection."""
 
-    def __init__(self, node: MemoryNode, folder: Path, options: WebdavOptions) -> None:
-        self.node = node
-        settings = Settings("attic", "home", "", folder, "127.0.0.1", 0, 0, 0, 10**9, 0, ())
-        context = Context(settings, FakeIdentity("attic"), node, logging.getLogger("t"), random.Random(1), 1)  # type: ignore[arg-type]
-        self.gateway = WebdavGateway(context, options)
+    def __init__(self, folder: Path, options: WebdavOptions) -> None:
+        self.node = MemoryNode(KEYS)
+        self.gateway = WebdavGateway(self.node.context(folder), options)
         self._connection: http.client.HTTPConnection | None = None
 
     @property

@@ -11,7 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
-from webdav_drive import SECRET, Drive, MemoryNode
+from webdav_drive import SECRET, Drive
 
 from ralnode.api import Item, LocalError, RefusedError, UnavailableError
 from ralnode_command_mount import rclone
@@ -46,7 +46,7 @@ def mount(folder: Path, tmp_path: Path, request: pytest.FixtureRequest) -> Itera
 
 @pytest.fixture
 async def drive(tmp_path: Path) -> AsyncIterator[Drive]:
-    found = Drive(MemoryNode(), tmp_path, WebdavOptions(port=0))
+    found = Drive(tmp_path, WebdavOptions(port=0))
     await found.gateway.start()
     yield found
     found.close()

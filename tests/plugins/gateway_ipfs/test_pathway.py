@@ -7,6 +7,7 @@ import random
 import re
 import tarfile
 import time
+from pathlib import Path
 from urllib.parse import quote
 
 import pytest
@@ -18,6 +19,7 @@ from ralnode.dag.pb import Link
 from ralnode.dag.profile import Profile
 from ralnode_gateway_ipfs.files import sniff
 
+FIXTURES = Path(__file__).parent / "fixtures"
 LISTING = "bafybeig6ka5mlwkl4subqhaiatalkcleo4jgnr3hqwvpmsqfca27cijp3i"
 TEXT = "bafkreialihlqnf5uwo4byh4n3cmwlntwqzxxs2fg5vanqdi3d7tb2l5xkm"
 CACHE = [
@@ -45,7 +47,7 @@ def fixtures(node):
         "dir-listing", "gateway-cache", "dir-with-duplicate-files", "file-3k-and-3-blocks-missing-block", "inside-root",
         "gateway-raw-block", "symlink", "dir-with-percent-encoded-filename", "outside-root", "dir-with-dag-cbor-with-links",
     ):  # fmt: skip
-        node.add_car(f"{name}.car")
+        node.add_car(FIXTURES / f"{name}.car")
 
 
 def add_directory(node, names: dict[bytes, bytes]) -> str:

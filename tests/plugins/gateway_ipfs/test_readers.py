@@ -67,13 +67,13 @@ async def test_it_opens_to_the_lan_and_closes_while_it_runs(running, node, outer
     port = running.listening().port
     assert await answer("127.0.0.1", port) == b"HTTP/1.1 200"
     assert await answer(outer, port) == b""
-    node.who = "lan"
+    node.shares_with = "lan"
     await moved(running, "0.0.0.0", with_tls=True)
     assert running.listening().port == port
     assert await answer(outer, port) == b"HTTP/1.1 200"
     idle, writer = await asyncio.open_connection(outer, port)
     silent, other = await asyncio.open_connection(outer, running.listening().tls_port)
-    node.who = "members"
+    node.shares_with = "members"
     async with asyncio.timeout(4):
         with contextlib.suppress(ConnectionError):
             assert await idle.read() == b""

@@ -1,6 +1,7 @@
 """The Trustless Gateway: the tables of gateway-conformance (block 7, CAR 52) and what they leave out."""
 
 import asyncio
+from pathlib import Path
 
 import pytest
 
@@ -9,6 +10,7 @@ from ralnode.dag import cid as cids
 from ralnode_gateway_ipfs.options import IpfsOptions
 from ralnode_gateway_ipfs.server import IpfsGateway
 
+FIXTURES = Path(__file__).parent / "fixtures"
 RAW, CAR = "application/vnd.ipld.raw", "application/vnd.ipld.car"
 IMMUTABLE = "public, max-age=29030400, immutable"
 
@@ -82,7 +84,7 @@ def fixtures(node):
         "gateway-raw-block", "subdir-with-two-single-block-files", "subdir-with-mixed-block-files",
         "file-3k-and-3-blocks-missing-block", "dir-with-dag-cbor-with-links", "dir-with-duplicate-files",
     ):  # fmt: skip
-        node.add_car(f"{name}.car")
+        node.add_car(FIXTURES / f"{name}.car")
 
 
 def is_car(answer) -> bool:
@@ -110,7 +112,7 @@ async def test_a_car_has_exactly_the_blocks_asked_for_in_order(client, path, que
 @pytest.mark.parametrize("by_accept", [False, True])
 @pytest.mark.parametrize("scope", ["dag-scope=block", "dag-scope=all", "dag-scope=entity", "entity-bytes=0:*", ""])
 async def test_a_car_through_a_hamt_proves_the_path_and_no_more(client, node, scope, by_accept) -> None:
-    (root, *_) = node.add_car("single-layer-hamt-with-multi-block-files.car")
+    (root, *_) = node.add_car(FIXTURES / "single-layer-hamt-with-multi-block-files.car")
     wanted = {"Accept": CAR} if by_accept else {}
     form = "" if by_accept else "&format=car"
     answer = await client.ask(f"/ipfs/{root}/685.txt?{scope}{form}", **wanted)

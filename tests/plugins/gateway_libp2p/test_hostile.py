@@ -291,7 +291,7 @@ async def test_who_promises_everything_and_sends_nothing_is_asked_last(
     monkeypatch.setattr(fetching, "SILENT_SECONDS_MAX", 0.5)
     liar, honest, reader = await lab.start("liar"), await lab.start("honest"), await lab.start("reader", "members")
     keys = honest.node.put(*(DICE.randbytes(1000) for _ in range(60)))
-    liar.node.blocks_here |= honest.node.blocks_here
+    liar.node.here |= honest.node.here
     monkeypatch.setattr(liar.node, "stored", lambda _keys: asyncio.sleep(1000))
     client = reader.client(keys[0], [str(liar.place), str(honest.place)])
     async with asyncio.timeout(20):
@@ -303,11 +303,11 @@ async def test_who_promises_everything_and_sends_nothing_is_asked_last(
 async def test_a_cancelled_block_leaves_no_half_sent_stream(lab: Lab) -> None:
     victim = await lab.start("victim")
     blocks = [DICE.randbytes(2_000_000) for _ in range(8)]
-    victim.node.blocks_of_members = {cids.make(cids.RAW, block): block for block in blocks}
+    victim.node.elsewhere = {cids.make(cids.RAW, block): block for block in blocks}
     async with connected(victim) as hostile:
         await until(lambda: victim.host.connections, pause_seconds=0.01)
         stream = await hostile.open(PROTOCOL)
-        for key in victim.node.blocks_of_members:
+        for key in victim.node.elsewhere:
             await stream.send(with_length(encode_wants([Want(key)])))
             await asyncio.sleep(DICE.uniform(0, 0.02))
             await stream.send(with_length(encode_wants([Want(key, is_cancel=True)])))

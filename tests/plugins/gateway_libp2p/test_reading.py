@@ -30,7 +30,7 @@ async def test_a_block_is_read_from_the_peer_that_was_named(lab: Lab) -> None:
 async def test_a_block_that_only_another_member_has_is_fetched_for_the_reader(lab: Lab) -> None:
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     key = cids.make(cids.RAW, b"in the cellar")
-    attic.node.blocks_of_members[key] = b"in the cellar"
+    attic.node.elsewhere[key] = b"in the cellar"
     assert await reader.fetch(key, attic.place) == b"in the cellar"
 
 
@@ -39,8 +39,8 @@ async def test_a_block_that_moves_to_another_member_is_still_served(lab: Lab) ->
     (key,) = attic.node.put(b"moving")
 
     async def held_until_now(keys: Sequence[bytes]) -> Sequence[bool]:
-        attic.node.blocks_of_members |= attic.node.blocks_here
-        attic.node.blocks_here.clear()
+        attic.node.elsewhere |= attic.node.here
+        attic.node.here.clear()
         return [True] * len(keys)
 
     attic.node.held = held_until_now  # type: ignore[method-assign]
@@ -52,7 +52,7 @@ async def test_a_member_that_is_busy_for_a_moment_is_asked_again(lab: Lab, monke
     monkeypatch.setattr(serving, "RETRY_SECONDS", 0.1)
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     key = cids.make(cids.RAW, b"in the cellar")
-    attic.node.blocks_of_members[key] = b"in the cellar"
+    attic.node.elsewhere[key] = b"in the cellar"
     blocks, asked = attic.node.blocks, list[object]()
 
     async def busy_at_first(keys: Sequence[bytes]) -> Sequence[bytes]:
@@ -169,7 +169,7 @@ async def test_a_block_that_comes_later_is_sent_without_another_question(lab: La
     await asyncio.sleep(0.3)
     assert not reading.done()
     attic.node.put(b"late")
-    attic.node.news.set()
+    attic.node.changed.set()
     async with asyncio.timeout(5):
         assert await reading == b"late"
 
@@ -185,7 +185,7 @@ async def test_a_named_peer_is_dialled_again_until_the_fetch_ends(
     assert await client.block(first) == b"1"
     for key in others:
         attic.host.drop(attic.host.connections, "the cable was pulled")
-        assert await client.block(key) == attic.node.blocks_here[key]
+        assert await client.block(key) == attic.node.here[key]
     await client.close()
     attic.host.drop(attic.host.connections, "the cable was pulled")
     await until(lambda: not reader.host.connections, pause_seconds=0.01)

@@ -3,18 +3,15 @@
 import asyncio
 import http.client
 import json
-import logging
-import random
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
+from memory_node import MemoryNode
+from waits import until
 
-from ralnode.api import Context, NodeInfo, NotFoundError, Settings
-from ralnode.dag import cid as cids
-from ralnode.testing.fake_identity import FakeIdentity
 from ralnode_gateway_pinning import worker
 from ralnode_gateway_pinning.options import PinningOptions
 from ralnode_gateway_pinning.server import PinningGateway
@@ -22,53 +19,12 @@ from ralnode_gateway_pinning.server import PinningGateway
 GATEWAY = "http://192.0.2.7:8080"
 
 
-class MemoryNode:
-    def __init__(self) -> None:
-        self.names: dict[str, bytes] = {}
-        """Path -> root."""
-        self.pulled: list[tuple[str, str]] = []
-        self.gate = asyncio.Event()
-        self.gate.set()
-        self.trouble: Callable[[str], Exception | None] = lambda _url: None
-        """`_url`: the places, with commas between."""
-        self.notes: list[str] = []
-        self.me = NodeInfo(bytes(range(32)), "attic", "", 0, (), 0)
-
-    def nodes(self) -> Sequence[NodeInfo]:
-        return [self.me]
-
-    def note(self, level: str, text: str) -> None:
-        self.notes.append(f"{level}: {text}")
-
-    async def name(self, root: bytes, path: str) -> bool:
-        if root not in self.names.values():
-            return False
-        self.names[path] = root
-        return True
-
-    async def pull(self, places: Sequence[str], cid: bytes, path: str, *, address: str = "") -> Mapping[str, Any]:
-        self.pulled.append((url := ",".join(places), cids.to_text(cid)))
-        await self.gate.wait()
-        if (trouble := self.trouble(url)) is not None:
-            raise trouble
-        self.names[path] = cid
-        return {}
-
-    async def command(self, name: str, params: Mapping[str, Any], node: str | None = None) -> Mapping[str, Any]:
-        assert name == "rm"
-        if self.names.pop(params["path"], None) is None:
-            raise NotFoundError("there is no such file")
-        return {}
-
-
 class Service:
     """The gateway and a client of it."""
 
     def __init__(self, node: MemoryNode, folder: Path, options: PinningOptions) -> None:
         self.node = node
-        settings = Settings("attic", "home", "", folder, "127.0.0.1", 0, 0, 0, 10**9, 0, ())
-        context = Context(settings, FakeIdentity("attic"), node, logging.getLogger("t"), random.Random(1), 1)  # type: ignore[arg-type]
-        self.gateway = PinningGateway(context, options)
+        self.gateway = PinningGateway(node.context(folder), options)
 
     @property
     def token(self) -> str:
@@ -106,10 +62,11 @@ class Service:
         return str(found["requestid"])
 
     async def until(self, request_id: str, state: str) -> Any:
-        async with asyncio.timeout(30):
-            while (found := (await self.ask("GET", f"/pins/{request_id}"))[1])["status"] != state:
-                await asyncio.sleep(0.01)
-            return found
+        async def find() -> Any:
+            _, pin = await self.ask("GET", f"/pins/{request_id}")
+            return pin if pin["status"] == state else None
+
+        return await until(find, 30, pause_seconds=0.01)
 
 
 @pytest.fixture

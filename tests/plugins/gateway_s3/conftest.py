@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import logging
-import random
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -14,10 +12,9 @@ import boto3
 import pytest
 from botocore.config import Config
 from certificates import make_certificate
+from memory_node import MemoryNode
 
-from ralnode.api import Context, ProgramKey, Settings
-from ralnode.testing.fake_identity import FakeIdentity
-from ralnode.testing.memory_tree import MemoryTree
+from ralnode.api import ProgramKey
 from ralnode_gateway_s3.options import S3Options
 from ralnode_gateway_s3.server import S3Gateway
 
@@ -26,17 +23,6 @@ KEYS = (
     ProgramKey("eye", "s2", "read"),
     ProgramKey("part", "s3", "write", "backups/nas"),
 )
-
-
-class MemoryNode:
-    """What the gateway asks of its node."""
-
-    def __init__(self) -> None:
-        self.tree = MemoryTree()
-        self.keys: Mapping[str, ProgramKey] = {key.name: key for key in KEYS}
-
-    def program_keys(self) -> Mapping[str, ProgramKey]:
-        return self.keys
 
 
 class Client:
@@ -57,7 +43,7 @@ class Client:
 
 @pytest.fixture
 def node() -> MemoryNode:
-    return MemoryNode()
+    return MemoryNode(KEYS)
 
 
 @pytest.fixture(scope="session")
@@ -67,10 +53,8 @@ def certificate(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Path]:
 
 @pytest.fixture
 async def gateway(node: MemoryNode, certificate: tuple[Path, Path], tmp_path: Path) -> AsyncIterator[S3Gateway]:
-    settings = Settings("attic", "home", "", tmp_path, "127.0.0.1", 0, 0, 0, 10**9, 0, ())
-    context = Context(settings, FakeIdentity("attic"), node, logging.getLogger("t"), random.Random(1), 1)  # type: ignore[arg-type]
     options = S3Options(port=0, tls_port=0, tls_certificate=str(certificate[0]), tls_key=str(certificate[1]))
-    made = S3Gateway(context, options)
+    made = S3Gateway(node.context(tmp_path), options)
     await made.start()
     try:
         yield made

@@ -75,14 +75,14 @@ async def test_people_are_told_what_to_type(drive: Drive, tmp_path: Path) -> Non
     }  # fmt: skip
     assert drive.gateway.sign_in("fd00::1", key).fields["Address"].startswith("http://[fd00::1]:")
     options = WebdavOptions(tls_certificate="nas.pem")
-    safe = Drive(drive.node, tmp_path, options).gateway.sign_in("192.168.1.5", key).fields
+    safe = Drive(tmp_path, options).gateway.sign_in("192.168.1.5", key).fields
     assert safe["With TLS"] == "https://192.168.1.5:9471/photos/camera/"
 
 
 def test_settings_that_cannot_work_are_refused(drive: Drive) -> None:
     for options in (WebdavOptions(port=70_000), WebdavOptions(connections_max=0)):
         with pytest.raises(ConfigError):
-            type(drive)(drive.node, drive.gateway._context.settings.data_dir, options)
+            type(drive)(drive.gateway._context.settings.data_dir, options)
 
 
 async def test_the_way_to_the_folder_of_a_new_key_can_be_browsed(drive: Drive) -> None:
