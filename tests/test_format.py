@@ -1,27 +1,23 @@
 """The page about the disk is enough to read one: its script gets files back from a node's data folder, without ralnode."""
 
-import asyncio
 import os
 import re
 import sqlite3
-from contextlib import AsyncExitStack, closing
+from contextlib import closing
 from pathlib import Path
 
 import pytest
+from home_nodes import Home
 from made_dags import SMALL, file_of, folder_of
 from pulled_disks import Disks, Run, code, recover
 
 from ralnode.api import Block, Facts
 from ralnode.api.limits import MIB
-from ralnode.core.config.effective import load as load_config
-from ralnode.core.plugins.finder import Where
-from ralnode.core.plugins.host import load
 from ralnode.dag import cid
 from ralnode.dag.profile import Profile
 from ralnode.files.ingest import AddOptions
 from ralnode.namespace.model.rows import encode_facts
 from ralnode.namespace.write.batch import WriteBatch
-from ralnode.node.node import Node
 from ralnode.testing.content import content
 from ralnode_storage_sqlite.carfile import HEADER
 
@@ -36,20 +32,10 @@ async def add(folder: Path, unfinished: Path, data: Path, home: Path) -> None:
         row = writing.table.shown_at(f"{folder.name}/empty")
         writing.put(row.path, row.content, encode_facts(Facts(1, etag="abc")))
 
-    async def on_open(_stack: AsyncExitStack) -> None:
-        added = await node.ingest.add_path(folder, AddOptions(folder.name))
-        await node.publish(added)
+    async with Home(home).node("attic", **{"node.data_dir": str(data)}) as node:
+        await node.publish(await node.ingest.add_path(folder, AddOptions(folder.name)))
         await node.namespace_db.change(upload)
         await node.ingest.add_path(unfinished, AddOptions(unfinished.name))
-        node.request_stop()
-
-    flags = {
-        "node.data_dir": str(data), "node.listen_host": "127.0.0.1", "node.transport_port": "0", "node.gossip_port": "0",
-        "node.page_port": "0", "node.capacity": "100 MB", "use.discovery": "static", "use.gateway": "",
-    }  # fmt: skip
-    environ = {"HOME": str(home)}
-    node = Node(load_config(environ, flags), load(Where(environ)), environ)
-    await asyncio.wait_for(node.run(on_open), 60)
 
 
 def tree(folder: Path) -> dict[str, bytes | str | None]:

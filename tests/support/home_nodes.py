@@ -1,4 +1,7 @@
-"""Whole nodes with the real plugins, in this process and over loopback: a home with several machines."""
+"""`Home`, through which every test runs a whole node in its own process. `node_process` starts one as a process.
+
+The nodes have the real plugins unless a test chooses others, and talk to each other over loopback.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,7 @@ from ralnode.api import Source
 from ralnode.control.commands.mutations import join_code
 from ralnode.core.config.effective import load as load_config
 from ralnode.core.plugins.finder import Where
-from ralnode.core.plugins.host import load
+from ralnode.core.plugins.host import PluginSet, load
 from ralnode.files.ingest import AddOptions
 from ralnode.node.node import Node
 
@@ -23,17 +26,15 @@ class Home:
 
     def __init__(self, path: Path, plugin_dirs: tuple[Path, ...] = (), config: Path | None = None) -> None:
         self.environ = {"HOME": str(path)} | ({"RALNODE_CONFIG": str(config)} if config else {})
+        """The environment from which settings and plugins are loaded."""
+        self.node_environ: dict[str, str] = {}
+        """The environment that the running nodes see, which may name systemd's socket."""
         self.path = path
         self.plugin_dirs = plugin_dirs
         self.code = ""
 
-    @asynccontextmanager
-    async def node(self, name: str, capacity: str = "100 MB", **flags: str) -> AsyncIterator[Node]:
-        opened: asyncio.Future[Node] = asyncio.get_running_loop().create_future()
-
-        async def on_open(_stack: AsyncExitStack) -> None:
-            opened.set_result(node)
-
+    def create(self, name: str, capacity: str = "100 MB", **flags: str) -> Node:
+        """Return a node that has not been started. `flags` override settings, and have keys such as `node.zone`."""
         given: Mapping[str, Any] = {
             "node.name": name,
             "node.data_dir": str(self.path / name),
@@ -47,8 +48,20 @@ class Home:
             "use.gateway": "",
             **flags,
         }
-        config = load_config(self.environ, given)
-        node = Node(config, load(Where(self.environ, self.plugin_dirs)), {})
+        return Node(load_config(self.environ, given), self.load_plugins(), self.node_environ)
+
+    def load_plugins(self) -> PluginSet:
+        return load(Where(self.environ, self.plugin_dirs))
+
+    @asynccontextmanager
+    async def node(self, name: str, capacity: str = "100 MB", **flags: str) -> AsyncIterator[Node]:
+        """Run a node for the duration of the context. Raise the error that ends its start, if there is one."""
+        opened: asyncio.Future[Node] = asyncio.get_running_loop().create_future()
+
+        async def on_open(_stack: AsyncExitStack) -> None:
+            opened.set_result(node)
+
+        node = self.create(name, capacity, **flags)
         task = asyncio.create_task(node.run(on_open))
         await asyncio.wait([task, opened], timeout=100, return_when=asyncio.FIRST_COMPLETED)
         if task.done():
@@ -67,7 +80,7 @@ async def whole(node: Node, path: str) -> bytes:
 
 
 async def add(node: Node, path: Path, size_bytes: int = 0, **options: Any) -> str:
-    """A file or folder as `ralnode add` adds it on that machine, made of noise where there is none yet. Returns its name in the pool."""
+    """Add a file or folder as `ralnode add` does, and return its name in the pool. A missing file is made of noise."""
     if not path.exists():
         path.write_bytes(random.Random(path.name).randbytes(size_bytes))
     given = {"origin": f"{node.engine.me.name}:{path}", **options}
@@ -75,7 +88,7 @@ async def add(node: Node, path: Path, size_bytes: int = 0, **options: Any) -> st
 
 
 def states(node: Node, source: Source) -> set[int]:
-    """As what its blocks are there, as far as the engine knows."""
+    """Return the states in which the node's block table has the leaves of a content."""
     table = node.engine.table
     return set(table.held_of(table.leaves_of(source.root)).tolist()) if source.root in table else set()
 

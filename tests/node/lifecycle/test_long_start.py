@@ -14,13 +14,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from home_nodes import Home
 
 from ralnode.api import migrations
-from ralnode.core.config.effective import load as load_config
-from ralnode.core.plugins.finder import Where
-from ralnode.core.plugins.host import load
 from ralnode.core.process import sd_notify
-from ralnode.node.node import Node
 from ralnode_storage_sqlite import schema
 
 START_SECONDS = 1.0
@@ -37,21 +34,21 @@ class Manager:
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self._socket.bind(str(address))
         self._socket.setblocking(False)
-        self.said: list[str] = []
+        self.messages: list[str] = []
         self.killed = False
 
     async def watch(self) -> None:
         """Until READY, or until the time is over."""
         deadline = time.monotonic() + START_SECONDS + 3  # what comes before the store is opened: plugins are loaded
         loop = asyncio.get_running_loop()
-        while "READY=1" not in self.said and not self.killed:
+        while "READY=1" not in self.messages and not self.killed:
             try:
                 async with asyncio.timeout(deadline - time.monotonic()):
                     message = (await loop.sock_recv(self._socket, 4096)).decode()
             except TimeoutError:
                 self.killed = True
                 return
-            self.said.append(message)
+            self.messages.append(message)
             if message.startswith("STATUS=upgrading") and "so far" not in message:
                 deadline = time.monotonic() + START_SECONDS
             if message.startswith("EXTEND_TIMEOUT_USEC="):
@@ -71,17 +68,11 @@ def slowly(connection: sqlite3.Connection) -> None:
 
 
 async def start(tmp_path: Path, manager: Manager) -> None:
-    flags = {
-        "node.data_dir": str(tmp_path / "data"), "node.listen_host": "127.0.0.1", "node.transport_port": "0",
-        "node.gossip_port": "0", "node.page_port": "0", "node.capacity": "100 MB", "use.discovery": "static", "use.gateway": "",
-    }  # fmt: skip
-    environ = {"NOTIFY_SOCKET": str(tmp_path / "notify")}
-
-    node = Node(load_config({"HOME": str(tmp_path)}, flags), load(Where({"HOME": str(tmp_path)})), environ)
-    running = asyncio.create_task(node.run())
-    await manager.watch()
-    node.request_stop()
-    await asyncio.wait_for(running, 30)
+    home = Home(tmp_path)
+    home.node_environ["NOTIFY_SOCKET"] = str(tmp_path / "notify")
+    watching = asyncio.create_task(manager.watch())
+    async with home.node("attic"):
+        await watching
 
 
 @pytest.fixture
@@ -89,8 +80,8 @@ async def manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
     """With a store that a later start has to upgrade."""
     made = Manager(tmp_path / "notify")
     await start(tmp_path, made)
-    assert "READY=1" in made.said
-    made.said.clear()
+    assert "READY=1" in made.messages
+    made.messages.clear()
     steps = {schema.SCHEMA_VERSION: migrations.Migration(slowly)}
     monkeypatch.setattr(schema, "SCHEMA", replace(schema.SCHEMA, version=schema.SCHEMA_VERSION + 1, migrations=steps))
     yield made
@@ -106,7 +97,7 @@ async def test_progress_keeps_systemd_waiting_beyond_the_hour(
     monkeypatch.setattr(migrations, "_INSTRUCTIONS", 10_000)
     await start(tmp_path, manager)
     assert not manager.killed
-    assert any("so far" in line for line in manager.said if line.startswith("STATUS=upgrading index.db"))
+    assert any("so far" in line for line in manager.messages if line.startswith("STATUS=upgrading index.db"))
 
 
 async def test_without_progress_it_waits_as_long_as_the_node_asks_for_patience(

@@ -3,13 +3,14 @@
 import asyncio
 import shutil
 import sys
-from collections.abc import AsyncIterator, Iterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import Iterator
+from contextlib import AbstractAsyncContextManager
 from itertools import pairwise
 from pathlib import Path
 from typing import cast
 
 import pytest
+from home_nodes import Home
 from waits import until
 
 from ralnode.api import (
@@ -24,17 +25,14 @@ from ralnode.api import (
 )
 from ralnode.control.commands.mutations import join_code
 from ralnode.control.commands.registry import run
-from ralnode.core.config.effective import load as load_config
-from ralnode.core.plugins.finder import Where
-from ralnode.core.plugins.host import PluginSet, load
 from ralnode.engine.events import Ticked
 from ralnode.node.metrics.table import SPECS
 from ralnode.node.node import Node
 from ralnode.testing.memory_storage import MemoryStorage
 
 FAKES = Path(__file__).with_name("ralnode_t_fakes.py")
-USE = '[use]\nstorage = "fake"\ntransport = "fake"\ngossip = "fake"\nplanner = "fake"\n'
-LISTS = 'discovery = ["fake"]\ngateway = ["fake"]\nui = ["fake"]\n'
+ROLES = ("storage", "transport", "gossip", "planner", "discovery", "gateway", "ui")
+USE_FAKES = {f"use.{role}": "fake" for role in ROLES}
 
 
 class Lab:
@@ -47,40 +45,19 @@ class Lab:
         shutil.copy(FAKES, self.plugins)
         (self.plugins / FAKES.name).chmod(0o644)
 
-    def load(self, only: str = "t_fakes") -> PluginSet:
-        return load(Where({"HOME": str(self.path), "RALNODE_PLUGINS": only}, (self.plugins,)))
+    def home(self, text: str = "", only: str = "t_fakes") -> Home:
+        """Return a home whose nodes have `text` as their configuration file, and load `only` these plugins."""
+        (config := self.path / "ralnode.toml").write_text(text)
+        home = Home(self.path, (self.plugins,), config)
+        home.environ["RALNODE_PLUGINS"] = only
+        return home
 
-    def node(self, text: str = "", **flags: str) -> Node:
-        path = self.path / "ralnode.toml"
-        path.write_text(USE + LISTS + text)
-        given = {
-            "data_dir": str(self.path / "data"),
-            "listen_host": "127.0.0.1",
-            "gossip_port": "0",
-            "capacity": "1 GB",
-            "name": "lab",
-            **flags,
-        }
-        config = load_config({}, {f"node.{name}": value for name, value in given.items()}, path)
-        return Node(config, self.load(), {})
+    def node(self, text: str = "") -> Node:
+        return self.home(text).create("lab", "1 GB", **USE_FAKES)
 
-    @asynccontextmanager
-    async def running(self, text: str = "", **flags: str) -> AsyncIterator[Node]:
-        opened: asyncio.Future[Node] = asyncio.get_running_loop().create_future()
-
-        async def on_open(_stack: AsyncExitStack) -> None:
-            opened.set_result(node)
-
-        node = self.node(text, **flags)
-        task = asyncio.create_task(node.run(on_open))
-        await asyncio.wait([task, opened], timeout=100, return_when=asyncio.FIRST_COMPLETED)
-        if task.done():
-            task.result()
-        try:
-            yield opened.result()
-        finally:
-            node.request_stop()
-            await asyncio.wait_for(task, 30)
+    def running(self, text: str = "", name: str = "lab", **settings: str) -> AbstractAsyncContextManager[Node]:
+        flags = {f"node.{key}": value for key, value in settings.items()}
+        return self.home(text).node(name, "1 GB", **USE_FAKES, **flags)
 
 
 @pytest.fixture
@@ -174,7 +151,10 @@ async def test_an_open_node_answers_what_it_is_asked(lab: Lab) -> None:
         with pytest.raises(RefusedError, match="not allowed from the status page"):
             await node.api.command("config", {})
         assert await node.api.block(b"\x01\x55\x12\x20" + bytes(32)) is None
-        assert [row["active"] for row in (await run(node, "plugins", {}))["plugins"]] == [True] * 15
+        plugins = (await run(node, "plugins", {}))["plugins"]
+        assert sorted(row["role"] for row in plugins if row["name"] == "t_fakes") == sorted(ROLES)
+        assert {row["name"] for row in plugins if row["role"] == "service"} == {"service_lists", "service_notify"}
+        assert all(row["active"] for row in plugins)
         assert {"key": "node.name", "value": "lab", "origin": "flag --name"} in (await run(node, "config", {}))["rows"]
         assert join_code(node).startswith("ral1")
         with pytest.raises(RalnodeError, match="nothing"):
@@ -250,12 +230,16 @@ async def test_a_provider_whose_object_cannot_play_its_role_is_refused(lab: Lab)
 
 
 def test_what_is_loaded_is_what_was_named_and_the_built_in_service(lab: Lab) -> None:
-    assert [plugin.name for plugin in lab.load().plugins] == ["service_lists", "service_notify", "t_fakes"]
-    assert lab.load("").plugins == []
+    assert [plugin.name for plugin in lab.home().load_plugins().plugins] == [
+        "service_lists",
+        "service_notify",
+        "t_fakes",
+    ]
+    assert lab.home(only="").load_plugins().plugins == []
 
 
-async def test_two_nodes_in_one_process_share_nothing(lab: Lab, tmp_path: Path) -> None:
-    async with lab.running() as one, lab.running(data_dir=str(tmp_path / "other"), name="other") as two:
+async def test_two_nodes_in_one_process_share_nothing(lab: Lab) -> None:
+    async with lab.running() as one, lab.running(name="other") as two:
         assert one.engine.me.id != two.engine.me.id
         assert (one.status().nodes[0].name, two.status().nodes[0].name) == ("lab", "other")
 
