@@ -14,7 +14,6 @@ import statistics
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -22,6 +21,9 @@ from pathlib import Path
 from measured import cpu_seconds
 from pairs import Figure, options, report, seconds, sized
 from timed_node import SCRIPT, VARIABLE, spent
+
+sys.path.append(str(Path(__file__).parents[1] / "support"))
+from node_process import LOOPBACK, NodeProcess
 
 RALNODE = [sys.executable, "-m", "ralnode"]
 MIB = 1 << 20
@@ -71,31 +73,17 @@ def startup(pairs: int) -> list[Figure]:
     return figures
 
 
-class Node:
+class Node(NodeProcess):
     """One `ralnode run` with nobody else."""
 
     def __init__(self, folder: Path) -> None:
-        self.env = os.environ | {
-            "RALNODE_SOCKET": str(folder / "s"),
-            "RALNODE_CONFIG": "",
-            VARIABLE: str(folder / "sums"),
-        }
-        arguments = ["run", "--data", str(folder / "d"), "--capacity", sized("60GB", "500MB"), "--listen", "127.0.0.1"]
-        ports = ["--port", "0", "--gossip-port", "0", "--page-port", "0"]
-        self.process = subprocess.Popen(
-            [sys.executable, SCRIPT, *arguments, *ports],
-            env=self.env,
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-        )
-        while not (folder / "s").exists():
-            if self.process.poll() is not None:
-                raise SystemExit("the node has not started")
-            time.sleep(0.05)
+        arguments = ["run", "--data", str(folder / "d"), "--capacity", sized("60GB", "500MB"), *LOOPBACK]
+        env = {"RALNODE_CONFIG": "", VARIABLE: str(folder / "sums")}
+        super().__init__([sys.executable, SCRIPT], folder, *arguments, env=env)
 
     def do(self, *arguments: str) -> dict[str, object]:
         done = subprocess.run(
-            [*RALNODE, *arguments, "--json"], env=self.env, capture_output=True, text=True, check=True
+            [*RALNODE, *arguments, "--json"], env=self.environment(), capture_output=True, text=True, check=True
         )
         return dict(json.loads(done.stdout or "{}"))
 
@@ -109,15 +97,11 @@ class Node:
         rest = node - sum(cpu for _, cpu in steps.values())
         return {ADD: [clock, command + node], **steps, "event loop and socket": [rest, rest]}
 
-    def close(self) -> None:
-        self.process.terminate()
-        self.process.wait()
-
 
 def streaming(mib: int, pairs: int) -> list[Figure]:
     """A file to the node (durable) against `cp` and `sync`; and back against `cp`."""
     folder = Path(tempfile.mkdtemp(prefix="ral-", dir="/tmp"))
-    node = Node(folder)
+    node = Node(folder).start()
     adds, gets, turns = [], [], []
     try:
         for number in range(pairs + 1):
@@ -142,7 +126,7 @@ def streaming(mib: int, pairs: int) -> list[Figure]:
             for path in (file, copy, back):
                 path.unlink(missing_ok=True)
     finally:
-        node.close()
+        node.end()
         shutil.rmtree(folder, ignore_errors=True)
     made = []
     for what, rows in ((f"ralnode add, {mib} MiB, durable ÷ cp + sync", adds), (f"ralnode get, {mib} MiB ÷ cp", gets)):

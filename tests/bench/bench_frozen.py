@@ -20,7 +20,10 @@ from pathlib import Path
 
 from pairs import IS_SMALL, Figure, leave_out, options, report, sized
 
-DIST = Path(os.environ.get("RALNODE_DIST", Path(__file__).parents[2] / "dist"))
+sys.path.append(str(Path(__file__).parents[1] / "support"))
+from node_process import LOOPBACK, NodeProcess
+
+DIST = Path(os.environ.get("RALNODE_DIST", Path(__file__).parents[2] / "dist")).absolute()
 FOLDER, ONE_FILE = DIST / "ralnode-dir", DIST / "ralnode"
 SOURCE = [sys.executable, "-m", "ralnode"]
 MB = 1_000_000
@@ -45,25 +48,21 @@ def version(program: list[str]) -> tuple[float, float]:
 def running(program: list[str]) -> Iterator[tuple[Path, float]]:
     """A first start with a new data folder: that folder, and the seconds until READY."""
     folder = Path(tempfile.mkdtemp(prefix="ral-", dir="/tmp"))
-    ports = ["--port", "0", "--gossip-port", "0", "--page-port", "0", "--listen", "127.0.0.1"]
-    (folder / "c.toml").write_text("[gateway.ipfs]\nport = 0\n")
-    environ = {"HOME": str(folder), "PATH": os.environ["PATH"], "NOTIFY_SOCKET": str(folder / "n")}
-    line = [*program, "--socket", str(folder / "ralnode.sock"), "--config", str(folder / "c.toml"), "run", *ports]
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as told:
-        told.bind(str(folder / "n"))
-        told.settimeout(READY_SECONDS_MAX)
+    arguments = ["run", *LOOPBACK, "--data", str(folder / "d"), "--capacity", "500MB"]
+    env = {"NOTIFY_SOCKET": str(folder / "n"), "RALNODE_SOCKET": str(folder / "ralnode.sock")}
+    node = NodeProcess(program, folder, *arguments, env=env)
+    node.configure("[gateway.ipfs]\nport = 0\n")
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind(str(folder / "n"))
+        systemd.settimeout(READY_SECONDS_MAX)
         begun = time.perf_counter()
-        node = subprocess.Popen(
-            [*line, "--data", str(folder / "d"), "--capacity", "500MB"],
-            env=environ, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
-        )  # fmt: skip
+        node.launch()
         try:
-            while b"READY=1" not in told.recv(4096):
+            while b"READY=1" not in systemd.recv(4096):
                 pass
             yield folder, time.perf_counter() - begun
         finally:
-            node.terminate()
-            node.wait()
+            node.end()
             shutil.rmtree(folder, ignore_errors=True)
 
 
@@ -79,7 +78,7 @@ def status(pairs: int) -> Figure:
     """From the folder, which is what `install` and the package put in place. It finds the node as there: after reading the settings."""
 
     def once(program: list[str], folder: Path) -> float:
-        environ = {"HOME": str(folder), "RALNODE_CONFIG": str(folder / "c.toml"), "RALNODE_DATA_DIR": str(folder)}
+        environ = {"HOME": str(folder), "RALNODE_CONFIG": str(folder / "ralnode.toml"), "RALNODE_DATA_DIR": str(folder)}
         used = processor_seconds()
         subprocess.run([*program, "status"], env=environ, stdout=subprocess.DEVNULL, check=True)
         return processor_seconds() - used

@@ -231,18 +231,12 @@ def _our_copy(file: Path, a: SingleNode, b: SingleNode, turn: int) -> Cost:
     all_bytes = (turn + 1) * file.stat().st_size
     line = [*program(), "--socket", a.socket, "add", file, "--name", f"film {turn}"]
     os.sync()
+    wait_for_copy = partial(wait_for, seconds=300, what="the copy", pause_seconds=0.03)
     with subprocess.Popen(line, stdout=subprocess.DEVNULL) as add:
-        _soon(lambda: add.poll() or len(a.status()["entries"]) > turn)
-        spent = cost(lambda: _soon(lambda: add.poll() or _has_copy(b, all_bytes)), a.pid, b.pid)
+        wait_for_copy(lambda: add.poll() or len(a.status()["entries"]) > turn)
+        spent = cost(lambda: wait_for_copy(lambda: add.poll() or _has_copy(b, all_bytes)), a.pid, b.pid)
     assert add.returncode == 0
     return spent
-
-
-def _soon(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 300
-    while not condition():
-        assert time.monotonic() < deadline, "waited in vain for the copy"
-        time.sleep(0.03)
 
 
 def _has_copy(node: SingleNode, size_bytes: int) -> bool:

@@ -7,7 +7,6 @@ import contextlib
 import json
 import os
 import shutil
-import socket
 import statistics
 import subprocess
 import sys
@@ -19,42 +18,28 @@ from pathlib import Path
 
 from pairs import Figure, options, report, sized
 
+sys.path.append(str(Path(__file__).parents[1] / "support"))
+from node_process import SOURCE, NodeProcess, Ports
+
 MIB = 1024 * 1024
 SIZE_BYTES = sized(4096, 8) * MIB
 SETTLING_SECONDS, REST_SECONDS = sized((10, 30), (0, 0.5))
-RALNODE = [sys.executable, "-m", "ralnode"]
 
 
-def free_ports(count: int) -> list[int]:
-    sockets = [socket.socket() for _ in range(count)]
-    for each in sockets:
-        each.bind(("127.0.0.1", 0))
-    ports = [int(each.getsockname()[1]) for each in sockets]
-    for each in sockets:
-        each.close()
-    return ports
+class Node(NodeProcess):
+    """One `ralnode run`, which starts at once."""
 
-
-class Node:
-    """One `ralnode run`."""
-
-    def __init__(self, folder: Path, name: str, code: str = "") -> None:
-        self.data, self.socket = folder / name, folder / f"{name}.sock"
-        port, gossip, self.page = free_ports(3)
+    def __init__(self, top: Path, name: str, code: str = "") -> None:
+        (folder := top / name).mkdir()
+        ports = Ports()
+        self.data, self.page = folder / "data", ports.page
         arguments = [
             "run", "--data", str(self.data), "--name", name, "--capacity", sized("12GB", "500MB"), "--listen", "127.0.0.1",
-            "--port", str(port), "--gossip-port", str(gossip), "--page-port", str(self.page),
+            "--port", str(ports.transport), "--gossip-port", str(ports.gossip), "--page-port", str(self.page),
         ]  # fmt: skip
-        self.env = os.environ | {"RALNODE_SOCKET": str(self.socket), "RALNODE_CONFIG": ""}
+        super().__init__(SOURCE, folder, *arguments, *(["--join", code] if code else []), env={"RALNODE_CONFIG": ""})
         begin = time.perf_counter()
-        self.process = subprocess.Popen(
-            [*RALNODE, *arguments, *(["--join", code] if code else [])],
-            env=self.env, stdout=subprocess.DEVNULL, stderr=subprocess.STDOUT,
-        )  # fmt: skip
-        while not self.is_ready():
-            if self.process.poll() is not None:
-                raise SystemExit(f"node {name} has not started")
-            time.sleep(0.02)
+        self.launch().wait_for(self.is_ready, pause_seconds=0.02)
         self.start_seconds = time.perf_counter() - begin
 
     def is_ready(self) -> bool:
@@ -62,10 +47,8 @@ class Node:
             return bool(urllib.request.urlopen(f"http://127.0.0.1:{self.page}/readyz", timeout=5).status == 200)
         return False
 
-    def tell(self, *arguments: str) -> dict[str, object]:
-        done = subprocess.run(
-            [*RALNODE, "--json", *arguments], env=self.env, capture_output=True, text=True, check=True
-        )
+    def run_command(self, *arguments: str) -> dict[str, object]:
+        done = subprocess.run(**self.invocation("--json", *arguments), capture_output=True, text=True, check=True)
         return dict(json.loads(done.stdout.splitlines()[-1] if "\n{" in done.stdout else done.stdout))
 
     def memory_bytes(self, field: str) -> int:
@@ -83,14 +66,6 @@ class Node:
         text = urllib.request.urlopen(f"http://127.0.0.1:{self.page}/metrics", timeout=10).read().decode()
         return next(float(line.split()[-1]) for line in text.splitlines() if line.startswith(name + " "))
 
-    def stop(self) -> None:
-        self.process.terminate()
-        try:
-            self.process.wait(15)
-        except subprocess.TimeoutExpired:
-            self.process.kill()
-            self.process.wait()
-
 
 @contextlib.contextmanager
 def two_nodes() -> Iterator[tuple[Node, Node, Path]]:
@@ -98,12 +73,12 @@ def two_nodes() -> Iterator[tuple[Node, Node, Path]]:
     nodes: list[Node] = []
     try:
         nodes.append(Node(folder, "a"))
-        code = str(nodes[0].tell("invite")["code"])
+        code = str(nodes[0].run_command("invite")["code"])
         nodes.append(Node(folder, "b", code))
         yield nodes[0], nodes[1], folder
     finally:
         for node in nodes:
-            node.stop()
+            node.end()
         shutil.rmtree(folder, ignore_errors=True)
 
 
@@ -127,10 +102,13 @@ def loaded(a: Node, b: Node, folder: Path) -> list[Figure]:
             out.write(os.urandom(8 * MIB))
     idle = {node: node.memory_bytes("VmRSS") for node in (a, b)}
     a.forget_peak(), b.forget_peak()
-    a.tell("add", str(path))
+    a.run_command("add", str(path))
     adding = a.memory_bytes("VmHWM") - idle[a]
-    while int(next(n["copy_bytes"] for n in b.tell("status")["nodes"] if n["is_me"])) < SIZE_BYTES:  # type: ignore[attr-defined]
-        time.sleep(0.5)
+    b.wait_for(
+        lambda: any(each["is_me"] and each["copy_bytes"] >= SIZE_BYTES for each in b.ask("status")["nodes"]),
+        3600,
+        pause_seconds=0.5,
+    )
     fetching = b.memory_bytes("VmHWM") - idle[b]
     lag = max(node.metric("ralnode_loop_lag_seconds_max") for node in (a, b))
     on_disk = sum(f.stat().st_blocks * 512 for f in b.data.rglob("*") if f.is_file())

@@ -3,9 +3,10 @@ folder has changed ÷ that file's copies."""
 
 from __future__ import annotations
 
+import math
 import random
 import subprocess
-import time
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -14,6 +15,9 @@ from pairs import Figure, options, report, sized
 
 from ralnode.api import ClusterStatus, Health, RalnodeError
 from ralnode_command_demo.processes import DemoCluster, DemoNode, program
+
+sys.path.append(str(Path(__file__).parents[1] / "support"))
+from waits import wait_for
 
 MB = 1_000_000
 FILE_MB = sized(5, 20)
@@ -39,24 +43,22 @@ def status(node: DemoNode) -> ClusterStatus | None:
 
 
 def until_whole(cluster: DemoCluster) -> ClusterStatus:
-    deadline = time.monotonic() + WHOLE_SECONDS_MAX
-    while time.monotonic() < deadline:
-        seen = [each for each in map(status, cluster.nodes) if each is not None]
-        is_whole = all(each.health in (Health.HEALTHY, Health.FULL) for each in seen)
-        if is_whole and len(seen) == len(cluster.nodes) == len(seen[0].nodes):
-            return seen[0]
-        time.sleep(0.5)
-    raise SystemExit("the nodes are not whole")
+    def whole_status() -> ClusterStatus | None:
+        statuses = [each for each in map(status, cluster.nodes) if each is not None]
+        is_whole = all(each.health in (Health.HEALTHY, Health.FULL) for each in statuses)
+        return statuses[0] if is_whole and len(statuses) == len(cluster.nodes) == len(statuses[0].nodes) else None
+
+    return wait_for(whole_status, WHOLE_SECONDS_MAX, "the nodes to be whole", pause_seconds=0.5)
 
 
 def settled_bytes(cluster: DemoCluster) -> int:
-    """Of all copies, once every node has what the plan gives it and no more."""
-    while True:
+    """Return the size of all copies, once every node has what the plan gives it and no more."""
+
+    def copy_bytes() -> int:
         nodes = until_whole(cluster).nodes
-        copy_bytes = sum(node.copy_bytes for node in nodes)
-        if copy_bytes and all(node.copy_bytes == node.planned_bytes for node in nodes):
-            return copy_bytes
-        time.sleep(0.5)
+        return sum(node.copy_bytes for node in nodes) if all(n.copy_bytes == n.planned_bytes for n in nodes) else 0
+
+    return wait_for(copy_bytes, math.inf, pause_seconds=0.5)
 
 
 def add(node: DemoNode, path: Path, *, wait: bool = True) -> bool:

@@ -21,7 +21,8 @@ from pairs import IS_SMALL, Figure, options, report, sized
 sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
 from interop_doors import is_open
-from releases import FORMAT_2, SOURCE, Pool, release, write_tree
+from node_process import SOURCE
+from releases import FORMAT_2, Pool, release, write_tree
 from s3_load import Endpoint
 from waits import wait_for
 

@@ -108,7 +108,7 @@ def our_servers(doors: Doors) -> Servers:
     endpoints = [Endpoint(int(url.rpartition(":")[2]), "all", doors.secret) for url in doors.urls]
     endpoints[0].put([("plain", b""), ("synced", b"")], 1)
     doors.set_sync("synced")
-    return Servers(endpoints, [node.pid or 0 for node in doors.nodes], has_copies)
+    return Servers(endpoints, [node.process.pid for node in doors.nodes], has_copies)
 
 
 def figure(what: str, ours: Sequence[Cost], theirs: Sequence[Cost], bar: float) -> Figure:

@@ -138,8 +138,8 @@ class Trial:
 
     def _join(self) -> None:
         nodes = [self._first, self._second, self._third]
-        if self._has_shortcut and not (self._second.home / "data").exists():
-            shutil.copytree(*(node.home / "data" for node in nodes[:2]), ignore=shutil.ignore_patterns(*OWN_FILES))
+        if self._has_shortcut and not (self._second.folder / "data").exists():
+            shutil.copytree(*(node.folder / "data" for node in nodes[:2]), ignore=shutil.ignore_patterns(*OWN_FILES))
         with ExitStack() as stack:
             first, second = (stack.enter_context(node.run()) for node in nodes[:2])
             with self._step("the second node starts", self._second, second, is_new=True):
@@ -166,9 +166,9 @@ class Trial:
                 self._settle(second, nodes[:2])
             self._read_back(self._second)
             offline = [
-                node.home.name
+                node.folder.name
                 for node in nodes[:2]
-                if any(f"{name} is offline" in (node.home / "log").read_text() for name in ("first", "second"))
+                if any(f"{name} is offline" in (node.folder / "log").read_text() for name in ("first", "second"))
             ]
             self._note("nodes that took a live one for offline", len(offline), "nodes", 0)
             if reorganises:
@@ -230,7 +230,7 @@ class Trial:
         return False
 
     def _cli(self, node: Node, *arguments: str) -> None:
-        done = subprocess.run([*node.program, *arguments], capture_output=True, text=True)
+        done = subprocess.run(**node.invocation(*arguments), capture_output=True, text=True)
         if done.returncode:
             raise SystemExit(f"ralnode {' '.join(arguments)} has failed: {done.stderr}")
 

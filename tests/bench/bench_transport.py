@@ -15,7 +15,6 @@ import random
 import resource
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -48,6 +47,7 @@ from ralnode_transport_http import HttpOptions, HttpTransport
 
 sys.path.append(str(Path(__file__).parents[1] / "support"))
 from described import describe
+from waits import free_port
 
 SECRET: Final = bytes(range(32))
 NOBODY: Any = None
@@ -123,9 +123,7 @@ def start_nginx(folder: Path) -> int:
     (folder / "nginx.pem").write_bytes(
         certificate.to_pem(certificate.make_leaf(ca, key.public_key())) + certificate.key_to_pem(key)
     )
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        port: int = free.getsockname()[1]
+    port = free_port()
     (folder / "nginx.conf").write_text(
         f"user root; worker_processes 1; pid {folder}/nginx.pid; error_log {folder}/nginx.log error;"
         "events {} http { access_log off; sendfile on;"

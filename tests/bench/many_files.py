@@ -5,9 +5,10 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
+import sys
 import time
-from collections.abc import Callable
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 from xml.sax.saxutils import quoteattr
@@ -16,14 +17,14 @@ from measured import Measured, running
 from pairs import Figure, sized
 
 from ralnode.api import ClusterStatus, RalnodeError
-from ralnode.cliapi.node import NodeClient
-from ralnode.cliapi.process import program
-from ralnode_command_demo.processes import Ports, free_ports
+
+sys.path.append(str(Path(__file__).parents[1] / "support"))
+from node_process import SOURCE, NodeProcess, Ports
+from waits import free_port
 
 FILE_BYTES = 64
 FILES_PER_FOLDER = 500
 CAPACITY_BYTES = sized(30 << 30, 500 << 20)
-_CLAIMED_PORTS: set[int] = set()
 
 NODE_CONFIG = """\
 [node]
@@ -74,31 +75,25 @@ class Cost(NamedTuple):
         ]
 
 
-def _unclaimed_ports() -> Ports:
-    """Return ports that no other `Node` has: those of one that does not run look free."""
-    while True:
-        (ports,) = free_ports(1)
-        if _CLAIMED_PORTS.isdisjoint(numbers := (ports.transport, ports.gossip, ports.page)):
-            _CLAIMED_PORTS.update(numbers)
-            return ports
-
-
-class Node:
+class Node(NodeProcess):
     """A node's folder and configuration, which outlast its processes."""
 
     def __init__(self, home: Path, code: str, setting: str, capacity_bytes: int = CAPACITY_BYTES) -> None:
-        self.home, self.code, self.ports = home, code, _unclaimed_ports()
-        self.config, self._socket = home / "ralnode.toml", home / "node.sock"
-        self.client = NodeClient([self._socket])
-        self.program = [*program(), "--config", str(self.config), "--socket", str(self._socket)]
-        home.mkdir(exist_ok=True)
-        self.config.touch(0o600)
-        self.config.write_text(
+        super().__init__(SOURCE, home, "run")
+        self.code, self.ports = code, Ports()
+        self.configure(
             NODE_CONFIG.format(home=home, ports=self.ports, code=code, setting=setting, capacity_bytes=capacity_bytes)
         )
 
-    def run(self) -> AbstractContextManager[Measured]:
-        return running([*self.program, "run"], self.home)
+    @contextmanager
+    def run(self) -> Iterator[Measured]:
+        """Run the node with an empty log. A large node may take as long as it needs to start and to stop."""
+        self.log.write_text("")
+        with self.launch().process as process:
+            try:
+                yield Measured(process, self.log, time.monotonic())
+            finally:
+                self.terminate()
 
     def status(self) -> ClusterStatus | None:
         try:
@@ -143,7 +138,7 @@ def syncthing_scan(top: Path, *, is_first: bool = True) -> Cost:
     if is_first:
         keys = ["syncthing", "generate", f"--home={home}", "--no-default-folder", "--skip-port-probing"]
         subprocess.run(keys, check=True, capture_output=True)
-        config = SYNCTHING_CONFIG.format(path=quoteattr(str(top / "files")), port=free_ports(1)[0].transport)
+        config = SYNCTHING_CONFIG.format(path=quoteattr(str(top / "files")), port=free_port())
         (home / "config.xml").write_text(config)
     else:
         marker.mkdir()

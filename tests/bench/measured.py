@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import subprocess
+import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -12,6 +13,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pairs import sized
+
+sys.path.append(str(Path(__file__).parents[1] / "support"))
+from waits import wait_for
 
 WAIT_SECONDS_MAX = sized(4 * 3600.0, 300.0)
 QUIET_CPU_SHARE, QUIET_SECONDS = sized((0.025, 2), (0.25, 0.2))
@@ -43,11 +47,15 @@ class Measured:
         return int(re.findall(r"\nwrite_bytes: (\d+)", Path(f"/proc/{self.process.pid}/io").read_text())[0]) / 2**20
 
     def wait_until(self, condition: Callable[[], bool], pause_seconds: float = POLL_SECONDS) -> None:
-        deadline = time.monotonic() + WAIT_SECONDS_MAX
-        while not condition():
-            if self.process.poll() is not None or time.monotonic() > deadline:
-                raise SystemExit(f"{self.process.args} has ended or hangs:\n{self.log.read_text()[-2000:]}")
-            time.sleep(pause_seconds)
+        def explain() -> str:
+            return f"{self.process.args!r} has ended or hangs:\n{self.log.read_text()[-2000:]}"
+
+        def check() -> bool:
+            is_met = condition()
+            assert is_met or self.process.poll() is None, explain()
+            return is_met
+
+        wait_for(check, WAIT_SECONDS_MAX, explain=explain, tolerated=(), pause_seconds=pause_seconds)
 
     def cpu_share(self, seconds: float) -> float:
         """Wait so long, and return the share of a core that the process has used meanwhile."""

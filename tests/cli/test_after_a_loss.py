@@ -14,7 +14,8 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from cli_process import SOURCE, CliNode
+from cli_process import CliNode
+from node_process import SOURCE
 from page_client import Client, signed_in
 
 from ralnode.api import UnavailableError

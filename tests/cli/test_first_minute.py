@@ -7,19 +7,16 @@ import os
 import pty
 import re
 import select
-import signal
-import subprocess
 import tempfile
 import termios
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 import pytest
-
-from ralnode.cli.client import NodeClient
+from node_process import NodeProcess
+from waits import wait_for
 
 if TYPE_CHECKING:
     from cli_process import Cli
@@ -42,44 +39,35 @@ discovery = ["static"]
 """
 
 
-class Terminal:
-    """A `ralnode` command as a person sees it."""
+class Terminal(NodeProcess):
+    """A `ralnode` command that runs a node, as a person sees it."""
 
     def __init__(self, cli: Cli, folder: Path, *arguments: str) -> None:
-        self.socket = folder / "s"
+        super().__init__(cli.program, folder, *arguments, env={"COLUMNS": "100", "TERM": "dumb", "NO_COLOR": "1"})
+        self.env["RALNODE_CONFIG"] = str(self.config)
         self._text = ""
         self._reading, writing = pty.openpty()
         termios.tcsetwinsize(writing, (60, 120))
-        environment = {**cli.environment(), "HOME": str(folder), "RALNODE_SOCKET": str(self.socket)}
-        environment["RALNODE_CONFIG"] = str(folder / "ralnode.toml")
-        self.process = subprocess.Popen(
-            [*cli.program, *arguments], env=environment, stdin=writing, stdout=writing, stderr=writing, cwd=folder,
-            start_new_session=True,
-        )  # fmt: skip
+        self.launch(stdin=writing, stdout=writing, stderr=writing, start_new_session=True)
         os.close(writing)
 
     def until(self, pattern: str) -> re.Match[str]:
-        deadline = time.monotonic() + SECONDS_MAX
-        while (found := re.search(pattern, self.text)) is None:
-            assert time.monotonic() < deadline, self.text
-            if select.select([self._reading], [], [], 0.2)[0]:
+        def search() -> re.Match[str] | None:
+            if not re.search(pattern, self.text) and select.select([self._reading], [], [], 0.2)[0]:
                 try:
                     self._text += os.read(self._reading, 65536).decode("utf-8", "replace")
                 except OSError as error:
                     raise AssertionError(f"it ended: {self.text}") from error
-        return found
+            return re.search(pattern, self.text)
+
+        return wait_for(search, SECONDS_MAX, pattern, explain=lambda: self.text, pause_seconds=0)
 
     @property
     def text(self) -> str:
         return COLOURS.sub("", self._text).replace("\r\n", "\n")
 
     def close(self) -> None:
-        if self.process.poll() is None:
-            self.process.send_signal(signal.SIGTERM)
-            try:
-                self.process.wait(60)
-            finally:
-                self.process.kill()
+        self.end()
         os.close(self._reading)
 
 
@@ -108,7 +96,7 @@ def test_what_the_first_run_prints_is_enough_to_sign_in_and_to_join_a_second_mac
         two = Terminal(cli, machines[1], "join", code)
         try:
             two.until("cellar is running and shares 100 MB")
-            _until_two_nodes(one.socket)
+            one.wait_for(lambda: len(one.ask("nodes")["nodes"]) == 2)
         finally:
             two.close()
         assert two.process.returncode == 0
@@ -137,26 +125,12 @@ def test_the_watched_folder_is_remembered_until_it_is_to_be_forgotten(cli: Cli, 
 
 @pytest.mark.slow
 def test_nothing_secret_is_printed_where_no_terminal_is(cli: Cli, machines: list[Path]) -> None:
-    log = machines[0] / "log"
-    environment = {**cli.environment(), "HOME": str(machines[0]), "RALNODE_CONFIG": str(machines[0] / "ralnode.toml")}
-    with log.open("wb") as out:
-        process = subprocess.Popen(
-            [*cli.program, "run", "--socket", str(machines[0] / "s")], env=environment, stdout=out, stderr=out
-        )
+    node = NodeProcess(cli.program, machines[0], "run", env={"RALNODE_CONFIG": str(machines[0] / "ralnode.toml")})
     try:
-        deadline = time.monotonic() + SECONDS_MAX
-        while "ralnode invite prints the code" not in log.read_text():
-            assert time.monotonic() < deadline and process.poll() is None, log.read_text()
-            time.sleep(0.05)
+        node.launch().wait_for(lambda: "ralnode invite prints the code" in node.read_log(), SECONDS_MAX)
     finally:
-        process.send_signal(signal.SIGTERM)
-        process.wait(60)
-    assert "code=" not in log.read_text() and "ral1" not in log.read_text()
-
-
-def cli_with(cli: Cli, socket: Path) -> Cli:
-    cli.socket = socket
-    return cli
+        node.end()
+    assert "code=" not in node.read_log() and "ral1" not in node.read_log()
 
 
 def _get(url: str) -> int:
@@ -168,18 +142,11 @@ def _get(url: str) -> int:
     return status
 
 
-def _until_two_nodes(socket: Path) -> None:
-    deadline = time.monotonic() + SECONDS_MAX
-    while len(NodeClient([socket]).command("nodes")["nodes"]) < 2:
-        assert time.monotonic() < deadline
-        time.sleep(0.1)
-
-
 @pytest.mark.slow
 def test_a_join_code_is_given_once(new_node: Any) -> None:
     one = new_node("--name", "one", "--capacity", "100MB")
     two = new_node("--name", "two", "--capacity", "100MB", "--join", one.cli.ok("invite").out.strip())
     assert two.end() == 0
-    two._options = ("--name", "two", "--capacity", "100MB")  # as after a reboot
+    two.set_options("--name", "two", "--capacity", "100MB")  # as after a reboot
     two.start()
     two.wait_for(lambda: len(two.ask("nodes")["nodes"]) == 2)

@@ -7,18 +7,17 @@ import json
 import os
 import pty
 import re
-import signal
 import socket
-import subprocess
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from node_process import LOOPBACK, NodeProcess
 
 from ralnode.identity.join_code import JoinCode
 
-OPTIONS = ["--listen", "127.0.0.1", "--port", "0", "--gossip-port", "0", "--page-port", "0", "--capacity", "50MB"]
+OPTIONS = [*LOOPBACK, "--capacity", "50MB"]
 SECONDS = 100
 
 pytestmark = pytest.mark.slow
@@ -29,17 +28,10 @@ def log_of(cli, data: Path, read_end: int, write_end: int) -> list[str]:
     found = os.fstat(write_end)
     cli.env["JOURNAL_STREAM"] = f"{found.st_dev}:{found.st_ino}" if not os.isatty(write_end) else "8:1"
     arguments = ["run", "--data", data, "--log-level", "debug", *OPTIONS, "--peer", "127.0.0.1:1"]
-    with (cli.home / "out").open("wb") as out:
-        process = subprocess.Popen(
-            [*cli.program, *map(str, arguments)], cwd=cli.home, env=cli.environment(), stdin=subprocess.DEVNULL,
-            stdout=out, stderr=write_end,
-        )  # fmt: skip
+    node = NodeProcess(cli.program, cli.home, *arguments, env=cli.environment()).launch(stderr=write_end)
     os.close(write_end)
-    deadline = time.monotonic() + SECONDS
-    while "status page: " not in (cli.home / "out").read_text():
-        assert process.poll() is None and time.monotonic() < deadline
-        time.sleep(0.05)
-    process.send_signal(signal.SIGTERM)
+    node.wait_for(lambda: "status page: " in node.new_log(), SECONDS)
+    node.terminate()
     pieces = []
     while True:
         try:
@@ -50,7 +42,7 @@ def log_of(cli, data: Path, read_end: int, write_end: int) -> list[str]:
             break
         pieces.append(piece)
     os.close(read_end)
-    assert process.wait(SECONDS) == 0
+    assert node.wait() == 0
     return [line for line in b"".join(pieces).decode().splitlines() if line.strip()]
 
 

@@ -12,15 +12,12 @@ import pytest
 from lan import Lan, LanUnavailableError
 from lan_nodes import LanNodes, Recipe
 
-from ralnode.api import RalnodeError
-from ralnode.cli.client import NodeClient
-
 START_SECONDS = 120
 
 
 @pytest.fixture(scope="session")
 def recipe() -> Recipe:
-    return Recipe(connect=lambda path: NodeClient([path]), refusals=(RalnodeError,), capacity_bytes=300_000_000)
+    return Recipe(capacity_bytes=300_000_000)
 
 
 @pytest.fixture(scope="module")

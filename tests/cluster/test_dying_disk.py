@@ -75,10 +75,10 @@ def test_a_node_whose_disk_dies_while_it_is_idle_names_that_and_goes_on_answerin
     assert len(wal_indexes(node.process.pid)) == 3
     cut_to_nothing(node.data)
     evict_wal_indexes(node.process.pid)
-    wait_for(lambda: "disk has gone" in node.status()["sentence"], explain=node.log)
+    wait_for(lambda: "disk has gone" in node.status()["sentence"], explain=node.read_log)
     try_requests(node)
     assert "disk has gone" in node.status()["sentence"]
-    assert "bug" not in node.log()
+    assert "bug" not in node.read_log()
 
 
 def test_a_node_whose_disk_is_unplugged_creates_nothing_in_the_mount_point(node):
@@ -86,7 +86,7 @@ def test_a_node_whose_disk_is_unplugged_creates_nothing_in_the_mount_point(node)
     run("umount", "--lazy", node.data)
     try_requests(node)
     assert node.attempt("add", node.config).returncode
-    wait_for(lambda: "disk has gone" in node.status()["sentence"], explain=node.log)
+    wait_for(lambda: "disk has gone" in node.status()["sentence"], explain=node.read_log)
     node.stop()
     assert not list(node.data.iterdir())
-    assert not any(words in node.log() for words in ("bug", "rebuild-index", "seemed damaged")), node.log()
+    assert not any(words in node.read_log() for words in ("bug", "rebuild-index", "seemed damaged")), node.read_log()

@@ -13,6 +13,7 @@ from random import Random
 from typing import Any
 
 from lan_nodes import LanNode, LanNodes, live_names
+from waits import wait_for
 
 from ralnode.api import RalnodeError
 from ralnode.cli.client import NodeClient
@@ -30,7 +31,7 @@ def add(node: LanNode, name: str, size_bytes: int) -> str:
     file = node.folder / name
     file.write_bytes(data)
     out = node.folder / f"{name}.out"
-    assert node.wait(node.run([*node.program, "add", str(file)], out)) == 0, out.read_text()
+    assert node.lan.wait(node.run([*node.program, "add", str(file)], out)) == 0, out.read_text()
     file.unlink()
     return hashlib.sha256(data).hexdigest()
 
@@ -61,13 +62,13 @@ def has_two_copies(node: LanNode, name: str) -> bool:
 
 
 def await_two_copies(nodes: LanNodes, node: LanNode, name: str) -> None:
-    nodes.lan.until(lambda: has_two_copies(node, name), SETTLE_SECONDS, f"two copies of {name} as {node.name} sees it")
+    wait_for(lambda: has_two_copies(node, name), SETTLE_SECONDS, f"two copies of {name} as {node.name} sees it")
 
 
 def await_alive(nodes: LanNodes, node: LanNode, others: Sequence[LanNode]) -> None:
     """Until it believes exactly these alive."""
     names = {each.name for each in others}
-    nodes.lan.until(
+    wait_for(
         lambda: live_names(node.status() or {"nodes": []}) == names, SETTLE_SECONDS, f"{node.name} to see {names} alone"
     )
 
@@ -115,7 +116,7 @@ def test_a_file_is_read_whole_over_a_cable_that_loses_a_fifth_and_is_slow(four: 
     four.lan.loss(4, 0.2)
     four.lan.delay(4, 0.03)
     four.lan.heal()
-    four.lan.until(lambda: bool(entry(far, "far")), SETTLE_SECONDS, "the news of far")
+    wait_for(lambda: bool(entry(far, "far")), SETTLE_SECONDS, "the news of far")
     assert read(far, "far") == digest
     assert four.lan.stats()["lost"] > lost
 
@@ -133,7 +134,7 @@ def test_copies_on_a_machine_that_lost_its_power_are_made_again_by_the_others(fo
     for node in others:
         assert has_two_copies(node, "precious")
         assert read(node, "precious") == digest
-    four[2].start(four.secret)
+    four[2].launch()
     four.await_whole(SETTLE_SECONDS)
     assert read(four[2], "precious") == digest
 
@@ -145,12 +146,11 @@ def test_a_read_does_not_wait_for_a_machine_that_was_suspended(four: LanNodes) -
     four.await_whole(SETTLE_SECONDS)
     holders = {each["name"]: each["copies"] for each in reader.client.command("show", {"path": "film"})["holders"]}
     assert holders.get(reader.name, "").count("9") < 20, "it has to ask for some"
-    assert laptop.pid is not None
-    four.lan.kill(laptop.pid, signal.SIGSTOP)
+    laptop.process.send_signal(signal.SIGSTOP)
     try:
         begun = time.monotonic()
         assert read(reader, "film") == digest
         assert time.monotonic() - begun < STALL_SECONDS
     finally:
-        four.lan.kill(laptop.pid, signal.SIGCONT)
+        laptop.process.send_signal(signal.SIGCONT)
     four.await_whole(SETTLE_SECONDS)

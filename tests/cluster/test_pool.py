@@ -20,10 +20,10 @@ from random import Random
 from typing import Any
 
 import pytest
-from waits import free_port
+from node_process import NodeProcess
+from waits import free_port, wait_for
 
 from ralnode.api import RalnodeError
-from ralnode.cli.client import NodeClient
 from ralnode.control.protocol.frames import Tag
 
 ROUNDS = int(os.environ.get("RALNODE_POOL_ROUNDS", "10"))
@@ -39,78 +39,67 @@ engine._SETTLING_SECONDS = 1.0  # half a minute in real life, before a node that
 from ralnode.cli.main import main
 sys.exit(main(sys.argv[1:]))
 """
+CONFIG = """\
+[node]
+name = "{name}"
+data_dir = "{folder}/data"
+capacity = "{capacity} B"
+listen_host = "127.0.0.1"
+transport_port = {port}
+gossip_port = 0
+page_port = 0
+[use]
+discovery = ["static"]
+gateway = []
+ui = []
+"""
 
 pytestmark = pytest.mark.timeout(600 + 60 * ROUNDS)
 
 
-class Machine:
-    """`ralnode run` where it was before, however it ended."""
+class Machine(NodeProcess):
+    """A node that starts again on the same port, however it ended."""
 
     def __init__(self, name: str, folder: Path) -> None:
-        self.name, self.folder = name, folder / name
-        self.folder.mkdir()
-        self.client = NodeClient([self.folder / "s"])
-        self.process: subprocess.Popen[bytes] | None = None
-        self._port = str(free_port())
+        super().__init__([sys.executable, "-c", RUN], folder / name, "run")
+        self.configure(CONFIG.format(name=name, folder=self.folder, port=free_port(), capacity=CAPACITIES[name]))
 
-    def start(self, code: str = "") -> None:
-        words = [
-            "run", "--name", self.name, "--data", str(self.folder / "data"), "--listen", "127.0.0.1", "--port", self._port,
-            "--gossip-port", "0", "--page-port", "0", "--capacity", str(CAPACITIES[self.name]),
-            *(["--join", code] if code else []),
-        ]  # fmt: skip
-        config = self.folder / "ralnode.toml"
-        config.write_text('[use]\ndiscovery = ["static"]\ngateway = []\nui = []\n')
-        environ = {
-            **{key: value for key, value in os.environ.items() if not key.startswith("RALNODE_")},
-            "HOME": str(self.folder), "RALNODE_SOCKET": str(self.folder / "s"), "RALNODE_CONFIG": str(config),
-        }  # fmt: skip
-        with (self.folder / "log").open("ab") as log:
-            self.process = subprocess.Popen([sys.executable, "-c", RUN, *words], env=environ, stdout=log, stderr=log)
-        self.until(lambda: bool(self.ask("capacity")), "an answer")
-
-    def kill(self) -> None:
-        """As a power cut would."""
-        assert self.process is not None
-        self.process.send_signal(signal.SIGKILL)
-        self.process.wait(20)
+    def join(self, code: str) -> None:
+        """Start the node with a join code. Later starts go without it."""
+        self.arguments = ("run", "--join", code)
+        self.start()
+        self.arguments = ("run",)
 
     def pause(self) -> None:
         """As if its cable were pulled: it neither hears nor says anything."""
-        assert self.process is not None
         self.process.send_signal(signal.SIGSTOP)
 
-    def go_on(self) -> None:
-        assert self.process is not None
+    def resume(self) -> None:
         self.process.send_signal(signal.SIGCONT)
 
     def add(self, name: str, data: bytes, *options: str) -> None:
         """By `ralnode add`; the file itself goes afterwards."""
         (self.folder / name).write_bytes(data)
-        words = [sys.executable, "-m", "ralnode", "add", str(self.folder / name), *options]
-        environ = {**os.environ, "RALNODE_SOCKET": str(self.folder / "s")}
-        done = subprocess.run(words, env=environ, capture_output=True, text=True, timeout=SECONDS_MAX, check=False)
-        assert done.returncode == 0, f"{done.stderr}\n{self.said()}"
+        add = self.invocation("add", self.folder / name, *options)
+        done = subprocess.run(**add, capture_output=True, text=True, timeout=SECONDS_MAX, check=False)
+        assert done.returncode == 0, f"{done.stderr}\n{self.describe()}"
         (self.folder / name).unlink()
 
     def ask(self, command: str, **params: Any) -> Any:
         """None when it does not answer, or refuses."""
         try:
-            return self.client.command(command, params)
+            return super().ask(command, **params)
         except RalnodeError:
             return None
 
     def until(self, reached: Callable[[], bool], what: str) -> None:
-        deadline = time.monotonic() + SECONDS_MAX
-        while not reached():
-            assert time.monotonic() < deadline, f"{self.name} waits for {what}: {self.said()}"
-            time.sleep(0.1)
+        wait_for(reached, SECONDS_MAX, f"{what} on {self.name}", explain=self.describe)
 
-    def said(self) -> str:
+    def describe(self) -> str:
         status = self.ask("status") or {}
         keys = ("name", "activity", "copy_bytes", "planned_bytes", "missing_bytes", "cache_bytes", "used_bytes")
         nodes = [[node[key] for key in keys] for node in status.get("nodes", ())]
-        return f"{status.get('sentence')}\n{keys}\n{nodes}\n{(self.folder / 'log').read_text()[-2000:]}"
+        return f"{status.get('sentence')}\n{keys}\n{nodes}\n{self.read_log()[-2000:]}"
 
     def read(self, name: str) -> bytes:
         return b"".join(
@@ -125,13 +114,12 @@ def running(names: Iterable[str]) -> Iterator[list[Machine]]:
         try:
             machines[0].start()
             for machine in machines[1:]:
-                machine.start(machines[0].ask("invite")["code"])
+                machine.join(machines[0].ask("invite")["code"])
             await_whole(machines)
             yield machines
         finally:
             for machine in machines:
-                if machine.process is not None:
-                    machine.kill()
+                machine.kill()
 
 
 def await_whole(machines: list[Machine]) -> None:
@@ -163,7 +151,7 @@ def move_and_kill(pool: list[Machine]) -> None:
             moved = mover.ask("drain", draining=True, one_copy=True)
         else:
             moved = mover.ask("capacity", capacity_bytes=CAPACITIES[mover.name] // 2, one_copy=True)
-        assert moved, mover.said()
+        assert moved, mover.describe()
         time.sleep(rng.uniform(0, 6))
         victim.kill()
         time.sleep(rng.uniform(0, 1))
@@ -188,9 +176,9 @@ def test_what_two_machines_write_while_they_are_parted_is_all_there_afterwards()
             second.pause()
             written |= write(first, number, rng, names)
             first.pause()  # before it can tell the other one
-            second.go_on()
+            second.resume()
             written |= write(second, number, rng, names)
-            first.go_on()
+            first.resume()
             first.until(lambda: known(first, names) == known(second, names), "the same names on both")  # noqa: B023
             await_whole(pair)
             entries, versions = known(first, names)
@@ -216,10 +204,10 @@ def write(machine: Machine, number: int, rng: Random, names: set[str]) -> set[st
         names.add(name)
     there = [entry["name"] for entry in machine.ask("entries")["entries"]]
     if rng.random() < 0.4:
-        assert machine.ask("rm", path=rng.choice(there)), machine.said()
+        assert machine.ask("rm", path=rng.choice(there)), machine.describe()
     elif rng.random() < 0.5:
         names.add(f"moved-{machine.name}-{number}")
-        assert machine.ask("mv", old=rng.choice(there), new=f"moved-{machine.name}-{number}"), machine.said()
+        assert machine.ask("mv", old=rng.choice(there), new=f"moved-{machine.name}-{number}"), machine.describe()
     return found
 
 

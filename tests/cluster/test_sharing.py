@@ -12,6 +12,7 @@ import pytest
 from certificates import make_certificate
 from lan import Lan, LanUnavailableError
 from lan_nodes import LanNodes, Recipe
+from waits import wait_for
 
 STRANGER = "198.51.100.7"
 """In no subnet of the LAN."""
@@ -64,7 +65,7 @@ def test_the_gateways_of_all_machines_follow_and_strangers_are_never_served(two:
     assert run(1, "ip", "route", "add", STRANGER, "via", home) == 0
     assert connect(home) == connect(home, port=TLS) == connect(STRANGER) == REFUSED
     two[2].client.command("share", {"readers": "lan"})
-    lan.until(lambda: connect(home) == connect(home, port=TLS) == HEARD, 15, "the other machine's gateway to open")
+    wait_for(lambda: connect(home) == connect(home, port=TLS) == HEARD, 15, "the other machine's gateway to open")
     assert connect(STRANGER) == connect(STRANGER, port=TLS) == CLOSED
     two[1].client.command("share", {"readers": "members"})
-    lan.until(lambda: connect(home) == connect(home, to=2) == REFUSED, 15, "both gateways to close")
+    wait_for(lambda: connect(home) == connect(home, to=2) == REFUSED, 15, "both gateways to close")

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import json
 import os
-import signal
 import subprocess
 import tempfile
-import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 import pytest
+from node_process import LOOPBACK, NodeProcess, end_all
+from waits import wait_for
 
 ROOT = Path(__file__).parents[2]
 SECONDS_MAX = 50
@@ -46,34 +46,22 @@ class Frozen:
 
     def plan(self) -> Any:
         """The node's first plan comes a second after its first file."""
-        deadline = time.monotonic() + SECONDS_MAX
-        while self.run("--json", "plan").returncode == NO_PLAN_YET and time.monotonic() < deadline:
-            time.sleep(0.1)
+        wait_for(lambda: self.run("--json", "plan").returncode != NO_PLAN_YET, SECONDS_MAX, "the first plan")
         return self.json("plan")
 
     def json(self, *arguments: str | Path) -> Any:
         return json.loads(self.ok("--json", *arguments))
 
 
-@dataclass
-class FrozenNode:
-    """`ralnode run` of the executable, all in one folder with a short path (unix sockets)."""
+class FrozenNode(NodeProcess):
+    """`ralnode run` of the executable on loopback, and `cli`, the command line of its machine."""
 
-    cli: Frozen
-    folder: Path
-    process: subprocess.Popen[bytes]
+    def __init__(self, executable: Path, folder: Path, *options: str | Path) -> None:
+        super().__init__([str(executable)], folder, "run", "--data", "data", "--capacity", "500MB", *LOOPBACK, *options)
+        self.cli = Frozen(executable, folder, ["--socket", str(self.socket)])
 
-    @property
-    def log(self) -> str:
-        return (self.folder / "log").read_text(errors="replace")
-
-    def end(self) -> int:
-        if self.process.poll() is None:
-            self.process.send_signal(signal.SIGTERM)
-        try:
-            return self.process.wait(15)
-        finally:
-            self.process.kill()
+    def environment(self) -> dict[str, str]:
+        return self.cli.environment() | {"RALNODE_SOCKET": str(self.socket)}
 
 
 @pytest.fixture(scope="session")
@@ -118,29 +106,8 @@ def run_node(executable: Path) -> Iterator[Callable[..., FrozenNode]]:
         def start(*options: str | Path) -> FrozenNode:
             folder = Path(base) / str(len(nodes))
             folder.mkdir()
-            nodes.append(_start(executable, folder, options))
-            return nodes[-1]
+            nodes.append(FrozenNode(executable, folder, *options))
+            return nodes[-1].start()
 
         yield start
-        for node in nodes:
-            node.end()
-
-
-def _start(executable: Path, folder: Path, options: tuple[str | Path, ...]) -> FrozenNode:
-    cli = Frozen(executable, folder, ["--socket", str(folder / "s")])
-    words = ["run", "--data", "data", "--listen", "127.0.0.1", "--capacity", "500MB"]
-    words += [part for kind in ("--port", "--gossip-port", "--page-port") for part in (kind, "0")]
-    with (folder / "log").open("wb") as log:
-        process = subprocess.Popen(
-            [executable, *cli.options, *words, *map(str, options)],
-            env=cli.environment(),
-            cwd=folder,
-            stdout=log,
-            stderr=log,
-        )
-    node = FrozenNode(cli, folder, process)
-    deadline = time.monotonic() + 30
-    while cli.run("capacity").returncode != 0:  # itself the pause between two looks
-        assert process.poll() is None, node.log
-        assert time.monotonic() < deadline, node.log
-    return node
+        end_all(nodes)

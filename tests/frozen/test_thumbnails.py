@@ -18,5 +18,5 @@ def test_the_executable_makes_thumbnails_outside_the_node(run_node: Callable[...
         (tmp_path / name).write_bytes(data)
         node.cli.ok("add", tmp_path / name)
         with build_opener(ProxyHandler({})).open(f"{address}/small/{name}", timeout=60) as answer:
-            assert opened(answer.read()).size == (560, 420), node.log
+            assert opened(answer.read()).size == (560, 420), node.read_log()
     assert "_imaging" not in Path(f"/proc/{node.process.pid}/maps").read_text()

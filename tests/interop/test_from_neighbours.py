@@ -15,9 +15,7 @@ from interop_tools import tool
 from lan import Lan, LanUnavailableError
 from lan_nodes import LanNodes, Recipe
 from stock_kubo import StockKubo
-
-from ralnode.api import RalnodeError
-from ralnode.cli.client import NodeClient
+from waits import wait_for
 
 KUBO = 2
 PINS = "[gateway.pinning]\npublic = true\n"
@@ -28,7 +26,7 @@ class Home:
 
     def __init__(self, lan: Lan, folder: Path) -> None:
         recipe = Recipe(
-            lambda path: NodeClient([path]), (RalnodeError,), gateways=("libp2p", "pinning"), more=PINS,
+            gateways=("libp2p", "pinning"), more=PINS,
         )  # fmt: skip
         self.lan, self.folder = lan, folder
         self.node = LanNodes(lan, 1, folder, recipe)
@@ -40,7 +38,7 @@ class Home:
     def ralnode(self, *arguments: str | Path) -> str:
         out = self.folder / "out"
         out.unlink(missing_ok=True)
-        code = self.node[1].wait(self.node[1].run(["ralnode", *map(str, arguments)], out), 100)
+        code = self.node.lan.wait(self.node[1].run(["ralnode", *map(str, arguments)], out), 100)
         assert code == 0, out.read_text()
         return out.read_text()
 
@@ -96,5 +94,5 @@ def test_what_a_list_names_comes_from_whoever_has_it(home: Home) -> None:
     cid = home.add_to_kubo("films", 10)
     (home.folder / "list.json").write_text(json.dumps({"Name": "films", "Cid": cid, "Size": 4_000_000}))
     home.ralnode("sources", "follow", home.folder / "list.json", "--to", "all")
-    home.lan.until(lambda: home.node[1].client.command("lists")["lists"][0]["here_count"], 60, "the films")
+    wait_for(lambda: home.node[1].client.command("lists")["lists"][0]["here_count"], 60, "the films")
     assert home.is_here("all/films", "films")

@@ -21,9 +21,7 @@ from interop_tools import TOOLS, tool
 from lan import Lan, LanUnavailableError
 from lan_nodes import LanNodes, Recipe
 from stock_kubo import StockKubo
-
-from ralnode.api import RalnodeError
-from ralnode.cli.client import NodeClient
+from waits import wait_for
 
 NODES = (1, 2, 3)
 KUBO, OTHER = 4, 5
@@ -36,9 +34,7 @@ class Home:
     """Three nodes that share with their network, a film in two copies that is larger than any of them, and a Kubo."""
 
     def __init__(self, lan: Lan, folder: Path) -> None:
-        recipe = Recipe(
-            lambda path: NodeClient([path]), (RalnodeError,), capacity_bytes=CAPACITY_BYTES, gateways=("libp2p",)
-        )
+        recipe = Recipe(capacity_bytes=CAPACITY_BYTES, gateways=("libp2p",))
         self.lan, self.folder = lan, folder
         self.nodes = LanNodes(lan, len(NODES), folder, recipe)
         self.film = folder / "film"
@@ -64,13 +60,13 @@ class Home:
     def watch(self, number: int, networks: list[str]) -> None:
         argv = [sys.executable, lan_sniffer.__file__, str(self.leaks), *networks]
         self.lan.spawn(number, argv, {}, self.folder / "sniffer.log")
-        self.lan.until(self.leaks.exists, 20, "the sniffer")
+        wait_for(self.leaks.exists, 20, "the sniffer")
 
     def ralnode(self, number: int, *arguments: str | Path) -> str:
         out = self.folder / "out"
         out.unlink(missing_ok=True)
         pid = self.nodes[number].run(["ralnode", *map(str, arguments)], out)
-        code = self.nodes[number].wait(pid, 60)
+        code = self.lan.wait(pid, 60)
         text = out.read_text()
         assert code == 0, text
         return text
@@ -82,7 +78,7 @@ class Home:
             peers = " ".join(self.kubo.peers())
             return all(f"/{address}/" in peers for address in addresses)
 
-        self.lan.until(all_there, seconds_max, "Kubo and the nodes to be connected")
+        wait_for(all_there, seconds_max, "Kubo and the nodes to be connected")
         return time.monotonic() - began
 
 
@@ -130,7 +126,7 @@ def test_after_a_restart_of_either_side_they_are_connected_again(home: Home) -> 
 
 def test_after_a_pulled_cable_they_are_connected_again(home: Home) -> None:
     home.lan.link(KUBO, up=False)
-    home.lan.until(lambda: not home.kubo.peers(), 100, "Kubo to notice")
+    wait_for(lambda: not home.kubo.peers(), 100, "Kubo to notice")
     home.lan.link(KUBO, up=True)
     home.seconds_until_connected(time.monotonic(), RECONNECTED_SECONDS)
 
@@ -151,7 +147,7 @@ def test_helia_reads_with_nothing_configured(home: Home) -> None:
 
 def test_whoever_shares_with_members_alone_is_not_found(home: Home, make_stranger: Callable[[], Any]) -> None:
     home.ralnode(1, "share", "members")
-    home.lan.until(lambda: not home.kubo.peers(), 20, "the nodes to close")
+    wait_for(lambda: not home.kubo.peers(), 20, "the nodes to close")
     stranger = make_stranger()
     time.sleep(5)  # they would be connected after one
     assert {peer.split("/")[2] for peer in stranger.peers()} <= {home.lan.address(KUBO)}

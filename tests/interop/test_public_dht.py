@@ -11,9 +11,7 @@ from interop_tools import tool
 from lan import Lan, LanUnavailableError
 from lan_nodes import LanNodes, Recipe
 from stock_kubo import StockKubo
-
-from ralnode.api import RalnodeError
-from ralnode.cli.client import NodeClient
+from waits import wait_for
 
 SERVERS = (2, 3, 4, 5)
 MORE = """
@@ -49,9 +47,7 @@ def test_a_kubo_that_has_never_met_us_finds_a_file_and_we_find_its(tmp_path: Pat
         for kubo in kubos[1:]:
             kubo("swarm", "connect", entry)
 
-        recipe = Recipe(
-            lambda path: NodeClient([path]), (RalnodeError,), gateways=("libp2p",), more=MORE.format(server=kubos[0].id)
-        )
+        recipe = Recipe(gateways=("libp2p",), more=MORE.format(server=kubos[0].id))
         nodes = LanNodes(lan, 1, tmp_path, recipe)
         nodes.start()
         nodes.await_whole(60)
@@ -60,7 +56,7 @@ def test_a_kubo_that_has_never_met_us_finds_a_file_and_we_find_its(tmp_path: Pat
             out = tmp_path / "out"
             out.unlink(missing_ok=True)
             pid = nodes[1].run(["ralnode", *map(str, arguments)], out)
-            code = nodes[1].wait(pid, 100)
+            code = lan.wait(pid, 100)
             assert code == 0, out.read_text()
             return out.read_text()
 
@@ -70,8 +66,8 @@ def test_a_kubo_that_has_never_met_us_finds_a_file_and_we_find_its(tmp_path: Pat
         ralnode("add", ours)
         cid = json.loads(ralnode("ls", "--json"))["entries"][0]["root"]
         reader = kubos[-1]
-        lan.until(lambda: reader("routing", "findprovs", "-n", "1", cid).strip(), 100, "the file to be provided")
-        lan.until(lambda: not any(map(is_dialled_by_us, kubos)), 30, "us to leave the DHT's servers")
+        wait_for(lambda: reader("routing", "findprovs", "-n", "1", cid).strip(), 100, "the file to be provided")
+        wait_for(lambda: not any(map(is_dialled_by_us, kubos)), 30, "us to leave the DHT's servers")
         assert reader("cat", cid) == ours.read_bytes()
 
         theirs = tmp_path / "theirs"

@@ -74,7 +74,7 @@ def test_restic_keeps_a_backup_while_another_machine_dies(home: Doors, tmp_path:
     killing.start()
     run([restic, "backup", "files"], cwd=tmp_path, **given)
     killing.join()
-    assert home.nodes[2].is_gone
+    assert not home.nodes[2].is_running
     shutil.rmtree(files / "03")
     run([restic, "backup", "files"], cwd=tmp_path, **given)
     run([restic, "forget", "--keep-last", "1", "--prune"], **given)
@@ -100,7 +100,7 @@ def test_rclone_copies_2000_files_both_ways_with_their_dates_while_another_machi
     killing.start()
     run([rclone, "copy", files, "pool:stuff/in"], **given)
     killing.join()
-    assert home.nodes[2].is_gone
+    assert not home.nodes[2].is_running
     run([rclone, "delete", "pool:stuff/in/07"], **given)  # by mistake
     home.nodes[0].client.command("undelete", {"path": "stuff/in/07"})
     run([rclone, "check", files, "pool:stuff/in"], **given)
@@ -138,7 +138,7 @@ def test_boto3_with_large_files_and_many_keys(home: Doors, tmp_path: Path, schem
 def test_what_two_programs_write_to_machines_that_are_parted_is_all_there_afterwards(tmp_path: Path) -> None:
     with Doors(tmp_path / "home", 2, 100_000_000) as home:
         clients = [client(home, url, tmp_path) for url in home.urls]
-        pids = [node.pid for node in home.nodes if node.pid]
+        pids = [node.process.pid for node in home.nodes]
         try:
             for at, s3 in enumerate(clients):  # only one runs at a time
                 os.kill(pids[1 - at], signal.SIGSTOP)

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import json
 import os
-import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
 from lan import Lan
+from lan_nodes import LanNodeProcess
+from node_process import SOURCE
 
 from ralnode.identity.join_code import JoinCode
 
-PROGRAM = [sys.executable, "-m", "ralnode"]
 RIGHT, WRONG = JoinCode(bytes(32), ()).encode(), JoinCode(bytes(31) + b"x", ()).encode()
 
 
@@ -36,24 +36,16 @@ class Machines:
         }
 
     def start(self, number: int, code: str, *options: str) -> None:
-        log = self.folder / f"log{number}"
-        argv = [
-            *PROGRAM,
-            "run",
-            "--data",
-            str(self.folder / str(number) / "data"),
-            "--capacity",
-            "100MB",
-            "--join",
-            code,
-        ]
-        self.lan.spawn(number, [*argv, *options], self.environment(number), log)
-        self.lan.until(lambda: log.exists() and "is running" in log.read_text(), 40, "the node to be ready")
+        home = self.folder / str(number)
+        arguments = ["run", "--data", str(home / "data"), "--capacity", "100MB", "--join", code, *options]
+        node = LanNodeProcess(self.lan, number, SOURCE, home, *arguments)
+        node.env = self.environment(number)
+        node.launch().wait_for(lambda: "is running" in node.read_log(), 40, "the node to be ready")
 
     def doctor(self, number: int, **environment: str) -> dict[str, Any]:
         out = self.folder / f"doctor{len(list(self.folder.iterdir()))}"
         more = {"RALNODE_DATA_DIR": str(self.folder / str(number) / "data")}
-        argv = [*PROGRAM, "doctor", "--json"]
+        argv = [*SOURCE, "doctor", "--json"]
         pid = self.lan.spawn(number, argv, self.environment(number) | more | environment, out)
         code = self.lan.wait(pid, 50)
         report = json.loads(out.read_text().splitlines()[-1])

@@ -9,6 +9,7 @@ import time
 from pathlib import Path
 
 import pytest
+from waits import wait_for
 
 NODE = Path(__file__).with_name("mdns_node.py")
 ANNOUNCE_SECONDS = 1.5
@@ -39,7 +40,7 @@ class Machines:
         return {int(line["host"].rpartition(".")[2]) for line in self.lines(number) if "host" in line}
 
     def await_found(self, number, others, seconds):
-        self.lan.until(
+        wait_for(
             lambda: set(others) <= self.found(number),
             seconds,
             f"machine {number} to find {others}: {self.found(number)}",

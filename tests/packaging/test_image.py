@@ -21,6 +21,7 @@ from typing import Any
 
 import pytest
 import yaml
+from waits import wait_for
 
 from ralnode.core.config.effective import load as load_config
 
@@ -196,13 +197,14 @@ def test_a_node_in_the_image_stores_a_file_and_stops_when_docker_says(
 ) -> None:
     health = container.config["Healthcheck"]["Test"][1:]
     children = Path(f"/proc/{running.pid}/task/{running.pid}/children")
-    deadline = time.monotonic() + START_SECONDS_MAX
-    is_healthy = False
-    while not is_healthy and running.poll() is None and time.monotonic() < deadline:
-        time.sleep(1)
+
+    def find_healthy_node() -> str | None:
+        assert running.poll() is None, f"exit code {running.poll()}"
         node = children.read_text().strip()  # process 1 in its namespace
-        is_healthy = bool(node) and container.run(node, *health).returncode == 0
-    assert is_healthy, f"exit code {running.poll()}"
+        return node if node and container.run(node, *health).returncode == 0 else None
+
+    time.sleep(1)  # until the child has entered its namespaces
+    node = wait_for(find_healthy_node, START_SECONDS_MAX, "the health check", pause_seconds=1)
     photo = os.urandom(3_000_000)
     (container.root / "tmp/photo.jpg").write_bytes(photo)
     added = container.run(node, "ralnode", "add", "/tmp/photo.jpg")

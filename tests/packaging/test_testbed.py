@@ -17,9 +17,7 @@ import pytest
 from lan import Lan, LanUnavailableError
 from lan_console import Console, WordError, seen_words, words_of
 from lan_nodes import LanNodes, Recipe
-
-from ralnode.api import RalnodeError
-from ralnode.cli.client import NodeClient
+from waits import wait_for
 
 ROOT = Path(__file__).parents[2]
 TESTBED = ROOT / "packaging/testbed"
@@ -135,8 +133,8 @@ def test_the_page_is_reached_from_outside_and_a_killed_testbed_leaves_nothing(pe
         (folder,) = left_in(place)
         assert len(processes_of(folder)) >= 2, "the node and the way to its page"
         os.kill(bed.pid, signal.SIGKILL)
-    Lan.until(lambda: not processes_of(folder), 10, "the processes to be gone")
-    Lan.until(lambda: not folder.exists(), 10, "the folder to be gone")
+    wait_for(lambda: not processes_of(folder), 10, "the processes to be gone")
+    wait_for(lambda: not folder.exists(), 10, "the folder to be gone")
 
 
 def processes_of(folder: Path) -> list[str]:
@@ -168,7 +166,7 @@ def test_interrupt_and_end_of_input_end_everything(permitted: None, place: str, 
         else:
             os.killpg(bed.pid, ending)
         assert bed.wait(20) in (0, 128)
-    Lan.until(lambda: not processes_of(folder), 10, "the processes to be gone")
+    wait_for(lambda: not processes_of(folder), 10, "the processes to be gone")
     assert left_in(place) == []
 
 
@@ -203,7 +201,7 @@ def console(permitted: None) -> Iterator[tuple[Console, list[str]]]:
     folder = Path(tempfile.mkdtemp(prefix="tb", dir="/tmp"))
     said: list[str] = []
     with Lan(2, folder=folder) as lan:
-        nodes = LanNodes(lan, 2, folder, Recipe(lambda path: NodeClient([path]), (RalnodeError,)))
+        nodes = LanNodes(lan, 2, folder, Recipe())
         yield Console(nodes, said.append, said.append), said
 
 

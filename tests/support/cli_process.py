@@ -3,25 +3,18 @@
 from __future__ import annotations
 
 import json
-import os
-import signal
 import subprocess
-import sys
 import tempfile
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, ClassVar
 
 import cli_fork
 import pytest
-
-from ralnode.api import RalnodeError
-from ralnode.cli.client import NodeClient
+from node_process import FROZEN, LOOPBACK, SOURCE, NodeProcess, clean_environment, end_all
 
 SECONDS_MAX = 120
-OURS = ("RALNODE_", "XNODE_", "XDG_", "JOURNAL_")
 
 
 @dataclass
@@ -49,11 +42,11 @@ class Cli:
     """Whether a call may use `cli_fork` in place of the program. tests/conftest.py sets this for each test."""
 
     def environment(self) -> dict[str, str]:
-        base = {key: value for key, value in os.environ.items() if not key.startswith(OURS)}
+        base = clean_environment(self.home)
         if self.socket:
             base["RALNODE_SOCKET"] = str(self.socket)
         # No colours, and lines that do not depend on the terminal of whoever runs the tests.
-        return {**base, "HOME": str(self.home), "COLUMNS": "100", "TERM": "dumb", "NO_COLOR": "1", **self.env}
+        return {**base, "COLUMNS": "100", "TERM": "dumb", "NO_COLOR": "1", **self.env}
 
     def start(self, *arguments: str | Path, **options: Any) -> subprocess.Popen[str]:
         return subprocess.Popen(
@@ -78,10 +71,7 @@ class Cli:
         return result
 
 
-CRASH_SIGNALS = (signal.SIGABRT, signal.SIGSEGV, signal.SIGBUS)
-SOURCE = [sys.executable, "-m", "ralnode"]
-FROZEN = [str(Path(os.environ["RALNODE_FROZEN"]).absolute())] if os.environ.get("RALNODE_FROZEN") else None
-PROGRAMS = {"frozen": FROZEN} if FROZEN else {"source": SOURCE}
+PROGRAMS = {"frozen": [*FROZEN]} if FROZEN else {"source": [*SOURCE]}
 
 
 @pytest.fixture(scope="session", params=list(PROGRAMS))
@@ -94,69 +84,21 @@ def cli(program: list[str], tmp_path: Path) -> Cli:
     return Cli(program, tmp_path)
 
 
-class CliNode:
-    """`ralnode run` with its data in a folder with a short path (unix sockets)."""
+class CliNode(NodeProcess):
+    """`ralnode run` on loopback with these `options`, and `cli`, the command line of its machine."""
 
-    def __init__(self, program: list[str], folder: Path, *options: str, env: dict[str, str] | None = None) -> None:
-        self.folder = folder
-        self.socket = folder / "s"
-        self.log = folder / "log"
-        self.cli = Cli(program, folder, self.socket, env or {})
-        self._options = options
-        self.process: subprocess.Popen[bytes] | None = None
+    def __init__(self, program: Sequence[str], folder: Path, *options: str, env: dict[str, str] | None = None) -> None:
+        super().__init__(program, folder)
+        self.cli = Cli([*program], folder, self.socket, env or {})
+        self.set_options(*options)
 
-    def start(self) -> CliNode:
-        data = () if "--data" in self._options else ("--data", str(self.folder / "data"))
-        arguments = [
-            "run", *data, "--listen", "127.0.0.1", "--port", "0", "--gossip-port", "0",
-            "--page-port", "0", *self._options,
-        ]  # fmt: skip
-        with self.log.open("ab") as log:
-            self.process = subprocess.Popen(
-                [*self.cli.program, *arguments], env=self.cli.environment(), cwd=self.folder, stdout=log, stderr=log
-            )
-        self.wait_for(self._answers)
-        return self
+    def set_options(self, *options: str) -> None:
+        """Replace the options for the next start."""
+        data = () if "--data" in options else ("--data", self.folder / "data")
+        self.arguments = ("run", *data, *LOOPBACK, *options)
 
-    def wait_for(self, reached: Callable[[], bool], seconds: float = 100) -> None:
-        deadline = time.monotonic() + seconds
-        while not reached():
-            assert self.process and self.process.poll() is None, self.log.read_text()
-            assert time.monotonic() < deadline, self.log.read_text()
-            time.sleep(0.05)
-
-    def ask(self, command: str) -> Any:
-        """A command without the price of a process, for waiting."""
-        return NodeClient([self.socket]).command(command)
-
-    def _answers(self) -> bool:
-        try:
-            return bool(self.ask("capacity"))
-        except RalnodeError:
-            return False
-
-    def terminate(self) -> None:
-        """SIGTERM, or nothing if it has ended."""
-        assert self.process is not None
-        if self.process.poll() is None:
-            self.process.send_signal(signal.SIGTERM)
-
-    def end(self) -> int:
-        """Returns the exit code."""
-        self.terminate()
-        return self.wait()
-
-    def wait(self) -> int:
-        """Wait for the node to end, and return its exit code. A crash fails the test and shows the node's log."""
-        assert self.process is not None
-        try:
-            code = self.process.wait(60)
-        finally:
-            self.process.kill()
-        assert -code not in CRASH_SIGNALS, (
-            f"the node crashed with {signal.Signals(-code).name}:\n{self.log.read_text()}"
-        )
-        return code
+    def environment(self) -> dict[str, str]:
+        return self.cli.environment() | self.env
 
 
 @pytest.fixture(scope="module")
@@ -172,10 +114,7 @@ def new_node(program: list[str]) -> Iterator[Callable[..., CliNode]]:
             return made[-1].start()
 
         yield make
-        for node in made:
-            node.terminate()
-        for node in made:
-            node.wait()
+        end_all(made)
 
 
 @pytest.fixture(scope="module")

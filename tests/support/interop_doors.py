@@ -8,11 +8,11 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
+from node_process import SOURCE, NodeProcess, Ports, end_all
 from waits import free_port, wait_for
 
 from ralnode.api import RalnodeError
 from ralnode.identity.join_code import JoinCode
-from ralnode_command_demo.processes import DemoNode, free_ports
 
 CONFIG = """\
 [node]
@@ -49,8 +49,8 @@ class Doors:
         self.urls = [f"http://127.0.0.1:{free_port()}" for _ in range(count)]
         self.tls_urls = [f"https://127.0.0.1:{free_port()}" for _ in range(count)]
         self.webdav_urls = [f"http://127.0.0.1:{free_port()}" for _ in range(count)]
-        ports = free_ports(count)
-        self.nodes = [DemoNode(f"n{at}", folder / f"n{at}", capacity_bytes, ports[at]) for at in range(count)]
+        self.nodes = [NodeProcess(SOURCE, folder / f"n{at}", "run") for at in range(count)]
+        self._capacity_bytes = capacity_bytes
         self.secret = ""
         """Of the key `all`."""
         self._certificate = certificate
@@ -58,15 +58,17 @@ class Doors:
     def __enter__(self) -> Doors:
         code, group = JoinCode(secrets.token_bytes(32)).encode(), f"doors-{secrets.token_hex(4)}"
         tls = 'tls_certificate = "{}"\ntls_key = "{}"'.format(*self._certificate) if self._certificate else ""
+        ports = [Ports() for _ in self.nodes]
         for at, node in enumerate(self.nodes):
-            node.start(
+            node.configure(
                 CONFIG.format(
-                    name=node.name, group=group, data=node.folder / "data", capacity=node.capacity_bytes, ports=node.ports,
-                    peers=f'"127.0.0.1:{self.nodes[0].ports.transport}"' if at else "", code=code, tls=tls,
+                    name=node.name, group=group, data=node.folder / "data", capacity=self._capacity_bytes, ports=ports[at],
+                    peers=f'"127.0.0.1:{ports[0].transport}"' if at else "", code=code, tls=tls,
                     port=self.urls[at].rpartition(":")[2], tls_port=self.tls_urls[at].rpartition(":")[2],
                     webdav_port=self.webdav_urls[at].rpartition(":")[2],
                 )
             )  # fmt: skip
+            node.launch()
         try:
             wait_for(
                 lambda: all(self.live_count(at) == len(self.nodes) for at in range(len(self.nodes))),
@@ -85,10 +87,7 @@ class Doors:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        for node in self.nodes:
-            node.ask_to_stop()
-        for node in self.nodes:
-            node.await_stop()
+        end_all(self.nodes)
 
     def set_sync(self, path: str) -> None:
         self.nodes[0].client.command("set", {"path": path, "settings": {"sync": True}})

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import secrets
 import shutil
-import time
 from collections.abc import Sequence
 from pathlib import Path
 from types import TracebackType
@@ -13,12 +12,12 @@ from typing import Any
 
 from interop_content import FILM_BYTES, Content
 from interop_tools import run
+from node_process import SOURCE, NodeProcess, Ports, end_all
 from waits import free_port, wait_for
 
 from ralnode.api import RalnodeError
 from ralnode.cli.client import NodeClient
 from ralnode.identity.join_code import JoinCode
-from ralnode_command_demo.processes import DemoNode, free_ports, program
 
 CAPACITY_BYTES = 90_000_000
 NAMES = ("attic", "cellar", "closet", "desk")
@@ -30,9 +29,9 @@ data_dir = "{data}"
 {sources}capacity = "{capacity} B"
 disk_floor = "64 MiB"
 listen_host = "127.0.0.1"
-transport_port = {transport}
-gossip_port = {gossip}
-page_port = {page}
+transport_port = {ports.transport}
+gossip_port = {ports.gossip}
+page_port = {ports.page}
 known_peers = [{peers}]
 join_code = "{code}"
 repair_grace = "4s"
@@ -54,8 +53,8 @@ class Pool:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self.nodes: list[DemoNode] = []
-        self._bringer: DemoNode | None = None
+        self.nodes: list[NodeProcess] = []
+        self._bringer: NodeProcess | None = None
         self.gateways: list[str] = []
         self.roots: dict[str, str] = {}
         """Name -> CID."""
@@ -68,18 +67,14 @@ class Pool:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        for node in self.nodes:
-            node.ask_to_stop()
-        for node in self.nodes:
-            node.await_stop()
+        end_all(self.nodes)
 
     def client(self, place: int = 0) -> NodeClient:
         return self.nodes[place].client
 
     def run(self, *arguments: str | Path, place: int = 0) -> str:
         """A command of ours at one of the nodes."""
-        socket_path = self.nodes[place].folder / "node.sock"
-        return str(run([*program(), "--socket", socket_path, *arguments]).stdout.decode())
+        return str(run([*SOURCE, "--socket", self.nodes[place].socket, *arguments]).stdout.decode())
 
     def status(self, place: int = 0) -> Any:
         return self.client(place).command("status")
@@ -87,26 +82,25 @@ class Pool:
     def take_over(self, made: Content) -> None:
         """A fifth node offers `made` by reference; the four copy it; then it is killed and its files are as good as gone."""
         assert CAPACITY_BYTES < FILM_BYTES
-        ports = free_ports(len(NAMES) + 1)
         shelf = self.folder / "shelf"
         shelf.mkdir()
-        bringer = DemoNode("bringer", self.folder / "bringer", 60_000_000, ports[-1])
-        self._bringer = bringer
-        known = f'"127.0.0.1:{ports[-1].transport}"'
-        self.nodes = [DemoNode(name, self.folder / name, CAPACITY_BYTES, ports[at]) for at, name in enumerate(NAMES)]
+        bringer = self._bringer = NodeProcess(SOURCE, self.folder / "bringer", "run")
+        self.nodes = [NodeProcess(SOURCE, self.folder / name, "run") for name in NAMES]
+        first_ports = Ports()
         for node in [bringer, *self.nodes]:
-            port = free_port()
+            port, ports = free_port(), first_ports if node is bringer else Ports()
             if node is not bringer:
                 self.gateways.append(f"http://127.0.0.1:{port}")
-            node.start(
+            node.configure(
                 CONFIG.format(
-                    name=node.name, group=self._group, data=node.folder / "data", capacity=node.capacity_bytes,
-                    transport=node.ports.transport, gossip=node.ports.gossip, page=node.ports.page, code=self._code,
+                    name=node.name, group=self._group, data=node.folder / "data", ports=ports, code=self._code,
+                    capacity=60_000_000 if node is bringer else CAPACITY_BYTES,
                     sources=f'sources_dir = "{shelf}"\n' if node is bringer else "",
-                    peers="" if node is bringer else known,
+                    peers="" if node is bringer else f'"127.0.0.1:{first_ports.transport}"',
                     gateway="gateway = []" if node is bringer else GATEWAY.format(port=port),
                 )
             )  # fmt: skip
+            node.launch()
         try:
             self._wait(lambda: len(self.status()["nodes"]) == len(NAMES) + 1, 30, "the nodes find each other")
             for path in made.folder.iterdir():  # its own are links: nothing is there twice
@@ -129,18 +123,7 @@ class Pool:
         return len(entries) == count and all(entry["health"] in ("healthy", "full") for entry in entries)
 
     def _wait(self, condition: Any, seconds: float, what: str) -> None:
-        deadline = time.monotonic() + seconds
-        while True:
-            try:
-                if condition():
-                    return
-            except OSError:
-                pass  # it is still starting
-            except Exception as error:  # the client's own errors while the socket is not there
-                if time.monotonic() > deadline:
-                    raise AssertionError(f"waited in vain: {what}\n{self._log_tails()}") from error
-            assert time.monotonic() < deadline, f"waited {seconds:.0f} s in vain: {what}\n{self._log_tails()}"
-            time.sleep(0.2)
+        wait_for(condition, seconds, what, explain=self._log_tails, tolerated=(OSError, RalnodeError))
 
     def _log_tails(self) -> str:
         everybody = [self._bringer, *self.nodes] if self._bringer else self.nodes
@@ -159,7 +142,7 @@ class SingleNode:
         self._friend = friend
         self._pins_from = pins_from
         self.pins = ""
-        self._node: DemoNode | None = None
+        self._node: NodeProcess | None = None
         self._code: str = friend._code if friend else JoinCode(secrets.token_bytes(32)).encode()
         self.data_dir = folder / "data"
         self.gateway = ""
@@ -174,9 +157,9 @@ class SingleNode:
         self.stop()
 
     def start(self) -> None:
-        (ports,), port = free_ports(1), free_port()
+        ports, port = Ports(), free_port()
         self.gateway = f"http://127.0.0.1:{port}"
-        node = DemoNode("alone", self._folder / secrets.token_hex(4), self._capacity_bytes, ports)
+        node = NodeProcess(SOURCE, self._folder / secrets.token_hex(4), "run")
         self._node, self._transport_port = node, ports.transport
         peers = f'"127.0.0.1:{self._friend._transport_port}"' if self._friend else ""
         self._swarm_port = free_port()
@@ -187,33 +170,31 @@ class SingleNode:
             self.pins = f"http://127.0.0.1:{pins_port}"
             gateway = gateway.replace('"libp2p", ', '"libp2p", "pinning", ')
             gateway += f"[gateway.pinning]\nport = {pins_port}\nclient_port = {self._pins_from}\n"
-        node.start(
+        node.configure(
             CONFIG.format(
-                name="alone", group="alone", data=self.data_dir, sources="", capacity=node.capacity_bytes,
-                transport=ports.transport, gossip=ports.gossip, page=ports.page, peers=peers, code=self._code,
-                gateway=gateway,
+                name="alone", group="alone", data=self.data_dir, sources="", capacity=self._capacity_bytes,
+                ports=ports, peers=peers, code=self._code, gateway=gateway,
             )
         )  # fmt: skip
-        wait_for(self._answers, 30, f"the node: {node.log_tail()}", tolerated=())
+        node.start()
 
     def stop(self) -> None:
         if self._node is not None:
-            self._node.ask_to_stop()
-            self._node.await_stop()
+            self._node.end()
 
     @property
     def socket(self) -> Path:
         assert self._node is not None
-        return self._node.folder / "node.sock"
+        return self._node.socket
 
     @property
     def pid(self) -> int:
-        assert self._node is not None and self._node.pid is not None
-        return self._node.pid
+        assert self._node is not None
+        return int(self._node.process.pid)
 
     def run(self, *arguments: str | Path, code: int = 0) -> str:
         """A command of ours at this node, that ends with this code."""
-        return str(run([*program(), "--socket", self.socket, *arguments], code=code).stdout.decode())
+        return str(run([*SOURCE, "--socket", self.socket, *arguments], code=code).stdout.decode())
 
     def status(self) -> Any:
         assert self._node is not None
@@ -225,15 +206,8 @@ class SingleNode:
         me = next(node["id"] for node in self.status()["nodes"] if node["is_me"])
         return f"/ip4/127.0.0.1/tcp/{self._swarm_port}/p2p/{me}"
 
-    def _answers(self) -> bool:
-        assert self._node is not None
-        try:
-            return bool(self._node.client.command("status"))
-        except RalnodeError:
-            return False
-
 
 def our_cids(paths: Sequence[Path], profile: str) -> list[str]:
     """What we call these files and folders; nothing is added anywhere."""
-    lines = run([*program(), "--json", "cid", "--hidden", "--profile", profile, *paths]).stdout.splitlines()
+    lines = run([*SOURCE, "--json", "cid", "--hidden", "--profile", profile, *paths]).stdout.splitlines()
     return [json.loads(line)["cid"] for line in lines]

@@ -16,13 +16,12 @@ import os
 import signal
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
-T = TypeVar("T")
+from waits import wait_for
 
 DAEMON: Final = Path(__file__).with_name("lan_daemon.py")
 STOP_SECONDS: Final = 5.0
@@ -64,16 +63,6 @@ class Lan:
     def address(number: int) -> str:
         return f"10.77.0.{number}"
 
-    @staticmethod
-    def until(condition: Callable[[], T], timeout_seconds: float, what: str) -> T:
-        """The first true value of `condition()`. Raises TimeoutError naming `what`."""
-        deadline = time.monotonic() + timeout_seconds
-        while not (value := condition()):
-            if time.monotonic() > deadline:
-                raise TimeoutError(f"waited {timeout_seconds:.0f} s for {what}")
-            time.sleep(0.02)
-        return value
-
     # --- processes
 
     def spawn(
@@ -86,12 +75,17 @@ class Lan:
         """Sends a signal to a program that was spawned here."""
         self._do("kill", pid=pid, signal_number=int(signal_number))
 
+    def poll(self, pid: int) -> int | None:
+        """Return the exit code of a program that was spawned here, or None while it runs."""
+        code: int | None = self._do("poll", pid=pid)
+        return code
+
     def running(self, pid: int) -> bool:
-        return self._do("poll", pid=pid) is None
+        return self.poll(pid) is None
 
     def wait(self, pid: int, timeout_seconds: float = 30.0) -> int:
-        """Its exit code, negative for a signal. Raises TimeoutError."""
-        self.until(lambda: not self.running(pid), timeout_seconds, f"process {pid} to end")
+        """Its exit code, negative for a signal. Raises AssertionError if it does not end in time."""
+        wait_for(lambda: not self.running(pid), timeout_seconds, f"process {pid} to end", pause_seconds=0.02)
         return int(self._do("poll", pid=pid))
 
     # --- faults

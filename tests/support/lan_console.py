@@ -53,7 +53,7 @@ class Console:
             raise WordError(f"write: {_usage(method)}") from None
         try:
             method(*words[1:])
-        except (RuntimeError, TimeoutError, OSError) as error:
+        except (RuntimeError, AssertionError, OSError) as error:
             raise WordError(f"{words[0]}: {error}") from error
         return True
 
@@ -110,12 +110,12 @@ class Console:
     def do_stop(self, node: str) -> None:
         """stop NODE -- SIGTERM, a clean end"""
         stopped = self._running(node)
-        self._say(f"{stopped.name} ended with {stopped.stop()}")
+        self._say(f"{stopped.name} ended with {stopped.end()}")
 
     def do_start(self, node: str) -> None:
         """start NODE -- again, with the blocks it had"""
         started = self._node(node)
-        started.start(self._nodes.secret)
+        started.launch()
         self._say(f"{started.name} starts")
 
     def do_exec(self, node: str, *argv: str) -> None:
@@ -175,7 +175,7 @@ class Console:
 
     def _running(self, word: str) -> LanNode:
         node = self._node(word)
-        if not node.running:
+        if not node.is_running:
             raise WordError(f"{node.name} does not run; start {node.name} starts it")
         return node
 
@@ -183,7 +183,7 @@ class Console:
         status = node.status()
         cable = _cable(self._nodes.lan.faults(node.number), self._nodes)
         if status is None:
-            return node.name, node.address, "starting" if node.running else "down", "", "", "", cable, ""
+            return node.name, node.address, "starting" if node.is_running else "down", "", "", "", cable, ""
         (me,) = [each for each in status["nodes"] if each["is_me"]]
         seen = seen_words(live_names(status) - {node.name}, {each.name for each in self._nodes.all} - {node.name})
         return (

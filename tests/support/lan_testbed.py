@@ -17,9 +17,7 @@ from lan import MACHINES_MAX, Lan, LanUnavailableError
 from lan_console import Console, WordError
 from lan_nodes import LanNodes, Recipe
 
-from ralnode.api import RalnodeError
 from ralnode.api.quantities import parse_size
-from ralnode.cli.client import NodeClient
 
 UNAVAILABLE = 69
 FAILED = 70
@@ -44,7 +42,7 @@ def main() -> int:
         print(f"testbed: network namespaces are not permitted here: {error}", file=sys.stderr)
         print("Try it as root, or allow them: sysctl kernel.unprivileged_userns_clone=1", file=sys.stderr)
         return UNAVAILABLE
-    except (RuntimeError, TimeoutError) as error:
+    except (RuntimeError, AssertionError) as error:
         print(f"testbed: {error}", file=sys.stderr)
         return FAILED
     except KeyboardInterrupt:
@@ -76,8 +74,6 @@ def size(text: str) -> int:
 def recipe(asked: argparse.Namespace) -> Recipe:
     program = (str(Path(asked.program).absolute()),) if asked.program else (sys.executable, "-m", "ralnode")
     return Recipe(
-        connect=lambda path: NodeClient([path]),
-        refusals=(RalnodeError,),
         program=program,
         capacity_bytes=asked.capacity,
     )

@@ -46,7 +46,7 @@ def _fill(node, donor, commit):
     secrets |= {"cid": donor.entries()[0]["root"], "pinning": (node.data / "pinning.token").read_text().strip()}
     pins = f"{node.gateway_url}/pins"
     http(pins, secrets["pinning"], "POST", {"cid": secrets["cid"], "name": "paper.pdf"})
-    wait_for(lambda: http(pins, secrets["pinning"])["count"], explain=node.log)
+    wait_for(lambda: http(pins, secrets["pinning"])["count"], explain=node.read_log)
     node.run("capacity", "300MB")
     return secrets | {"node": node.status()["me"]}
 

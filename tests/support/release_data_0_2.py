@@ -81,7 +81,7 @@ def ask_s3(machine, key, secret, method, target, body=b"", headers=None):
 
 def await_s3(machine):
     """Wait for the S3 gateway, which opens only after the node has found a key."""
-    wait_for(lambda: is_open(f":{machine.s3_port}"), explain=machine.log)
+    wait_for(lambda: is_open(f":{machine.s3_port}"), explain=machine.read_log)
 
 
 def fill(node, secret):

@@ -10,20 +10,16 @@ import urllib.request
 from pathlib import Path
 
 import pytest
+from node_process import CURRENT, SOURCE, NodeProcess, Ports
 from private_network import machine_network
 from removed_plugins import ABSENT
-from waits import wait_for
+from waits import free_port, wait_for
 
-from ralnode.cli.client import NodeClient
 from ralnode.identity.join_code import JoinCode
-from ralnode_command_demo.processes import free_ports
 
 ROOT = Path(__file__).parents[2]
 FORMAT_1, FORMAT_2, V0_2 = RELEASES = ("5bd0c8b", "636bb0d", "cbab1f56")
 """The first two were both called 0.1.0, and differ in their data format. The third is 0.2.0."""
-SOURCE = (sys.executable, "-m", "ralnode")
-CURRENT = (str(Path(os.environ["RALNODE_FROZEN"]).absolute()),) if os.environ.get("RALNODE_FROZEN") else SOURCE
-"""The executable if one was built, else this checkout."""
 
 
 def release(commit):
@@ -58,26 +54,14 @@ def http(url, token="", method="GET", body=None):
         return json.loads(answer.read() or b"null")
 
 
-def unclaimed_ports(claimed):
-    """Return two sets of free ports, and add them to `claimed`: those of a closed gateway or a stopped node look free."""
-    while True:
-        found = free_ports(2)
-        numbers = {port for each in found for port in (each.transport, each.gossip, each.page)}
-        if claimed.isdisjoint(numbers):
-            claimed |= numbers
-            return found
-
-
-class Machine:
+class Machine(NodeProcess):
     """A node's folder, ports and configuration, which all stay when its program changes."""
 
-    def __init__(self, folder, code, first, gateway, claimed_ports):
-        self.name, self.folder, self.data, self.watched = folder.name, folder, folder / "data", folder / "watched"
-        self.ports, others = unclaimed_ports(claimed_ports)
-        self.gateway_url = f"http://127.0.0.1:{others.page}"
-        self.s3_port = others.transport
-        self.client = NodeClient([folder / "sock"])
-        self.program, self.process, self.host = CURRENT, None, self.name
+    def __init__(self, folder, code, first, gateway):
+        super().__init__(CURRENT, folder, "run")
+        self.data, self.watched, self.host = folder / "data", folder / "watched", self.name
+        self.ports, self.s3_port, gateway_port = Ports(), free_port(), free_port()
+        self.gateway_url = f"http://127.0.0.1:{gateway_port}"
         self.watched.mkdir(parents=True)
         lines = [
             f'[node]\nname = "{self.name}"\ndata_dir = "{self.data}"',
@@ -88,50 +72,32 @@ class Machine:
             f'join_code = "{code}"' if code else "",
             f'known_peers = ["127.0.0.1:{first.ports.transport}"]' if first else "",
             '[use]\ndiscovery = ["static"]',
-            f'gateway = ["{gateway}"]\n[gateway.{gateway}]\nport = {others.page}' if gateway else "gateway = []",
+            f'gateway = ["{gateway}"]\n[gateway.{gateway}]\nport = {gateway_port}' if gateway else "gateway = []",
         ]
-        self.config = folder / "ralnode.toml"
-        self.config.touch(0o600)
-        self.config.write_text("\n".join(lines) + "\n")
+        self.configure("\n".join(lines) + "\n")
 
     def add_s3(self):
         """Configure the S3 gateway beside the pinning service, on a port that is reserved for this machine."""
         text = self.config.read_text().replace('gateway = ["pinning"]', 'gateway = ["pinning", "s3"]')
         self.config.write_text(f"{text}[gateway.s3]\nport = {self.s3_port}\n")
 
-    def _invocation(self, *arguments):
-        command = [*self.program, "--config", self.config, "--socket", self.folder / "sock", *arguments]
+    def environment(self):
         knows_hosts = self.program in (CURRENT, SOURCE) or V0_2 in str(self.program[0])
         host = {"RALNODE_HOST": self.host} if knows_hosts else {}
-        environ = {"HOME": str(self.folder), "PATH": os.environ["PATH"], **host}
-        return {"args": command, "cwd": self.folder, "env": environ}
+        return {"HOME": str(self.folder), "PATH": os.environ["PATH"], **host}
+
+    def invocation(self, *arguments):
+        return super().invocation("--config", self.config, "--socket", self.socket, *arguments)
 
     def start(self, program=CURRENT):
         self.program = program
-        with (self.folder / "log").open("ab") as log:
-            self.process = subprocess.Popen(**self._invocation("run"), stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-        wait_for(lambda: self.process.poll() is not None or self.status(), explain=self.log)
-        assert self.is_running, self.log()
-        return self
-
-    @property
-    def is_running(self):
-        return self.process is not None and self.process.poll() is None
+        return super().start()
 
     def stop(self):
-        self.process.terminate()
-        assert self.process.wait(60) == 0, self.log()
-
-    def kill(self):
-        if self.process:
-            self.process.kill()
-            self.process.wait()
-
-    def log(self):
-        return (self.folder / "log").read_text()
+        assert self.end() == 0, self.read_log()
 
     def attempt(self, *arguments, stdin=b""):
-        return subprocess.run(**self._invocation(*arguments), input=stdin, capture_output=True, timeout=150)
+        return subprocess.run(**self.invocation(*arguments), input=stdin, capture_output=True, timeout=150)
 
     def run(self, *arguments, stdin=b""):
         done = self.attempt(*arguments, stdin=stdin)
@@ -174,7 +140,7 @@ class Pool:
     def __enter__(self):
         self._temporary = tempfile.TemporaryDirectory(prefix="ral-", dir="/tmp")  # short, for unix sockets
         self._code = JoinCode(os.urandom(32)).encode()
-        self.members, self._all, self._ports = [], [], set()
+        self.members, self._all = [], []
         return self
 
     def __exit__(self, *_):
@@ -184,7 +150,7 @@ class Pool:
 
     def machine(self, name, *, gateway="", joins=True):
         first = self.members[0] if joins and self.members else None
-        made = Machine(Path(self._temporary.name) / name, self._code if joins else "", first, gateway, self._ports)
+        made = Machine(Path(self._temporary.name) / name, self._code if joins else "", first, gateway)
         self._all.append(made)
         self.members += [made] if joins else []
         return made
@@ -201,5 +167,5 @@ class Pool:
 
         wait_for(
             lambda: all(map(is_settled, running)),
-            explain=lambda: "\n".join(f"{m.status()['sentence']} {m.names()}\n{m.log()[-1500:]}" for m in running),
+            explain=lambda: "\n".join(f"{m.status()['sentence']} {m.names()}\n{m.read_log()[-1500:]}" for m in running),
         )

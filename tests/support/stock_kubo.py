@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from lan import Lan
+from waits import wait_for
 
 NO_INTERNET: Final[dict[str, Any]] = {
     "Bootstrap": [],
@@ -54,7 +55,7 @@ class StockKubo:
         self._log = self._folder / "log"
         self._log.unlink(missing_ok=True)
         self._pid = self._lan.spawn(self._number, [str(self._program), "daemon"], self._environment, self._log)
-        self._lan.until(lambda: "Daemon is ready" in self._log.read_text(), 60, "Kubo")
+        wait_for(lambda: "Daemon is ready" in self._log.read_text(), 60, "Kubo")
 
     def kill(self) -> None:
         self._lan.kill(self._pid)

@@ -5,6 +5,7 @@ must pass on a very busy machine; a wait ends as soon as its condition holds.
 """
 
 import asyncio
+import inspect
 import itertools
 import random
 import socket
@@ -26,8 +27,9 @@ def wait_for(
     *,
     explain: Callable[[], str] = str,
     tolerated: tuple[type[Exception], ...] = (RalnodeError,),
+    pause_seconds: float = 0.1,
 ) -> Any:
-    """Call `condition` ten times a second and return its first true result.
+    """Call `condition` every `pause_seconds` and return its first true result.
 
     An exception listed in `tolerated` counts as a false result; the default covers a node that does not answer yet.
     After `seconds`, raise an AssertionError that names `what` was awaited and adds the text that `explain` returns.
@@ -40,23 +42,33 @@ def wait_for(
         if time.monotonic() >= deadline:
             awaited = f" for {what}" if what else ""
             raise AssertionError(f"waited {seconds:g} s in vain{awaited}. {explain()}")
-        time.sleep(0.1)
+        time.sleep(pause_seconds)
 
 
-async def until(condition: Callable[[], object], seconds: float = 40, *, pause_seconds: float = 0.05) -> None:
-    """Let the event loop run until the synchronous `condition` is true, or raise TimeoutError after `seconds`."""
+async def until(condition: Callable[[], Any], seconds: float = 40, *, pause_seconds: float = 0.05) -> Any:
+    """Let the event loop run until `condition` has a true result, and return that. Raise TimeoutError after `seconds`.
+
+    If `condition` returns a coroutine, the coroutine's result counts.
+    """
     async with asyncio.timeout(seconds):
-        while not condition():
+        while True:
+            found = condition()
+            if inspect.iscoroutine(found):
+                found = await found
+            if found:
+                return found
             await asyncio.sleep(pause_seconds)
 
 
 def free_port() -> int:
-    """Return a loopback TCP port that is free and that this process has not handed out recently.
+    """Return a loopback port that is free for TCP and UDP, and that this process has not handed out recently.
 
     The server that was given an earlier port may not have started yet, so ports are not repeated. They lie below the
     range of the demo plugin's `free_ports`, and below the range that the kernel assigns to outgoing connections, so no
     connection takes the port of a node while that node is down.
     """
     while True:
-        with suppress(OSError), socket.create_server(("127.0.0.1", port := next(_PORTS))):
-            return port
+        address = "127.0.0.1", next(_PORTS)
+        with suppress(OSError), socket.create_server(address), socket.socket(type=socket.SOCK_DGRAM) as udp:
+            udp.bind(address)
+            return address[1]

@@ -80,7 +80,7 @@ def test_a_watched_folder_resumes_with_its_excludes_and_adds_nothing_twice(upgra
     machine.run("watch", "move", recorded["camera"], camera)
     write_tree(camera, {"later.tmp": b"excluded", "3.jpg": b"three"})
     wait_for(
-        lambda: machine.client.command("find", {"path": "phone", "words": "3.jpg"})["entries"], explain=machine.log
+        lambda: machine.client.command("find", {"path": "phone", "words": "3.jpg"})["entries"], explain=machine.read_log
     )
     assert machine.read("phone") == CAMERA | {"3.jpg": b"three"}
     assert len(machine.client.command("log", {"path": "phone/1.jpg"})["versions"]) == 1

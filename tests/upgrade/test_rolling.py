@@ -171,7 +171,7 @@ def test_a_stopped_pool_of_format_1_ends_with_each_file_once(pool):
     assert next(each["root"] for each in attic.entries() if each["name"] == "photos"), "it still has its CID"
     (attic.watched / "photos/a.jpg").unlink()
     write_tree(attic.watched / "photos", {"c.jpg": b"c"})
-    wait_for(lambda: any(each["file_count"] == 3 for each in desk.entries()), explain=attic.log)
+    wait_for(lambda: any(each["file_count"] == 3 for each in desk.entries()), explain=attic.read_log)
     pool.settle(6)
     assert desk.read("photos") == {**photos, "c.jpg": b"c"}
 
@@ -201,7 +201,7 @@ def test_a_setting_waits_for_the_last_upgrade_and_then_turns_an_old_release_away
     attic.run("set", "docs", "--keep", "90d")
 
     cellar.start(old).add("meanwhile", noise(2))
-    wait_for(lambda: "Upgrade ralnode on this machine" in cellar.log(), explain=cellar.log)
+    wait_for(lambda: "Upgrade ralnode on this machine" in cellar.read_log(), explain=cellar.read_log)
     wait_for(lambda: "Upgrade ralnode on cellar" in attic.status()["sentence"])
     assert attic.status()["health"] != "healthy"
     assert attic.names() == ["docs"]

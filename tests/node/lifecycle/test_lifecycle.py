@@ -2,19 +2,19 @@
 fail; what the real ones do is tested elsewhere."""
 
 import json
-import os
 import select
 import shutil
 import signal
 import socket
 import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
+from node_process import SOURCE, NodeProcess
+from waits import wait_for
 
 FAKES = Path(__file__).with_name("ralnode_t_fakes.py")
 USE = '[use]\ndiscovery = ["fake"]\ngateway = ["fake"]\nui = ["fake"]\n'
@@ -44,34 +44,36 @@ class Lab:
         tables = [
             f"[{name}]\n" + "".join(f"{k} = {json.dumps(v)}\n" for k, v in t.items()) for name, t in self.config.items()
         ]
-        node = '[node]\nlisten_host = "127.0.0.1"\ngossip_port = 0\ncapacity = "1 GB"\nname = "lab"\n'
-        (self.path / "ralnode.toml").write_text(node + config + "".join(tables))
+        node_table = '[node]\nlisten_host = "127.0.0.1"\ngossip_port = 0\ncapacity = "1 GB"\nname = "lab"\n'
         given = {
-            "PATH": os.environ["PATH"],
-            "HOME": str(self.path),
-            "RALNODE_CONFIG": str(self.path / "ralnode.toml"),
             "RALNODE_DATA_DIR": str(data or self.data),
-            "RALNODE_SOCKET": str(self.path / "s"),
             "RALNODE_PLUGINS": "t_fakes",
             "RALNODE_PLUGINS_DIR": str(self.plugins),
             "NOTIFY_SOCKET": str(self.path / "notify"),
             **environ,
         }
         # Who runs the tests under nohup must not hand that on.
-        command = ["env", "--default-signal=HUP", sys.executable, "-m", "ralnode", "run"]
-        process = subprocess.Popen(command, env=given, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-        self.processes.append(process)
-        return process
+        node = NodeProcess(["env", "--default-signal=HUP", *SOURCE], self.path, "run", env=given)
+        node.configure(node_table + config + "".join(tables))
+        self.processes.append(node.launch(stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True).process)
+        return self.processes[-1]
 
     def until(self, message: str) -> list[str]:
-        """What systemd hears up to and with this message."""
+        """Return the messages that systemd receives, up to and including this one."""
         heard: list[str] = []
-        deadline = time.monotonic() + START_SECONDS
-        while message not in heard:
+
+        def has_arrived() -> bool:
+            has_ended = self.processes[-1].poll() is not None
             if select.select([self.systemd], [], [], 0.05)[0]:
                 heard.append(self.systemd.recv(4096).decode())
-            elif self.processes[-1].poll() is not None or time.monotonic() > deadline:
-                raise AssertionError(f"no {message}, only {heard[-5:]}; {self.close()}")
+            else:
+                assert not has_ended, f"the node ended before {message}: {explain()}"
+            return message in heard
+
+        def explain() -> str:
+            return f"only {heard[-5:]}; {self.close()}"
+
+        wait_for(has_arrived, START_SECONDS, message, explain=explain, pause_seconds=0)
         return heard
 
     def heard(self) -> list[str]:
@@ -154,9 +156,7 @@ def test_further_signals_are_harmless(lab: Lab) -> None:
 def test_a_stop_while_the_node_starts_ends_the_start(lab: Lab) -> None:
     lab.config = {"transport.fake": {"hang": "start"}}
     process = lab.start()
-    deadline = time.monotonic() + START_SECONDS
-    while not (lab.data / "node.json").exists() and time.monotonic() < deadline:
-        time.sleep(0.01)
+    wait_for((lab.data / "node.json").exists, START_SECONDS, pause_seconds=0.01)
     code, output, seconds = stop(process)
     assert (code, TOO_SLOW in output) == (0, False), output
     assert seconds < STOP_SECONDS + SLACK_SECONDS

@@ -1,12 +1,12 @@
 """`ralnode add --from`: one node reads from the gateway of another that is not of its cluster, as it would from a Kubo's."""
 
 import random
-import socket
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
+from waits import free_port
 
 from ralnode.dag import cid
 
@@ -16,9 +16,7 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(scope="module")
 def origin(new_node: Callable[..., Any], tmp_path_factory: pytest.TempPathFactory) -> tuple[Any, str]:
     """A node, and the address of its gateway."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        port = probe.getsockname()[1]
+    port = free_port()
     config = tmp_path_factory.mktemp("origin") / "origin.toml"
     config.write_text(f'[use]\ngateway = ["ipfs"]\n[gateway.ipfs]\nport = {port}\n')
     return new_node("--config", str(config), "--name", "cellar", "--capacity", "100MB"), f"http://127.0.0.1:{port}"

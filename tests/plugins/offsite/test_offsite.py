@@ -53,7 +53,7 @@ class Owner:
         self.etc.mkdir()
 
     def shell(self, machine, *lines, **words):
-        program = shlex.join([*machine.program, "--socket", str(machine.folder / "sock")])
+        program = shlex.join([*machine.program, "--socket", str(machine.socket)])
         write_tree(self.folder, {"bin/ralnode": f'#!/bin/sh\nexec {program} "$@"\n'.encode()})
         (self.folder / "bin/ralnode").chmod(0o755)
         script = filled("\n".join(lines), **words).replace("/etc/ralnode", str(self.etc))
@@ -127,7 +127,7 @@ def test_after_every_node_is_deleted_both_states_come_back_from_the_copy_alone(t
         assert "The off-site copy was made" in attic.run("status").decode() and copy["machine"] == "nas"
         assert nas.json("key", "list")["tokens"] == []
         secret = (owner.etc / "offsite.password").read_text().strip()
-        assert secret not in nas.log() + json.dumps(nas.status())
+        assert secret not in nas.read_log() + json.dumps(nas.status())
     assert not nas.folder.exists() and not attic.folder.exists()
     shutil.rmtree(tmp_path / ".cache")
 

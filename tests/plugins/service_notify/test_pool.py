@@ -52,10 +52,10 @@ def test_the_death_of_the_machine_that_was_set_up_is_told_once_and_so_is_its_ret
     def failures(machine):
         return [bool(each["failure"]) for each in machine.client.command("notify_list")["targets"]]
 
-    wait_for(lambda: failures(cellar) == failures(desk) == [True, True], explain=cellar.log)
+    wait_for(lambda: failures(cellar) == failures(desk) == [True, True], explain=cellar.read_log)
     assert "status 503" in warning(desk) and b"status 503" in cellar.run("status")
     inbox.status = 200
-    wait_for(lambda: inbox.titles() and not warning(cellar) and not warning(desk), explain=cellar.log)
+    wait_for(lambda: inbox.titles() and not warning(cellar) and not warning(desk), explain=cellar.read_log)
     assert any(each.path == "/beat/SECRET" for each in inbox.got)
     pool.settle(1)
     for each in (cellar, desk):
@@ -71,7 +71,7 @@ def test_the_death_of_the_machine_that_was_set_up_is_told_once_and_so_is_its_ret
         "ralnode: attic is offline",
         "ralnode: all is well again",
     ]
-    assert not any("SECRET" in f"{each.log()}{each.status()}" for each in pool.members)
+    assert not any("SECRET" in f"{each.read_log()}{each.status()}" for each in pool.members)
 
 
 def test_the_previous_release_relays_targets_and_passwords_and_keeps_its_own_password(pool, inbox):
@@ -101,7 +101,7 @@ def test_the_previous_release_relays_targets_and_passwords_and_keeps_its_own_pas
 
     attic.kill()
     desk = machine(pool, "desk").start()  # it hears of both from the old release alone
-    wait_for(lambda: "ralnode: attic is offline" in inbox.titles(), explain=desk.log)
+    wait_for(lambda: "ralnode: attic is offline" in inbox.titles(), explain=desk.read_log)
     assert signs_in(desk, "the new password")
     old.stop()
     old.start()

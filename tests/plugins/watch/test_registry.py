@@ -6,7 +6,8 @@ import shutil
 import sys
 
 import pytest
-from releases import CURRENT, FORMAT_2, Pool, release, write_tree
+from node_process import CURRENT
+from releases import FORMAT_2, Pool, release, write_tree
 from waits import wait_for
 
 from ralnode.api import RalnodeError, RefusedError
@@ -30,7 +31,9 @@ def folders(machine):
 
 
 def settled(machine):
-    wait_for(lambda: all(each["state"] == "up to date" for each in folders(machine).values()), 20, explain=machine.log)
+    wait_for(
+        lambda: all(each["state"] == "up to date" for each in folders(machine).values()), 20, explain=machine.read_log
+    )
     return folders(machine)
 
 
@@ -49,7 +52,7 @@ def test_a_folder_is_added_changed_moved_and_removed(machine):
     machine.client.command("rm", {"path": "Pictures/a"})
     new = shutil.move(old, machine.folder / os.fsdecode(b"Fot\xf6s"))
     assert machine.json("watch", "move", old, new)["id"] == added["id"]
-    wait_for(lambda: "1 watched item is not stored" in machine.status()["sentence"], 30, explain=machine.log)
+    wait_for(lambda: "1 watched item is not stored" in machine.status()["sentence"], 30, explain=machine.read_log)
     assert b"/a: it was removed from the pool" in machine.run("watch", "left-out")
     write_tree(new, {".later": b"l", "b": b"b"})
     ask(machine, "add", new, clear_excludes=True, hidden=False)
@@ -59,7 +62,7 @@ def test_a_folder_is_added_changed_moved_and_removed(machine):
     settled(machine)
     assert b"hidden files" in machine.run("watch", "list")
     away = new.rename(machine.folder / "away")
-    wait_for(lambda: "missing" in machine.status()["sentence"], 20, explain=machine.log)
+    wait_for(lambda: "missing" in machine.status()["sentence"], 20, explain=machine.read_log)
     assert b"missing" in machine.run("watch", "list") and machine.client.command("left_out")
     away.rename(new)
     wait_for(lambda: machine.attempt("watch", "remove", new).returncode == 0, 30)
@@ -103,7 +106,7 @@ def test_another_user_of_the_socket_can_neither_add_nor_redirect_a_folder(machin
     mine = machine.start().folder / "mine"
     ask(machine, "add", mine)
     machine.folder.parent.chmod(0o711)
-    (machine.folder / "sock").chmod(0o660)
+    machine.socket.chmod(0o660)
     os.seteuid(1001)
     try:
         assert "mine" in folders(machine)
@@ -181,7 +184,9 @@ def test_a_key_that_was_stored_by_mistake_can_be_left_out_again_and_removed(mach
     assert settled(machine)["docs"]["excluded_count"] == 1
     for name in ("tls.key", "b"):
         machine.client.command("rm", {"path": f"docs/{name}", "now": True})
-    wait_for(lambda: b"/b: it was removed from the pool" in machine.run("watch", "left-out"), 30, explain=machine.log)
+    wait_for(
+        lambda: b"/b: it was removed from the pool" in machine.run("watch", "left-out"), 30, explain=machine.read_log
+    )
     assert b"/tls.key: it is a private key" in machine.run("watch", "left-out")
     assert machine.read("docs") == {"a": b"a"}
 

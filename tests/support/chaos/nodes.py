@@ -2,12 +2,12 @@
 
 import json
 import signal
-import subprocess
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from http.client import HTTPException
 
-from releases import CURRENT, FORMAT_2, V0_2, Machine, release
+from node_process import CURRENT
+from releases import FORMAT_2, V0_2, Machine, release
 
 from chaos.folders import DataFolder
 from chaos.shim import Disk, Shim
@@ -38,7 +38,7 @@ class Node(Machine):
     """Its ports follow from its place in the layout, so it needs a network of its own."""
 
     def __init__(self, folder, layout, code, library):
-        super().__init__(folder, code, None, "", set())
+        super().__init__(folder, code, None, "")
         self.host, self.disk, self.shim = self.name[0], DataFolder(self.data), Shim(folder / "shim")
         self.program = release(layout.release) if self.name in layout.old else CURRENT
         transport, gossip, page, s3, webdav = _ports(layout.names.index(self.name))
@@ -48,7 +48,6 @@ class Node(Machine):
         """The index was damaged, and the node has not verified its blocks since."""
         self.is_table_suspect = False
         """The table of names was damaged, and the pool has not been green since."""
-        self._log_start = 0
         self._library, self._layout = library, layout
         peers = [f"127.0.0.1:{_ports(index)[0]}" for index, name in enumerate(layout.names) if name != self.name]
         self._node_table = f"""
@@ -95,18 +94,10 @@ class Node(Machine):
         host = "" if self.is_old and self._layout.release == FORMAT_2 else f'host = "{self.host}"'
         timeout = "" if self.is_old else f'disk_timeout = "{DISK_TIMEOUT_SECONDS}s"'
         self.config.write_text(f"[node]\n{host}\n{timeout}{self._node_table}{self._other_tables}")
-        with (self.folder / "log").open("ab") as log:
-            self._log_start = log.tell()
-            self.process = subprocess.Popen(**self._invocation("run"), stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        return super().launch()
 
-    def _invocation(self, *arguments):
-        invocation = super()._invocation(*arguments)
-        invocation["env"] |= self.shim.environment(self._library, self.data)
-        return invocation
-
-    def new_log(self):
-        """Return what the node has logged since its last start."""
-        return (self.folder / "log").read_bytes()[self._log_start :].decode(errors="replace")
+    def environment(self):
+        return super().environment() | self.shim.environment(self._library, self.data)
 
     def kill(self):
         super().kill()
@@ -123,7 +114,7 @@ class Node(Machine):
     def ask(self, command, **params):
         """Return the answer to a command, or None if it is refused or does not come soon."""
         if self.is_running and not self.is_frozen:
-            connection = UnixConnection(self.folder / "sock", _ANSWER_SECONDS)
+            connection = UnixConnection(self.socket, _ANSWER_SECONDS)
             with suppress(OSError, HTTPException), closing(connection):
                 connection.request("POST", f"/v1/command/{command}", json.dumps(params))
                 answer = connection.getresponse()

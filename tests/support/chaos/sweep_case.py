@@ -17,6 +17,8 @@ from contextlib import suppress
 from copy import copy
 from pathlib import Path
 
+from waits import wait_for
+
 from chaos import writeback
 from chaos.shim import HANG, Scope, Shim
 from chaos.sweep import STEPS, Case
@@ -104,7 +106,7 @@ class Runner:
         self._shim.record()
         if self._request:
             self._request.join()
-        return self._node.log()
+        return self._node.read_log()
 
     def _begin(self, settings=""):
         self._node.wipe()
@@ -187,7 +189,7 @@ class Runner:
     def _shows_quarantine(self):
         """A lone node is "checking" for half a minute after its start, and only then calls a file unavailable."""
         health = (self._node.status() or {}).get("health")
-        return "bad block in file" in self._node.log() and health in (Health.CHECKING, Health.UNAVAILABLE)
+        return "bad block in file" in self._node.read_log() and health in (Health.CHECKING, Health.UNAVAILABLE)
 
     def _disk_problems(self):
         nodes = (self._node.status() or {"nodes": ()})["nodes"]
@@ -222,7 +224,7 @@ class Runner:
     def _check_words(self, case):
         for error in self._errors:
             assert not isinstance(error, AssertionError), error
-        told = "\n".join([self._node.log(), *map(str, self._errors)])
+        told = "\n".join([self._node.read_log(), *map(str, self._errors)])
         assert not (found := _BUG.search(told)), f"it speaks of a bug: {_line_of(found)}"
         may_suspect = (case.call, case.error, case.scope) == ("read", "EIO", "once") or _is_damaged_segment(case)
         wrong_words = _REPAIR if may_suspect else f"{_REPAIR}|{_SUSPICION}"
@@ -234,10 +236,10 @@ class Runner:
         assert not aside, f"it has set {aside} aside"
 
     def _until(self, condition, otherwise, pause_seconds=0.01):
-        deadline = time.monotonic() + self._patience_seconds
-        while not condition():
-            assert time.monotonic() < deadline, f"{otherwise} {list(map(str, self._errors)) or ''}".strip()
-            time.sleep(pause_seconds)
+        def explain():
+            return f"{otherwise} {list(map(str, self._errors)) or ''}".strip()
+
+        wait_for(condition, self._patience_seconds, explain=explain, tolerated=(), pause_seconds=pause_seconds)
 
 
 def _is_damaged_segment(case):

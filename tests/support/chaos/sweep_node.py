@@ -8,7 +8,6 @@ import importlib
 import json
 import os
 import shutil
-import signal
 import sys
 import traceback
 from contextlib import closing, suppress
@@ -22,35 +21,56 @@ limits.USAGE_SECONDS_MIN = 0.05
 limits.USAGE_SECONDS_MAX = limits.SAVE_RETRY_SECONDS = 0.25
 limits.PROBE_SECONDS = limits.FAULT_SECONDS = 0.25
 
-from ralnode.cli.client import NodeClient, UnixConnection  # noqa: E402
+from node_process import NodeProcess  # noqa: E402
+from waits import free_port, wait_for  # noqa: E402
+
+from ralnode.cli.client import UnixConnection  # noqa: E402
 from ralnode.cli.context import load_plugins  # noqa: E402
 from ralnode.core.config import effective  # noqa: E402
 from ralnode.node.main import NodeProcess  # noqa: E402
-from ralnode_command_demo.processes import free_ports  # noqa: E402
 
 _ANSWER_SECONDS = 5
 
 
-class ForkedNode:
+class _Fork:
+    """A child of `os.fork`, with the methods of `Popen` that `NodeProcess` calls."""
+
+    def __init__(self, pid):
+        self.pid, self.returncode = pid, None
+
+    def poll(self):
+        if self.returncode is None and (ended := os.waitpid(self.pid, os.WNOHANG))[0]:
+            self.returncode = os.waitstatus_to_exitcode(ended[1])
+        return self.returncode
+
+    def wait(self, timeout=60):
+        wait_for(lambda: self.poll() is not None, timeout, "the node to end", pause_seconds=0.002)
+        return self.returncode
+
+    def send_signal(self, number):
+        os.kill(self.pid, number)
+
+
+class ForkedNode(NodeProcess):
     """One data folder, and the process that has it now. The caller must have no other thread when it calls `launch`."""
 
     def __init__(self, folder):
-        self.folder, self.data = folder, folder / "data"
-        self.client = NodeClient([folder / "sock"])
+        super().__init__((), folder)
+        self.data = folder / "data"
         self.settings = ""
         """More lines for the table [node]."""
-        self.webdav_port = self.exit_code = self._pid = None
-        self._log_start, self._plugins = 0, load_plugins()
+        self.webdav_port = None
+        self._plugins = load_plugins()
 
     def wipe(self):
         self.kill()
         shutil.rmtree(self.data, ignore_errors=True)
-        (self.folder / "log").write_text("")
+        self.log.write_text("")
 
     def launch(self):
         """Start the process without waiting for it."""
-        self.webdav_port, self.exit_code = free_ports(1)[0].page, None
-        (self.folder / "ralnode.toml").write_text(f"""
+        self.webdav_port = free_port()
+        self.configure(f"""
             [node]
             {self.settings}
             name = "a"
@@ -68,27 +88,28 @@ class ForkedNode:
             [gateway.webdav]
             port = {self.webdav_port}
         """)
-        (self.folder / "sock").unlink(missing_ok=True)
-        self._log_start = (self.folder / "log").stat().st_size
-        sys.stdout.flush()
-        self._pid = os.fork()
-        if not self._pid:
-            code = 1
-            try:
-                code = self._run()
-            except BaseException:
-                traceback.print_exc()
-            finally:
-                sys.stderr.flush()
-                os._exit(code)
+        self.socket.unlink(missing_ok=True)
+        return super().launch()
 
-    def _run(self):
-        log = os.open(self.folder / "log", os.O_WRONLY | os.O_APPEND)
+    def _spawn(self, stdout, **_other_streams):
+        sys.stdout.flush()
+        if pid := os.fork():
+            return _Fork(pid)
+        code = 1
+        try:
+            code = self._run(stdout.fileno())
+        except BaseException:
+            traceback.print_exc()
+        finally:
+            sys.stderr.flush()
+            os._exit(code)
+
+    def _run(self, log):
         for descriptor in (1, 2):
             os.dup2(log, descriptor)
         environ, known = {"HOME": str(self.folder)}, set(sys.modules)
-        settings = effective.load(environ, None, self.folder / "ralnode.toml")
-        code = NodeProcess(settings, self._plugins, environ, self.folder / "sock").run()
+        settings = effective.load(environ, None, self.config)
+        code = NodeProcess(settings, self._plugins, environ, self.socket).run()
         (self.folder / "modules").write_text(" ".join(name for name in sys.modules if name not in known))
         return code
 
@@ -100,31 +121,12 @@ class ForkedNode:
         gc.freeze()  # or each child would copy the pages that the collector visits
 
     @property
-    def is_running(self):
-        if self._pid and (ended := os.waitpid(self._pid, os.WNOHANG))[0]:
-            self._pid, self.exit_code = None, os.waitstatus_to_exitcode(ended[1])
-        return self._pid is not None
-
-    def terminate(self):
-        if self.is_running:
-            os.kill(self._pid, signal.SIGTERM)
-
-    def kill(self):
-        if self.is_running:
-            os.kill(self._pid, signal.SIGKILL)
-            os.waitpid(self._pid, 0)
-            self._pid = None
-
-    def log(self):
-        return (self.folder / "log").read_text(errors="replace")
-
-    def new_log(self):
-        """Return what the node has logged since its last start."""
-        return (self.folder / "log").read_bytes()[self._log_start :].decode(errors="replace")
+    def exit_code(self):
+        return self.process.returncode
 
     def status(self):
         """Return the status, or None if none comes."""
-        connection = UnixConnection(self.folder / "sock", _ANSWER_SECONDS)
+        connection = UnixConnection(self.socket, _ANSWER_SECONDS)
         with suppress(OSError, HTTPException), closing(connection):
             connection.request("POST", "/v1/command/status?old_keys=false", "{}")
             answer = connection.getresponse()
