@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import pytest
 from made_dags import file_of
+from waits import until
 
 from ralnode.api import (
     Block,
@@ -269,9 +270,7 @@ async def test_reading_stops_when_the_reader_leaves(client: NodeClient, shelf: d
         frames.close()
 
     await off_loop(read_listing)
-    async with asyncio.timeout(30):
-        while film.ended_at is None:
-            await asyncio.sleep(0.01)
+    await until(lambda: film.ended_at is not None, 30, pause_seconds=0.01)
     assert film.ended_at < 100 * MIB
 
 

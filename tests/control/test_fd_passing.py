@@ -14,6 +14,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import pytest
+from waits import until
 
 from ralnode.api import LocalError, UsageError
 from ralnode.cli.client import NodeClient
@@ -85,9 +86,7 @@ async def control_socket(node: ControlNode, client: NodeClient, short_folder: Pa
     node.storage.capacity_bytes = 10**9
     before = open_count()
     yield short_folder / "node.sock"
-    async with asyncio.timeout(5):
-        while open_count() > before:
-            await asyncio.sleep(0.01)
+    await until(lambda: open_count() <= before, 5, pause_seconds=0.01)
 
 
 def open_count() -> int:
@@ -307,9 +306,9 @@ async def test_hanging_up_ends_the_add(
         loop = asyncio.get_running_loop()
         await off_loop(lambda: interrupted(client.upload("/v1/add", params, body), loop))
     hung_up.set()
-    async with asyncio.timeout(10):
-        while any("run_asgi" in str(task.get_coro()) for task in asyncio.all_tasks()):
-            await asyncio.sleep(0.01)
+    await until(
+        lambda: not any("run_asgi" in str(task.get_coro()) for task in asyncio.all_tasks()), 10, pause_seconds=0.01
+    )
     assert "x" not in node.engine.content_set.entries
 
 

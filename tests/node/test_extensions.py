@@ -8,6 +8,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 from home_nodes import Home
+from waits import until
 
 from ralnode.api import Health, NotFoundError, UnavailableError
 from ralnode.control.app import control_app
@@ -68,9 +69,7 @@ def home_without_extensions(tmp_path, monkeypatch):
 
 
 async def assert_status_names(node, plugin):
-    async with asyncio.timeout(30):
-        while f"the plugin {plugin} is missing" not in node.status().nodes[0].warning:
-            await asyncio.sleep(0.01)
+    await until(lambda: f"the plugin {plugin} is missing" in node.status().nodes[0].warning, 30, pause_seconds=0.01)
     assert node.status().health is Health.AT_RISK
 
 

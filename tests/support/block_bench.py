@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from described import describe
+from waits import until
 
 from ralnode.api import (
     Address,
@@ -155,9 +156,7 @@ class Bench:
 
     async def idle(self) -> None:
         """Until every task has ended."""
-        async with asyncio.timeout(30):
-            while len(self.tasks):
-                await asyncio.sleep(0.001)
+        await until(lambda: not len(self.tasks), 30, pause_seconds=0.001)
 
     async def until(self, kind: type[Event]) -> list[Event]:
         """Events up to and with the first of this kind."""

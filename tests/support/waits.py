@@ -45,17 +45,19 @@ def wait_for(
         time.sleep(pause_seconds)
 
 
-async def until(condition: Callable[[], Any], seconds: float = 40, *, pause_seconds: float = 0.05) -> Any:
+async def until(
+    condition: Callable[[], Any], seconds: float = 40, *, equals: Any = ..., pause_seconds: float = 0.05
+) -> Any:
     """Let the event loop run until `condition` has a true result, and return that. Raise TimeoutError after `seconds`.
 
-    If `condition` returns a coroutine, the coroutine's result counts.
+    If `condition` returns a coroutine, the coroutine's result counts. With `equals`, wait for that result instead.
     """
     async with asyncio.timeout(seconds):
         while True:
             found = condition()
             if inspect.iscoroutine(found):
                 found = await found
-            if found:
+            if found if equals is ... else found == equals:
                 return found
             await asyncio.sleep(pause_seconds)
 

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator
 
 import pytest
+from waits import until
 
 from ralnode.api import StorageError, StorageFullError
 from ralnode.api.limits import MIB
@@ -79,9 +80,7 @@ async def test_a_disk_that_takes_nothing_is_a_state_and_is_tried_again(
     bench.saver.save(SaveState({b"b": b"2"}))
     for _ in range(5):
         storage.go.release()
-    async with asyncio.timeout(30):
-        while await storage.load_state(b"") != {b"a": b"1", b"b": b"2"}:
-            await asyncio.sleep(0.005)
+    await until(lambda: storage.load_state(b""), 30, equals={b"a": b"1", b"b": b"2"}, pause_seconds=0.005)
     assert len([text for text in bench.logged if "cannot be saved" in text]) == 1
     assert bench.logged[-1] == "state can be saved again"
 

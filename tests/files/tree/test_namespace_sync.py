@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 from named_files import Machine, MakeMachine, file
+from waits import until
 
 from ralnode.api import Address, NodeId, Peer, PeerError
 from ralnode.core.loop.inbox import Inbox
@@ -204,9 +205,7 @@ async def test_a_pull_that_breaks_off_leaves_nothing(sides: tuple[Side, Side], m
 
     one.wire.answer = answer
     assert await one.pull() == "cut" and await one.machine.paths() == []
-    async with asyncio.timeout(20):
-        while open_spools(tmp_path):
-            await asyncio.sleep(0.01)
+    await until(lambda: not open_spools(tmp_path), 20, pause_seconds=0.01)
 
 
 async def test_a_full_disk_still_sends_its_names(sides: tuple[Side, Side], monkeypatch) -> None:

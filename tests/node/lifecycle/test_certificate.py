@@ -7,6 +7,7 @@ import shutil
 import socket
 import ssl
 from contextlib import closing
+from functools import partial
 from http.client import HTTPSConnection
 from urllib.parse import urlsplit
 
@@ -62,10 +63,8 @@ async def test_every_listener_presents_it_and_takes_its_renewal(tmp_path):
         assert [await presented(url) for url in urls.values()] == [files[0].read_text()] * 5
         for new, old in zip(make_certificate(tmp_path / "new"), files, strict=True):
             shutil.copy(new, old)
-        async with asyncio.timeout(40):
-            for url in urls.values():
-                while await presented(url) != files[0].read_text():
-                    await asyncio.sleep(0.1)
+        for url in urls.values():
+            await until(partial(presented, url), equals=files[0].read_text())
 
 
 async def test_a_listeners_own_table_wins_and_can_opt_out(tmp_path):

@@ -7,12 +7,12 @@ import os
 import signal
 import subprocess
 import tempfile
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from waits import wait_for
 
 if TYPE_CHECKING:
     from cli_process import Cli
@@ -28,10 +28,8 @@ def place(cli: Cli) -> Iterator[Path]:
     """Where the demo makes its folder; with a short path, for the sockets."""
     folder = Path(tempfile.mkdtemp(prefix="ral-demo-test-", dir="/tmp"))
     yield folder
-    deadline = time.monotonic() + 100  # a node whose demo was interrupted while it started it may still be ending
-    while (left := processes(folder)) and time.monotonic() < deadline:
-        time.sleep(0.05)
-    assert left == {}
+    # A node whose demo was interrupted while it started it may still be ending.
+    wait_for(lambda: not processes(folder), 100, "the nodes to end", explain=lambda: str(processes(folder)))
     assert list(folder.iterdir()) == []
     folder.rmdir()
 
@@ -50,11 +48,9 @@ def processes(folder: Path) -> dict[int, str]:
 
 
 def wait_for_nodes(demo: subprocess.Popen[str], folder: Path) -> dict[int, str]:
-    deadline = time.monotonic() + 120
-    while len(found := processes(folder)) < 3:
-        assert demo.poll() is None and time.monotonic() < deadline
-        time.sleep(0.05)
-    return found
+    wait_for(lambda: demo.poll() is not None or len(processes(folder)) >= 3, 120, "three nodes", pause_seconds=0.05)
+    assert demo.poll() is None
+    return processes(folder)
 
 
 @pytest.mark.needs_plugin("watch")
@@ -101,10 +97,7 @@ def test_the_nodes_end_even_when_the_demo_is_killed(cli: Cli, place: Path) -> No
     nodes = wait_for_nodes(demo, place)
     demo.kill()
     demo.communicate()
-    deadline = time.monotonic() + 100
-    while processes(place):
-        assert time.monotonic() < deadline, nodes
-        time.sleep(0.05)
+    wait_for(lambda: not processes(place), 100, f"the end of {nodes}")
     subprocess.run(["rm", "-r", *place.iterdir()], check=True)
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
+from waits import until
 from webdav_drive import SECRET, Drive
 
 from ralnode.api import Item, LocalError, RefusedError, UnavailableError
@@ -215,9 +216,7 @@ async def test_a_replaced_file_is_read_whole_and_appended_to_once_it_is_listed_a
 ) -> None:
     monkeypatch.setattr(rclone, "_FLAGS", (*rclone._FLAGS, "--dir-cache-time=1s"))
     path = await list_then_replace(mount, drive, folder, later)
-    async with asyncio.timeout(60):
-        while await asyncio.to_thread(os.path.getsize, path) != len(later):
-            await asyncio.sleep(0.1)
+    await until(lambda: asyncio.to_thread(os.path.getsize, path), 60, equals=len(later), pause_seconds=0.1)
     assert await asyncio.to_thread(read, path) == later
     await asyncio.to_thread(append, path)
     assert await stored_after(later, mount, drive) == later + b"+"

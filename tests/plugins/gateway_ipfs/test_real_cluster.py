@@ -107,14 +107,11 @@ async def test_every_holder_is_announced_with_the_address_of_its_gateway(tmp_pat
 
         wanted = {cids.peer_id(node.engine.me.id): shown(node) for node in (a, b, c)}
         assert list(map(len, wanted.values())) == [1, 1, 0]
-        async with asyncio.timeout(100):
-            while await named() != wanted:
-                await asyncio.sleep(0.05)
+        await until(named, 100, equals=wanted)
         await a.namespace.change(lambda batch: batch.erase("film"))
         target = f"http://127.0.0.1:{port}/ipfs/{cids.to_text(root)}?format=raw"
-        async with asyncio.timeout(100):
-            while await status_of(target) != 404:  # until its blocks have gone everywhere
-                await asyncio.sleep(0.05)
+        # until its blocks have gone everywhere
+        await until(lambda: status_of(target), 100, equals=404)
 
 
 async def test_the_cid_of_a_folder_works_on_every_node_and_when_it_was_evicted(tmp_path: Path) -> None:

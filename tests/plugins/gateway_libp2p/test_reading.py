@@ -265,9 +265,7 @@ async def test_sharing_ends_within_a_second_whatever_is_under_way(lab: Lab) -> N
     # Wait until the node has announced itself, which takes more than a second.
     await until(lambda: attic._neighbours._ask_at, pause_seconds=0.01)
     place, attic.node.shares_with = attic.place, "members"
-    async with asyncio.timeout(3):
-        while attic.host.connections or attic.host.port:
-            await asyncio.sleep(0.01)
+    await until(lambda: not (attic.host.connections or attic.host.port), 3, pause_seconds=0.01)
     await until(lambda: not reader.host.connections, pause_seconds=0.01)
     with pytest.raises(UnavailableError):
         await reader.fetch(key, place)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
+from waits import until
+
 from ralnode.api import ProgramKey
 
 
@@ -13,9 +15,7 @@ async def test_it_is_open_while_there_is_a_key(gateway, node) -> None:
     assert gateway.url == f"http://127.0.0.1:{port}"
     for given, expected in (({}, 0), (keys, port)):
         node.keys = given
-        async with asyncio.timeout(10):
-            while gateway.ports.port != expected:
-                await asyncio.sleep(0.01)
+        await until(lambda: gateway.ports.port, 10, equals=expected, pause_seconds=0.01)
     running.cancel()
 
 

@@ -5,6 +5,7 @@ import socket
 from pathlib import Path
 
 import pytest
+from waits import until
 from webdav_drive import Drive, sign_in
 
 from ralnode.api import ConfigError
@@ -57,13 +58,11 @@ async def test_it_listens_while_there_is_a_key(drive: Drive) -> None:
     waiting = asyncio.create_task(drive.gateway.wait())
     drive.node.keys.clear()
     async with asyncio.timeout(10):
-        while drive.gateway.url:
-            await asyncio.sleep(0.05)
+        await until(lambda: not drive.gateway.url)
         with pytest.raises(ConnectionRefusedError):
             await asyncio.to_thread(socket.create_connection, ("127.0.0.1", port))
         drive.node.keys.update(keys)
-        while not drive.gateway.url:
-            await asyncio.sleep(0.05)
+        await until(lambda: drive.gateway.url)
     waiting.cancel()
 
 

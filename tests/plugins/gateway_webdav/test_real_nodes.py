@@ -31,8 +31,7 @@ async def test_a_password_and_a_file_are_good_on_every_machine(tmp_path: Path) -
 
             assert (await ask(1, "MKCOL", "/photos"))[0] == 201
             assert (await ask(1, "PUT", "/photos/a", DATA))[0] == 201
-            while await ask(0, "GET", "/photos/a") != (200, DATA):
-                await asyncio.sleep(0.1)
+            await until(lambda: ask(0, "GET", "/photos/a"), 200, equals=(200, DATA), pause_seconds=0.1)
             await until(lambda: attic.api.status().health is Health.HEALTHY)
         assert await ask(0, "GET", "/photos/a") == (200, DATA)
         assert (await ask(0, "PUT", "/photos/b", DATA))[0] == 201

@@ -6,6 +6,7 @@ import random
 import pytest
 from lone_writes import lone_writes
 from made_dags import MemorySource
+from waits import until
 
 from ralnode.api import RefusedError, UnavailableError, UsageError
 from ralnode.dag import cid as cids
@@ -47,8 +48,7 @@ async def test_what_nobody_has_ends_with_advice(store, film, make_client) -> Non
 async def test_a_pull_may_be_cancelled_while_it_searches(store, film, make_client) -> None:
     client = make_client({})
     task = asyncio.create_task(store.pull_by(client, film.root))
-    while not client.asked:
-        await asyncio.sleep(0.001)
+    await until(lambda: client.asked, pause_seconds=0.001)
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task

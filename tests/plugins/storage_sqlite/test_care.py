@@ -143,8 +143,7 @@ async def test_a_scrub_at_a_limited_pace_lets_others_read_first(open_store: Open
     blocks = make_blocks(2, 100_000)
     await store.put(blocks)
     reading = asyncio.create_task(store.get(blocks[0].key))
-    while not disk.order:
-        await asyncio.sleep(0.001)
+    await until(lambda: disk.order, pause_seconds=0.001)
     checking = asyncio.create_task(anext(aiter(store.verify(bytes_per_second=1 << 30))))
     asyncio.get_running_loop().call_later(0.2, disk.go_on.set)
     await asyncio.gather(reading, checking)

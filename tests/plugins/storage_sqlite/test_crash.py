@@ -26,6 +26,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from waits import wait_for
 
 from ralnode.api import Held
 from ralnode.testing.storage_model import Model
@@ -203,10 +204,12 @@ class Machine:
     def unplug(self) -> None:
         """Returns once the kernel has let go of the image too: mounted before that, it gets the loop device that is going."""
         subprocess.run(["umount", self.folder], check=True, capture_output=True)
-        deadline = time.monotonic() + 10
-        while subprocess.run(["losetup", "-j", self._image], check=True, capture_output=True).stdout:
-            assert time.monotonic() < deadline, "the loop device stays"
-            time.sleep(0.01)
+        wait_for(
+            lambda: not subprocess.run(["losetup", "-j", self._image], check=True, capture_output=True).stdout,
+            10,
+            "the loop device to go",
+            pause_seconds=0.01,
+        )
 
 
 @pytest.fixture

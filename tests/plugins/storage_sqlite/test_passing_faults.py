@@ -39,9 +39,7 @@ async def last_report(store):
 
 
 async def until_held(store, kind):
-    async with asyncio.timeout(40):
-        while await store.held(KEYS) != [kind] * len(KEYS):
-            await asyncio.sleep(0.02)
+    await until(lambda: store.held(KEYS), equals=[kind] * len(KEYS), pause_seconds=0.02)
 
 
 @pytest.mark.parametrize(

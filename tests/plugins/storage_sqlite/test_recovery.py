@@ -235,8 +235,8 @@ async def test_a_copy_of_a_live_folder_has_every_block_whichever_part_was_copied
     copy.mkdir()
     copy_part(first)
     await store.delete(keys_of(blocks[:70]))
-    while "000001.car" in segments_of(live):  # what is left of it is moved to the end
-        await asyncio.sleep(0.001)
+    # What is left of the segment is moved to the end.
+    await until(lambda: "000001.car" not in segments_of(live), pause_seconds=0.001)
     await store.put(blocks[150:])
     copy_part("segments" if first == "index*" else "index*")
     await store.close()
@@ -328,8 +328,7 @@ async def test_a_crash_while_an_empty_segment_goes_costs_no_reading_of_all_block
     deletes = [asyncio.create_task(store.delete(keys_of(blocks[:2])))]
     await asyncio.to_thread(disk.has_removed.wait, 30)
     deletes.append(asyncio.create_task(store.delete(keys_of(blocks[2:3]))))
-    while await store.held(keys_of(blocks[2:3])) != [Held.NO]:
-        await asyncio.sleep(0.001)
+    await until(lambda: store.held(keys_of(blocks[2:3])), equals=[Held.NO], pause_seconds=0.001)
     shutil.copytree(tmp_path / "store", tmp_path / "crashed")
     disk.may_go_on.set()
     await asyncio.gather(*deletes)
@@ -412,8 +411,7 @@ async def test_a_store_at_rest_does_not_need_its_wal(
     store, blocks = await open_store(), make_blocks(3, 20_000)
     await store.put(blocks)
     await store.save_state({b"catalogue/x": b"a name"})
-    while b"a name" not in (tmp_path / "store/index.db").read_bytes():
-        await asyncio.sleep(0.001)
+    await until(lambda: b"a name" in (tmp_path / "store/index.db").read_bytes(), pause_seconds=0.001)
     shutil.copytree(tmp_path / "store", tmp_path / "copy", ignore=shutil.ignore_patterns("index.db-*"))
     again = await open_store(data_dir=tmp_path / "copy")
     assert await again.load_state(b"") == {b"catalogue/x": b"a name"}

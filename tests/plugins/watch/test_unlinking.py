@@ -1,7 +1,5 @@
 """A node forgets its links into a folder before it loses access to that folder."""
 
-import asyncio
-
 import pytest
 from home_nodes import Home, add, know_each_other, whole
 from waits import until
@@ -22,8 +20,7 @@ async def test_links_are_dropped_only_once_their_blocks_have_copies(tmp_path):
         assert await whole(laptop, "film") == film.read_bytes()
         async with home.node("nas") as nas, home.node("attic") as attic:
             await until(lambda: know_each_other(laptop, nas, attic))
-            while await count_linked_only(laptop) != 0:
-                await asyncio.sleep(0.1)
+            await until(lambda: count_linked_only(laptop), 200, equals=0, pause_seconds=0.1)
             assert laptop.engine.table.count(LINKED)
             assert await unlink_if_copied(laptop, laptop.store, film.parent, laptop.note_unlinked) == 0
             await until(lambda: not laptop.engine.table.count(LINKED))
