@@ -9,12 +9,14 @@ import hashlib
 import os
 import signal
 import tarfile
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
 import pytest
 from page_contrast import SCRIPT_FINDS_FAINT_TEXT
+from waits import wait_for
 
 from ralnode.api.quantities import format_size
 
@@ -56,6 +58,25 @@ def navigate(control: Any) -> None:
     control.page.wait_for_load_state()
 
 
+def retry(check: Callable[[], None]) -> None:
+    """Repeat a check until it passes, because the pool may change between reading the page and asking the node."""
+    errors: list[AssertionError] = []
+
+    def passes() -> bool:
+        try:
+            check()
+        except AssertionError as error:
+            errors.append(error)
+            return False
+        return True
+
+    wait_for(passes, 40, explain=lambda: str(errors[-1]))
+
+
+def entry_names(cluster: Any) -> list[str]:
+    return [entry["name"] for entry in cluster.status()["entries"]]
+
+
 def differences(page: Any, address: str) -> list[str]:
     """What the three tabs say otherwise than the status."""
     page.goto(f"{address}/files")
@@ -80,12 +101,10 @@ def differences(page: Any, address: str) -> list[str]:
 
 
 def test_what_is_shown_is_what_the_status_says(page: Any, cluster: Any) -> None:
-    found = ["not looked"]
-    for _attempt in range(10):  # the cluster lives on between the looks
-        found = differences(page, cluster.address)
-        if not found:
-            break
-    assert found == []
+    def check() -> None:
+        assert differences(page, cluster.address) == []
+
+    retry(check)
 
 
 def test_every_part_is_there_without_scripts(chromium: Any, cluster: Any, signed_in: Path, watch: Any) -> None:
@@ -97,7 +116,9 @@ def test_every_part_is_there_without_scripts(chromium: Any, cluster: Any, signed
     assert headings == ["Copies", "Files that need attention", "Free space", "Planner", "Events"]
     navigate(page.get_by_role("link", name="Machines"))
     assert page.locator("h2").all_inner_texts() == ["Your machines", "Who can read your files"]
-    assert page.locator("h1").inner_text() == cluster.status()["sentence"]
+    wait_for(
+        lambda: page.reload() and page.locator("h1").inner_text() == cluster.status()["sentence"], 40, "the headline"
+    )
     navigate(page.get_by_role("link", name="Files", exact=True))
     page.fill("#q", "LETTERS")
     page.click(".search button")
@@ -145,11 +166,15 @@ def test_a_dropped_file_with_a_script_for_a_name_is_added_and_comes_back_the_sam
 
 def test_the_page_of_a_file_shows_which_machines_have_it(page: Any, cluster: Any) -> None:
     navigate(page.get_by_role("link", name="holiday.mp4", exact=True))
-    page.click("summary")
-    found = cluster.first.client.command("show", {"path": "holiday.mp4"})["holders"]
-    assert sorted(page.locator(".map .on").all_inner_texts()) == sorted(
-        each["name"] for each in found if each["there"].strip("0")
-    )
+
+    def check() -> None:
+        page.goto(page.url)
+        page.click("summary")
+        holders = cluster.first.client.command("show", {"path": "holiday.mp4"})["holders"]
+        names = sorted(each["name"] for each in holders if each["there"].strip("0"))
+        assert sorted(page.locator(".map .on").all_inner_texts()) == names
+
+    retry(check)
     assert page.locator(".map path.copies").count() > 1
 
 
@@ -284,7 +309,7 @@ def test_another_nodes_capacity_is_changed_from_here(page: Any, cluster: Any) ->
     machine.locator("input[name=capacity]").fill("140 MB")
     navigate(machine.get_by_role("button", name="Change"))
     confirm(page)
-    assert cluster.demo.nodes[2].client.command("capacity")["capacity_bytes"] == 140_000_000
+    wait_for(lambda: cluster.demo.nodes[2].client.command("capacity")["capacity_bytes"] == 140_000_000, 40)
 
 
 def test_another_node_is_drained_to_its_end_and_taken_back(page: Any) -> None:
@@ -309,11 +334,11 @@ def test_a_deleted_file_comes_back_and_then_goes_for_good(page: Any, cluster: An
     navigate(page.get_by_role("link", name="Delete", exact=True))
     confirm(page)
     page.locator(".flash", has_text="Deleted letters.tar. It is in the trash.").wait_for()
-    assert "letters.tar" not in [entry["name"] for entry in cluster.status()["entries"]]
+    wait_for(lambda: "letters.tar" not in entry_names(cluster), 40)
     page.goto(f"{cluster.address}/trash")
     navigate(page.locator(".file", has_text="letters.tar").get_by_role("button", name="Bring back"))
     page.locator(".flash", has_text="Brought back letters.tar.").wait_for()
-    assert "letters.tar" in [entry["name"] for entry in cluster.status()["entries"]]
+    wait_for(lambda: "letters.tar" in entry_names(cluster), 40)
     page.goto(f"{cluster.address}/actions/remove?path=letters.tar&now=yes")
     confirm(page, "letters.tar")
     page.goto(f"{cluster.address}/trash")
