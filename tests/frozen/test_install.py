@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 else:
     Frozen = FrozenNode = Any
 
+pytestmark = pytest.mark.needs_plugin("install")
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root may install")
 
 
