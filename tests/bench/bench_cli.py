@@ -23,7 +23,7 @@ from pairs import Figure, options, report, seconds, sized
 from timed_node import SCRIPT, VARIABLE, spent
 
 sys.path.append(str(Path(__file__).parents[1] / "support"))
-from node_process import LOOPBACK, NodeProcess
+from spawned_node import LOOPBACK, SpawnedNode
 
 RALNODE = [sys.executable, "-m", "ralnode"]
 MIB = 1 << 20
@@ -73,7 +73,7 @@ def startup(pairs: int) -> list[Figure]:
     return figures
 
 
-class Node(NodeProcess):
+class Node(SpawnedNode):
     """One `ralnode run` with nobody else."""
 
     def __init__(self, folder: Path) -> None:

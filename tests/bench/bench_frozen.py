@@ -21,7 +21,7 @@ from pathlib import Path
 from pairs import IS_SMALL, Figure, leave_out, options, report, sized
 
 sys.path.append(str(Path(__file__).parents[1] / "support"))
-from node_process import LOOPBACK, NodeProcess
+from spawned_node import LOOPBACK, SpawnedNode
 
 DIST = Path(os.environ.get("RALNODE_DIST", Path(__file__).parents[2] / "dist")).absolute()
 FOLDER, ONE_FILE = DIST / "ralnode-dir", DIST / "ralnode"
@@ -50,7 +50,7 @@ def running(program: list[str]) -> Iterator[tuple[Path, float]]:
     folder = Path(tempfile.mkdtemp(prefix="ral-", dir="/tmp"))
     arguments = ["run", *LOOPBACK, "--data", str(folder / "d"), "--capacity", "500MB"]
     env = {"NOTIFY_SOCKET": str(folder / "n"), "RALNODE_SOCKET": str(folder / "ralnode.sock")}
-    node = NodeProcess(program, folder, *arguments, env=env)
+    node = SpawnedNode(program, folder, *arguments, env=env)
     node.configure("[gateway.ipfs]\nport = 0\n")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.bind(str(folder / "n"))

@@ -19,14 +19,14 @@ from pathlib import Path
 from pairs import Figure, options, report, sized
 
 sys.path.append(str(Path(__file__).parents[1] / "support"))
-from node_process import SOURCE, NodeProcess, Ports
+from spawned_node import SOURCE, Ports, SpawnedNode
 
 MIB = 1024 * 1024
 SIZE_BYTES = sized(4096, 8) * MIB
 SETTLING_SECONDS, REST_SECONDS = sized((10, 30), (0, 0.5))
 
 
-class Node(NodeProcess):
+class Node(SpawnedNode):
     """One `ralnode run`, which starts at once."""
 
     def __init__(self, top: Path, name: str, code: str = "") -> None:

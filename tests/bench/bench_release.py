@@ -21,9 +21,9 @@ from pairs import IS_SMALL, Figure, options, report, sized
 sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
 from interop_doors import is_open
-from node_process import SOURCE
 from releases import FORMAT_2, Pool, release, write_tree
 from s3_load import Endpoint
+from spawned_node import SOURCE
 from waits import wait_for
 
 MIB, SMALL_BYTES, AT_ONCE = 1 << 20, 4096, 4

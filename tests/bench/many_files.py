@@ -19,7 +19,7 @@ from pairs import Figure, sized
 from ralnode.api import ClusterStatus, RalnodeError
 
 sys.path.append(str(Path(__file__).parents[1] / "support"))
-from node_process import SOURCE, NodeProcess, Ports
+from spawned_node import SOURCE, Ports, SpawnedNode
 from waits import free_port
 
 FILE_BYTES = 64
@@ -75,7 +75,7 @@ class Cost(NamedTuple):
         ]
 
 
-class Node(NodeProcess):
+class Node(SpawnedNode):
     """A node's folder and configuration, which outlast its processes."""
 
     def __init__(self, home: Path, code: str, setting: str, capacity_bytes: int = CAPACITY_BYTES) -> None:

@@ -15,8 +15,8 @@ from random import Random
 
 import pytest
 from cli_process import CliNode
-from node_process import SOURCE
 from page_client import Client, signed_in
+from spawned_node import SOURCE
 
 from ralnode.api import UnavailableError
 from ralnode.cli.client import NodeClient

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 import pytest
-from node_process import NodeProcess
+from spawned_node import SpawnedNode
 from waits import wait_for
 
 if TYPE_CHECKING:
@@ -39,7 +39,7 @@ discovery = ["static"]
 """
 
 
-class Terminal(NodeProcess):
+class Terminal(SpawnedNode):
     """A `ralnode` command that runs a node, as a person sees it."""
 
     def __init__(self, cli: Cli, folder: Path, *arguments: str) -> None:
@@ -125,7 +125,7 @@ def test_the_watched_folder_is_remembered_until_it_is_to_be_forgotten(cli: Cli, 
 
 @pytest.mark.slow
 def test_nothing_secret_is_printed_where_no_terminal_is(cli: Cli, machines: list[Path]) -> None:
-    node = NodeProcess(cli.program, machines[0], "run", env={"RALNODE_CONFIG": str(machines[0] / "ralnode.toml")})
+    node = SpawnedNode(cli.program, machines[0], "run", env={"RALNODE_CONFIG": str(machines[0] / "ralnode.toml")})
     try:
         node.launch().wait_for(lambda: "ralnode invite prints the code" in node.read_log(), SECONDS_MAX)
     finally:

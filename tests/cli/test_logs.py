@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from node_process import LOOPBACK, NodeProcess
+from spawned_node import LOOPBACK, SpawnedNode
 
 from ralnode.identity.join_code import JoinCode
 
@@ -28,7 +28,7 @@ def log_of(cli, data: Path, read_end: int, write_end: int) -> list[str]:
     found = os.fstat(write_end)
     cli.env["JOURNAL_STREAM"] = f"{found.st_dev}:{found.st_ino}" if not os.isatty(write_end) else "8:1"
     arguments = ["run", "--data", data, "--log-level", "debug", *OPTIONS, "--peer", "127.0.0.1:1"]
-    node = NodeProcess(cli.program, cli.home, *arguments, env=cli.environment()).launch(stderr=write_end)
+    node = SpawnedNode(cli.program, cli.home, *arguments, env=cli.environment()).launch(stderr=write_end)
     os.close(write_end)
     node.wait_for(lambda: "status page: " in node.new_log(), SECONDS)
     node.terminate()

@@ -20,7 +20,7 @@ from random import Random
 from typing import Any
 
 import pytest
-from node_process import NodeProcess
+from spawned_node import SpawnedNode
 from waits import free_port, wait_for
 
 from ralnode.api import RalnodeError
@@ -57,7 +57,7 @@ ui = []
 pytestmark = pytest.mark.timeout(600 + 60 * ROUNDS)
 
 
-class Machine(NodeProcess):
+class Machine(SpawnedNode):
     """A node that starts again on the same port, however it ended."""
 
     def __init__(self, name: str, folder: Path) -> None:

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from node_process import LOOPBACK, NodeProcess, end_all
+from spawned_node import LOOPBACK, SpawnedNode, end_all
 from waits import wait_for
 
 ROOT = Path(__file__).parents[2]
@@ -53,7 +53,7 @@ class Frozen:
         return json.loads(self.ok("--json", *arguments))
 
 
-class FrozenNode(NodeProcess):
+class FrozenNode(SpawnedNode):
     """`ralnode run` of the executable on loopback, and `cli`, the command line of its machine."""
 
     def __init__(self, executable: Path, folder: Path, *options: str | Path) -> None:

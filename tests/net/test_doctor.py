@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 from lan import Lan
-from lan_nodes import LanNodeProcess
-from node_process import SOURCE
+from lan_nodes import SpawnedLanNode
+from spawned_node import SOURCE
 
 from ralnode.identity.join_code import JoinCode
 
@@ -38,7 +38,7 @@ class Machines:
     def start(self, number: int, code: str, *options: str) -> None:
         home = self.folder / str(number)
         arguments = ["run", "--data", str(home / "data"), "--capacity", "100MB", "--join", code, *options]
-        node = LanNodeProcess(self.lan, number, SOURCE, home, *arguments)
+        node = SpawnedLanNode(self.lan, number, SOURCE, home, *arguments)
         node.env = self.environment(number)
         node.launch().wait_for(lambda: "is running" in node.read_log(), 40, "the node to be ready")
 

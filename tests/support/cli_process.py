@@ -12,7 +12,7 @@ from typing import Any, ClassVar
 
 import cli_fork
 import pytest
-from node_process import FROZEN, LOOPBACK, SOURCE, NodeProcess, clean_environment, end_all
+from spawned_node import FROZEN, LOOPBACK, SOURCE, SpawnedNode, clean_environment, end_all
 
 SECONDS_MAX = 120
 
@@ -84,7 +84,7 @@ def cli(program: list[str], tmp_path: Path) -> Cli:
     return Cli(program, tmp_path)
 
 
-class CliNode(NodeProcess):
+class CliNode(SpawnedNode):
     """`ralnode run` on loopback with these `options`, and `cli`, the command line of its machine."""
 
     def __init__(self, program: Sequence[str], folder: Path, *options: str, env: dict[str, str] | None = None) -> None:

@@ -1,4 +1,4 @@
-"""`Home`, through which every test runs a whole node in its own process. `node_process` starts one as a process.
+"""`Home`, through which every test runs a whole node in its own process. `spawned_node` starts one as a process.
 
 The nodes have the real plugins unless a test chooses others, and talk to each other over loopback.
 """

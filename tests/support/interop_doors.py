@@ -8,7 +8,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
-from node_process import SOURCE, NodeProcess, Ports, end_all
+from spawned_node import SOURCE, Ports, SpawnedNode, end_all
 from waits import free_port, wait_for
 
 from ralnode.api import RalnodeError
@@ -49,7 +49,7 @@ class Doors:
         self.urls = [f"http://127.0.0.1:{free_port()}" for _ in range(count)]
         self.tls_urls = [f"https://127.0.0.1:{free_port()}" for _ in range(count)]
         self.webdav_urls = [f"http://127.0.0.1:{free_port()}" for _ in range(count)]
-        self.nodes = [NodeProcess(SOURCE, folder / f"n{at}", "run") for at in range(count)]
+        self.nodes = [SpawnedNode(SOURCE, folder / f"n{at}", "run") for at in range(count)]
         self._capacity_bytes = capacity_bytes
         self.secret = ""
         """Of the key `all`."""

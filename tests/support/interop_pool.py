@@ -12,7 +12,7 @@ from typing import Any
 
 from interop_content import FILM_BYTES, Content
 from interop_tools import run
-from node_process import SOURCE, NodeProcess, Ports, end_all
+from spawned_node import SOURCE, Ports, SpawnedNode, end_all
 from waits import free_port, wait_for
 
 from ralnode.api import RalnodeError
@@ -53,8 +53,8 @@ class Pool:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self.nodes: list[NodeProcess] = []
-        self._bringer: NodeProcess | None = None
+        self.nodes: list[SpawnedNode] = []
+        self._bringer: SpawnedNode | None = None
         self.gateways: list[str] = []
         self.roots: dict[str, str] = {}
         """Name -> CID."""
@@ -84,8 +84,8 @@ class Pool:
         assert CAPACITY_BYTES < FILM_BYTES
         shelf = self.folder / "shelf"
         shelf.mkdir()
-        bringer = self._bringer = NodeProcess(SOURCE, self.folder / "bringer", "run")
-        self.nodes = [NodeProcess(SOURCE, self.folder / name, "run") for name in NAMES]
+        bringer = self._bringer = SpawnedNode(SOURCE, self.folder / "bringer", "run")
+        self.nodes = [SpawnedNode(SOURCE, self.folder / name, "run") for name in NAMES]
         first_ports = Ports()
         for node in [bringer, *self.nodes]:
             port, ports = free_port(), first_ports if node is bringer else Ports()
@@ -142,7 +142,7 @@ class SingleNode:
         self._friend = friend
         self._pins_from = pins_from
         self.pins = ""
-        self._node: NodeProcess | None = None
+        self._node: SpawnedNode | None = None
         self._code: str = friend._code if friend else JoinCode(secrets.token_bytes(32)).encode()
         self.data_dir = folder / "data"
         self.gateway = ""
@@ -159,7 +159,7 @@ class SingleNode:
     def start(self) -> None:
         ports, port = Ports(), free_port()
         self.gateway = f"http://127.0.0.1:{port}"
-        node = NodeProcess(SOURCE, self._folder / secrets.token_hex(4), "run")
+        node = SpawnedNode(SOURCE, self._folder / secrets.token_hex(4), "run")
         self._node, self._transport_port = node, ports.transport
         peers = f'"127.0.0.1:{self._friend._transport_port}"' if self._friend else ""
         self._swarm_port = free_port()

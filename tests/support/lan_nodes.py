@@ -13,7 +13,7 @@ from typing import Any, Final, Self
 
 import lan_relay
 from lan import Lan
-from node_process import SOURCE, NodeProcess
+from spawned_node import SOURCE, SpawnedNode
 from waits import wait_for
 
 from ralnode.api import RalnodeError
@@ -58,7 +58,7 @@ class Recipe:
 
 @dataclass(frozen=True)
 class _LanProcess:
-    """A program that a `Lan` has spawned, with the methods of `Popen` that `NodeProcess` calls."""
+    """A program that a `Lan` has spawned, with the methods of `Popen` that `SpawnedNode` calls."""
 
     lan: Lan
     pid: int
@@ -73,7 +73,7 @@ class _LanProcess:
         self.lan.kill(self.pid, number)
 
 
-class LanNodeProcess(NodeProcess):
+class SpawnedLanNode(SpawnedNode):
     """A node that runs on machine `number` of a `Lan`."""
 
     def __init__(self, lan: Lan, number: int, program: Sequence[str], folder: Path, *arguments: str) -> None:
@@ -89,7 +89,7 @@ class LanNodeProcess(NodeProcess):
         return _LanProcess(self.lan, self.lan.spawn(self.number, command, environment, self.log))
 
 
-class LanNode(LanNodeProcess):
+class LanNode(SpawnedLanNode):
     """One machine of `LanNodes`, with its node. In a command on it, `ralnode` is the recipe's program."""
 
     def __init__(self, lan: Lan, number: int, folder: Path, recipe: Recipe, secret: Path) -> None:
@@ -99,7 +99,7 @@ class LanNode(LanNodeProcess):
         self._recipe, self._secret = recipe, secret
         self._page: lan_relay.Outside | None = None
 
-    def launch(self) -> Self:
+    def launch(self, **popen_options: Any) -> Self:
         """Start the node without waiting for it. Raise RuntimeError if it runs already."""
         if self.is_running:
             raise RuntimeError(f"{self.name} runs already, as process {self.process.pid}")
@@ -109,7 +109,7 @@ class LanNode(LanNodeProcess):
             gateways=list(self._recipe.gateways),
         )  # fmt: skip
         self.configure(text + self._recipe.more)
-        return super().launch()
+        return super().launch(**popen_options)
 
     def status(self) -> dict[str, Any] | None:
         """What it says of the cluster; None while it does not answer."""

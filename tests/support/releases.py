@@ -10,9 +10,9 @@ import urllib.request
 from pathlib import Path
 
 import pytest
-from node_process import CURRENT, SOURCE, NodeProcess, Ports
 from private_network import machine_network
 from removed_plugins import ABSENT
+from spawned_node import CURRENT, SOURCE, Ports, SpawnedNode
 from waits import free_port, wait_for
 
 from ralnode.identity.join_code import JoinCode
@@ -54,7 +54,7 @@ def http(url, token="", method="GET", body=None):
         return json.loads(answer.read() or b"null")
 
 
-class Machine(NodeProcess):
+class Machine(SpawnedNode):
     """A node's folder, ports and configuration, which all stay when its program changes."""
 
     def __init__(self, folder, code, first, gateway):

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from node_process import SOURCE, NodeProcess
+from spawned_node import SOURCE, SpawnedNode
 from waits import wait_for
 
 FAKES = Path(__file__).with_name("ralnode_t_fakes.py")
@@ -53,7 +53,7 @@ class Lab:
             **environ,
         }
         # Who runs the tests under nohup must not hand that on.
-        node = NodeProcess(["env", "--default-signal=HUP", *SOURCE], self.path, "run", env=given)
+        node = SpawnedNode(["env", "--default-signal=HUP", *SOURCE], self.path, "run", env=given)
         node.configure(node_table + config + "".join(tables))
         self.processes.append(node.launch(stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True).process)
         return self.processes[-1]

@@ -6,8 +6,8 @@ import shutil
 import sys
 
 import pytest
-from node_process import CURRENT
 from releases import FORMAT_2, Pool, release, write_tree
+from spawned_node import CURRENT
 from waits import wait_for
 
 from ralnode.api import RalnodeError, RefusedError

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
-from node_process import CURRENT
+from spawned_node import CURRENT
 
 from chaos import clocks, damage
 from chaos.nodes import DISK_TIMEOUT_SECONDS

@@ -6,8 +6,8 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from http.client import HTTPException
 
-from node_process import CURRENT
 from releases import FORMAT_2, V0_2, Machine, release
+from spawned_node import CURRENT
 
 from chaos.folders import DataFolder
 from chaos.shim import Disk, Shim

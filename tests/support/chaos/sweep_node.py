@@ -21,7 +21,7 @@ limits.USAGE_SECONDS_MIN = 0.05
 limits.USAGE_SECONDS_MAX = limits.SAVE_RETRY_SECONDS = 0.25
 limits.PROBE_SECONDS = limits.FAULT_SECONDS = 0.25
 
-from node_process import NodeProcess  # noqa: E402
+from spawned_node import SpawnedNode  # noqa: E402
 from waits import free_port, wait_for  # noqa: E402
 
 from ralnode.cli.client import UnixConnection  # noqa: E402
@@ -33,7 +33,7 @@ _ANSWER_SECONDS = 5
 
 
 class _Fork:
-    """A child of `os.fork`, with the methods of `Popen` that `NodeProcess` calls."""
+    """A child of `os.fork`, with the methods of `Popen` that `SpawnedNode` calls."""
 
     def __init__(self, pid):
         self.pid, self.returncode = pid, None
@@ -51,7 +51,7 @@ class _Fork:
         os.kill(self.pid, number)
 
 
-class ForkedNode(NodeProcess):
+class ForkedNode(SpawnedNode):
     """One data folder, and the process that has it now. The caller must have no other thread when it calls `launch`."""
 
     def __init__(self, folder):

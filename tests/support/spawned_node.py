@@ -1,4 +1,4 @@
-"""`NodeProcess`, through which every test and benchmark starts a node as a process. `home_nodes` runs one in process.
+"""`SpawnedNode`, through which every test and benchmark starts a node as a process. `home_nodes` runs one in process.
 
 Its subclasses add settings and commands, such as those of an earlier release or of a machine on a test LAN.
 """
@@ -45,7 +45,7 @@ def clean_environment(home: Path) -> dict[str, str]:
     return {key: value for key, value in os.environ.items() if not key.startswith(_USER_SETTINGS)} | {"HOME": str(home)}
 
 
-class NodeProcess:
+class SpawnedNode:
     """A node that runs as `program *arguments`, and may be started again after it has ended.
 
     `folder` is its home and working directory, and holds its log and control socket, so its path must be short.
@@ -155,7 +155,7 @@ class NodeProcess:
         return "\n".join(f"  {self.name}: {line}" for line in self.read_log().splitlines()[-line_count:])
 
 
-def end_all(nodes: Iterable[NodeProcess]) -> None:
+def end_all(nodes: Iterable[SpawnedNode]) -> None:
     """Stop all nodes that are running, at the same time. None is left running, even if one crashes or hangs."""
     started = [node for node in nodes if node.process is not None]
     try:
