@@ -21,9 +21,10 @@ from ralnode.identity.identity import KEY_FILE, SECRET_FILE, NodeIdentity
 from ralnode.internal.format1_catalogue import read_catalogue
 from ralnode.internal.offline_store import open_offline_store
 from ralnode.namespace.integrity.repair_state import has_gaps
+from ralnode.namespace.model.rows import NEVER, Kind
 from ralnode.namespace.model.table import FILE, MEMORY
 from ralnode.namespace.store import NamespaceStore
-from ralnode.namespace.sync.merge import file_count
+from ralnode.namespace.sync.merge import read_delta
 from ralnode_backup.archive import FILE_BYTES_MAX, FILES_MAX, NAME, Contents, Manifest
 
 
@@ -86,7 +87,7 @@ def _build_manifest(origin: Origin, state: Mapping[bytes, bytes], names: bytes) 
         group=origin.config.node.group,
         made_unix_ms=time.time_ns() // 1_000_000,
         version=__version__,
-        file_count=file_count(names, time.time_ns() // 1_000_000) + len(old.live()),
+        file_count=_count_files(names, time.time_ns() // 1_000_000) + len(old.live()),
         node_count=len({origin.identity.id, *old.nodes, *(info.id for info in catalogue.node_infos())}),
         config_path=str(origin.config.path or ""),
     )
@@ -111,3 +112,8 @@ def _read_file(path: Path) -> bytes:
     if len(data) > FILE_BYTES_MAX:
         raise LocalError(f"cannot back up {path}: it is larger than {FILE_BYTES_MAX:,} bytes. Nothing was written")
     return data
+
+
+def _count_files(data: bytes, now_ms: int) -> int:
+    """Count the live rows in a delta that are not `Kind.FOLDER`. Raises PeerError."""
+    return sum(row.ended == NEVER and row.content.kind is not Kind.FOLDER for row, _ in read_delta(data, now_ms).rows())

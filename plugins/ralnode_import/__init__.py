@@ -1,4 +1,4 @@
-"""This plugin imports and exports IPFS content. This module only declares its commands, so that `ralnode --help` loads
+"""This plugin imports and exports IPFS content. This module only declares its commands and one limit, so that `ralnode --help` loads
 nothing else.
 
     ralnode import      command.py         uploads a CAR file to car_import.py
@@ -8,8 +8,16 @@ nothing else.
 The modules on the right run in the node, behind the routes of extension.py.
 """
 
+from typing import Final
+
 from ralnode.cli.command_table import BuiltinCommand, OptionPlugin
 from ralnode.cliapi import FILES
+
+SILENT_SECONDS: Final = 60.0
+"""The time that a pull from IPFS nodes waits for a block.
+
+Kubo repeats its search of the LAN every 30 s, and a search in the public DHT takes 10 to 20 s.
+"""
 
 EXPORT = BuiltinCommand(
     "Export a file or folder, or everything, as a CAR file.",

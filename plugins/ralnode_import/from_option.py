@@ -18,9 +18,9 @@ from ralnode.cli.context import node_client
 from ralnode.cli.progress import Meter
 from ralnode.cli.pull_client import Job, Pulls
 from ralnode.control.protocol.answers import AddedAnswer
-from ralnode.core.limits import SILENT_SECONDS
 from ralnode.dag import cid
 from ralnode.dag.profile import V1_2025
+from ralnode_import import SILENT_SECONDS
 
 
 def pull_from(

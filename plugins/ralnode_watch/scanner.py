@@ -17,7 +17,7 @@ from ralnode.dag.tree import DEPTH_MAX
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.files.ingest.file_index import FileIndex, IndexEntry, Presence, join_local, split_local
 from ralnode.internal.folder_list import WatchedFolder
-from ralnode.localfs.excludes import IGNORE_FILE, Excludes, is_litter
+from ralnode.localfs.excludes import IGNORE_FILE, Excludes
 from ralnode.localfs.file_identity import is_coarse
 from ralnode.localfs.model import DIRECTORY, FILE, Item
 from ralnode.localfs.walk import stamp_of
@@ -28,6 +28,12 @@ from ralnode_watch.privacy import WithheldError
 
 _POOL_MOUNT: Final = "fuse.rclone"
 """The file system type of `ralnode mount`. Watching such a mount could copy the pool into itself."""
+_LITTER: Final = frozenset({
+    b".DS_Store", b".Spotlight-V100", b".Trashes", b".fseventsd", b"Thumbs.db", b"desktop.ini", b"$RECYCLE.BIN",
+    b"System Volume Information", b"@eaDir", b"#recycle", b"lost+found",
+})  # fmt: skip
+_LITTER_PREFIXES: Final = (b".Trash-", b".~lock.")
+"""The names, and the prefixes of names, of the litter that an operating system or NAS creates by itself."""
 _CARD_TYPES: Final = ("vfat", "msdos", "exfat", "fuseblk")
 """The file system types of memory cards."""
 
@@ -210,7 +216,7 @@ class Scanner:
         is_excluded = self._known[parent].excludes.match(path, is_folder=is_folder)
         if is_excluded:
             raise WithheldError(Reason.EXCLUDED, "it matches an exclude")
-        if is_excluded is None and self.folder.includes_hidden and is_litter(name):
+        if is_excluded is None and self.folder.includes_hidden and _is_litter(name):
             raise WithheldError(Reason.EXCLUDED, "it is litter that a system makes by itself")
         if is_excluded is None and not self.folder.includes_hidden and name.startswith(b"."):
             raise WithheldError(Reason.HIDDEN, "its name begins with a dot")
@@ -279,3 +285,7 @@ def _left_out(path: bytes, error: Exception) -> LeftOut:
     if isinstance(error, WithheldError):
         return LeftOut(path, error.reason, str(error))
     return LeftOut(path, Reason.UNREADABLE, getattr(error, "strerror", None) or str(error))
+
+
+def _is_litter(name: bytes) -> bool:
+    return name in _LITTER or name.startswith(_LITTER_PREFIXES)

@@ -98,11 +98,6 @@ COPY_RETRY_SECONDS: Final = 5.0
 ROOM_SECONDS: Final = 0.5
 """The polling interval of a write that waits for free space, or for peers to take over replicas."""
 
-SILENT_SECONDS: Final = 60.0
-"""The time that a pull from IPFS nodes waits for a block.
-
-Kubo repeats its search of the LAN every 30 s, and a search in the public DHT takes 10 to 20 s.
-"""
 
 RESTART_DELAYS_SECONDS: Final = (1.0, 2.0, 4.0, 5.0)
 """The successive delays before a failed optional service is restarted. The last one repeats.

@@ -1,7 +1,7 @@
 """Decides which entries of a local folder are left out of an add or a watched folder.
 
 The rules come from `--exclude` and from `.ralignore` files, both in gitignore syntax (gitignore.py). The module also
-recognises litter, the files that operating systems create by themselves, and the data folder of a node.
+recognises the data folder of a node.
 """
 
 from __future__ import annotations
@@ -17,11 +17,6 @@ from ralnode.api import UsageError
 from ralnode.localfs.gitignore import Pattern, PatternError, split_lines
 
 IGNORE_FILE: Final = b".ralignore"
-_LITTER: Final = frozenset({
-    b".DS_Store", b".Spotlight-V100", b".Trashes", b".fseventsd", b"Thumbs.db", b"desktop.ini", b"$RECYCLE.BIN",
-    b"System Volume Information", b"@eaDir", b"#recycle", b"lost+found",
-})  # fmt: skip
-_LITTER_PREFIXES: Final = (b".Trash-", b".~lock.")
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,11 +69,6 @@ def check_syntax(patterns: Iterable[str]) -> None:
             Pattern.parse(os.fsencode(pattern))
         except (PatternError, UnicodeError) as error:
             raise UsageError(f"the pattern '{pattern}' would match nothing: {error}. Nothing was changed") from None
-
-
-def is_litter(name: bytes) -> bool:
-    """Tell whether an operating system or NAS makes entries of this name by itself."""
-    return name in _LITTER or name.startswith(_LITTER_PREFIXES)
 
 
 def is_data_folder(local_path: bytes) -> bool:

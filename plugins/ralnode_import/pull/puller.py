@@ -11,12 +11,12 @@ from typing import Final
 from ralnode.api import BlockClient, BlockSource, UnavailableError, UsageError
 from ralnode.api.credentials import authorization_headers, redacted, without_credentials
 from ralnode.api.httpaddress import GatewayAddress
-from ralnode.core.limits import SILENT_SECONDS
 from ralnode.dag import cid as cids
 from ralnode.files.ingest import Added, AddOptions
 from ralnode.files.ingest.model import Report
 from ralnode.files.write.transaction import WritePath
 from ralnode.internal.http_client import GATEWAY, BlockingClient
+from ralnode_import import SILENT_SECONDS
 from ralnode_import.pull.gateway import KUBO_RPC, GatewayClient
 from ralnode_import.pull.pull import Pull
 

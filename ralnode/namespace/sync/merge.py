@@ -276,11 +276,6 @@ def _malformed(error: Exception) -> PeerError:
     return PeerError(f"the names that another node has sent are malformed: {error}")
 
 
-def file_count(data: bytes, now_ms: int) -> int:
-    """Count the live rows in a delta that are not `Kind.FOLDER`. Raises PeerError."""
-    return sum(row.ended == NEVER and row.content.kind is not Kind.FOLDER for row, _ in read_delta(data, now_ms).rows())
-
-
 def _writer(value: Any) -> tuple[Writer, str, int, int]:
     writer, machine, seen, gone = fields.array(value, "a writer", 4)[:4]
     return (
