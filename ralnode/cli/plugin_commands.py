@@ -24,8 +24,13 @@ DAEMON_GROUP: Final = "ralnode.daemons"
 
 
 def find_builtin(word: str) -> dict[str, CommandPlugin]:
-    """Return the declaration of the bundled command `word` by its name, or nothing. Raise PluginError if it is broken."""
-    if "." in word or not (declare := builtin_commands().get(word)):
+    """Return the declaration of the bundled command `word` by its name, or nothing. Raise PluginError if it is broken,
+    or if it is missing although another bundled plugin adds options to it, as `--from-kubo` to `import`.
+    """
+    builtin = builtin_commands()
+    if word not in builtin and any(name.startswith(f"{word}.") for name in builtin):
+        raise load("ralnode.api.errors", "PluginError")(f"No such command {word!r}: the plugin {word} is missing")
+    if "." in word or not (declare := builtin.get(word)):
         return {}
     with _loading(word):
         return {word: declare()}

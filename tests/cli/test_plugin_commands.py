@@ -93,3 +93,10 @@ def test_an_installed_distribution_adds_commands_but_replaces_none(cli):
     assert listing.out.count("Say hello.") == 1
     assert "'demo': there is a built-in one" in listing.err
     assert "'nothing greet': it is no new subcommand" in listing.err
+
+
+def test_without_the_import_plugin_the_kubo_option_names_that_plugin(monkeypatch, capsys):
+    others = {name: declare for name, declare in builtin_commands().items() if name != "import"}
+    monkeypatch.setattr("ralnode.cli.plugin_commands.builtin_commands", lambda: others)
+    assert main(LINES["ralnode_command_kubo"]) != 0
+    assert "the plugin import is missing" in capsys.readouterr().err
