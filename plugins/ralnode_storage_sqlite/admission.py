@@ -12,13 +12,13 @@ from typing import Any
 
 from ralnode.api import BlockKey, StorageFullError
 from ralnode_storage_sqlite import carfile
-from ralnode_storage_sqlite.changes import Change, LinkFile, MoveBlocks, PutBlocks
+from ralnode_storage_sqlite.changes import Change, CompactBlocks, LinkFile, PutBlocks
 from ralnode_storage_sqlite.parts import Parts
 from ralnode_storage_sqlite.space_account import Cost
 
 
 @dataclass(slots=True)
-class Entry:
+class PendingChange:
     """A submitted change, and the future on which its caller waits.
 
     `bytes_in_flight` goes back to the space account when the change ends. `reservation_bytes` goes back to the caller's
@@ -55,22 +55,22 @@ class Admission:
         self._segments = parts.segments
         self._log = parts.log
         self._threads = parts.threads
-        self._free_bytes_then = 0
+        self._last_free_bytes = 0
 
-    async def admit(self, batch: Sequence[Entry], written: Sequence[Container[BlockKey]]) -> bool:
+    async def admit(self, batch: Sequence[PendingChange], written: Sequence[Container[BlockKey]]) -> bool:
         """Reduce each put to its new blocks, and take space for the batch.
 
         `written` holds the keys of earlier batches that are not committed yet. Their space is counted twice, so if the
         batch does not fit beside them, take nothing and return False: the caller asks again after the commit. If
         `written` is empty, fail the changes that do not fit and return True.
         """
-        await self._choose_fresh(batch, written)
+        await self._deduplicate(batch, written)
         if any(_takes_room(entry.change) for entry in batch):
             free_bytes = await self._free_bytes(is_fresh=not written)
-            if written and not self._has_room_for_all(batch, free_bytes):
+            if written and not self._try_admit_all(batch, free_bytes):
                 return False
             if not written:
-                self._refuse_too_much(batch, free_bytes)
+                self._admit_each(batch, free_bytes)
         return True
 
     async def _free_bytes(self, *, is_fresh: bool) -> int:
@@ -78,24 +78,24 @@ class Admission:
         a commit. Later writes are counted as in flight.
         """
         if is_fresh:
-            self._free_bytes_then, _ = await self._threads.write(self._dir.free_bytes)
-            return self._free_bytes_then
-        return min(self._free_bytes_then, self._account.disk_free_bytes)
+            self._last_free_bytes, _ = await self._threads.write(self._dir.free_bytes)
+            return self._last_free_bytes
+        return min(self._last_free_bytes, self._account.disk_free_bytes)
 
-    def settle(self, group: Sequence[Entry]) -> None:
+    def settle(self, group: Sequence[PendingChange]) -> None:
         """Stop counting finished changes as in flight, and refund the reservations of failed ones. Idempotent."""
         for entry in group:
             self._release(entry, refunds=entry.has_failed)
 
-    def _release(self, entry: Entry, *, refunds: bool) -> None:
+    def _release(self, entry: PendingChange, *, refunds: bool) -> None:
         self._account.in_flight_bytes -= entry.bytes_in_flight
         entry.bytes_in_flight = 0
         change = entry.change
         if refunds and isinstance(change, PutBlocks) and change.reservation is not None:
-            change.reservation.give_back(entry.reservation_bytes)
+            change.reservation.refund(entry.reservation_bytes)
             entry.reservation_bytes = 0
 
-    async def _choose_fresh(self, batch: Sequence[Entry], written: Sequence[Container[BlockKey]]) -> None:
+    async def _deduplicate(self, batch: Sequence[PendingChange], written: Sequence[Container[BlockKey]]) -> None:
         """Leave in each put only the blocks that are not in a segment, in `written`, or in an earlier put of the batch.
 
         `written` was taken before the index is queried, so a commit in between does no harm. Blocks that are already
@@ -109,8 +109,8 @@ class Admission:
         damaged = await self._threads.write(self._segments.damaged, stored) if stored else set()
         if damaged:
             self._log.warning("damaged blocks that have come again and are stored anew: %d", len(damaged))
-        own = {key: entry.until for key, entry in entries.items() if key not in linked and key not in damaged}
-        known, minute = set(own), self._account.cache.minute
+        untils = {key: entry.until for key, entry in entries.items() if key not in linked and key not in damaged}
+        known, minute = set(untils), self._account.cache.minute
         for put in puts:
             fresh = {block.key: block for block in put.offered if block.key not in known}
             for keys in written:
@@ -118,10 +118,10 @@ class Admission:
             put.blocks = list(fresh.values())
             put.linked, put.damaged = linked, damaged
             # An uncommitted change may still alter a block's `until`, so no block counts as settled then.
-            put.settled = () if written else {key for key, until in own.items() if put.until(until, minute) == until}
+            put.settled = () if written else {key for key, until in untils.items() if put.until(until, minute) == until}
             known |= fresh.keys()
 
-    def _has_room_for_all(self, batch: Sequence[Entry], free_bytes: int) -> bool:
+    def _try_admit_all(self, batch: Sequence[PendingChange], free_bytes: int) -> bool:
         """Take space for the whole batch and return True, or take none and return False."""
         for entry in batch:
             if _takes_room(entry.change) and self._take_room(entry, free_bytes) is not None:
@@ -130,7 +130,7 @@ class Admission:
                 return False
         return True
 
-    def _refuse_too_much(self, group: Sequence[Entry], free_bytes: int) -> None:
+    def _admit_each(self, group: Sequence[PendingChange], free_bytes: int) -> None:
         """Take space for each change in turn, and fail the changes that do not fit."""
         refused: set[BlockKey] = set()
         for entry in group:
@@ -144,19 +144,19 @@ class Admission:
     @staticmethod
     def _take_over(put: PutBlocks, refused: set[BlockKey]) -> None:
         """Add to a put the blocks that it had left to an earlier put, which was then refused."""
-        mine = {block.key for block in put.blocks}
-        again = {block.key: block for block in put.offered if block.key in refused and block.key not in mine}
-        put.blocks = [*put.blocks, *again.values()]
-        refused -= again.keys()
+        own_keys = {block.key for block in put.blocks}
+        taken_over = {block.key: block for block in put.offered if block.key in refused and block.key not in own_keys}
+        put.blocks = [*put.blocks, *taken_over.values()]
+        refused -= taken_over.keys()
 
-    def _take_room(self, entry: Entry, free_bytes: int) -> StorageFullError | None:
+    def _take_room(self, entry: PendingChange, free_bytes: int) -> StorageFullError | None:
         change = entry.change
         reservation = change.reservation if isinstance(change, PutBlocks) else None
         own_bytes = reservation.backing_bytes if reservation else 0
         record_bytes = sum(carfile.record_bytes(key, len(data)) for key, data in change.blocks)
         cost = Cost(record_bytes, change.row_count)
-        if isinstance(change, MoveBlocks):
-            entry.bytes_in_flight = self._account.admit_move(cost)
+        if isinstance(change, CompactBlocks):
+            entry.bytes_in_flight = self._account.admit_compaction(cost)
             return None
         try:
             entry.bytes_in_flight = self._account.admit(cost, free_bytes, own_bytes)

@@ -59,11 +59,11 @@ class Cache:
         self._clock = clock
         self._opened_at = clock()
         self._staged_at: float | None = None
-        self._still_seconds = 0.0
+        self._paused_seconds = 0.0
         self._first_minute = 1
         self.saved_minute = 0
         """The minute that was last written to the index."""
-        self._staged_bytes: Counter[int] = Counter()
+        self._bytes_by_until: Counter[int] = Counter()
         self._bytes = 0
         self._read: set[BlockKey] = set()
         self._read_before: set[BlockKey] = set()
@@ -71,33 +71,33 @@ class Cache:
     def load(self, minute: int, cached: Iterable[tuple[int, int]]) -> None:
         """Resume the clock `STAGED_MINUTES` after the index's `minute`. `cached` pairs each `until` with its bytes."""
         self._first_minute, self.saved_minute, self._opened_at = max(1, minute) + STAGED_MINUTES, minute, self._clock()
-        self._staged_at, self._still_seconds = None, 0.0
-        self._staged_bytes, self._bytes = Counter(dict(cached)), 0
+        self._staged_at, self._paused_seconds = None, 0.0
+        self._bytes_by_until, self._bytes = Counter(dict(cached)), 0
 
     @property
     def minute(self) -> int:
         now = self._clock()
-        return self._first_minute + int((now - self._opened_at - self._stood_still(now)) / 60)
+        return self._first_minute + int((now - self._opened_at - self._total_pause_seconds(now)) / 60)
 
-    def stages(self) -> None:
+    def note_staging(self) -> None:
         """Note that blocks are being staged, which stops the clock for `_PAUSE_SECONDS`."""
         now = self._clock()
-        self._still_seconds, self._staged_at = self._stood_still(now), now
+        self._paused_seconds, self._staged_at = self._total_pause_seconds(now), now
 
-    def _stood_still(self, now: float) -> float:
+    def _total_pause_seconds(self, now: float) -> float:
         since = 0.0 if self._staged_at is None else now - self._staged_at
-        return self._still_seconds + min(since, _PAUSE_SECONDS)
+        return self._paused_seconds + min(since, _PAUSE_SECONDS)
 
     def count(self, changes: Mapping[int, int]) -> None:
         """Apply a commit's changes to the cached bytes, which are given for each `until`."""
-        self._staged_bytes.update(changes)
+        self._bytes_by_until.update(changes)
 
     @property
     def bytes(self) -> int:
         """Return how many bytes may be evicted now."""
         minute = self.minute
-        for until in [until for until in self._staged_bytes if until <= minute]:
-            self._bytes += self._staged_bytes.pop(until)
+        for until in [until for until in self._bytes_by_until if until <= minute]:
+            self._bytes += self._bytes_by_until.pop(until)
         return self._bytes
 
     # --- second chances

@@ -32,7 +32,7 @@ _GONE: Final = Stamp(-1, -1, -1)
 """The stamp of a linked file whose blocks are being dropped. No real file matches it."""
 
 
-class Found(NamedTuple):
+class BadBlock(NamedTuple):
     """A block that did not verify where the index says it is."""
 
     key: BlockKey
@@ -101,7 +101,7 @@ class PutBlocks(Change):
         """Return the new `until` (see cache.py) of a block that is already stored."""
         return staged_until(before, minute) if self._is_staged else 0
 
-    def let_go(self, *, has_failed: bool) -> None:
+    def drop_data(self, *, has_failed: bool) -> None:
         """Drop the block data and keep only the keys, once the write is over. Call the `written` callback unless the
         put has failed.
         """
@@ -118,13 +118,13 @@ class PutBlocks(Change):
         linked = [self.linked[key] for key in self._keys if key in self.linked]
         bad = transaction.entries([key for key in self._keys if key in self.damaged])
         if bad:
-            QuarantineBlocks([Found(key, old.place, "stored anew") for key, old in bad.items()]).apply(transaction)
+            QuarantineBlocks([BadBlock(key, old.place, "stored anew") for key, old in bad.items()]).apply(transaction)
         for key, old in bad.items():
-            transaction.own([key], (), self.until(old.until, minute))
+            transaction.add_appended([key], (), self.until(old.until, minute))
         new = [key for key in self._keys if key not in bad]
-        transaction.own(new, linked, minute + STAGED_MINUTES if self._is_staged else 0)
+        transaction.add_appended(new, linked, minute + STAGED_MINUTES if self._is_staged else 0)
         if self._known:
-            transaction.mark(self._known, lambda before: self.until(before, minute))
+            transaction.update_until(self._known, lambda before: self.until(before, minute))
         return bool(bad)
 
 
@@ -143,8 +143,8 @@ class KeepBlocks(_KeysChange):
     """Turns cached and staged blocks into plain replicas. Its result is the list of keys that are in no segment."""
 
     def apply(self, transaction: Transaction) -> list[BlockKey]:
-        own = transaction.mark(self._keys, lambda _before: 0)
-        return [key for key in self._keys if key not in own]
+        in_segments = transaction.update_until(self._keys, lambda _before: 0)
+        return [key for key in self._keys if key not in in_segments]
 
 
 class ReleaseBlocks(_KeysChange):
@@ -157,7 +157,7 @@ class ReleaseBlocks(_KeysChange):
         self._staged_only = staged_only
 
     def apply(self, transaction: Transaction) -> None:
-        transaction.mark(self._keys, lambda before: self._until(before, transaction.minute))
+        transaction.update_until(self._keys, lambda before: self._until(before, transaction.minute))
 
     def _until(self, before: int, minute: int) -> int:
         return before if self._staged_only and before <= 0 else released_until(before, minute)
@@ -175,16 +175,16 @@ class EvictCache(Change):
     def apply(self, transaction: Transaction) -> tuple[int, bool]:
         oldest = transaction.oldest_cache(ROWS_PER_CHANGE)
         read = self._cache.take_read([key for key, _ in oldest])
-        doomed: list[tuple[BlockKey, Place]] = []
+        victims: list[tuple[BlockKey, Place]] = []
         size_bytes = 0
         for key, place in oldest:
             if key not in read and size_bytes < self._wanted_bytes:
-                doomed.append((key, place))
+                victims.append((key, place))
                 size_bytes += place.length
         if read:
-            transaction.mark(list(read), lambda _before: transaction.minute)
-        if doomed:
-            transaction.remove(doomed)
+            transaction.update_until(list(read), lambda _before: transaction.minute)
+        if victims:
+            transaction.remove(victims)
         return size_bytes, bool(oldest)
 
 
@@ -269,10 +269,10 @@ class DeleteBlocks(_KeysChange):
     def apply(self, transaction: Transaction) -> int:
         held = transaction.entries(self._keys)
         staged = [key for key, entry in held.items() if abs(entry.until) > transaction.minute]
-        transaction.mark(staged, abs)
-        going = [(key, entry.place) for key, entry in held.items() if abs(entry.until) <= transaction.minute]
-        transaction.remove(going, may_be_cache=any(entry.until > 0 for entry in held.values()))
-        transaction.give_up_damaged(self._keys)
+        transaction.update_until(staged, abs)
+        deleted = [(key, entry.place) for key, entry in held.items() if abs(entry.until) <= transaction.minute]
+        transaction.remove(deleted, may_be_cache=any(entry.until > 0 for entry in held.values()))
+        transaction.drop_quarantined(self._keys)
         return len(held)
 
 
@@ -283,7 +283,7 @@ class QuarantineBlocks(Change):
     Their bytes stay on disk until the block is stored again or deleted, because there may be no other copy.
     """
 
-    def __init__(self, found: Sequence[Found]) -> None:
+    def __init__(self, found: Sequence[BadBlock]) -> None:
         self._found = found
 
     def apply(self, transaction: Transaction) -> list[BlockKey]:
@@ -294,7 +294,7 @@ class QuarantineBlocks(Change):
         return list(bad)
 
 
-class MoveBlocks(Change):
+class CompactBlocks(Change):
     """Copies live blocks from a wasteful segment to the tail segment. `places` are their old places."""
 
     def __init__(self, blocks: Sequence[Block], places: Mapping[BlockKey, Place]) -> None:
@@ -311,7 +311,7 @@ class MoveBlocks(Change):
         same = [(key, place) for key, place in self._places.items() if now.get(key) == place]
         transaction.move(same)
         gone = self._places.keys() - dict(same).keys()
-        transaction.bury([*same, *((key, transaction.appended[key]) for key in gone)])
+        transaction.queue_dead([*same, *((key, transaction.appended[key]) for key in gone)])
 
 
 class UpdateIndex(Change):
@@ -325,7 +325,7 @@ class UpdateIndex(Change):
 
 
 class SealTail(Change):
-    """Closes the tail segment so that it can be rewritten. The next block begins a new segment."""
+    """Closes the tail segment so that it can be compacted. The next block begins a new segment."""
 
     def apply(self, transaction: Transaction) -> None:
         """Change no rows. The committer closes the segment after the commit."""

@@ -1,7 +1,7 @@
 """The clean-shutdown mark, which lets a store with a large index serve reads before that index has been checked. The
 checks themselves are here too.
 
-A clean close writes the inode, size and times of `index.db` into `index.db-seal`. If they are unchanged at the next
+A clean close writes the inode, size and times of `index.db` into `index.db-clean_shutdown_mark`. If they are unchanged at the next
 start, no crash and no other program has touched the index, and only decay of the disk could have damaged it. `Audit`
 then checks for that in the background. Until the audit passes, the store serves reads, but neither claims to hold a
 block nor changes one. lifecycle.py writes and reads the mark.
@@ -22,7 +22,7 @@ from ralnode_storage_sqlite import schema
 from ralnode_storage_sqlite.store_dir import StoreDir
 from ralnode_storage_sqlite.threads import Threads
 
-SEALED_BYTES_MIN: Final = 16 * MIB
+MARKED_BYTES_MIN: Final = 16 * MIB
 """The smallest index that gets a mark. A smaller index is checked in a fraction of a second."""
 _INSTRUCTIONS: Final = 2_000_000
 """The number of SQLite instructions (a few milliseconds) between two checks for whether the store is closing."""
@@ -33,8 +33,8 @@ def mark_clean_shutdown(store_dir: StoreDir) -> None:
     start.
     """
     with suppress(OSError):
-        if store_dir.index.stat().st_size >= SEALED_BYTES_MIN:
-            store_dir.seal.write_text(_looks(store_dir))
+        if store_dir.index.stat().st_size >= MARKED_BYTES_MIN:
+            store_dir.clean_shutdown_mark.write_text(_fingerprint(store_dir))
 
 
 def take_shutdown_mark(store_dir: StoreDir) -> bool:
@@ -42,14 +42,14 @@ def take_shutdown_mark(store_dir: StoreDir) -> bool:
     the index.
     """
     try:
-        noted = store_dir.seal.read_text(errors="replace")
-        store_dir.seal.unlink()
-        return noted == _looks(store_dir) and not store_dir.wal_bytes()
+        recorded = store_dir.clean_shutdown_mark.read_text(errors="replace")
+        store_dir.clean_shutdown_mark.unlink()
+        return recorded == _fingerprint(store_dir) and not store_dir.wal_bytes()
     except OSError:
         return False
 
 
-def _looks(store_dir: StoreDir) -> str:
+def _fingerprint(store_dir: StoreDir) -> str:
     """Return the index file's inode, size and times, as the text of the mark."""
     found = store_dir.index.stat()
     return f"{found.st_ino} {found.st_size} {found.st_mtime_ns} {found.st_ctime_ns}\n"
@@ -69,7 +69,7 @@ class Audit:
         """Check the index, and set `failure` if it is damaged. If cancelled, end without a verdict."""
         if self._over.is_set():
             return
-        work = asyncio.ensure_future(threads.read_at_length(partial(self._check, store_dir)))
+        work = asyncio.ensure_future(threads.read_untimed(partial(self._check, store_dir)))
         try:
             self.failure = await asyncio.shield(work)
         except asyncio.CancelledError:
@@ -107,10 +107,10 @@ def damage_in(index: sqlite3.Connection, *, is_thorough: bool = False) -> str:
     """
     if index.execute("PRAGMA integrity_check(1)" if is_thorough else "PRAGMA quick_check(1)").fetchone()[0] != "ok":
         return "index.db is damaged"
-    return "" if adds_up(index) else "index.db contradicts itself"
+    return "" if is_consistent(index) else "index.db contradicts itself"
 
 
-def adds_up(index: sqlite3.Connection) -> bool:
+def is_consistent(index: sqlite3.Connection) -> bool:
     """Tell whether the blocks table, its index by place and the segments' counts agree. This takes half a second for a
     million blocks.
 

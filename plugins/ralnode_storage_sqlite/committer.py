@@ -15,17 +15,17 @@ from typing import Any, Final, NamedTuple
 
 from ralnode.api import BlockKey, StorageError
 from ralnode.api.disk_errors import describe
-from ralnode_storage_sqlite.admission import Admission, Entry
+from ralnode_storage_sqlite.admission import Admission, PendingChange
 from ralnode_storage_sqlite.changes import PutBlocks, SealTail
 from ralnode_storage_sqlite.index import Place
 from ralnode_storage_sqlite.parts import Parts
 from ralnode_storage_sqlite.schema import PAGE_BYTES
 from ralnode_storage_sqlite.segments import Layout, Tail
 from ralnode_storage_sqlite.space_account import wal_bytes
-from ralnode_storage_sqlite.table import Delta
+from ralnode_storage_sqlite.table import CountDelta
 from ralnode_storage_sqlite.transaction import Transaction
 
-_ROOMY: Final = 16
+_WAL_ROOM_FACTOR: Final = 16
 """A busy store keeps an oversized WAL if its free room is more than this many times the WAL's size."""
 _MANY_ROWS: Final = 1000
 """The rows in a commit from which SQLite's cache is emptied afterwards. Such a commit fills it with pages that the next
@@ -37,14 +37,14 @@ hardly needs.
 class Group:
     """Changes that become durable together, and where their blocks were written."""
 
-    entries: list[Entry] = field(default_factory=list)
+    entries: list[PendingChange] = field(default_factory=list)
     places: dict[BlockKey, Place] = field(default_factory=dict)
     ends: dict[int, int] = field(default_factory=dict)
     tail: Tail = None
     has_new_file: bool = False
     size_bytes: int = 0
 
-    def take(self, batch: Sequence[Entry], places: Mapping[BlockKey, Place], layout: Layout) -> None:
+    def take(self, batch: Sequence[PendingChange], places: Mapping[BlockKey, Place], layout: Layout) -> None:
         self.entries += batch
         self.places |= places
         self.ends |= layout.ends
@@ -96,7 +96,7 @@ class Committer:
         if self._account.wal_is_full(row_count):
             await self.checkpoint()
 
-    async def _transact(self, group: Group, entries: Sequence[Entry], row_count: int) -> list[Any]:
+    async def _transact(self, group: Group, entries: Sequence[PendingChange], row_count: int) -> list[Any]:
         if self._account.wal_is_full(row_count):
             await self.checkpoint()
         cache = self._account.cache
@@ -117,7 +117,7 @@ class Committer:
         return answers
 
     def _make_durable(
-        self, group: Group, entries: Sequence[Entry], transaction: Transaction
+        self, group: Group, entries: Sequence[PendingChange], transaction: Transaction
     ) -> tuple[list[Any], _Sizes | None]:
         """Sync the segments and run the transaction. This blocks, and is one call because a trip to a thread costs more
         than a statement.
@@ -140,7 +140,7 @@ class Committer:
             self._log.warning("cannot measure the store: %s", describe(error))
             return answers, None
 
-    def _count(self, delta: Delta, row_count: int, sizes: _Sizes | None) -> None:
+    def _count(self, delta: CountDelta, row_count: int, sizes: _Sizes | None) -> None:
         account = self._account
         self._table.apply(delta)
         account.wal_filled_bytes += account.wal_growth(row_count)
@@ -156,11 +156,11 @@ class Committer:
             account.wal_filled_bytes = sizes.wal_filled_bytes
 
     @property
-    def can_tidy(self) -> bool:
-        """Tell whether `rest` has something to do."""
+    def needs_checkpoint(self) -> bool:
+        """Tell whether `checkpoint_idle` has something to do."""
         return self._account.wal_filled_bytes > 0 or self._account.wal_bytes > wal_bytes(self._account.capacity_bytes)
 
-    async def rest(self) -> None:
+    async def checkpoint_idle(self) -> None:
         """Empty the WAL, and give back the disk and the memory that large transactions have taken."""
         await self.checkpoint(is_busy=False)
         await self._threads.sync(Transaction(self._index.writer, {}).rows, "PRAGMA shrink_memory")
@@ -170,18 +170,18 @@ class Committer:
         store is busy and has room.
         """
         account, limit_bytes = self._account, wal_bytes(self._account.capacity_bytes)
-        is_roomy = account.usable_bytes() > _ROOMY * account.wal_bytes
+        is_roomy = account.usable_bytes() > _WAL_ROOM_FACTOR * account.wal_bytes
         is_too_long = account.wal_bytes > limit_bytes and not (is_busy and is_roomy)
         sql = f"PRAGMA wal_checkpoint({'TRUNCATE' if is_too_long else 'RESTART'})"
         rows = await self._threads.sync(Transaction(self._index.writer, {}).rows, sql)
         if rows and not rows[0][0]:
             self._account.wal_filled_bytes = 0
             if is_too_long:
-                await self._threads.sync(self._disk.set_aside, self._dir.wal, limit_bytes)
+                await self._threads.sync(self._disk.preallocate, self._dir.wal, limit_bytes)
                 self._account.wal_bytes = limit_bytes
 
 
-def _apply(entry: Entry, transaction: Transaction) -> Any:
+def _apply(entry: PendingChange, transaction: Transaction) -> Any:
     """Return the change's result, or its StorageError, so that the rest of the group goes on."""
     try:
         return entry.change.apply(transaction)

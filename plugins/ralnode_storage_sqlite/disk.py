@@ -44,7 +44,7 @@ _IOPRIO_SET: Final = {"x86_64": 251, "aarch64": 30, "riscv64": 30, "armv7l": 314
 _IDLE: Final = 3 << 13
 
 
-def serve_last() -> None:
+def set_idle_io_priority() -> None:
     """Give this thread the idle I/O priority, which not every disk scheduler honours. Raises OSError."""
     call, number = _libc_call("syscall"), _IOPRIO_SET.get(platform.machine())
     if sys.platform != "linux" or call is None or number is None:
@@ -177,7 +177,7 @@ class Disk:
         """Tell whether `punch` surely frees space. btrfs keeps an extent, up to 128 MiB, while any of it is in use."""
         return file_system_type(folder) != "btrfs"
 
-    def set_aside(self, path: Path, size_bytes: int) -> None:
+    def preallocate(self, path: Path, size_bytes: int) -> None:
         """Allocate room behind the end of a file, where the file system can, so that it may grow on a full disk.
 
         The last free space is left to the other databases.

@@ -1,5 +1,5 @@
 """`Evictor` frees space by evicting cached blocks, and only when space is lacking. The store wraps puts, links and
-reservations in `make_room_for`. The writer removes the blocks from the index, and the reclaimer frees their bytes.
+reservations in `with_eviction`. The writer removes the blocks from the index, and the reclaimer frees their bytes.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from ralnode_storage_sqlite.writer import Writer
 T = TypeVar("T")
 
 _AHEAD_BYTES_MAX: Final = 32 * MIB
-_AHEAD_SHARE: Final = 256
+_AHEAD_DIVISOR: Final = 256
 """The divisor of the capacity that gives how much more is evicted than is lacking (up to `_AHEAD_BYTES_MAX`), so that
 the next write is not refused first.
 """
@@ -38,7 +38,7 @@ class Evictor:
         self._lock = asyncio.Lock()
         self._round_count = 0
 
-    async def make_room_for(self, attempt: Callable[[], Awaitable[T]]) -> T:
+    async def with_eviction(self, attempt: Callable[[], Awaitable[T]]) -> T:
         """Run `attempt`, evicting and retrying whenever it raises `LackingError`. Re-raise that error if eviction
         cannot help.
         """
@@ -47,36 +47,36 @@ class Evictor:
             try:
                 return await attempt()
             except LackingError as error:
-                if not await self._evict(error.lacking_bytes, round_count):
+                if not await self._evict(error.shortfall_bytes, round_count):
                     raise
 
-    async def restore_room(self, needed_bytes: int = 0) -> None:
+    async def evict_for_room(self, needed_bytes: int = 0) -> None:
         """Evict until the space account has `needed_bytes` of room beside what it always keeps free, or no cache is
         left.
         """
-        if (lacking_bytes := needed_bytes - self._account.room_bytes()) > 0:
-            await self._evict(min(lacking_bytes, self._account.cache.bytes), self._round_count)
+        if (shortfall_bytes := needed_bytes - self._account.room_bytes()) > 0:
+            await self._evict(min(shortfall_bytes, self._account.cache.bytes), self._round_count)
 
-    async def _evict(self, lacking_bytes: int, round_count: int) -> bool:
-        """Evict for `lacking_bytes`, and tell whether a retry may succeed. Nothing is evicted if all of the cache would
+    async def _evict(self, shortfall_bytes: int, round_count: int) -> bool:
+        """Evict for `shortfall_bytes`, and tell whether a retry may succeed. Nothing is evicted if all of the cache would
         not be enough.
         """
         async with self._lock:
             if self._round_count != round_count:
                 return True
-            if not 0 < lacking_bytes <= self._account.cache.bytes:
+            if not 0 < shortfall_bytes <= self._account.cache.bytes:
                 return False
             used_bytes = self._account.used_bytes
-            aim_bytes = lacking_bytes + min(_AHEAD_BYTES_MAX, self._account.capacity_bytes // _AHEAD_SHARE)
+            aim_bytes = shortfall_bytes + min(_AHEAD_BYTES_MAX, self._account.capacity_bytes // _AHEAD_DIVISOR)
             has_more = True
             while has_more and (left_bytes := aim_bytes - used_bytes + self._account.used_bytes) > 0:
                 _, has_more = await self._writer.submit(EvictCache(left_bytes, self._account.cache))
-                await self._give_back()
+                await self._reclaim()
             self._round_count += 1
             return self._account.used_bytes < used_bytes
 
-    async def _give_back(self) -> None:
-        """Free the bytes of evicted blocks. Small records are freed only by rewriting their segment."""
+    async def _reclaim(self) -> None:
+        """Free the bytes of evicted blocks. Small records are freed only by compacting their segment."""
         with suppress(StorageFullError):  # no room for the copies: the next eviction may empty the segment
-            await self._reclaimer.give_back()
-            await self._reclaimer.rewrite_wasteful()
+            await self._reclaimer.reclaim()
+            await self._reclaimer.compact()

@@ -97,7 +97,7 @@ class SegmentRow(NamedTuple):
     punched_bytes: int
 
 
-class _Reading:
+class _ReadConnection:
     """A connection that only reads. Its methods block, and may be called from any thread."""
 
     def __init__(self) -> None:
@@ -132,7 +132,7 @@ class Index:
         self._threads = threads
         self._faults = faults
         self._writer: sqlite3.Connection | None = None
-        self._lookups, self._scans, self._shared = _Reading(), _Reading(), _Reading()
+        self._lookups, self._scans, self._shared = _ReadConnection(), _ReadConnection(), _ReadConnection()
 
     # --- life
 
@@ -164,7 +164,7 @@ class Index:
         self._faults.is_index_inconsistent |= is_proven
         return IndexDamagedError(f"{self.path} {what}. No block was deleted. {self._faults.index_remedy}.")
 
-    def _query(self, reading: _Reading, sql: str, parameters: Sequence[Any]) -> list[Row]:
+    def _query(self, reading: _ReadConnection, sql: str, parameters: Sequence[Any]) -> list[Row]:
         try:
             return reading.rows(sql, parameters)
         except sqlite3.Error as error:
@@ -175,7 +175,7 @@ class Index:
         except MemoryError as error:  # which is how Python reports SQLITE_NOMEM
             raise UnreadableError("index.db: out of memory", "Give the node more memory") from error
 
-    def _rows(self, reading: _Reading, sql: str, parameters: Sequence[Any] = ()) -> Awaitable[list[Row]]:
+    def _rows(self, reading: _ReadConnection, sql: str, parameters: Sequence[Any] = ()) -> Awaitable[list[Row]]:
         run = self._threads.look_up if reading is self._lookups else self._threads.scan
         return run(partial(self._query, reading, sql, parameters))
 
@@ -223,13 +223,13 @@ class Index:
             found += [row[0] for row in await self._rows(self._scans, _find_sql(len(piece) // 2), piece)]
         return found
 
-    async def short_keys(self, head: bytes, key_bytes: int, first: BlockKey, behind: BlockKey) -> list[Keys]:
+    async def short_keys(self, head: bytes, key_bytes: int, first: BlockKey, end: BlockKey) -> list[Keys]:
         """Return the short keys of the cache, the linked blocks and the copies in a range of keys with one head."""
         joined = "CAST(group_concat(key, '') FILTER (WHERE {}) AS BLOB)"
         if not _JOINS_BYTES:
             joined = "group_concat(hex(key), '') FILTER (WHERE {})"
         sql = f"SELECT {', '.join(map(joined.format, _KINDS))} FROM blocks WHERE key >= ? AND key < ?"  # noqa: S608
-        (row,) = await self._rows(self._scans, sql, (first, behind))
+        (row,) = await self._rows(self._scans, sql, (first, end))
         layout = np.dtype({"names": ["short"], "formats": [">u8"], "offsets": [len(head)], "itemsize": key_bytes})
         packed = (bytes.fromhex(each) if isinstance(each, str) else each or b"" for each in row)
         try:
@@ -277,7 +277,7 @@ class Index:
     async def linked_file_at(self, path: bytes) -> LinkedFile | None:
         return next(iter(await self._linked_files(self._lookups, "path = ?", (path,))), None)
 
-    async def _linked_files(self, reading: _Reading, where: str, parameters: Sequence[Any]) -> list[LinkedFile]:
+    async def _linked_files(self, reading: _ReadConnection, where: str, parameters: Sequence[Any]) -> list[LinkedFile]:
         sql = f"SELECT id, path, size, mtime_ns, inode FROM linked_files WHERE {where}"  # noqa: S608
         return [LinkedFile(row[0], row[1], Stamp(*row[2:])) for row in await self._rows(reading, sql, parameters)]
 

@@ -1,7 +1,7 @@
 """Opening and closing the parts of a store, for `SqliteStorage`.
 
-`open_store` recovers a locked folder (recovery.py) and builds the shared `Parts`. `Opened` wires the workers
-together and starts their background tasks. `Opened.close` stops them all. Opening may fail midway through recovery; the
+`open_store` recovers a locked folder (recovery.py) and builds the shared `Parts`. `OpenStore` wires the workers
+together and starts their background tasks. `OpenStore.close` stops them all. Opening may fail midway through recovery; the
 next start then continues it.
 """
 
@@ -24,7 +24,7 @@ from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.evictor import Evictor
 from ralnode_storage_sqlite.faults import DiskHealth
 from ralnode_storage_sqlite.index import Index
-from ralnode_storage_sqlite.linked_files import Linking
+from ralnode_storage_sqlite.linked_files import LinkManager
 from ralnode_storage_sqlite.losses import Losses, OnBlocks
 from ralnode_storage_sqlite.monitor import DiskMonitor
 from ralnode_storage_sqlite.options import SqliteOptions
@@ -32,14 +32,14 @@ from ralnode_storage_sqlite.parts import Parts
 from ralnode_storage_sqlite.quarantine import Quarantine
 from ralnode_storage_sqlite.reader import Reader
 from ralnode_storage_sqlite.reclaim import Reclaimer
-from ralnode_storage_sqlite.recovery import Check, Recovered, recover
+from ralnode_storage_sqlite.recovery import Check, RecoveryResult, recover
 from ralnode_storage_sqlite.schema import PAGE_BYTES
 from ralnode_storage_sqlite.segments import SegmentWriter
 from ralnode_storage_sqlite.space_account import SpaceAccount
 from ralnode_storage_sqlite.store_dir import StoreDir
 from ralnode_storage_sqlite.table import SegmentTable
 from ralnode_storage_sqlite.threads import Threads
-from ralnode_storage_sqlite.verified import Verified
+from ralnode_storage_sqlite.verified import VerifiedPlaces
 from ralnode_storage_sqlite.writer import Writer
 
 
@@ -52,7 +52,7 @@ class Listeners:
     on_rebuilt: Callable[[], None] = lambda: None
 
 
-class Opened:
+class OpenStore:
     """The workers of an open store, and their background tasks, which start at once."""
 
     def __init__(self, parts: Parts, listeners: Listeners, monitor: DiskMonitor) -> None:
@@ -62,13 +62,13 @@ class Opened:
         self.reader = Reader(parts, self.losses)
         self.reclaimer = Reclaimer(parts, self.writer, self.reader)
         self.evictor = Evictor(parts, self.writer, self.reclaimer)
-        self.linking = Linking(parts, self.writer, self.reader, self.losses, self.evictor)
+        self.links = LinkManager(parts, self.writer, self.reader, self.losses, self.evictor)
         self.quarantine = Quarantine(parts, self.writer, self.reader, self.losses, self.reclaimer)
         self.writer.start()
         work: dict[str, Callable[[], Awaitable[None]]] = {
             "checking the index": self._audit,
             "giving back space": self.reclaimer.run,
-            "checking linked files": self.linking.check_all,
+            "checking linked files": self.links.check_all,
             "trying quarantined blocks": self.quarantine.run,
             "watching for hangs": partial(monitor.watch_for_hangs, parts.threads),
             "watching for recovery": partial(monitor.watch_for_recovery, parts.threads, parts.store_dir, parts.disk),
@@ -118,23 +118,23 @@ async def open_store(
     log: Logger,
     progress: Callable[[str], None],
     timeout_seconds: float,
-) -> tuple[Parts, Recovered]:
+) -> tuple[Parts, RecoveryResult]:
     """Recover the store and build its parts, or raise StorageError without having deleted a block. `progress` is called
     from threads with lines about slow steps.
     """
 
-    def say(line: str) -> None:
+    def announce(line: str) -> None:
         log.info("%s", line)
         progress(line)
 
     threads = Threads(options.read_threads, log, timeout_seconds)
     index = Index(store_dir.index, threads, account.faults)
     try:
-        check = _check_for(account.faults, is_sealed=await threads.write(take_shutdown_mark, store_dir))
-        recovered = await threads.write(recover, store_dir, disk, log, say, check)
+        check = _check_for(account.faults, was_clean=await threads.write(take_shutdown_mark, store_dir))
+        recovered = await threads.write(recover, store_dir, disk, log, announce, check)
         await index.open()
         rows = await index.segments()
-        await threads.write(disk.set_aside, store_dir.wal, room.wal_bytes(account.capacity_bytes))
+        await threads.write(disk.preallocate, store_dir.wal, room.wal_bytes(account.capacity_bytes))
         account.holes_free_space = await threads.write(disk.holes_free_space, store_dir.segments)
         table = SegmentTable(rows, holes_free_space=account.holes_free_space)
         await _fill(account, index, store_dir, table, threads)
@@ -142,7 +142,7 @@ async def open_store(
         segments = SegmentWriter(
             disk, store_dir.segments, account.segment_length_bytes, tail, await index.last_segment_id()
         )
-        verified = Verified(options.verified_seconds)
+        verified = VerifiedPlaces(options.verified_seconds)
         audit = Audit(is_due=check is Check.LATER)
         return Parts(
             store_dir, disk, index, table, account, segments, threads, verified, audit, options, log
@@ -167,11 +167,11 @@ async def open_store(
         raise
 
 
-def _check_for(faults: DiskHealth, *, is_sealed: bool) -> Check:
-    """Choose how thoroughly to check the index. `is_sealed` means that the last shutdown was marked as clean."""
+def _check_for(faults: DiskHealth, *, was_clean: bool) -> Check:
+    """Choose how thoroughly to check the index. `was_clean` means that the last shutdown was marked as clean."""
     if faults.is_index_suspect:
         return Check.KNOWN_CORRUPT if faults.is_index_inconsistent else Check.THOROUGH
-    return Check.LATER if is_sealed else Check.QUICK
+    return Check.LATER if was_clean else Check.QUICK
 
 
 async def _abandon(index: Index, threads: Threads) -> None:

@@ -1,4 +1,4 @@
-"""`Linking` manages linked blocks, whose bytes stay in users' own files. It records and removes links for
+"""`LinkManager` manages linked blocks, whose bytes stay in users' own files. It records and removes links for
 `SqliteStorage`, and checks at each start whether the linked files have changed. `Losses` reports the blocks that are
 gone.
 """
@@ -15,7 +15,7 @@ from typing import Final
 
 from ralnode.api import BlockKey, FileSlice, StorageError
 from ralnode.api.disk_errors import describe
-from ralnode_storage_sqlite.changes import ROWS_PER_CHANGE, Found, LinkFile, QuarantineBlocks
+from ralnode_storage_sqlite.changes import ROWS_PER_CHANGE, BadBlock, LinkFile, QuarantineBlocks
 from ralnode_storage_sqlite.disk import Stamp
 from ralnode_storage_sqlite.evictor import Evictor
 from ralnode_storage_sqlite.index import LinkedFile, Place, pieces
@@ -28,7 +28,7 @@ from ralnode_storage_sqlite.writer import Writer
 _FILES_PER_CHECK: Final = 256
 
 
-class Linking:
+class LinkManager:
     """Records links, and recognises a linked file by its size, modification time and inode.
 
     A rewrite can keep all three, and the change time is no help, since a chmod or a hard link moves it too. So a new
@@ -56,10 +56,10 @@ class Linking:
             here = await self._index.linked_file_at(name)
             if here is not None and here.stamp != stamp:
                 lost[here] += await self._losses.forget_file(here)
-            if doubtful := await self._doubtful(here, slices):
-                await self._forget_stale(doubtful, lost)
+            if unconfirmed := await self._unconfirmed(here, slices):
+                await self._forget_stale(unconfirmed, lost)
             for piece in pieces(list({piece.key: piece for piece in slices}.values()), ROWS_PER_CHANGE):
-                await self._evictor.make_room_for(partial(self._writer.submit, LinkFile(name, stamp, piece)))
+                await self._evictor.with_eviction(partial(self._writer.submit, LinkFile(name, stamp, piece)))
                 linked.update(each.key for each in piece)
         finally:
             for file, keys in lost.items():
@@ -75,7 +75,7 @@ class Linking:
             raise _refusal(name, f"it has {stamp.size_bytes} B, the blocks end at {end}")
         return stamp
 
-    async def _doubtful(self, here: LinkedFile | None, slices: Sequence[FileSlice]) -> dict[BlockKey, Place]:
+    async def _unconfirmed(self, here: LinkedFile | None, slices: Sequence[FileSlice]) -> dict[BlockKey, Place]:
         """Return the references to these blocks or to their bytes, except those that the slices confirm."""
         places = await self._index.places([piece.key for piece in slices])
         if here is not None and slices:
@@ -93,7 +93,7 @@ class Linking:
         for file in dict.fromkeys(wrong.changed):
             lost[file] += await self._losses.forget_file(file)
         # The new file replaces a reference that cannot be read. The quarantine keeps the old one for another try.
-        unreadable = [Found(*piece, describe(each.error)) for each in wrong.failed for piece in each.pieces]
+        unreadable = [BadBlock(*piece, describe(each.error)) for each in wrong.failed for piece in each.pieces]
         for piece in pieces([*wrong.bad, *unreadable], ROWS_PER_CHANGE):
             for key in await self._writer.submit(QuarantineBlocks(piece)):
                 lost[files[-places[key].file]].append(key)

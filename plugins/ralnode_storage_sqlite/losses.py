@@ -1,5 +1,5 @@
 """`Losses` takes bad or vanished blocks out of the index durably, and only then reports them to the node. The reader
-and `Linking` call it; `Quarantine` later retries the blocks.
+and `LinkManager` call it; `Quarantine` later retries the blocks.
 
 Some blocks are *banned* instead: they stay in the index, and only this object knows that they do not count as held.
 That happens when a read-only or full store cannot remove them, and when their linked file is out of reach and may come
@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 from ralnode.api import BlockKey, StorageError
 from ralnode.api.disk_errors import describe
-from ralnode_storage_sqlite.changes import ROWS_PER_CHANGE, DropFile, Found, QuarantineBlocks
+from ralnode_storage_sqlite.changes import ROWS_PER_CHANGE, BadBlock, DropFile, QuarantineBlocks
 from ralnode_storage_sqlite.index import LinkedFile, Place, pieces
 from ralnode_storage_sqlite.parts import Parts
 from ralnode_storage_sqlite.writer import Writer
@@ -39,7 +39,7 @@ class Losses:
         """The banned blocks whose linked file cannot be read, although it is not known to have changed."""
         self.quarantined: dict[BlockKey, Place] = {}
         """The places of quarantined blocks, so that a read can try them without searching the index."""
-        self.news = asyncio.Event()
+        self.retry_due = asyncio.Event()
         """The event that wakes `Quarantine`. It is set when a block is lost, or a read finds a quarantined block
         intact.
         """
@@ -70,11 +70,11 @@ class Losses:
         async with self._lifting:  # or a second caller could quarantine what the first has just stored
             for piece in pieces(self.banned_of(banned), ROWS_PER_CHANGE):
                 places = await self._index.places(piece)
-                found = [Found(*each, "found bad earlier") for each in places.items()]
+                found = [BadBlock(*each, "found bad earlier") for each in places.items()]
                 await self._writer.submit(QuarantineBlocks(found))
-                self.pardon(piece)
+                self.unban(piece)
 
-    def pardon(self, keys: Sequence[BlockKey]) -> None:
+    def unban(self, keys: Sequence[BlockKey]) -> None:
         """End the ban of these blocks."""
         self._banned.difference_update(keys)
         self.unreachable.difference_update(keys)
@@ -86,7 +86,7 @@ class Losses:
 
     def report(self, keys: Sequence[BlockKey]) -> None:
         if keys:
-            self.news.set()
+            self.retry_due.set()
             self._on_lost(keys)
 
     def report_recovered(self, keys: Sequence[BlockKey]) -> None:
@@ -103,11 +103,11 @@ class Losses:
         self.report(fresh)
         return fresh
 
-    async def quarantine(self, found: Sequence[Found]) -> list[BlockKey]:
+    async def quarantine(self, found: Sequence[BadBlock]) -> list[BlockKey]:
         """Forget bad blocks and report them, even if the caller is cancelled. Return those that were held until now."""
         return await asyncio.shield(self._quarantine(found))
 
-    async def _quarantine(self, found: Sequence[Found]) -> list[BlockKey]:
+    async def _quarantine(self, found: Sequence[BadBlock]) -> list[BlockKey]:
         lost: list[BlockKey] = []
         for piece in pieces(found, ROWS_PER_CHANGE):
             for bad in piece:

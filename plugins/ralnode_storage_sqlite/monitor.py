@@ -74,11 +74,11 @@ class DiskMonitor:
         try:
             while True:
                 await asyncio.sleep(self.tick_seconds)
-                waits = threads.advance(self.tick_seconds)
-                self._faults.hung_read = reason if waits.read_seconds > self._timeout_seconds else ""
-                self._faults.hung_write = reason if waits.write_seconds > self._timeout_seconds else ""
-                if max(waits) > self._timeout_seconds:
-                    self._free_callers()
+                ages = threads.advance(self.tick_seconds)
+                self._faults.hung_read = reason if ages.read_seconds > self._timeout_seconds else ""
+                self._faults.hung_write = reason if ages.write_seconds > self._timeout_seconds else ""
+                if max(ages) > self._timeout_seconds:
+                    self._time_out_callers()
                 self._tick_count += 1
         finally:
             self._faults.hung_read = self._faults.hung_write = ""
@@ -124,7 +124,7 @@ class DiskMonitor:
         if not self._failed_reads:
             self._faults.failed_read = ""
 
-    def _free_callers(self) -> None:
+    def _time_out_callers(self) -> None:
         """Time out the waiting callers. Those that came in this tick wait one more, since their part of the disk may work."""
         for limit, tick in self._callers.items():
             if tick < self._tick_count and not limit.expired():

@@ -16,7 +16,7 @@ from ralnode_storage_sqlite.space_account import SpaceAccount
 from ralnode_storage_sqlite.store_dir import StoreDir
 from ralnode_storage_sqlite.table import SegmentTable
 from ralnode_storage_sqlite.threads import Threads
-from ralnode_storage_sqlite.verified import Verified
+from ralnode_storage_sqlite.verified import VerifiedPlaces
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,7 +28,7 @@ class Parts:
     account: SpaceAccount
     segments: SegmentWriter
     threads: Threads
-    verified: Verified
+    verified: VerifiedPlaces
     audit: Audit
     options: SqliteOptions
     log: Logger

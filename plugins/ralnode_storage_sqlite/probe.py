@@ -25,10 +25,10 @@ _WRITE_BYTES: Final = 4096
 """The size of a test write. Some file systems keep less than a page in the inode, which needs no free space."""
 
 
-def probe_reads(disk: Disk, store_dir: StoreDir, *, from_platter: bool = False) -> str:
+def probe_reads(disk: Disk, store_dir: StoreDir, *, uncached: bool = False) -> str:
     """Return why the disk of the segments cannot be read as a whole, or "".
 
-    It reads the same cached byte each time, so a sleeping disk sleeps on. With `from_platter` it bypasses the page
+    It reads the same cached byte each time, so a sleeping disk sleeps on. With `uncached` it bypasses the page
     cache, which still answers for a disk that has died.
     """
     try:
@@ -39,7 +39,7 @@ def probe_reads(disk: Disk, store_dir: StoreDir, *, from_platter: bool = False) 
     errors: list[OSError] = []
     for path in paths:
         try:
-            _read_first_byte(disk, path, from_platter=from_platter)
+            _read_first_byte(disk, path, uncached=uncached)
         except FileNotFoundError:  # it was emptied and removed just now
             continue
         except OSError as error:
@@ -49,7 +49,7 @@ def probe_reads(disk: Disk, store_dir: StoreDir, *, from_platter: bool = False) 
     if len(errors) == _SEGMENTS_MAX or not all(is_damage(error, disk_answers=True) for error in errors):
         return f"segments: {describe(errors[-1])}"
     # A small store has too few segments to tell their damage from a failing disk, so the marker decides.
-    return _probe_marker(disk, store_dir, from_platter=from_platter or bool(errors))
+    return _probe_marker(disk, store_dir, uncached=uncached or bool(errors))
 
 
 def probe_segment(disk: Disk, store_dir: StoreDir, segment: int) -> str:
@@ -107,10 +107,10 @@ def is_deleted(file: LinkedFile, error: OSError) -> bool:
     return False
 
 
-def _probe_marker(disk: Disk, store_dir: StoreDir, *, from_platter: bool = False) -> str:
+def _probe_marker(disk: Disk, store_dir: StoreDir, *, uncached: bool = False) -> str:
     """Return why the marker file cannot be read, or "". An empty store has that file, and a bare mount point does not."""
     try:
-        _read_first_byte(disk, store_dir.marker, from_platter=from_platter)
+        _read_first_byte(disk, store_dir.marker, uncached=uncached)
     except FileNotFoundError:
         return "segments: the disk is missing, or is not mounted"
     except OSError as error:
@@ -118,8 +118,8 @@ def _probe_marker(disk: Disk, store_dir: StoreDir, *, from_platter: bool = False
     return ""
 
 
-def _read_first_byte(disk: Disk, path: Path, *, from_platter: bool = False) -> None:
+def _read_first_byte(disk: Disk, path: Path, *, uncached: bool = False) -> None:
     with disk.opened(path) as descriptor:
-        if from_platter:
+        if uncached:
             disk.drop_cache(descriptor, 0, _UNCACHED_BYTES)
         disk.read(descriptor, 1, 0)

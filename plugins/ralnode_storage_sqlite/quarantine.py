@@ -36,7 +36,7 @@ _REST_FACTOR: Final = 10
 """A pause lasts at least this many times as long as the attempt before it."""
 
 
-class Retried(NamedTuple):
+class RetryResult(NamedTuple):
     """The outcome of one attempt at all quarantined blocks."""
 
     recovered_count: int
@@ -58,9 +58,9 @@ class Quarantine:
 
     async def run(self) -> None:
         """Try all blocks at the start, soon after each new loss, and then at growing intervals, until cancelled."""
-        pause_seconds, news = RETRY_SECONDS_MIN, self._losses.news
+        pause_seconds, retry_due = RETRY_SECONDS_MIN, self._losses.retry_due
         while True:
-            news.clear()
+            retry_due.clear()
             began, is_done = time.monotonic(), False
             with suppress(StorageError):  # the status names what is wrong with the disk
                 is_done = not (await self.retry()).remaining and not self._losses.has_banned
@@ -70,7 +70,7 @@ class Quarantine:
             pause_seconds = min(2 * pause_seconds, limit_seconds)
             with suppress(TimeoutError):
                 async with asyncio.timeout(None if is_done else pause_seconds):
-                    await news.wait()
+                    await retry_due.wait()
                 pause_seconds = RETRY_SECONDS_MIN
                 await asyncio.sleep(RETRY_SECONDS_MIN)
 
@@ -80,7 +80,7 @@ class Quarantine:
             async with asyncio.timeout(_START_SECONDS):
                 await self._was_tried.wait()
 
-    async def retry(self) -> Retried:
+    async def retry(self) -> RetryResult:
         """Read every block that is set aside and has not been stored again. Raises StorageError."""
         async with self._lock:
             recovered_count = await self._retry_banned()
@@ -94,15 +94,15 @@ class Quarantine:
                 recovered.update(await self._restore(places))
             if recovered_count := recovered_count + len(recovered):
                 self._log.info("%d blocks that were set aside can be read again, and are in use", recovered_count)
-            return Retried(recovered_count, list(remaining - recovered))
+            return RetryResult(recovered_count, list(remaining - recovered))
 
     async def _retry_banned(self) -> int:
         count = 0
         for piece in pieces(self._losses.banned, ROWS_PER_CHANGE):
             places = await self._index.places(piece)
-            self._losses.pardon([key for key in piece if key not in places])  # they were deleted meanwhile
+            self._losses.unban([key for key in piece if key not in places])  # they were deleted meanwhile
             good = await self._reader.find_good(places)
-            self._losses.pardon(good)
+            self._losses.unban(good)
             self._losses.report_recovered(good)
             count += len(good)
         return count

@@ -1,7 +1,7 @@
 """`Reader` reads blocks from segments and linked files. It returns only data that matches its hash, or did so recently
 (verified.py), and hands bad blocks to `Losses`.
 
-A block that does not verify may merely have moved during the read, because its segment was rewritten or its record
+A block that does not verify may merely have moved during the read, because its segment was compacted or its record
 deleted. So the index is asked again before the block is called bad. An OSError counts as damage only if `is_damage`
 says so and the rest of the disk answers.
 """
@@ -19,7 +19,7 @@ from ralnode.api import BlockKey
 from ralnode.api.disk_errors import describe, is_damage
 from ralnode.api.limits import KIB, MIB
 from ralnode.dag import cid
-from ralnode_storage_sqlite.changes import Found
+from ralnode_storage_sqlite.changes import BadBlock
 from ralnode_storage_sqlite.faults import UnreadableError
 from ralnode_storage_sqlite.index import FEW_KEYS, Entry, LinkedFile, Place
 from ralnode_storage_sqlite.losses import Losses
@@ -36,10 +36,10 @@ _GAP_BYTES: Final = 16 * KIB
 _ATTEMPTS: Final = 4
 
 Piece: TypeAlias = tuple[BlockKey, Place]
-Judge: TypeAlias = "Callable[[Piece, bytes], Outcome]"
+Verifier: TypeAlias = "Callable[[Piece, bytes], Outcome]"
 
 
-class Failure(NamedTuple):
+class ReadFailure(NamedTuple):
     """Blocks of one file whose read raised an OSError. `linked` is set for a linked file, and None for a segment."""
 
     pieces: Sequence[Piece]
@@ -50,7 +50,7 @@ class Failure(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Job:
+class ReadJob:
     """Blocks of one file to read, by ascending offset. `linked` is the file's row if it is a linked file."""
 
     file: int
@@ -59,16 +59,16 @@ class Job:
 
 
 @dataclass(slots=True)
-class Outcome:
+class ReadResult:
     """The result of reading some blocks: verified data, hash mismatches, changed files and read errors."""
 
     good: dict[BlockKey, bytes] = field(default_factory=dict)
-    bad: list[Found] = field(default_factory=list)
+    bad: list[BadBlock] = field(default_factory=list)
     changed: list[LinkedFile] = field(default_factory=list)
     """The linked files that have been changed or deleted."""
-    failed: list[Failure] = field(default_factory=list)
+    failed: list[ReadFailure] = field(default_factory=list)
 
-    def add(self, other: Outcome) -> None:
+    def add(self, other: ReadResult) -> None:
         self.good |= other.good
         self.bad += other.bad
         self.changed += other.changed
@@ -88,7 +88,7 @@ class Reader:
         self._losses = losses
         self._verified = parts.verified
         self._cache = parts.account.cache
-        self._outside = parts.segments.outside
+        self._tampering = parts.segments.tampering
 
     async def read(self, keys: Collection[BlockKey]) -> dict[BlockKey, bytes]:
         """Return the verified bytes of the blocks that are here. Raises UnreadableError."""
@@ -100,36 +100,36 @@ class Reader:
         good, _ = await self.read_at({key: entry.place for key, entry in entries.items()}, first=first)
         self._cache.note_read(key for key, entry in entries.items() if entry.until > 0)
         if len(entries) < len(keys) and (self._losses.quarantined or self._losses.has_banned):
-            good |= await self._read_set_aside([key for key in keys if key not in entries])
+            good |= await self._read_quarantined([key for key in keys if key not in entries])
         return good
 
-    async def _read_set_aside(self, keys: Sequence[BlockKey]) -> dict[BlockKey, bytes]:
+    async def _read_quarantined(self, keys: Sequence[BlockKey]) -> dict[BlockKey, bytes]:
         """Try quarantined and banned blocks once more, since the fault may have passed."""
         places = {key: self._losses.quarantined[key] for key in keys if key in self._losses.quarantined}
         places |= await self._index.places(self._losses.banned_of(keys))
-        good = (await self._read_places(places, from_platter=True, gives_way=False)).good
+        good = (await self._read_places(places, uncached=True, in_background=False)).good
         if good:
-            self._losses.news.set()
+            self._losses.retry_due.set()
         return good
 
     async def read_at(
         self,
         places: Mapping[BlockKey, Place],
         *,
-        from_platter: bool = False,
-        gives_way: bool = False,
-        first: Outcome | None = None,
+        uncached: bool = False,
+        in_background: bool = False,
+        first: ReadResult | None = None,
     ) -> tuple[dict[BlockKey, bytes], list[BlockKey]]:
         """Read blocks at known places. Return the verified data, and the keys that turned out to be lost.
 
-        `from_platter` bypasses the page cache, and `gives_way` reads at idle priority. `first` is the outcome of a
+        `uncached` bypasses the page cache, and `in_background` reads at idle priority. `first` is the outcome of a
         first attempt, if the caller has made one. Raise UnreadableError if the fault is the disk's as a whole, or may
         pass.
         """
         good: dict[BlockKey, bytes] = {}
         lost: list[BlockKey] = []
         for _ in range(_ATTEMPTS):
-            outcome, first = first or await self._read_places(places, from_platter, gives_way), None
+            outcome, first = first or await self._read_places(places, uncached, in_background), None
             good |= outcome.good
             for file in outcome.changed:
                 lost += await self._losses.drop_file(file)
@@ -145,10 +145,10 @@ class Reader:
             places = {key: place for key, place in now.items() if place != old[key]}
         return good, lost
 
-    async def _damage_in(self, outcome: Outcome) -> list[Found]:
+    async def _damage_in(self, outcome: ReadResult) -> list[BadBlock]:
         """Return the blocks to quarantine. Raise UnreadableError if the fault is the disk's as a whole, or may pass."""
         segments = {failure.pieces[0][1].file for failure in outcome.failed if failure.linked is None}
-        if reason := await self._threads.read(probe_reads, self._disk, self._dir, from_platter=bool(segments)):
+        if reason := await self._threads.read(probe_reads, self._disk, self._dir, uncached=bool(segments)):
             raise UnreadableError(reason, segments=segments)
         damaged = list(outcome.bad)
         for pieces, error, linked, _ in outcome.failed:
@@ -159,14 +159,14 @@ class Reader:
                 raise UnreadableError(
                     f"{name}: {describe(error)}", "Remove the cause, and try again", segments=segments
                 )
-            damaged += [Found(*piece, f"cannot be read: {error.strerror}") for piece in pieces]
+            damaged += [BadBlock(*piece, f"cannot be read: {error.strerror}") for piece in pieces]
         return damaged
 
-    async def check(self, places: Mapping[BlockKey, Place]) -> Outcome:
+    async def check(self, places: Mapping[BlockKey, Place]) -> ReadResult:
         """Read blocks a few at a time, and return only what is wrong with them. The caller records the losses."""
-        wrong = Outcome()
+        wrong = ReadResult()
         for job in _jobs(places):
-            outcome = await self._read_places(dict(job.pieces), from_platter=False, gives_way=False)
+            outcome = await self._read_places(dict(job.pieces), uncached=False, in_background=False)
             wrong.add(replace(outcome, good={}))
         return wrong
 
@@ -177,7 +177,7 @@ class Reader:
         for job in _jobs(places):
             if job.file in unreachable:
                 continue
-            outcome = await self._read_places(dict(job.pieces), from_platter=True, gives_way=False)
+            outcome = await self._read_places(dict(job.pieces), uncached=True, in_background=False)
             good += outcome.good
             if not all(failure.is_isolated for failure in outcome.failed):
                 unreachable.add(job.file)
@@ -185,30 +185,32 @@ class Reader:
                 await self._losses.drop_file(file)
         return good
 
-    async def _read_places(self, places: Mapping[BlockKey, Place], from_platter: bool, gives_way: bool) -> Outcome:
+    async def _read_places(self, places: Mapping[BlockKey, Place], uncached: bool, in_background: bool) -> ReadResult:
         linked_ids = {-place.file for place in places.values() if place.is_linked}
         linked = await self._index.linked_files(linked_ids) if linked_ids else {}
         jobs = [
-            Job(job.file, job.pieces, linked.get(-job.file))
+            ReadJob(job.file, job.pieces, linked.get(-job.file))
             for job in _jobs(places)
             if job.file > 0 or -job.file in linked  # else: forgotten since the look-up
         ]
-        return _together(await asyncio.gather(*(self._run(job, from_platter, gives_way) for job in jobs)))
+        return _combined(await asyncio.gather(*(self._run(job, uncached, in_background) for job in jobs)))
 
-    async def _run(self, job: Job, from_platter: bool, gives_way: bool) -> Outcome:
+    async def _run(self, job: ReadJob, uncached: bool, in_background: bool) -> ReadResult:
         if job.linked is None:
-            return await (self._threads.read_last if gives_way else self._threads.read)(self._do, job, from_platter)
+            return await (self._threads.read_in_background if in_background else self._threads.read)(
+                self._try_job, job, uncached
+            )
         try:
-            outcome = await self._threads.read_linked(partial(self._do, job, from_platter))
+            outcome = await self._threads.read_linked(partial(self._try_job, job, uncached))
             if outcome.failed:  # a single error should not make the pool look for other copies
-                outcome = await self._threads.read_linked(partial(self._do, job, from_platter))
+                outcome = await self._threads.read_linked(partial(self._try_job, job, uncached))
         except TimeoutError as error:
-            return Outcome(failed=[Failure(job.pieces, error, job.linked)])
+            return ReadResult(failed=[ReadFailure(job.pieces, error, job.linked)])
         return outcome
 
     # --- in a thread
 
-    def _look_up_and_read(self, keys: Sequence[BlockKey]) -> tuple[dict[BlockKey, Entry], Outcome | None]:
+    def _look_up_and_read(self, keys: Sequence[BlockKey]) -> tuple[dict[BlockKey, Entry], ReadResult | None]:
         """Look blocks up, and read them too if they all lie in segments and fit one job. Otherwise the outcome
         is None.
         """
@@ -217,57 +219,57 @@ class Reader:
         size_bytes = sum(place.length for place in places.values())
         if size_bytes > _JOB_BYTES or any(place.is_linked for place in places.values()):
             return entries, None
-        return entries, _together(self._do(job, from_platter=False) for job in _jobs(places))
+        return entries, _combined(self._try_job(job, uncached=False) for job in _jobs(places))
 
-    def _do(self, job: Job, from_platter: bool) -> Outcome:
+    def _try_job(self, job: ReadJob, uncached: bool) -> ReadResult:
         try:
-            return self._open_and_read(job, from_platter) if job.linked else self._read_segment(job, from_platter)
+            return self._open_and_read(job, uncached) if job.linked else self._read_segment(job, uncached)
         except OSError as error:
             if job.linked and is_deleted(job.linked, error):
-                return Outcome(changed=[job.linked])
+                return ReadResult(changed=[job.linked])
             is_missing = job.linked is None and isinstance(error, FileNotFoundError)
-            return Outcome(failed=[Failure(job.pieces, error, job.linked, is_missing)])
+            return ReadResult(failed=[ReadFailure(job.pieces, error, job.linked, is_missing)])
 
-    def _read_segment(self, job: Job, from_platter: bool) -> Outcome:
+    def _read_segment(self, job: ReadJob, uncached: bool) -> ReadResult:
         """Read blocks of a segment. An error that would count as damage must occur twice, whichever call raises it."""
         try:
-            return self._open_and_read(job, from_platter)
+            return self._open_and_read(job, uncached)
         except OSError as error:
             if not is_damage(error, disk_answers=True):
                 raise
-        return self._open_and_read(job, from_platter)
+        return self._open_and_read(job, uncached)
 
-    def _open_and_read(self, job: Job, from_platter: bool) -> Outcome:
+    def _open_and_read(self, job: ReadJob, uncached: bool) -> ReadResult:
         path = job.linked.path if job.linked else segment_path(self._dir.segments, job.file)
         descriptor = self._disk.open_to_read(path)
         try:
             if job.linked and self._disk.stamp(descriptor) != job.linked.stamp:
-                return Outcome(changed=[job.linked])
-            return self._read_job(descriptor, job, from_platter)
+                return ReadResult(changed=[job.linked])
+            return self._read_job(descriptor, job, uncached)
         finally:
             self._disk.close(descriptor)
 
-    def _read_job(self, descriptor: int, job: Job, from_platter: bool) -> Outcome:
+    def _read_job(self, descriptor: int, job: ReadJob, uncached: bool) -> ReadResult:
         pieces = job.pieces
-        epoch = None if from_platter or job.linked else self._verified.epoch
+        epoch = None if uncached or job.linked else self._verified.epoch
         if epoch is not None:
-            self._outside.found(job.file, descriptor)
+            self._tampering.is_tampered(job.file, descriptor)
         start = pieces[0][1].offset
         length = pieces[-1][1].offset + pieces[-1][1].length - start
-        if from_platter:
+        if uncached:
             self._disk.drop_cache(descriptor, start, length)
         if len(pieces) > 1:
             self._disk.will_read(descriptor, start, length)
-        outcome = Outcome()
+        outcome = ReadResult()
         for span in _spans(pieces):
             outcome.add(self._read_span(descriptor, span, epoch, job.linked))
-        if from_platter:
+        if uncached:
             self._disk.drop_cache(descriptor, start, length)
         return outcome
 
     def _read_span(
         self, descriptor: int, span: Sequence[Piece], epoch: int | None, linked: LinkedFile | None
-    ) -> Outcome:
+    ) -> ReadResult:
         """Read and verify neighbouring blocks with one call, or singly after an error. If `epoch` is None, hash even
         those verified recently.
         """
@@ -277,15 +279,15 @@ class Reader:
             data = self._read_twice(descriptor, end - start, start)
         except OSError as error:
             if len(span) == 1:
-                return Outcome(failed=[Failure(span, error, linked, self._answers_elsewhere(descriptor))])
-            return _together(self._read_span(descriptor, [piece], epoch, linked) for piece in span)
-        judge: Judge = _judge
-        if epoch is not None and not self._outside.found(span[0][1].file, descriptor):
-            judge = partial(self._judge_unless_known, epoch)
+                return ReadResult(failed=[ReadFailure(span, error, linked, self._is_readable_elsewhere(descriptor))])
+            return _combined(self._read_span(descriptor, [piece], epoch, linked) for piece in span)
+        verify: Verifier = _verify
+        if epoch is not None and not self._tampering.is_tampered(span[0][1].file, descriptor):
+            verify = partial(self._verify_unless_recent, epoch)
         if len(span) == 1:
-            return judge(span[0], data)
+            return verify(span[0], data)
         view = memoryview(data)[: end - start]
-        return _together(judge(piece, _cut(view, piece[1], start)) for piece in span)
+        return _combined(verify(piece, _cut(view, piece[1], start)) for piece in span)
 
     def _read_twice(self, descriptor: int, length: int, offset: int) -> bytes:
         """Read, and once more if that fails, since a single error may come from a reset of the bus."""
@@ -293,7 +295,7 @@ class Reader:
             return self._disk.read(descriptor, length, offset)
         return self._disk.read(descriptor, length, offset)
 
-    def _answers_elsewhere(self, descriptor: int) -> bool:
+    def _is_readable_elsewhere(self, descriptor: int) -> bool:
         """Tell whether the first or the last byte of a file can be read."""
         for offset in (0, max(0, self._disk.stamp(descriptor).size_bytes - 1)):
             with suppress(OSError):
@@ -301,11 +303,11 @@ class Reader:
                 return True
         return False
 
-    def _judge_unless_known(self, epoch: int, piece: Piece, data: bytes) -> Outcome:
+    def _verify_unless_recent(self, epoch: int, piece: Piece, data: bytes) -> ReadResult:
         key, place = piece
         if len(data) == place.length and self._verified.has(place):
-            return Outcome(good={key: data})
-        outcome = _judge(piece, data)
+            return ReadResult(good={key: data})
+        outcome = _verify(piece, data)
         if outcome.good:
             self._verified.add([place], epoch)
         return outcome
@@ -325,34 +327,34 @@ def _cut(view: memoryview, place: Place, start: int) -> bytes:
     return bytes(view[place.offset - start : place.offset - start + place.length])
 
 
-def _judge(piece: Piece, data: bytes) -> Outcome:
+def _verify(piece: Piece, data: bytes) -> ReadResult:
     key, place = piece
     if cid.verify(key, data):
-        return Outcome(good={key: data})
-    return Outcome(bad=[Found(key, place, "cut off" if len(data) < place.length else "does not match its CID")])
+        return ReadResult(good={key: data})
+    return ReadResult(bad=[BadBlock(key, place, "cut off" if len(data) < place.length else "does not match its CID")])
 
 
-def _together(outcomes: Iterable[Outcome]) -> Outcome:
-    total = Outcome()
+def _combined(outcomes: Iterable[ReadResult]) -> ReadResult:
+    total = ReadResult()
     for outcome in outcomes:
         total.add(outcome)
     return total
 
 
-def _jobs(places: Mapping[BlockKey, Place]) -> list[Job]:
+def _jobs(places: Mapping[BlockKey, Place]) -> list[ReadJob]:
     """Sort blocks by file and offset, and split them into jobs of about `_JOB_BYTES`."""
-    jobs: list[Job] = []
-    stretch: list[Piece] = []
+    jobs: list[ReadJob] = []
+    batch: list[Piece] = []
     size_bytes = 0
     for piece in sorted(places.items(), key=lambda item: item[1]):
         place = piece[1]
-        if stretch and (place.file != stretch[0][1].file or size_bytes + place.length > _JOB_BYTES):
-            jobs.append(Job(stretch[0][1].file, stretch))
-            stretch, size_bytes = [], 0
-        stretch.append(piece)
+        if batch and (place.file != batch[0][1].file or size_bytes + place.length > _JOB_BYTES):
+            jobs.append(ReadJob(batch[0][1].file, batch))
+            batch, size_bytes = [], 0
+        batch.append(piece)
         size_bytes += place.length
-    if stretch:
-        jobs.append(Job(stretch[0][1].file, stretch))
+    if batch:
+        jobs.append(ReadJob(batch[0][1].file, batch))
     return jobs
 
 

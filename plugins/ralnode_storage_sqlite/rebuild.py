@@ -22,15 +22,15 @@ from ralnode_storage_sqlite import schema
 from ralnode_storage_sqlite.disk import Disk, Stamp
 from ralnode_storage_sqlite.index import LinkedFile
 from ralnode_storage_sqlite.probe import has_changed
-from ralnode_storage_sqlite.segment_scan import UNREADABLE, Progress, Scan, count_links, forget_lost_damage
+from ralnode_storage_sqlite.segment_scan import UNREADABLE, Progress, SegmentScan, count_links, prune_quarantine
 from ralnode_storage_sqlite.segments import segment_ids, segment_path
-from ralnode_storage_sqlite.store_dir import StoreDir, unused
+from ralnode_storage_sqlite.store_dir import StoreDir, unused_path
 
 _ROWS: Final = 1000
 
 
 class Rebuild:
-    """One rebuild. `progress` is called from the rebuilding thread, and `skips_unreadable` is passed to `Scan`."""
+    """One rebuild. `progress` is called from the rebuilding thread, and `skips_unreadable` is passed to `SegmentScan`."""
 
     def __init__(
         self, store_dir: StoreDir, disk: Disk, log: Logger, progress: Progress, *, skips_unreadable: bool = False
@@ -52,20 +52,20 @@ class Rebuild:
             check_version(path, schema.SCHEMA)
         segments = segment_ids(self._dir.segments)
         total_bytes = sum(self._disk.size(segment_path(self._dir.segments, segment)) for segment in segments)
-        scan = Scan(self._dir, self._disk, self._log, self._progress, total_bytes, self._skips_unreadable)
+        scan = SegmentScan(self._dir, self._disk, self._log, self._progress, total_bytes, self._skips_unreadable)
         self._remove(self._new)
         with contextlib.closing(self._fresh()) as new:
             for segment in segments:
-                if not scan.enter(new, segment):
-                    scan.put_aside(segment)
+                if not scan.index_segment(new, segment):
+                    scan.discard(segment)
             self._keep_old(new)
             new.execute("COMMIT")
             count = int(new.execute("SELECT count(*) FROM blocks").fetchone()[0])
             self.has_documents = bool(new.execute("SELECT 1 FROM state LIMIT 1").fetchall())
             generation = schema.generation(new)
         self._swap()
-        self._dir.mark()
-        self._dir.note(generation)
+        self._dir.write_marker()
+        self._dir.write_generation(generation)
         self._progress(total_bytes, total_bytes)
         return count
 
@@ -121,9 +121,9 @@ class Rebuild:
         for row in self._old_rows(old, f"SELECT {columns} FROM quarantine"):  # noqa: S608
             if row[0] != UNREADABLE:  # it was read again just now
                 new.execute(f"INSERT INTO quarantine({columns}) VALUES(?, ?, ?, ?, ?, ?)", row)
-        forget_lost_damage(new)
+        prune_quarantine(new)
         for row in self._old_rows(old, "SELECT seq FROM sqlite_sequence WHERE name = 'segments'"):
-            self._never_use_again(new, row[0])
+            self._reserve_ids(new, row[0])
 
     def _may_be_unchanged(self, file: LinkedFile) -> bool:
         try:
@@ -132,7 +132,7 @@ class Rebuild:
             return True
 
     @staticmethod
-    def _never_use_again(new: sqlite3.Connection, segment: int) -> None:
+    def _reserve_ids(new: sqlite3.Connection, segment: int) -> None:
         """Keep ids up to `segment` from being reused, because a missing segment may come back with its disk."""
         last = new.execute("SELECT max(id) FROM segments").fetchone()[0] or 0
         new.execute("DELETE FROM sqlite_sequence WHERE name = 'segments'")
@@ -172,7 +172,7 @@ class Rebuild:
         self._new.replace(index)
         self._disk.sync_folder(self._dir.data_dir)
         if self._is_old_broken:
-            old.replace(unused(self._dir.data_dir / "index.broken"))
+            old.replace(unused_path(self._dir.data_dir / "index.broken"))
         self._remove(old)
 
     def _remove(self, path: Path) -> None:

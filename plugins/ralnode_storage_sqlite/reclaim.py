@@ -3,10 +3,10 @@ against a crash at any instant:
 
 1. A segment without live blocks is removed.
 2. A dead record is turned into a pad (carfile.py) by punching a hole, where the file system can.
-3. A segment that is still more than half waste, because its records are small or holes are unsupported, has its live
-   blocks copied to the tail segment.
+3. A segment that is still more than half waste, because its records are small or holes are unsupported, is compacted:
+   its live blocks are copied to the tail segment.
 
-On btrfs a hole may free nothing, so holes count as waste there, and segments are rewritten earlier.
+On btrfs a hole may free nothing, so holes count as waste there, and segments are compacted earlier.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from ralnode.api.limits import KIB, MIB
 from ralnode_storage_sqlite import carfile
 from ralnode_storage_sqlite.changes import (
     ROWS_PER_CHANGE,
-    MoveBlocks,
+    CompactBlocks,
     SealTail,
     UpdateIndex,
 )
@@ -43,18 +43,18 @@ _MOVE_BYTES: Final = 8 * MIB
 _HOLE_COST_BYTES: Final = 64
 """A generous estimate of what a hole adds to the file's list of extents."""
 _WASTE_BYTES_MIN: Final = 256 * KIB
-"""The least waste for which a segment is rewritten."""
-_WASTE_SHARE: Final = 8
-"""Where holes free nothing, a segment is rewritten when more than one part in this many is waste. So at most 7 bytes
+"""The least waste for which a segment is compacted."""
+_WASTE_DIVISOR: Final = 8
+"""Where holes free nothing, a segment is compacted when more than one part in this many is waste. So at most 7 bytes
 are copied to free one.
 """
-_WASTE_SHARE_WHEN_FULL: Final = 64
+_WASTE_DIVISOR_WHEN_FULL: Final = 64
 _SPARE_BYTES: Final = 2 * MIB
-"""The free disk space that is left to the databases while a segment is rewritten."""
+"""The free disk space that is left to the databases while a segment is compacted."""
 
 
 class Reclaimer:
-    """Frees disk space. Callers await `give_back` right after a delete, and `run` rewrites segments in the
+    """Frees disk space. Callers await `reclaim` right after a delete, and `run` compacts segments in the
     background.
     """
 
@@ -73,25 +73,25 @@ class Reclaimer:
         self._reader = reader
         self.lock = asyncio.Lock()
         """The lock that is held from the decision which bytes can go until they are gone."""
-        self._rewriting = asyncio.Lock()
+        self._compacting = asyncio.Lock()
         self._wake = asyncio.Event()
         self._page_bytes = 4096
         self._is_behind = False
-        """True if a full or failing disk has interrupted `give_back`."""
+        """True if a full or failing disk has interrupted `reclaim`."""
         self._damaged: set[int] = set()
         """Segments that are left as they are, since the bytes of damaged blocks lie there."""
 
     async def run(self) -> None:
-        """Free what an earlier run left behind, then free space and rewrite segments whenever woken, until
+        """Free what an earlier run left behind, then free space and compact segments whenever woken, until
         cancelled.
         """
         with suppress(OSError):  # only the count of freed bytes depends on it
             self._page_bytes = await self._threads.read(self._disk.page_bytes, self._dir.segments)
         while True:
             try:
-                await self.give_back()
+                await self.reclaim()
                 self._wake.clear()
-                await self.rewrite_wasteful()
+                await self.compact()
             except StorageError as error:  # full or read-only: the next delete, measurement or start tries again
                 self._log.info("space is not given back for now: %s", error)
                 self._wake.clear()
@@ -100,33 +100,33 @@ class Reclaimer:
     def wake_if_due(self) -> None:
         """Wake `run` if it has work, and the disk has room for that."""
         can_catch_up = self._is_behind and self._account.disk_free_bytes > _SPARE_BYTES
-        if not self._account.faults.read_only_reason and (can_catch_up or self._rewritable()):
+        if not self._account.faults.read_only_reason and (can_catch_up or self._compaction_candidates()):
             self._wake.set()
 
-    async def give_back(self) -> None:
+    async def reclaim(self) -> None:
         """Remove empty segments and punch out dead records. Raises StorageError when the store is read-only or full."""
         await self._audit.passed()
         async with self.lock:
             self._is_behind = True
-            await self._dir.ballast.retry_when_full(self._give_back)
+            await self._dir.ballast.retry_when_full(self._reclaim)
             self._is_behind = False
         self.wake_if_due()
 
-    async def _give_back(self) -> None:
+    async def _reclaim(self) -> None:
         while replaced := await self._index.replaced(ROWS_PER_CHANGE):
-            await self._writer.submit(UpdateIndex(Transaction.give_up_damaged, replaced))
+            await self._writer.submit(UpdateIndex(Transaction.drop_quarantined, replaced))
         await self._retire_empty()
         while dead := await self._index.dead(_RECORDS_PER_BATCH):
-            await self._note_generation()
+            await self._write_generation()
             self._verified.forget(dead)
             punched = await self._write(partial(self._punch, dead))
             await self._writer.submit(UpdateIndex(Transaction.forget_dead, dead, punched))
 
-    async def _note_generation(self) -> None:
+    async def _write_generation(self) -> None:
         """Write the index's generation beside the segments. Call this after deciding which bytes go, and before
         removing them.
         """
-        await self._write(partial(self._dir.note, await self._index.generation()))
+        await self._write(partial(self._dir.write_generation, await self._index.generation()))
 
     async def _write(self, work: Callable[[], T]) -> T:
         """Run `work` in the writing thread. A failed fsync makes the store read-only, as it does for a put."""
@@ -148,7 +148,7 @@ class Reclaimer:
         gone = [row.id for row in empty if row.id not in self._damaged]
         if not gone:
             return
-        await self._note_generation()
+        await self._write_generation()
         await self._write(partial(self._remove, gone))
         for segment in gone:
             await self._writer.submit(UpdateIndex(Transaction.retire, segment))
@@ -170,7 +170,7 @@ class Reclaimer:
         for segment in sorted({place.file for place in dead}):
             with self._disk.opened(segment_path(self._dir.segments, segment), to_write=True) as descriptor:
                 records = [place for place in dead if place.file == segment]
-                with self._segments.outside.own_change(segment, descriptor):
+                with self._segments.tampering.own_change(segment, descriptor):
                     punched[segment] = sum(self._punch_record(descriptor, place) for place in records)
                 with syncing():
                     self._disk.sync(descriptor)
@@ -186,48 +186,48 @@ class Reclaimer:
         last = (place.offset + place.length) // self._page_bytes * self._page_bytes
         return max(0, last - first - _HOLE_COST_BYTES)
 
-    # --- rewriting
+    # --- compaction
 
-    def _rewritable(self) -> list[SegmentRow]:
-        """List the segments that are worth rewriting and can be, the most wasteful first."""
-        account, share = self._account, 2
+    def _compaction_candidates(self) -> list[SegmentRow]:
+        """List the segments that are worth compacting and can be, the most wasteful first."""
+        account, divisor = self._account, 2
         if not account.holes_free_space:
             room_bytes = account.usable_bytes() + account.cache.bytes
-            share = _WASTE_SHARE_WHEN_FULL if room_bytes < account.segment_length_bytes else _WASTE_SHARE
-        rows = [row for row in self._table.rows.values() if self._is_wasteful(row, share) and self._fits_on_disk(row)]
+            divisor = _WASTE_DIVISOR_WHEN_FULL if room_bytes < account.segment_length_bytes else _WASTE_DIVISOR
+        rows = [row for row in self._table.rows.values() if self._is_wasteful(row, divisor) and self._fits_on_disk(row)]
         return sorted(rows, key=lambda row: row.live_bytes - physical_bytes(row))
 
-    def _is_wasteful(self, row: SegmentRow, share: int) -> bool:
+    def _is_wasteful(self, row: SegmentRow, divisor: int) -> bool:
         waste_bytes = physical_bytes(row) - row.live_bytes
-        is_worth_it = waste_bytes >= _WASTE_BYTES_MIN and share * waste_bytes > physical_bytes(row)
+        is_worth_it = waste_bytes >= _WASTE_BYTES_MIN and divisor * waste_bytes > physical_bytes(row)
         return is_worth_it and row.id not in self._damaged
 
     def _fits_on_disk(self, row: SegmentRow) -> bool:
         return not row.live_bytes or row.live_bytes + _SPARE_BYTES <= self._account.disk_free_bytes
 
-    async def rewrite_wasteful(self) -> None:
-        """Rewrite the wasteful segments, worst first. Raise StorageFullError if there is no room for the copies."""
-        async with self._rewriting:
-            for row in self._rewritable():
+    async def compact(self) -> None:
+        """Compact the wasteful segments, worst first. Raise StorageFullError if there is no room for the copies."""
+        async with self._compacting:
+            for row in self._compaction_candidates():
                 if not self._fits_on_disk(row):  # btrfs takes up to half a minute to free the last one
                     continue
                 if row.id == self._segments.tail_id:
                     await self._dir.ballast.retry_when_full(partial(self._writer.submit, SealTail()))
-                while await self._move_some(row.id):
+                while await self._move_batch(row.id):
                     pass
-                await self.give_back()
+                await self.reclaim()
 
-    async def _move_some(self, segment: int) -> bool:
+    async def _move_batch(self, segment: int) -> bool:
         """Copy a few megabytes of a segment to the tail, then rest for as long as that took. Return False if nothing
         was left to move.
         """
         start = time.monotonic()
         places = dict(within_bytes(await self._index.in_file(segment, _RECORDS_PER_BATCH), _MOVE_BYTES))
-        good, lost = await self._reader.read_at(places, from_platter=True)
+        good, lost = await self._reader.read_at(places, uncached=True)
         if not good and not lost:
             return False
         moved = {key: places[key] for key in good}
         if moved:
-            await self._writer.submit(MoveBlocks([Block(key, data) for key, data in good.items()], moved))
+            await self._writer.submit(CompactBlocks([Block(key, data) for key, data in good.items()], moved))
         await asyncio.sleep(time.monotonic() - start)
         return True

@@ -26,12 +26,12 @@ from ralnode_storage_sqlite.clean_shutdown import damage_in
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.faults import CHECK_DISK
 from ralnode_storage_sqlite.rebuild import Rebuild
-from ralnode_storage_sqlite.schema import Say
-from ralnode_storage_sqlite.segment_scan import Progress, Scan, count_links, forget_lost_damage
+from ralnode_storage_sqlite.schema import Announce
+from ralnode_storage_sqlite.segment_scan import Progress, SegmentScan, count_links, prune_quarantine
 from ralnode_storage_sqlite.segments import segment_ids, segment_path
 from ralnode_storage_sqlite.store_dir import StoreDir
 
-_SAY_SECONDS: Final = 10.0
+_REPORT_SECONDS: Final = 10.0
 _CHECKPOINT_PAGES: Final = 1000
 
 
@@ -44,54 +44,56 @@ class Check(Enum):
     KNOWN_CORRUPT = "the index is known to be damaged"
 
 
-class Recovered(NamedTuple):
+class RecoveryResult(NamedTuple):
     lost: list[BlockKey]
     """The blocks that are gone with their segment, or with its end."""
     is_rebuilt: bool
 
 
-class _Doubt(NamedTuple):
+class _RebuildCause(NamedTuple):
     """The reason why the index must be rebuilt. An empty reason means that it can be used."""
 
     reason: str
     is_damage: bool = False
 
 
-def recover(store_dir: StoreDir, disk: Disk, log: Logger, say: Say, check: Check = Check.QUICK) -> Recovered:
-    """Bring the index in line with the segments. This blocks; `say` is called with lines about slow steps.
+def recover(
+    store_dir: StoreDir, disk: Disk, log: Logger, announce: Announce, check: Check = Check.QUICK
+) -> RecoveryResult:
+    """Bring the index in line with the segments. This blocks; `announce` is called with lines about slow steps.
 
     StorageError, OSError and sqlite3.Error may be raised, but no block has been deleted then. The next start continues
     an interrupted recovery.
     """
     store_dir.check_owner()
     check_version(store_dir.index, schema.SCHEMA)
-    doubt = _confirmed_doubt(store_dir, disk, say, check)
-    if doubt.reason:
-        log.warning("%s: all segments are read again, every block that verifies is kept", doubt.reason)
-        say(f"{doubt.reason}: reading all blocks again; you can interrupt it; the next start begins again")
-        rebuild = Rebuild(store_dir, disk, log, _spoken("reading all blocks again", say))
-        count = rebuild.run(is_old_damaged=doubt.is_damage)
-        say(f"the index is new, with {count} blocks")
+    cause = _confirmed_cause(store_dir, disk, announce, check)
+    if cause.reason:
+        log.warning("%s: all segments are read again, every block that verifies is kept", cause.reason)
+        announce(f"{cause.reason}: reading all blocks again; you can interrupt it; the next start begins again")
+        rebuild = Rebuild(store_dir, disk, log, _throttled_progress("reading all blocks again", announce))
+        count = rebuild.run(is_old_damaged=cause.is_damage)
+        announce(f"the index is new, with {count} blocks")
         if count and not rebuild.has_documents:
             log.warning("the names of files were in the old index: they come from the other nodes, or from a backup")
-    return Recovered(_Mending(store_dir, disk, log, say).run(), bool(doubt.reason))
+    return RecoveryResult(_Reconciler(store_dir, disk, log, announce).run(), bool(cause.reason))
 
 
-def _sizes(store_dir: StoreDir, disk: Disk) -> dict[int, int]:
+def _segment_sizes(store_dir: StoreDir, disk: Disk) -> dict[int, int]:
     return {
         segment: disk.size(segment_path(store_dir.segments, segment)) for segment in segment_ids(store_dir.segments)
     }
 
 
-def _spoken(what: str, say: Say) -> Progress:
-    """Return a progress callback that passes a line to `say` at most every `_SAY_SECONDS`."""
-    said_at = time.monotonic()
+def _throttled_progress(what: str, announce: Announce) -> Progress:
+    """Return a progress callback that passes a line to `announce` at most every `_REPORT_SECONDS`."""
+    reported_at = time.monotonic()
 
     def progress(done_bytes: int, total_bytes: int) -> None:
-        nonlocal said_at
-        if time.monotonic() - said_at >= _SAY_SECONDS:
-            said_at = time.monotonic()
-            say(f"{what}: {done_bytes // MIB} of {total_bytes // MIB} MiB")
+        nonlocal reported_at
+        if time.monotonic() - reported_at >= _REPORT_SECONDS:
+            reported_at = time.monotonic()
+            announce(f"{what}: {done_bytes // MIB} of {total_bytes // MIB} MiB")
 
     return progress
 
@@ -99,41 +101,41 @@ def _spoken(what: str, say: Say) -> Progress:
 # --- whether the index can be relied upon
 
 
-def _confirmed_doubt(store_dir: StoreDir, disk: Disk, say: Say, check: Check) -> _Doubt:
+def _confirmed_cause(store_dir: StoreDir, disk: Disk, announce: Announce, check: Check) -> _RebuildCause:
     """Believe in damage only if the whole file can be read, and a second check finds it too.
 
     SQLite reports a read that fails with EIO as corruption.
     """
-    doubt = _doubt(store_dir, disk, say, check)
-    if not doubt.is_damage:
-        return doubt
+    cause = _rebuild_cause(store_dir, disk, announce, check)
+    if not cause.is_damage:
+        return cause
     _read_through(store_dir, disk)
-    return _doubt(store_dir, disk, say, check)
+    return _rebuild_cause(store_dir, disk, announce, check)
 
 
-def _doubt(store_dir: StoreDir, disk: Disk, say: Say, check: Check) -> _Doubt:
+def _rebuild_cause(store_dir: StoreDir, disk: Disk, announce: Announce, check: Check) -> _RebuildCause:
     """Return an empty reason if the index can be used. Raises StorageError when a disk seems not to be mounted."""
-    sizes = _sizes(store_dir, disk)
+    sizes = _segment_sizes(store_dir, disk)
     if not store_dir.index.exists():
-        return _Doubt("there is no index.db" if sizes or store_dir.old_index.exists() else "")
-    _fetch(store_dir, disk)
+        return _RebuildCause("there is no index.db" if sizes or store_dir.old_index.exists() else "")
+    _prefetch(store_dir, disk)
     try:
         with closing(schema.connect(store_dir.index)) as index:
-            schema.prepare(index, store_dir.index, say)
+            schema.prepare(index, store_dir.index, announce)
             if sizes and schema.has_first_generation(index) and store_dir.generation() is None:
-                store_dir.note(schema.generation(index))  # or an upgrade would hash every block again
+                store_dir.write_generation(schema.generation(index))  # or an upgrade would hash every block again
             if not sizes:
                 store_dir.check_disk_is_there(_live_count(index))
-            elif disagreement := _disagreement(store_dir, index, sizes):
-                return _Doubt(disagreement)
+            elif mismatch := _generation_mismatch(store_dir, index, sizes):
+                return _RebuildCause(mismatch)
             if check is Check.KNOWN_CORRUPT:
-                return _Doubt("index.db contradicts itself", is_damage=True)
+                return _RebuildCause("index.db contradicts itself", is_damage=True)
             damage = "" if check is Check.LATER else damage_in(index, is_thorough=check is Check.THOROUGH)
-            return _Doubt(damage, bool(damage))
+            return _RebuildCause(damage, bool(damage))
     except sqlite3.Error as error:
         if not is_damage(error):
             raise
-        return _Doubt(f"index.db is damaged ({error})", is_damage=True)
+        return _RebuildCause(f"index.db is damaged ({error})", is_damage=True)
 
 
 def _read_through(store_dir: StoreDir, disk: Disk) -> None:
@@ -149,7 +151,7 @@ def _read_through(store_dir: StoreDir, disk: Disk) -> None:
         ) from error
 
 
-def _fetch(store_dir: StoreDir, disk: Disk) -> None:
+def _prefetch(store_dir: StoreDir, disk: Disk) -> None:
     """Have the kernel read the index ahead, since the check visits its pages in random order. Call this before SQLite
     opens the file: closing a descriptor would drop SQLite's locks.
     """
@@ -157,16 +159,16 @@ def _fetch(store_dir: StoreDir, disk: Disk) -> None:
         disk.will_read(descriptor, 0, 0)
 
 
-def _disagreement(store_dir: StoreDir, index: sqlite3.Connection, sizes: Mapping[int, int]) -> str:
+def _generation_mismatch(store_dir: StoreDir, index: sqlite3.Connection, sizes: Mapping[int, int]) -> str:
     """Compare the index's generation with the one noted beside the segments. Return why they do not belong together, or
     "".
     """
-    generation, noted = schema.generation(index), store_dir.generation()
-    if noted is None or noted.lineage != generation.lineage:
+    generation, written = schema.generation(index), store_dir.generation()
+    if written is None or written.lineage != generation.lineage:
         return "index.db is not the one that these segments were last used with"
-    if noted.removals > generation.removals:
+    if written.removals > generation.removals:
         return "index.db is older than the segments"
-    if noted.removals < generation.removals and any(sizes.get(row[0], 0) < row[1] for row in _live_ends(index)):
+    if written.removals < generation.removals and any(sizes.get(row[0], 0) < row[1] for row in _live_ends(index)):
         return "index.db is newer than the segments"  # what they lack may still lie where it was moved from
     return ""
 
@@ -194,30 +196,30 @@ def _live_ends(index: sqlite3.Connection) -> list[tuple[int, int]]:
 # --- where they differ
 
 
-class _Mending:
+class _Reconciler:
     """Brings a reliable index up to date with the segments."""
 
-    def __init__(self, store_dir: StoreDir, disk: Disk, log: Logger, say: Say) -> None:
+    def __init__(self, store_dir: StoreDir, disk: Disk, log: Logger, announce: Announce) -> None:
         self._dir = store_dir
         self._disk = disk
         self._log = log
-        self._say = say
+        self._say = announce
 
     def run(self) -> list[BlockKey]:
         """Forget what short or missing segments have lost, index unknown records, and return the keys that stay
         lost.
         """
-        sizes = _sizes(self._dir, self._disk)
+        sizes = _segment_sizes(self._dir, self._disk)
         with closing(schema.connect(self._dir.index)) as index:
             schema.prepare(index, self._dir.index, self._say)
             index.execute(f"PRAGMA wal_autocheckpoint = {_CHECKPOINT_PAGES}")
             checkpoint_old_wal(index)
             schema.set_owner(index, self._dir.owner)
-            self._dir.mark()
+            self._dir.write_marker()
             short = [segment for segment, end in _ends(index) if sizes.get(segment, 0) < end]
             lost = [key for segment in short for key in self._forget(index, segment, sizes.get(segment, 0))]
-            self._enter_tails(index, sizes)
-            self._dir.note(schema.generation(index))
+            self._index_tails(index, sizes)
+            self._dir.write_generation(schema.generation(index))
             schema.end_first_generation(index)
             schema.reorder_cache(index)
             return [key for key in lost if not index.execute("SELECT 1 FROM blocks WHERE key = ?", (key,)).fetchall()]
@@ -242,7 +244,7 @@ class _Mending:
             index.execute(sql, (size_bytes, len(kept), live_bytes, segment))
         else:
             index.execute("DELETE FROM segments WHERE id = ?", (segment,))
-        forget_lost_damage(index)
+        prune_quarantine(index)
         index.execute("COMMIT")
         if lost:
             name = segment_path(self._dir.segments, segment).name
@@ -250,28 +252,28 @@ class _Mending:
             self._log.warning("%s is %s: %d blocks are lost here", name, how, len(lost))
         return lost
 
-    def _enter_tails(self, index: sqlite3.Connection, sizes: Mapping[int, int]) -> None:
+    def _index_tails(self, index: sqlite3.Connection, sizes: Mapping[int, int]) -> None:
         """Index the records that lie beyond the known end of each segment, and those of unknown segments."""
         ends = dict(_ends(index))
         tails = {segment: ends.get(segment, 0) for segment, size in sizes.items() if size > ends.get(segment, 0)}
         total_bytes = sum(sizes[segment] - start for segment, start in tails.items())
-        progress = _spoken("reading blocks that index.db does not name", self._say)
-        scan = Scan(self._dir, self._disk, self._log, progress, total_bytes, skips_unreadable=False)
+        progress = _throttled_progress("reading blocks that index.db does not name", self._say)
+        scan = SegmentScan(self._dir, self._disk, self._log, progress, total_bytes, skips_unreadable=False)
         count = _live_count(index)
         if tails:
             self._disk.sync_folder(self._dir.segments)
         for segment, start in tails.items():
-            self._enter_tail(index, scan, segment, start)
+            self._index_tail(index, scan, segment, start)
         if tails:
             found = _live_count(index) - count
             self._log.info("index.db did not name %d B: %d blocks in them verify and are kept", total_bytes, found)
 
-    def _enter_tail(self, index: sqlite3.Connection, scan: Scan, segment: int, start: int) -> None:
+    def _index_tail(self, index: sqlite3.Connection, scan: SegmentScan, segment: int, start: int) -> None:
         """Index one segment from `start` on, in a transaction of its own, so that a crash loses little work."""
         may_be_torn = start > 0 or segment > _last_id(index)  # or its disk was away, and it is older than the index
         index.execute("BEGIN IMMEDIATE")
         try:
-            end = scan.enter(index, segment, start, may_be_torn=may_be_torn)
+            end = scan.index_segment(index, segment, start, may_be_torn=may_be_torn)
             if end:
                 count_links(index)
                 self._cut_off(segment, end)
@@ -280,7 +282,7 @@ class _Mending:
             index.execute("ROLLBACK")
             raise
         if not end:
-            scan.put_aside(segment, may_be_torn=may_be_torn)
+            scan.discard(segment, may_be_torn=may_be_torn)
 
     def _cut_off(self, segment: int, end: int) -> None:
         """Truncate a segment to `end`, which removes a torn last record."""

@@ -71,7 +71,7 @@ class Generation(NamedTuple):
         return cls(meta.get("lineage", ""), meta.get("removals", 0))
 
 
-Say: TypeAlias = Callable[[str], None]
+Announce: TypeAlias = Callable[[str], None]
 
 
 def _create(connection: sqlite3.Connection) -> None:
@@ -146,9 +146,9 @@ SCHEMA: Final = Schema(
 )
 
 
-def prepare(connection: sqlite3.Connection, path: Path, say: Say = lambda _line: None) -> None:
+def prepare(connection: sqlite3.Connection, path: Path, announce: Announce = lambda _line: None) -> None:
     """Create or upgrade the tables. Raises StorageError if they are newer, or the disk is too full to upgrade them."""
-    migrate(connection, path, SCHEMA, say)
+    migrate(connection, path, SCHEMA, announce)
 
 
 def make_file(path: Path) -> None:

@@ -15,7 +15,7 @@ from typing import Final
 from ralnode.api import VerifyProgress
 from ralnode.api.limits import MIB
 from ralnode_storage_sqlite.index import Place
-from ralnode_storage_sqlite.lifecycle import Opened
+from ralnode_storage_sqlite.lifecycle import OpenStore
 from ralnode_storage_sqlite.monitor import DiskMonitor
 from ralnode_storage_sqlite.reader import within_bytes
 from ralnode_storage_sqlite.threads import Threads
@@ -33,7 +33,7 @@ month.
 
 
 async def scrub(
-    opened: Opened, monitor: DiskMonitor, bytes_per_second: int | None, after: bytes
+    opened: OpenStore, monitor: DiskMonitor, bytes_per_second: int | None, after: bytes
 ) -> AsyncIterator[VerifyProgress]:
     """Check all blocks after the position `after`, and yield the progress after each batch. The last report says that
     the scrub is complete.
@@ -48,9 +48,9 @@ async def scrub(
     limit_bytes = _GENTLE_BATCH_BYTES if bytes_per_second else _BATCH_BYTES
     while batch := within_bytes(await monitor.read(partial(parts.index.after, last, _ROWS)), limit_bytes):
         if bytes_per_second:
-            await _give_way(parts.threads)
+            await _wait_while_busy(parts.threads)
         start = time.monotonic()
-        read = partial(opened.reader.read_at, dict(batch), from_platter=True, gives_way=bytes_per_second is not None)
+        read = partial(opened.reader.read_at, dict(batch), uncached=True, in_background=bytes_per_second is not None)
         _, lost = await monitor.read(read)
         banned = (key for key, _ in batch if losses.is_banned(key) and key not in losses.unreachable)
         bad = (*losses.without_banned(lost), *banned)
@@ -82,7 +82,7 @@ def _position(after: bytes) -> tuple[Place, int, int]:
     return Place(file, offset, 0), checked_count, checked_bytes
 
 
-async def _give_way(threads: Threads) -> None:
+async def _wait_while_busy(threads: Threads) -> None:
     for _ in range(_WAITS_MAX):
         if not threads.is_busy:
             return

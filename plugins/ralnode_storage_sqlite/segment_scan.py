@@ -1,4 +1,4 @@
-"""`Scan` reads segments and enters every block that verifies into an index. Recovery uses it for the unindexed ends of
+"""`SegmentScan` reads segments and enters every block that verifies into an index. Recovery uses it for the unindexed ends of
 segments, and a rebuild for all of them. It hashes every block, so it is slow, and must run in a thread while the store
 is closed.
 """
@@ -19,7 +19,7 @@ from ralnode.api.limits import MIB
 from ralnode_storage_sqlite import carfile
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.segments import segment_path
-from ralnode_storage_sqlite.store_dir import StoreDir, unused
+from ralnode_storage_sqlite.store_dir import StoreDir, unused_path
 
 _REPORT_BYTES: Final = 32 * MIB
 _BLANK_BYTES: Final = 64 * 1024
@@ -30,7 +30,7 @@ UNREADABLE: Final = b""
 unknown.
 """
 
-_ENTER: Final = (
+_INSERT_BLOCK: Final = (
     "INSERT INTO blocks(key, file, offset, length) VALUES(?, ?, ?, ?) ON CONFLICT(key) DO UPDATE"
     " SET file = excluded.file, offset = excluded.offset, length = excluded.length WHERE file < 0"
 )
@@ -48,7 +48,7 @@ Progress: TypeAlias = Callable[[int, int], object]
 
 
 @dataclass
-class Scan:
+class SegmentScan:
     """One pass over segments with `_total_bytes` to read. With `skips_unreadable`, a bad spot on the disk costs only the
     blocks in it. Otherwise it raises StorageError, since another attempt may succeed.
     """
@@ -64,7 +64,9 @@ class Scan:
     _segment: int = 0
     _has_unreadable: bool = False
 
-    def enter(self, index: sqlite3.Connection, segment: int, start: int = 0, *, may_be_torn: bool = False) -> int:
+    def index_segment(
+        self, index: sqlite3.Connection, segment: int, start: int = 0, *, may_be_torn: bool = False
+    ) -> int:
         """Sync a segment, and enter its blocks from `start` on in the caller's open transaction.
 
         Return the length that the file should have, or 0 if nothing was entered because nothing verifies. `may_be_torn`
@@ -84,7 +86,7 @@ class Scan:
             for record in self._records(descriptor, size_bytes, start):
                 end = record.offset + record.length
                 row = (record.key, segment, record.offset, record.length)
-                if not carfile.is_pad(record.key, record.length) and index.execute(_ENTER, row).rowcount:
+                if not carfile.is_pad(record.key, record.length) and index.execute(_INSERT_BLOCK, row).rowcount:
                     live_count += 1
                     live_bytes += carfile.record_bytes(record.key, record.length)
         if self._has_unreadable:
@@ -106,7 +108,7 @@ class Scan:
                 raise
 
     def _protect(self, index: sqlite3.Connection, path: Path) -> None:
-        """Add a quarantine row for a partly unreadable segment, so that it is not removed or rewritten. Its blocks may
+        """Add a quarantine row for a partly unreadable segment, so that it is not removed or compacted. Its blocks may
         still be good.
         """
         index.execute(
@@ -119,7 +121,7 @@ class Scan:
             path.name,
         )
 
-    def put_aside(self, segment: int, *, may_be_torn: bool = False) -> None:
+    def discard(self, segment: int, *, may_be_torn: bool = False) -> None:
         """Dispose of a segment in which nothing verifies. Delete it if it holds at most a header and a torn first
         record; otherwise rename it to `.broken`.
         """
@@ -128,7 +130,7 @@ class Scan:
         if self._disk.size(path) <= torn_bytes_max:
             self._disk.unlink(path)
             return
-        kept = unused(path.with_suffix(".broken"))
+        kept = unused_path(path.with_suffix(".broken"))
         path.replace(kept)
         self._log.warning("no block in %s verifies: it is now %s; remove it if you do not need it", path.name, kept)
 
@@ -167,7 +169,7 @@ class Scan:
             self._progress(done_bytes, self._total_bytes)
 
 
-def forget_lost_damage(index: sqlite3.Connection) -> None:
+def prune_quarantine(index: sqlite3.Connection) -> None:
     """Delete the quarantine rows that point beyond the end of a shortened segment. New blocks will take those places,
     and must not be punched out.
     """

@@ -24,11 +24,11 @@ from ralnode_storage_sqlite.disk import Buffer, Disk
 from ralnode_storage_sqlite.faults import syncing
 from ralnode_storage_sqlite.index import Place
 from ralnode_storage_sqlite.store_dir import MARKER
-from ralnode_storage_sqlite.verified import OutsideChanges
+from ralnode_storage_sqlite.verified import TamperDetector
 
 SEGMENT_BYTES_MIN: Final = MIB
 _SEGMENTS_PER_CAPACITY: Final = 64
-"""The divisor of the capacity that limits a segment's length. Room to rewrite a segment is kept free
+"""The divisor of the capacity that limits a segment's length. Room to compact a segment is kept free
 (space_account.py), so segments must be small.
 """
 
@@ -93,7 +93,7 @@ class SegmentWriter:
         self._last_id = self._committed_id = last_id
         self._committed = self._tail = tail
         self._descriptors: dict[int, int] = {}
-        self.outside = OutsideChanges(disk)
+        self.tampering = TamperDetector(disk)
 
     @property
     def tail_id(self) -> int:
@@ -148,13 +148,13 @@ class SegmentWriter:
         """Write a layout's records without syncing. This blocks, and layouts must be written in the order in which they
         were made.
 
-        On a full disk, cut off the partial write and raise NoRoomError; the caller then calls `give_up`. After any
+        On a full disk, cut off the partial write and raise NoRoomError; the caller then calls `undo_layout`. After any
         other OSError the caller must call `rollback` or never write again.
         """
         try:
             for segment, offset, buffers in layout.runs:
                 descriptor = self._descriptor(segment)
-                with self.outside.own_change(segment, descriptor):
+                with self.tampering.own_change(segment, descriptor):
                     self._disk.write(descriptor, buffers, offset)
         except OSError as error:
             if not is_full(error):
@@ -209,7 +209,7 @@ class SegmentWriter:
         for segment in [segment for segment in list(self._descriptors) if segment < tail[0]]:
             self._close(segment)
 
-    def give_up(self, layout: Layout) -> None:
+    def undo_layout(self, layout: Layout) -> None:
         """Undo the last `lay_out`, whose records were not written."""
         self._tail = layout.before
 
@@ -227,7 +227,7 @@ class SegmentWriter:
             self._disk.unlink(segment_path(self._folder, segment))
         if kept:
             descriptor = self._descriptor(kept[0])
-            with self.outside.own_change(kept[0], descriptor):
+            with self.tampering.own_change(kept[0], descriptor):
                 self._disk.truncate(descriptor, kept[1])
 
     def seal(self) -> None:

@@ -3,7 +3,7 @@ does no IO: the committer and the store feed it measurements, and admission asks
 
 Everything on disk counts: the segments less their holes, the index, the space set aside for the WAL, a few small files,
 and the other files in the data folder. Some room is withheld from puts: for small documents, for the live part of a
-segment that is being rewritten, and for the index entries that blocks get as cache. So a full store can still save
+segment that is being compacted, and for the index entries that blocks get as cache. So a full store can still save
 state, release, delete and reclaim space.
 """
 
@@ -22,7 +22,7 @@ from ralnode_storage_sqlite.schema import BLOCK_ROW_BYTES, CACHE_ROW_BYTES, FRAM
 _WAL_BYTES_SMALL: Final = 2 * MIB
 _WAL_BYTES_LARGE: Final = 4 * MIB
 _WAL_BYTES_MAX: Final = 32 * MIB
-_WAL_SHARE: Final = 1024
+_WAL_DIVISOR: Final = 1024
 """The divisor of a large capacity that gives the WAL's size. Thousands of scattered rows then fit into one
 transaction.
 """
@@ -32,9 +32,9 @@ _STATE_ROOM_BYTES: Final = 512 * KIB
 _ROWS_AT_ONCE_MIN: Final = 200
 _ROWS_AT_ONCE_MAX: Final = 6_400
 """The most rows in one change. Other changes wait about 50 ms for that many."""
-_MOVE_EXTRA_BYTES: Final = 128 * KIB
+_COMPACTION_EXTRA_BYTES: Final = 128 * KIB
 _RESERVATION_EXTRA_BYTES: Final = 64 * KIB
-_RESERVATION_EXTRA_SHARE: Final = 64
+_RESERVATION_EXTRA_DIVISOR: Final = 64
 """The divisor that gives a reservation's overhead. It is enough for blocks of 16 KiB and more."""
 
 
@@ -46,11 +46,11 @@ _RECORD_EXTRA_BYTES: Final = 39
 
 
 class LackingError(StorageFullError):
-    """A refusal for lack of space. `lacking_bytes` tells the evictor how much to free."""
+    """A refusal for lack of space. `shortfall_bytes` tells the evictor how much to free."""
 
-    def __init__(self, message: str, lacking_bytes: int) -> None:
+    def __init__(self, message: str, shortfall_bytes: int) -> None:
         super().__init__(message)
-        self.lacking_bytes = lacking_bytes
+        self.shortfall_bytes = shortfall_bytes
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +65,7 @@ def wal_bytes(capacity_bytes: int) -> int:
     """Return the space set aside for the WAL in a store of this capacity. The WAL is checkpointed at that size."""
     if capacity_bytes < GIB:
         return _WAL_BYTES_SMALL
-    return min(max(_WAL_BYTES_LARGE, capacity_bytes // _WAL_SHARE), _WAL_BYTES_MAX)
+    return min(max(_WAL_BYTES_LARGE, capacity_bytes // _WAL_DIVISOR), _WAL_BYTES_MAX)
 
 
 class Reservation:
@@ -91,7 +91,7 @@ class Reservation:
         self._set(self.remaining_bytes - taken)
         return taken
 
-    def give_back(self, size_bytes: int) -> None:
+    def refund(self, size_bytes: int) -> None:
         """Undo a `use` whose put has failed."""
         if not self._is_released:
             self._set(self.remaining_bytes + size_bytes)
@@ -104,7 +104,7 @@ class Reservation:
 
 def _backing(size_bytes: int) -> int:
     """Return a reserved size plus the overhead of framing, index rows and split pages."""
-    return size_bytes + size_bytes // _RESERVATION_EXTRA_SHARE + _RESERVATION_EXTRA_BYTES if size_bytes else 0
+    return size_bytes + size_bytes // _RESERVATION_EXTRA_DIVISOR + _RESERVATION_EXTRA_BYTES if size_bytes else 0
 
 
 @dataclass(slots=True)
@@ -117,11 +117,11 @@ class SpaceAccount:
     """The length at which segments are closed."""
     cache: Cache = field(default_factory=Cache)
     holes_free_space: bool = True
-    """False if punching holes frees nothing. Deleted blocks then count as used until their segment is rewritten."""
+    """False if punching holes frees nothing. Deleted blocks then count as used until their segment is compacted."""
     segment_bytes: int = 0
     """The disk space of all segments."""
     index_bytes: int = 0
-    beside_bytes: int = 0
+    other_files_bytes: int = 0
     """The disk space of the files in the data folder that are not the store's."""
     wal_bytes: int = 0
     """The size of the WAL file, or the space set aside for it if that is more."""
@@ -141,7 +141,7 @@ class SpaceAccount:
 
     @property
     def used_bytes(self) -> int:
-        return self.segment_bytes + self.index_bytes + self.wal_bytes + self.beside_bytes + _SMALL_FILES_BYTES
+        return self.segment_bytes + self.index_bytes + self.wal_bytes + self.other_files_bytes + _SMALL_FILES_BYTES
 
     def usage(self) -> Usage:
         return Usage(
@@ -210,13 +210,13 @@ class SpaceAccount:
         return self.needed_bytes(Cost(0, row_count)) - _STATE_ROOM_BYTES
 
     @property
-    def move_room_bytes(self) -> int:
-        """Return the room withheld for rewriting a segment: half a segment where holes free space, else a whole one."""
-        return self.segment_length_bytes // (2 if self.holes_free_space else 1) + _MOVE_EXTRA_BYTES
+    def compaction_room_bytes(self) -> int:
+        """Return the room withheld for compacting a segment: half a segment where holes free space, else a whole one."""
+        return self.segment_length_bytes // (2 if self.holes_free_space else 1) + _COMPACTION_EXTRA_BYTES
 
     def room_bytes(self) -> int:
         """Return how much puts and reservations may still take under the capacity."""
-        kept = _STATE_ROOM_BYTES + self.move_room_bytes + CACHE_ROW_BYTES * self.block_count
+        kept = _STATE_ROOM_BYTES + self.compaction_room_bytes + CACHE_ROW_BYTES * self.block_count
         return self.capacity_bytes - self.used_bytes - kept - self.reserved_bytes - self.in_flight_bytes
 
     def usable_bytes(self) -> int:
@@ -232,10 +232,10 @@ class SpaceAccount:
         self.in_flight_bytes += needed
         return needed
 
-    def admit_move(self, cost: Cost) -> int:
-        """Count the copies made to rewrite a segment as in flight, and return their bytes.
+    def admit_compaction(self, cost: Cost) -> int:
+        """Count the copies made to compact a segment as in flight, and return their bytes.
 
-        They are never refused: room is withheld for them, and rewriting is how an overfull store recovers.
+        They are never refused: room is withheld for them, and compaction is how an overfull store recovers.
         """
         needed = self.needed_bytes(cost)
         self.in_flight_bytes += needed

@@ -49,7 +49,7 @@ from ralnode_storage_sqlite.changes import (
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.faults import UnreadableError
 from ralnode_storage_sqlite.index import KEYS_PER_QUERY, pieces
-from ralnode_storage_sqlite.lifecycle import Listeners, Opened, open_store
+from ralnode_storage_sqlite.lifecycle import Listeners, OpenStore, open_store
 from ralnode_storage_sqlite.losses import OnBlocks
 from ralnode_storage_sqlite.monitor import DiskMonitor
 from ralnode_storage_sqlite.options import SqliteOptions
@@ -86,7 +86,7 @@ class SqliteStorage:
         self._clock = clock
         self._dir = StoreDir(context.settings.data_dir, context.identity.id, self._disk)
         self._capacity_bytes = context.settings.capacity_bytes
-        self._opened: Opened | None = None
+        self._opened: OpenStore | None = None
         self._listeners = Listeners()
         self._repair: IndexRepair | None = None
         """The task that repairs the index, set from `open` until `close`. Unlike `_opened`, it stays set during a
@@ -100,7 +100,7 @@ class SqliteStorage:
         return account, DiskMonitor(account.faults, self._settings.disk_timeout_seconds)
 
     @property
-    def _open(self) -> Opened:
+    def _open(self) -> OpenStore:
         if self._opened is None:
             if self._repair is not None:
                 raise StorageError(f"cannot use the store: {self._account.faults.reopening}. Try again later.")
@@ -136,7 +136,7 @@ class SqliteStorage:
         parts, recovered = await open_store(
             self._dir, self._disk, self._account, self._options, self._log, progress, timeout_seconds
         )
-        opened = Opened(parts, self._listeners, self._monitor)
+        opened = OpenStore(parts, self._listeners, self._monitor)
         opened.losses.report(recovered.lost)
         self._opened = opened
         return recovered.is_rebuilt
@@ -182,7 +182,7 @@ class SqliteStorage:
                 raise UnreadableError(describe(error)) from error
             return opened.parts.account.reserve(size_bytes, free_bytes)
 
-        return await self._monitor.abort_on_hang(opened.evictor.make_room_for(attempt))
+        return await self._monitor.abort_on_hang(opened.evictor.with_eviction(attempt))
 
     def usage(self) -> Usage:
         return (self._account if self._repair is not None else self._open.parts.account).usage()
@@ -192,11 +192,11 @@ class SqliteStorage:
             await self._monitor.abort_on_hang(self._measure(self._open))
         return self.usage()
 
-    async def _measure(self, opened: Opened) -> None:
+    async def _measure(self, opened: OpenStore) -> None:
         account, threads = self._account, opened.parts.threads
         try:
             account.disk_free_bytes, account.disk_total_bytes = await threads.read(self._dir.free_bytes)
-            account.beside_bytes = await threads.read(self._dir.beside_bytes)
+            account.other_files_bytes = await threads.read(self._dir.other_files_bytes)
         except OSError as error:  # what was known before stays; writes will say what is wrong
             self._log.warning("cannot measure the disk: %s", error)
         account.faults.failed_probe = await threads.read(probe_reads, self._disk, self._dir)
@@ -207,7 +207,7 @@ class SqliteStorage:
         self._capacity_bytes = opened.parts.account.capacity_bytes = capacity_bytes
         length = segment_length_bytes(self._options.segment_bytes, capacity_bytes)
         opened.parts.account.segment_length_bytes = opened.parts.segments.length_bytes = length
-        await opened.evictor.restore_room()
+        await opened.evictor.evict_for_room()
 
     # --- writing
 
@@ -232,11 +232,11 @@ class SqliteStorage:
         opened = self._open
         await opened.losses.lift_bans(block.key for block in blocks)
         if staged:
-            opened.parts.account.cache.stages()
-        has_replaced = await opened.evictor.make_room_for(lambda: opened.writer.submit(new_change()))
+            opened.parts.account.cache.note_staging()
+        has_replaced = await opened.evictor.with_eviction(lambda: opened.writer.submit(new_change()))
         if has_replaced:
             with contextlib.suppress(StorageError):  # the blocks are stored; the next delete or start tries again
-                await opened.reclaimer.give_back()
+                await opened.reclaimer.reclaim()
 
     async def keep(self, keys: Sequence[BlockKey]) -> Sequence[BlockKey]:
         opened = self._open
@@ -250,15 +250,15 @@ class SqliteStorage:
         opened = self._open
         for piece in _sorted_pieces(keys, opened.parts.account.rows_at_once):
             await opened.writer.submit(ReleaseBlocks(piece, staged_only=staged_only))
-        await opened.evictor.restore_room()
+        await opened.evictor.evict_for_room()
 
     async def link(self, path: Path, slices: Sequence[FileSlice]) -> None:
         await self._monitor.abort_on_hang(self._open.losses.lift_bans(each.key for each in slices))
-        await self._monitor.abort_on_hang(self._open.linking.link(path, slices))
+        await self._monitor.abort_on_hang(self._open.links.link(path, slices))
 
     async def unlink_folder(self, folder: Path, on_unlinked: Callable[[Sequence[BlockKey]], None]) -> None:
         """Forget the links to files in a folder (`UnlinkingStorage`)."""
-        await self._monitor.abort_on_hang(self._open.linking.unlink_folder(folder, on_unlinked))
+        await self._monitor.abort_on_hang(self._open.links.unlink_folder(folder, on_unlinked))
 
     async def delete(self, keys: Sequence[BlockKey]) -> int:
         opened = self._open
@@ -268,14 +268,14 @@ class SqliteStorage:
             opened.losses.forget_quarantined(piece)
         # The blocks are gone; without room to note it, their bytes follow later.
         with contextlib.suppress(StorageFullError):
-            await opened.reclaimer.give_back()
+            await opened.reclaimer.reclaim()
         return count
 
     async def save_state(self, items: Mapping[bytes, bytes | None]) -> None:
         if items:
             opened, change = self._open, SaveState(dict(items))
             needed_bytes = opened.parts.account.state_bytes(change.row_count)
-            await self._monitor.abort_on_hang(opened.evictor.restore_room(needed_bytes))
+            await self._monitor.abort_on_hang(opened.evictor.evict_for_room(needed_bytes))
             await self._monitor.abort_on_hang(opened.writer.submit(change))
 
     # --- reading
@@ -307,8 +307,8 @@ class SqliteStorage:
     async def copies(self) -> Keys:
         found = array("Q")  # grows in place
         range_count = 1 + self.usage().block_count // _RANGE_BLOCKS
-        for first, behind in pairwise((number << 64) // range_count for number in range(range_count + 1)):
-            keys, kinds = await self.held_between(first, behind - 1)
+        for first, end in pairwise((number << 64) // range_count for number in range(range_count + 1)):
+            keys, kinds = await self.held_between(first, end - 1)
             found.frombytes(keys[kinds == _COPY].tobytes())
         return np.frombuffer(found, np.uint64)
 

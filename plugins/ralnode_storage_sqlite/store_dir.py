@@ -38,7 +38,7 @@ class StoreDir:
         self.segments = data_dir / "segments"
         self.index = data_dir / "index.db"
         self.wal = data_dir / "index.db-wal"
-        self.seal = data_dir / "index.db-seal"
+        self.clean_shutdown_mark = data_dir / "index.db-seal"
         """The clean-shutdown mark (clean_shutdown.py)."""
         self.old_index = data_dir / "index.old"
         """The previous index. It exists only while a rebuilt index takes its place, or after a crash at that moment."""
@@ -48,7 +48,7 @@ class StoreDir:
         self.owner = cid.peer_id(node)
         self._text = f"this is a ralnode store of node {self.owner}\n"
         self._generation = self.segments / "GENERATION"
-        self._noted: Generation | None = None
+        self._written_generation: Generation | None = None
         self.ballast = Ballast(data_dir)
         self._disk = disk
         self._lock_path = data_dir / "storage.lock"
@@ -105,7 +105,7 @@ class StoreDir:
                 "Mount it; if it is lost for good, run `ralnode rebuild-index`."
             )
 
-    def mark(self) -> None:
+    def write_marker(self) -> None:
         """Write the marker with this node's id durably, unless it is there already."""
         if self._read(self.marker) != self._text:
             self._write(self.marker, self._text)
@@ -117,13 +117,13 @@ class StoreDir:
         lineage, _, removals = self._read(self._generation).strip().partition(" ")
         return Generation(lineage, int(removals)) if removals.strip().isdecimal() else None
 
-    def note(self, generation: Generation) -> None:
+    def write_generation(self, generation: Generation) -> None:
         """Write the index's generation durably; call this before freeing bytes of a segment. The file's length never
         changes, so it needs free space only on a copy-on-write file system.
         """
-        if generation != self._noted:
+        if generation != self._written_generation:
             self._write(self._generation, f"{generation.lineage} {generation.removals:20}\n")
-            self._noted = generation
+            self._written_generation = generation
 
     @staticmethod
     def _read(path: Path) -> str:
@@ -131,7 +131,9 @@ class StoreDir:
 
     def _write(self, path: Path, text: str) -> None:
         """Write all bytes anew each time, so that no fsync vouches for those of an attempt that has failed."""
-        is_new = self._noted is None or not path.exists()  # an earlier run may have failed to sync the folders
+        is_new = (
+            self._written_generation is None or not path.exists()
+        )  # an earlier run may have failed to sync the folders
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT, 0o600)
         try:
             os.pwrite(descriptor, text.encode(), 0)
@@ -164,7 +166,7 @@ class StoreDir:
         """Return the free and the total bytes of the disk that holds the segments."""
         return self._disk.free_bytes(self.segments)
 
-    def beside_bytes(self) -> int:
+    def other_files_bytes(self) -> int:
         """Return the disk space of the other files in the data folder, chiefly the namespace database."""
         own = (self.index.name, self.old_index.name, self._lock_path.name)
         with os.scandir(self.data_dir) as found:
@@ -179,7 +181,7 @@ class StoreDir:
         return (self.wal_bytes(), self.wal_filled_bytes(), *self.free_bytes())
 
 
-def unused(path: Path) -> Path:
+def unused_path(path: Path) -> Path:
     """Return `path`, or the first of `path.2`, `path.3` and so on that does not exist."""
     numbered = (path.with_name(f"{path.name}.{number}") for number in itertools.count(2))
     return next(each for each in itertools.chain([path], numbered) if not each.exists())

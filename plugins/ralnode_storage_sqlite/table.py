@@ -1,5 +1,5 @@
 """`SegmentTable` keeps the size and live counts of every segment in memory, for the space account and the reclaimer. A
-`Transaction` collects its changes in a `Delta`, which the committer applies here after the commit.
+`Transaction` collects its changes in a `CountDelta`, which the committer applies here after the commit.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ class SegmentDelta:
 
 
 @dataclass(slots=True)
-class Delta:
+class CountDelta:
     """The changes that one transaction makes to the store's counts."""
 
     segments: dict[int, SegmentDelta] = field(default_factory=dict)
@@ -55,7 +55,7 @@ class SegmentTable:
         """Return a segment's row, or a row of zeros for an unknown segment."""
         return self.rows.get(segment, SegmentRow(segment, 0, 0, 0, 0))
 
-    def apply(self, delta: Delta) -> None:
+    def apply(self, delta: CountDelta) -> None:
         for segment, change in delta.segments.items():
             row = self.get(segment)
             end = row.end if change.end is None else change.end

@@ -16,13 +16,13 @@ from typing import NamedTuple, ParamSpec, TypeVar
 from ralnode.api import StorageError
 from ralnode.api.limits import DISK_TIMEOUT_SECONDS
 from ralnode.api.workers import Workers
-from ralnode_storage_sqlite.disk import serve_last
+from ralnode_storage_sqlite.disk import set_idle_io_priority
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
 
-class Waits(NamedTuple):
+class CallAges(NamedTuple):
     """The ages of the oldest unfinished read and of the oldest unfinished write."""
 
     read_seconds: float
@@ -71,7 +71,7 @@ class Threads:
         self._writing = _Pool("storage-write")
         self._syncing = _Pool("storage-sync")
         self._reading = _Pool("storage-read", max(1, read_threads))
-        self._reading_last = _Pool("storage-scrub", prepare=partial(_lower_priority, log))
+        self._background_reading = _Pool("storage-scrub", prepare=partial(_lower_priority, log))
         self._reading_linked = _Pool("storage-linked", max(1, read_threads))
         self._looking_up = _Pool("storage-lookup")
         self._scanning = _Pool("storage-scan")
@@ -94,11 +94,11 @@ class Threads:
     async def read(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         return await self._run(self._reading, function, *args, **kwargs)
 
-    async def read_last(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    async def read_in_background(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Run a read at idle I/O priority, where the system supports that."""
-        return await self._reading_last.run(partial(function, *args, **kwargs))
+        return await self._background_reading.run(partial(function, *args, **kwargs))
 
-    async def read_at_length(self, work: Callable[[], T]) -> T:
+    async def read_untimed(self, work: Callable[[], T]) -> T:
         """Run a read that may take minutes on a sound disk, and therefore never counts as a hang."""
         return await self._reading.workers.run(work)
 
@@ -121,16 +121,16 @@ class Threads:
         """Run a long query of the index."""
         return await self._scanning.run(work)
 
-    def advance(self, seconds: float) -> Waits:
+    def advance(self, seconds: float) -> CallAges:
         """Age the running calls, and return the oldest ages. A scrub read does not age while it yields to other calls."""
         self._reading_linked.advance(seconds)
         reads = [pool.advance(seconds) for pool in (self._reading, self._looking_up, self._scanning)]
-        reads.append(self._reading_last.advance(0.0 if self.is_busy else seconds))
-        return Waits(max(reads), max(self._writing.advance(seconds), self._syncing.advance(seconds)))
+        reads.append(self._background_reading.advance(0.0 if self.is_busy else seconds))
+        return CallAges(max(reads), max(self._writing.advance(seconds), self._syncing.advance(seconds)))
 
     def stop(self) -> None:
         """Stop all pools. Submitted work for which somebody still waits runs to its end."""
-        readers = (self._reading, self._reading_last, self._reading_linked, self._looking_up, self._scanning)
+        readers = (self._reading, self._background_reading, self._reading_linked, self._looking_up, self._scanning)
         for pool in (self._writing, self._syncing, *readers):
             pool.workers.stop()
 
@@ -144,6 +144,6 @@ class Threads:
 
 def _lower_priority(log: Logger) -> None:
     try:
-        serve_last()
+        set_idle_io_priority()
     except OSError as error:
         log.warning("the scrub reads at normal disk priority, since ioprio_set failed: %s", error.strerror)

@@ -1,5 +1,5 @@
 """`Transaction` holds the SQL that changes the index of an open store. The committer makes one for each group, and the
-changes (changes.py) call its methods. It collects the resulting changes of counts in a `Delta`.
+changes (changes.py) call its methods. It collects the resulting changes of counts in a `CountDelta`.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from ralnode.api import BlockKey
 from ralnode_storage_sqlite import carfile
 from ralnode_storage_sqlite.disk import Stamp
 from ralnode_storage_sqlite.index import KEYS_PER_QUERY, Entry, Place, entries_of, entries_sql, pieces, placeholders
-from ralnode_storage_sqlite.table import Delta
+from ralnode_storage_sqlite.table import CountDelta
 
 PUNCH_BYTES_MIN: Final = 8192
 """The smallest block that is punched out. A smaller one covers too few whole pages to be worth a hole."""
@@ -35,7 +35,7 @@ class Transaction:
         self.unix_ms = unix_ms
         self.minute = minute
         """The store's current minute (see cache.py)."""
-        self.delta = Delta()
+        self.delta = CountDelta()
 
     def begin(self) -> None:
         self._connection.execute("BEGIN IMMEDIATE")
@@ -68,7 +68,7 @@ class Transaction:
             found |= entries_of(self.rows(entries_sql(len(piece)), piece))
         return found
 
-    def own(self, keys: Sequence[BlockKey], linked: Iterable[Place], until: int = 0) -> None:
+    def add_appended(self, keys: Sequence[BlockKey], linked: Iterable[Place], until: int = 0) -> None:
         """Record blocks that were appended to segments. `linked` are the old places of those that were linked blocks
         until now.
         """
@@ -84,18 +84,18 @@ class Transaction:
             sql = f"INSERT OR REPLACE INTO blocks(key, file, offset, length, until) VALUES {values}"  # noqa: S608
             self.rows(sql, [value for key, place in piece for value in (key, *place)])
 
-    def mark(self, keys: Sequence[BlockKey], until_of: Callable[[int], int]) -> set[BlockKey]:
+    def update_until(self, keys: Sequence[BlockKey], until_of: Callable[[int], int]) -> set[BlockKey]:
         """Replace each block's `until` by `until_of(until)`, which turns cache into replicas or the reverse. Only
         blocks in segments are affected; return their keys.
         """
-        own: set[BlockKey] = set()
+        in_segments: set[BlockKey] = set()
         for piece in pieces(keys, KEYS_PER_QUERY):
             where = f"key IN ({placeholders(len(piece))}) AND +file > 0"
             groups = self.rows(f"SELECT until, count(*), sum(length) FROM blocks WHERE {where} GROUP BY +until", piece)  # noqa: S608
             if sum(count for _, count, _ in groups) == len(piece):
-                own.update(piece)
+                in_segments.update(piece)
             elif groups:
-                own.update(key for (key,) in self.rows(f"SELECT key FROM blocks WHERE {where}", piece))  # noqa: S608
+                in_segments.update(key for (key,) in self.rows(f"SELECT key FROM blocks WHERE {where}", piece))  # noqa: S608
             changes = {before: until for before, _, _ in groups if (until := until_of(before)) != before}
             for before, _, size_bytes in groups:
                 self._count_cache(before, -size_bytes)
@@ -104,7 +104,7 @@ class Transaction:
                 cases = " ".join(f"WHEN {before:d} THEN {until:d}" for before, until in changes.items())
                 changed = f"+until IN ({','.join(map(str, changes))})"
                 self.rows(f"UPDATE blocks SET until = CASE until {cases} END WHERE {where} AND {changed}", piece)  # noqa: S608
-        return own
+        return in_segments
 
     def oldest_cache(self, limit: int) -> list[tuple[BlockKey, Place]]:
         """Return blocks that may be evicted now, in the order of eviction."""
@@ -132,7 +132,7 @@ class Transaction:
                 self._count_cache(until, -length)
             self.rows(f"DELETE FROM blocks WHERE key IN ({marks})", piece)  # noqa: S608
         if not keeps_bytes:
-            self.bury(rows)
+            self.queue_dead(rows)
             self.forget_empty_files({place.file for _, place in rows if place.is_linked})
 
     def move(self, rows: Sequence[tuple[BlockKey, Place]]) -> None:
@@ -146,7 +146,7 @@ class Transaction:
             sorted((self.appended[key].file, self.appended[key].offset, key) for key, _ in rows),
         )
 
-    def bury(self, rows: Iterable[tuple[BlockKey, Place]]) -> None:
+    def queue_dead(self, rows: Iterable[tuple[BlockKey, Place]]) -> None:
         """Queue dead records for hole punching, if they are large enough and a pad can take their place."""
         dead = [
             tuple(place)
@@ -179,13 +179,13 @@ class Transaction:
             " AND (EXISTS (SELECT 1 FROM segments WHERE id = bad.file)"
             " OR EXISTS (SELECT 1 FROM linked_files WHERE id = -bad.file))"
         )
-        notes = [row for row in self.rows(sql, list(places)) if row[1] not in held and row[2:] == places[row[1]]]
-        restored = {row[1]: places[row[1]] for row in notes}
-        self.many("DELETE FROM quarantine WHERE id = ?", [row[:1] for row in notes])
+        quarantined = [row for row in self.rows(sql, list(places)) if row[1] not in held and row[2:] == places[row[1]]]
+        restored = {row[1]: places[row[1]] for row in quarantined}
+        self.many("DELETE FROM quarantine WHERE id = ?", [row[:1] for row in quarantined])
         self.link(list(restored.items()))
         return list(restored)
 
-    def give_up_damaged(self, keys: Sequence[BlockKey]) -> None:
+    def drop_quarantined(self, keys: Sequence[BlockKey]) -> None:
         """Delete the quarantine rows of these blocks, and queue their bytes to be freed.
 
         Bytes that overlap a held block are kept: after a rebuild the same block may verify, and an old index may not
@@ -202,7 +202,7 @@ class Transaction:
             f"SELECT key, file, offset, length FROM quarantine AS bad WHERE key IN ({marks})"  # noqa: S608
             f" AND coalesce(({last_end}), 0) <= bad.offset"
         )
-        self.bury([(row[0], Place(*row[1:])) for row in self.rows(sql, keys)])
+        self.queue_dead([(row[0], Place(*row[1:])) for row in self.rows(sql, keys)])
         self.rows(f"DELETE FROM quarantine WHERE key IN ({marks})", keys)  # noqa: S608
 
     # --- files

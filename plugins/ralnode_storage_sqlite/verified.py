@@ -1,8 +1,8 @@
-"""`Verified` remembers which records were hashed recently, when they were stored or read, so that the reader need not
+"""`VerifiedPlaces` remembers which records were hashed recently, when they were stored or read, so that the reader need not
 hash new or popular blocks again. It lives in memory, and is bounded in time and size.
 
 It covers only segments, where a place is never reused for another record. A place can become a hole, but the reclaimer
-calls `forget` first, so a reader that calls `has` after its read is safe. `OutsideChanges` notices when another program
+calls `forget` first, so a reader that calls `has` after its read is safe. `TamperDetector` notices when another program
 writes to a segment. Several threads use both classes at once.
 """
 
@@ -22,7 +22,7 @@ _COUNT_MAX: Final = 16_384
 _OFFSET_BITS: Final = 48
 
 
-class Verified:
+class VerifiedPlaces:
     """A set of places that expire after between half and all of `seconds`, or sooner when many are added. With 0 it
     stays empty.
     """
@@ -30,7 +30,7 @@ class Verified:
     def __init__(self, seconds: float, clock: Callable[[], float] = time.monotonic) -> None:
         self._half_seconds = seconds / 2
         self._clock = clock
-        self._turns_at = clock() + self._half_seconds
+        self._rotates_at = clock() + self._half_seconds
         self._new: set[int] = set()
         self._old: set[int] = set()
         self.epoch = 0
@@ -44,39 +44,39 @@ class Verified:
         with self._lock:
             if epoch != self.epoch or self._half_seconds <= 0:
                 return
-            self._turn_if_due()
+            self._rotate_if_due()
             for place in places:
-                self._new.add(_mark(place))
+                self._new.add(_packed(place))
                 if len(self._new) >= _COUNT_MAX:
-                    self._turn()
+                    self._rotate()
 
     def has(self, place: Place) -> bool:
         """Tell whether a place was verified recently. Call this after reading its bytes."""
         with self._lock:
-            self._turn_if_due()
-            mark = _mark(place)
-            return mark in self._new or mark in self._old
+            self._rotate_if_due()
+            packed = _packed(place)
+            return packed in self._new or packed in self._old
 
     def forget(self, places: Iterable[Place]) -> None:
         """Forget places. Call this before their bytes are freed."""
         with self._lock:
             self.epoch += 1
-            for mark in map(_mark, places):
-                self._new.discard(mark)
-                self._old.discard(mark)
+            for packed in map(_packed, places):
+                self._new.discard(packed)
+                self._old.discard(packed)
 
-    def _turn_if_due(self) -> None:
-        if (now := self._clock()) >= self._turns_at:
-            if now >= self._turns_at + self._half_seconds:
+    def _rotate_if_due(self) -> None:
+        if (now := self._clock()) >= self._rotates_at:
+            if now >= self._rotates_at + self._half_seconds:
                 self._new = set()
-            self._turn()
+            self._rotate()
 
-    def _turn(self) -> None:
+    def _rotate(self) -> None:
         self._old, self._new = self._new, set()
-        self._turns_at = self._clock() + self._half_seconds
+        self._rotates_at = self._clock() + self._half_seconds
 
 
-class OutsideChanges:
+class TamperDetector:
     """Detects writes to segments by other programs, from each segment's stamp after the store's own last change. A
     changed segment is distrusted until the next start.
 
@@ -93,22 +93,22 @@ class OutsideChanges:
     @contextmanager
     def own_change(self, segment: int, descriptor: int) -> Iterator[None]:
         """Enclose one of the store's own changes to a segment. Only one thread may make such changes."""
-        self.found(segment, descriptor)  # or our own change would cover up the other
+        self.is_tampered(segment, descriptor)  # or our own change would cover up the other
         self._stamps[segment] = None
         try:
             yield
         finally:
             self._stamps[segment] = self._disk.stamp(descriptor)
 
-    def found(self, segment: int, descriptor: int) -> bool:
+    def is_tampered(self, segment: int, descriptor: int) -> bool:
         """Tell whether another program has changed a segment since the first call for it. Call this before the first
         read, and after each read whose bytes are to be trusted.
         """
         if segment in self._changed:
             return True
-        known = self._stamps.get(segment, _UNSEEN)
+        known = self._stamps.get(segment, _UNKNOWN)
         now = self._disk.stamp(descriptor)
-        if known is _UNSEEN:
+        if known is _UNKNOWN:
             self._stamps.setdefault(segment, now)
         elif known not in (None, now) and self._stamps[segment] is known:  # else: a change of ours began meanwhile
             self._changed.add(segment)
@@ -116,9 +116,9 @@ class OutsideChanges:
         return False
 
 
-_UNSEEN: Final = Stamp(-1, -1, -1)
+_UNKNOWN: Final = Stamp(-1, -1, -1)
 
 
-def _mark(place: Place) -> int:
+def _packed(place: Place) -> int:
     """Pack a place into one integer, which halves the memory of the sets."""
     return place.file << _OFFSET_BITS | place.offset

@@ -22,8 +22,8 @@ from ralnode.api import StorageError, StorageFullError
 from ralnode.api.database import remedy_for
 from ralnode.api.disk_errors import ErrorClass, classify, describe, is_full
 from ralnode.api.limits import MIB
-from ralnode_storage_sqlite.admission import Admission, Entry
-from ralnode_storage_sqlite.changes import ANY_RANK, Change, MoveBlocks, PutBlocks
+from ralnode_storage_sqlite.admission import Admission, PendingChange
+from ralnode_storage_sqlite.changes import ANY_RANK, Change, CompactBlocks, PutBlocks
 from ralnode_storage_sqlite.committer import Committer, Group
 from ralnode_storage_sqlite.faults import CHECK_DISK, SyncError, UnreadableError
 from ralnode_storage_sqlite.index import IndexDamagedError
@@ -59,8 +59,8 @@ class Writer:
         self._log = parts.log
         self._admission = Admission(parts)
         self._committer = Committer(parts, self._admission)
-        self._waiting: deque[Entry] = deque()
-        self._batch: list[Entry] = []
+        self._waiting: deque[PendingChange] = deque()
+        self._batch: list[PendingChange] = []
         """The changes that have left the queue and are being written."""
         self._gathered = Group()
         """The changes that are written, and will be committed next."""
@@ -93,7 +93,7 @@ class Writer:
             await self._audit.passed()
         async with self._slots:
             self.check_writable()
-            entry = Entry(change, asyncio.get_running_loop().create_future())
+            entry = PendingChange(change, asyncio.get_running_loop().create_future())
             self._waiting.append(entry)
             self._wake.set()
             return await entry.future
@@ -150,7 +150,7 @@ class Writer:
         return self._commits is None and not self._gathered.entries
 
     async def _step(self) -> None:
-        self._raise_what_a_commit_raised()
+        self._raise_commit_error()
         if self._waiting and self._is_idle:
             await self._linger()
         self._batch = self._take_batch()
@@ -168,23 +168,23 @@ class Writer:
         """Wait for work, and checkpoint after `_REST_SECONDS` without any. A machine that loses its WAL then loses only
         the last seconds of changes.
         """
-        has_news = self._is_idle and self._committer.can_tidy and not self._faults.read_only_reason
+        is_checkpoint_due = self._is_idle and self._committer.needs_checkpoint and not self._faults.read_only_reason
         try:
-            async with asyncio.timeout(_REST_SECONDS if has_news else None):
+            async with asyncio.timeout(_REST_SECONDS if is_checkpoint_due else None):
                 await self._wake.wait()
         except TimeoutError:
-            await self._committer.rest()
+            await self._committer.checkpoint_idle()
 
     async def _linger(self) -> None:
         """Wait briefly, so that concurrent callers can join the same group."""
         wait_milliseconds = min(self._options.group_milliseconds, _WAIT_MILLISECONDS_MAX)
         await asyncio.sleep(0 if self._is_stopping else wait_milliseconds / 1000)
 
-    def _take_batch(self) -> list[Entry]:
+    def _take_batch(self) -> list[PendingChange]:
         """Take waiting changes in order, as many as fit into the group being gathered. The first change of an empty
         group may exceed a group's limits.
         """
-        batch: list[Entry] = []
+        batch: list[PendingChange] = []
         size_bytes, row_count, rank = self._gathered.size_bytes, self._gathered.row_count, ANY_RANK
         batch_bytes = 0
         while self._waiting:
@@ -221,16 +221,16 @@ class Writer:
             if layout.runs:
                 await self._threads.write(self._segments.write, layout)
         except NoRoomError as error:
-            self._segments.give_up(layout)
+            self._segments.undo_layout(layout)
             self._faults.full_write = describe(error)
             self._refuse(error)
             layout = Layout(layout.before, layout.before)
         for entry in self._batch:
             if isinstance(entry.change, PutBlocks):
-                entry.change.let_go(has_failed=entry.has_failed)
+                entry.change.drop_data(has_failed=entry.has_failed)
         self._gathered.take(self._batch, dict(zip(keys, layout.places, strict=False)), layout)
         self._batch = []
-        self._raise_what_a_commit_raised()  # it may have ended while we wrote
+        self._raise_commit_error()  # it may have ended while we wrote
         if self._commits is None:
             self._commits = asyncio.create_task(self._commit_all(), name="storage-commits")
             self._commits.add_done_callback(lambda _: self._wake.set())
@@ -241,7 +241,7 @@ class Writer:
 
     def _refuse(self, error: NoRoomError) -> None:
         for entry in self._batch:
-            if isinstance(entry.change, PutBlocks | MoveBlocks):  # one without new blocks may rely on another's
+            if isinstance(entry.change, PutBlocks | CompactBlocks):  # one without new blocks may rely on another's
                 entry.fail(StorageFullError(f"the disk is full ({error.strerror}). Nothing was stored. Make room."))
                 entry.change.blocks = ()
         self._admission.settle([entry for entry in self._batch if entry.has_failed])
@@ -262,9 +262,9 @@ class Writer:
         """Wait until everything before the current batch is committed."""
         if self._commits is not None:
             await asyncio.wait([self._commits])
-            self._raise_what_a_commit_raised()
+            self._raise_commit_error()
 
-    def _raise_what_a_commit_raised(self) -> None:
+    def _raise_commit_error(self) -> None:
         if self._commits is not None and self._commits.done():
             commits, self._commits = self._commits, None
             commits.result()

@@ -7,7 +7,7 @@ def test_the_day_stands_still_while_an_add_goes_on() -> None:
     now = 0.0
     cache = Cache(lambda: now)
     for _ in range(3 * 24 * 60):  # three days of an add that waits for room now and then
-        cache.stages()
+        cache.note_staging()
         now += 60
     assert cache.minute == 1
     now += 24 * 3600

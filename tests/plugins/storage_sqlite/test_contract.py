@@ -24,7 +24,7 @@ class TestSqliteStorage(StorageContract):
     async def crash(self, storage: Storage, data_dir: Path) -> Storage:
         """Goes on with what lay on the disk before it was closed."""
         reclaimer = storage._opened.reclaimer  # type: ignore[attr-defined]
-        async with reclaimer._rewriting, reclaimer.lock:
+        async with reclaimer._compacting, reclaimer.lock:
             folder = data_dir.with_name(data_dir.name + "+")
             shutil.copytree(data_dir, folder)
         await storage.close()

@@ -23,7 +23,7 @@ async def test_an_sql_error_is_not_blamed_on_the_disk(open_store) -> None:
 async def test_a_refused_priority_is_logged_and_the_scrub_still_reads(monkeypatch, caplog) -> None:
     monkeypatch.setattr(disk, "_IDLE", 7 << 13)  # a class that the kernel refuses
     threads = Threads(1, logging.getLogger("test"))
-    assert await threads.read_last(len, "read") == 4
+    assert await threads.read_in_background(len, "read") == 4
     threads.stop()
     assert "ioprio_set failed" in caplog.text
 

@@ -553,7 +553,7 @@ async def test_a_long_recovery_says_how_far_it_is(
     await store.put(make_blocks(70, 1_000_000))
     await store.close()
     (tmp_path / "store/index.db").unlink()
-    monkeypatch.setattr(recovery, "_SAY_SECONDS", 0)
+    monkeypatch.setattr(recovery, "_REPORT_SECONDS", 0)
     said: list[str] = []
     store = make_store(tmp_path / "store", progress=said.append)
     await store.open(lambda keys: None)

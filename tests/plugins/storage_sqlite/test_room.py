@@ -79,7 +79,7 @@ def check_quota(store: Any, on_disk_bytes: int, capacity_bytes: int) -> None:
 
 async def settled(store: Any) -> None:
     """Until no segment is worth rewriting."""
-    await until(lambda: not store._opened.reclaimer._rewritable())
+    await until(lambda: not store._opened.reclaimer._compaction_candidates())
 
 
 @pytest.mark.parametrize("can_punch", [True, False])

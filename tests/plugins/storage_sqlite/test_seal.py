@@ -18,7 +18,7 @@ BLOCKS = make_blocks(3, 20_000)
 
 @pytest.fixture
 async def folder(open_store, tmp_path, monkeypatch):
-    monkeypatch.setattr(clean_shutdown, "SEALED_BYTES_MIN", 0)
+    monkeypatch.setattr(clean_shutdown, "MARKED_BYTES_MIN", 0)
     store = await open_store()
     await store.put(BLOCKS)
     await store.close()
@@ -35,8 +35,8 @@ def forget_a_block(folder):
 
 
 async def test_reads_are_served_before_the_check_and_claims_and_changes_wait(folder, open_store, monkeypatch):
-    may_check, adds_up = threading.Event(), clean_shutdown.adds_up
-    monkeypatch.setattr(clean_shutdown, "adds_up", lambda index: may_check.wait(60) and adds_up(index))
+    may_check, is_consistent = threading.Event(), clean_shutdown.is_consistent
+    monkeypatch.setattr(clean_shutdown, "is_consistent", lambda index: may_check.wait(60) and is_consistent(index))
     store = await open_store()
     try:
         calls = store.held([BLOCKS[0].key]), store.copies(), store.delete([BLOCKS[2].key])

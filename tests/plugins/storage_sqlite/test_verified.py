@@ -16,7 +16,7 @@ from ralnode.api import Block
 from ralnode.testing.store_under_test import keys_of, make_block, make_blocks, write_file
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.index import Place
-from ralnode_storage_sqlite.verified import Verified
+from ralnode_storage_sqlite.verified import VerifiedPlaces
 
 Open = Callable[..., Awaitable[Any]]
 PLACE = Place(1, 59, 100)
@@ -43,7 +43,7 @@ def spoil(folder: Path, block: Block, *, keeps_time: bool = False) -> None:
 @pytest.mark.parametrize("begins_after", [0.0, 1.0, 299.0, 301.0, 550.0, 5000.0])
 def test_it_remembers_for_half_of_its_time_at_least_and_for_all_of_it_at_most(begins_after: float) -> None:
     clock = Clock()
-    verified = Verified(600, clock)
+    verified = VerifiedPlaces(600, clock)
     clock.now += begins_after
     verified.add([PLACE], verified.epoch)
     started = clock.now
@@ -55,14 +55,14 @@ def test_it_remembers_for_half_of_its_time_at_least_and_for_all_of_it_at_most(be
 
 
 def test_another_place_is_not_known() -> None:
-    verified = Verified(600, Clock())
+    verified = VerifiedPlaces(600, Clock())
     verified.add([PLACE], verified.epoch)
     assert not verified.has(PLACE._replace(offset=60))
     assert not verified.has(PLACE._replace(file=2))
 
 
 def test_it_stays_small_and_forgets_the_oldest_first() -> None:
-    verified, places = Verified(600, Clock()), [Place(1, number, 1) for number in range(100_000)]
+    verified, places = VerifiedPlaces(600, Clock()), [Place(1, number, 1) for number in range(100_000)]
     verified.add(places, verified.epoch)
     known = [verified.has(place) for place in places]
     assert 16_384 <= sum(known) <= 2 * 16_384
@@ -70,13 +70,13 @@ def test_it_stays_small_and_forgets_the_oldest_first() -> None:
 
 
 def test_no_time_at_all_remembers_nothing() -> None:
-    verified = Verified(0, Clock())
+    verified = VerifiedPlaces(0, Clock())
     verified.add([PLACE], verified.epoch)
     assert not verified.has(PLACE)
 
 
 def test_what_is_given_up_is_forgotten_and_not_learnt_from_a_read_that_began_before() -> None:
-    verified = Verified(600, Clock())
+    verified = VerifiedPlaces(600, Clock())
     before = verified.epoch
     verified.add([PLACE], before)
     verified.forget([PLACE])
