@@ -59,7 +59,7 @@ class MdnsDiscovery:
             except (OSError, ZeroconfError, TimeoutError) as error:
                 raise self._unusable(error) from error
             for hints in list(self._known.values()):
-                self._tell(hints)
+                self._report_all(hints)
 
     async def stop(self) -> None:
         """Withdraw the announcement and close everything, which takes at most about two seconds."""
@@ -80,13 +80,13 @@ class MdnsDiscovery:
 
     async def _open(self, port: int) -> None:
         self._interfaces = usable(self._listen_host)
-        self._mine = service.describe(self._identity, port, self._interfaces.announced)
+        self._announcement = service.describe(self._identity, port, self._interfaces.announced)
         self._zeroconf = AsyncZeroconf(interfaces=self._interfaces.spoken_on, ip_version=self._interfaces.ip_version)
         await self._zeroconf.zeroconf.async_wait_for_start()
         self._browser = AsyncServiceBrowser(
             self._zeroconf.zeroconf, service.SERVICE_TYPE, handlers=[self._service_changed]
         )
-        await (await self._zeroconf.async_register_service(self._mine, allow_name_change=True))
+        await (await self._zeroconf.async_register_service(self._announcement, allow_name_change=True))
 
     async def _announce_again(self) -> None:
         """Repeat the announcement, with new addresses if a cable was plugged in or a lease has changed."""
@@ -96,9 +96,9 @@ class MdnsDiscovery:
         if interfaces != self._interfaces:
             self._log.info("mdns: this machine is now at %s", ", ".join(interfaces.announced))
             self._interfaces = interfaces
-            self._mine.addresses = interfaces.announced
+            self._announcement.addresses = interfaces.announced
             await self._zeroconf.async_update_interfaces(interfaces.spoken_on)
-        await (await self._zeroconf.async_update_service(self._mine))
+        await (await self._zeroconf.async_update_service(self._announcement))
 
     def _unusable(self, error: Exception) -> LocalError:
         where = self._listen_host or "any interface"
@@ -113,7 +113,7 @@ class MdnsDiscovery:
         """Handle a new, changed or removed service. zeroconf calls this on the event loop, also for this node's own
         announcement.
         """
-        if self._zeroconf is None or name == self._mine.name:
+        if self._zeroconf is None or name == self._announcement.name:
             return
         if state_change is ServiceStateChange.Removed:
             self._known.pop(name, None)
@@ -143,8 +143,8 @@ class MdnsDiscovery:
         if info.name not in self._known and len(self._known) >= SERVICES_MAX:
             del self._known[next(iter(self._known))]
         self._known[info.name] = hints
-        self._tell(hints)
+        self._report_all(hints)
 
-    def _tell(self, hints: list[Hint]) -> None:
+    def _report_all(self, hints: list[Hint]) -> None:
         for hint in hints:
             self._report(hint)

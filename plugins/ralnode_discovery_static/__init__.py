@@ -31,7 +31,7 @@ class StaticDiscovery:
         self._task: asyncio.Task[None] | None = None
 
     async def start(self, report: Callable[[Hint], None], transport_port: int) -> None:
-        self._task = asyncio.create_task(self._report_again_and_again(report), name="discovery_static")
+        self._task = asyncio.create_task(self._report_periodically(report), name="discovery_static")
 
     async def wait(self) -> None:
         if self._task is not None:
@@ -43,7 +43,7 @@ class StaticDiscovery:
             task.cancel()
             await asyncio.wait([task])
 
-    async def _report_again_and_again(self, report: Callable[[Hint], None]) -> None:
+    async def _report_periodically(self, report: Callable[[Hint], None]) -> None:
         jitter = self._options.jitter_share
         while True:
             for hint in self._hints:

@@ -22,22 +22,22 @@ class Gate:
 
     total_max: int
     each_max: int
-    _inside: Counter[object] = field(default_factory=Counter)
+    _counts: Counter[object] = field(default_factory=Counter)
 
     def enter(self, kind: object) -> bool:
-        if self._inside.total() >= self.total_max or self._inside[kind] >= self.each_max:
+        if self._counts.total() >= self.total_max or self._counts[kind] >= self.each_max:
             return False
-        self._inside[kind] += 1
+        self._counts[kind] += 1
         return True
 
     def leave(self, kind: object) -> None:
-        self._inside[kind] -= 1
-        if not self._inside[kind]:
-            del self._inside[kind]
+        self._counts[kind] -= 1
+        if not self._counts[kind]:
+            del self._counts[kind]
 
     def is_full_for(self, kind: object) -> bool:
         """Tell whether `kind` has reached its own limit, as opposed to the total limit."""
-        return self._inside[kind] >= self.each_max
+        return self._counts[kind] >= self.each_max
 
 
 @dataclass(slots=True)

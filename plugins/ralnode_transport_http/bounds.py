@@ -14,7 +14,7 @@ HEADERS_MAX: Final = 64
 FRAMING_BYTES_MAX: Final = 64 * limits.KIB
 """The allowance for the chunk sizes and trailers of a chunked body, on top of half the body's own limit."""
 
-AHEAD_BYTES_MAX: Final = 512 * limits.KIB
+PIPELINED_BYTES_MAX: Final = 512 * limits.KIB
 """The most bytes of the next request that are buffered while a response is being finished. That is two reads; reading
 pauses after them.
 """
@@ -36,7 +36,7 @@ ERROR_BODY_BYTES_MAX: Final = limits.KIB
 BODIES_BYTES_MAX: Final = 64 * limits.MIB
 """The most bytes of request bodies held at once for all peers. It equals four of the largest sync messages."""
 
-ALIKE_BLOCKS_MAX: Final = 4
+BLOCKS_PER_SHORT_KEY_MAX: Final = 4
 """The most blocks with one short key in a response. The same bytes may be kept as raw, dag-pb, dag-cbor and dag-json;
 without a limit, a peer could send ever more codecs.
 """

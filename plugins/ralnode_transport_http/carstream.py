@@ -19,7 +19,7 @@ from ralnode_transport_http.handover import Handover
 
 _BATCH_BYTES: Final = limits.PUT_BATCH_BYTES // 2
 """The size of a batch. It is half a put, because one batch is consumed while the next is read."""
-_HURRY_SECONDS: Final = 0.5
+_FLUSH_SECONDS: Final = 0.5
 """The time after which a waiting consumer gets an incomplete batch, so that a slow link does not look dead."""
 
 
@@ -34,7 +34,7 @@ ReadInto = Callable[[memoryview], int]
 """A function that fills a buffer and returns the count, which is smaller only at the end of the body."""
 
 
-class Sections:
+class CarReader:
     """A CAR reader. Call `read_header`, then `next_block` until it returns None. Both raise DagError for malformed
     data, and pass on the errors of `read_into`.
 
@@ -91,7 +91,7 @@ def check_blocks(keys: Keys) -> Callable[[Block], None]:
     """Return a check that raises BadBlockError unless a block has one of these short keys, matches its hash, and comes
     only once.
     """
-    allowed = dict.fromkeys(keys.tolist(), bounds.ALIKE_BLOCKS_MAX)
+    allowed = dict.fromkeys(keys.tolist(), bounds.BLOCKS_PER_SHORT_KEY_MAX)
     seen: set[BlockKey] = set()
 
     def check(block: Block) -> None:
@@ -127,10 +127,10 @@ def read_blocks(response: HTTPResponse, count_received: Callable[[int], None]) -
         count_received(size_bytes)
         return size_bytes
 
-    sections = Sections(read_into)
+    reader = CarReader(read_into)
     try:
-        sections.read_header()
-        while (block := sections.next_block()) is not None:
+        reader.read_header()
+        while (block := reader.next_block()) is not None:
             yield block
     except DagError as error:
         raise PeerError(f"the peer's CAR stream is malformed: {error}") from None
@@ -150,7 +150,7 @@ def hand_over(blocks: Iterator[Block], check: Callable[[Block], None], to: Hando
                 batch, size_bytes, since = [], 0, time.monotonic()
             batch.append(block)
             size_bytes += len(block.data)
-            is_late = time.monotonic() - since > _HURRY_SECONDS and to.is_awaited
+            is_late = time.monotonic() - since > _FLUSH_SECONDS and to.is_awaited
             if is_late or len(batch) >= limits.PUT_BATCH_BLOCKS:
                 to.give(batch)
                 batch, size_bytes, since = [], 0, time.monotonic()

@@ -43,37 +43,37 @@ class ServerState:
 class Connection(asyncio.Protocol):
     """The asyncio protocol for one connection from a peer."""
 
-    def __init__(self, house: ServerState) -> None:
-        self._house = house
+    def __init__(self, server: ServerState) -> None:
+        self._server = server
         self._parser = RequestParser(body_bytes_max)
         self._timer: asyncio.TimerHandle | None = None
         self.task: asyncio.Task[None] | None = None
         """The task that answers the present request, or None between requests."""
         self._admitted_bytes: int | None = None
         self._is_refused = False
-        self._ahead = bytearray()
+        self._pipelined = bytearray()
         """The early bytes of the next request. The peer has the whole response a moment before this side has finished
         with it.
         """
         self._transport: asyncio.Transport
         self._sender: Sender
         self._peer: NodeId
-        self._seen_at: Address
+        self._remote_address: Address
 
     # --- what asyncio calls -----------------------------------------------------------------------------------------
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)  # uvloop's transport does not inherit from it
-        self._sender = Sender(self._transport, self._house.stall_seconds)
-        self._seen_at = _address_of(transport)
+        self._sender = Sender(self._transport, self._server.stall_seconds)
+        self._remote_address = _address_of(transport)
         try:
-            self._peer = _peer_of(transport, self._house.identity)
+            self._peer = _peer_of(transport, self._server.identity)
         except PeerError as error:
-            self._house.log.warning("closed a connection from %s: %s", self._seen_at, error)
+            self._server.log.warning("closed a connection from %s: %s", self._remote_address, error)
             self._transport.abort()
             return
-        self._house.connections.add(self)
-        self._expect_within(bounds.IDLE_SECONDS)
+        self._server.connections.add(self)
+        self._set_deadline(bounds.IDLE_SECONDS)
 
     def data_received(self, data: bytes) -> None:
         if self._is_refused:
@@ -82,7 +82,7 @@ class Connection(asyncio.Protocol):
             if self.task is None:
                 self._feed(data)
             else:
-                self._keep_ahead(data)
+                self._buffer_pipelined(data)
         except BadRequestError as refused:
             self._refuse(refused)
 
@@ -92,10 +92,10 @@ class Connection(asyncio.Protocol):
         if self._parser.stage is not before:
             self._advance(before)
 
-    def _keep_ahead(self, data: bytes) -> None:
-        if len(self._ahead) + len(data) > bounds.AHEAD_BYTES_MAX:
+    def _buffer_pipelined(self, data: bytes) -> None:
+        if len(self._pipelined) + len(data) > bounds.PIPELINED_BYTES_MAX:
             raise BadRequestError(HTTPStatus.BAD_REQUEST, "one request at a time, please")
-        self._ahead += data
+        self._pipelined += data
         self._transport.pause_reading()
 
     def pause_writing(self) -> None:
@@ -105,9 +105,9 @@ class Connection(asyncio.Protocol):
         self._sender.resume()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._house.connections.discard(self)
-        self._sender.lose()
-        self._disarm()
+        self._server.connections.discard(self)
+        self._sender.on_lost()
+        self._clear_deadline()
         if self.task is not None:
             self.task.cancel()
         else:
@@ -118,27 +118,27 @@ class Connection(asyncio.Protocol):
     def _advance(self, before: Stage) -> None:
         stage = self._parser.stage
         if stage is Stage.HEAD:
-            self._expect_within(bounds.HEAD_SECONDS)
+            self._set_deadline(bounds.HEAD_SECONDS)
             return
         if before is not Stage.BODY:
             self._enter()
-        if stage is Stage.WHOLE:
-            self._disarm()
+        if stage is Stage.COMPLETE:
+            self._clear_deadline()
             self.task = asyncio.get_running_loop().create_task(self._serve())
         else:
-            self._expect_within(bounds.BODY_SECONDS + self._parser.body_bytes_max / bounds.BODY_BYTES_PER_SECOND_MIN)
+            self._set_deadline(bounds.BODY_SECONDS + self._parser.body_bytes_max / bounds.BODY_BYTES_PER_SECOND_MIN)
             if self._parser.expects_continue:
                 self._transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
 
     def _enter(self) -> None:
-        refused = self._house.admission.enter(self._peer, self._parser.body_bytes_max)
+        refused = self._server.admission.enter(self._peer, self._parser.body_bytes_max)
         if refused is not None:
             raise BadRequestError(*refused)
         self._admitted_bytes = self._parser.body_bytes_max
 
     def _leave(self) -> None:
         if self._admitted_bytes is not None:
-            self._house.admission.leave(self._peer, self._admitted_bytes)
+            self._server.admission.leave(self._peer, self._admitted_bytes)
             self._admitted_bytes = None
 
     def _refuse(self, refused: BadRequestError) -> None:
@@ -146,59 +146,61 @@ class Connection(asyncio.Protocol):
         instead.
         """
         self._is_refused = True
-        self._house.log.info("refused a request from %s: %s", self._seen_at, refused.reason)
+        self._server.log.info("refused a request from %s: %s", self._remote_address, refused.reason)
         if self.task is not None:
             self._transport.abort()
             return
         answer = refusal(refused.status, refused.reason)
         head = encode_head(answer.status, _with_length(answer), keep_alive=False)
         self._transport.write(head + answer.body)
-        self._expect_within(bounds.LINGER_SECONDS)
+        self._set_deadline(bounds.LINGER_SECONDS)
 
     # --- answering --------------------------------------------------------------------------------------------------
 
     async def _serve(self) -> None:
         parser = self._parser
-        request = Request(self._peer, self._seen_at, parser.method, parser.target, parser.headers, bytes(parser.body))
-        self._house.traffic.add(self._peer, received_bytes=len(request.body))
+        request = Request(
+            self._peer, self._remote_address, parser.method, parser.target, parser.headers, bytes(parser.body)
+        )
+        self._server.traffic.add(self._peer, received_bytes=len(request.body))
         try:
-            answer = await self._house.answer(request)
+            answer = await self._server.answer(request)
             try:
                 await self._send(answer, is_head=request.method == "HEAD")
             finally:
                 self._sender.flush()
         except RalnodeError as error:  # a stream failed; its missing last chunk tells the peer so
-            self._house.log.info("ended the answer to %s early: %s", self._seen_at, error)
+            self._server.log.info("ended the answer to %s early: %s", self._remote_address, error)
             self._transport.close()
-            self._expect_within(self._house.stall_seconds)
+            self._set_deadline(self._server.stall_seconds)
         except OSError as error:  # TimeoutError is one: the peer reads nothing
-            self._house.log.info("gave up answering %s: %s", self._seen_at, str(error) or type(error).__name__)
+            self._server.log.info("gave up answering %s: %s", self._remote_address, str(error) or type(error).__name__)
             self._transport.abort()
         except Exception:
-            self._house.log.exception("cannot answer %s %s", request.method, request.target)
+            self._server.log.exception("cannot answer %s %s", request.method, request.target)
             self._transport.abort()
         finally:
             self._leave()
-        self._begin_again()
+        self._await_next_request()
 
-    def _begin_again(self) -> None:
+    def _await_next_request(self) -> None:
         self.task = None
         if self._transport.is_closing():
             return
         if not self._keep_alive:
             self._transport.close()
-            self._expect_within(self._house.stall_seconds)
+            self._set_deadline(self._server.stall_seconds)
         else:
             self._parser.reset()
-            self._expect_within(bounds.IDLE_SECONDS)
-            if self._ahead:
-                ahead, self._ahead = bytes(self._ahead), bytearray()
+            self._set_deadline(bounds.IDLE_SECONDS)
+            if self._pipelined:
+                pipelined, self._pipelined = bytes(self._pipelined), bytearray()
                 self._transport.resume_reading()
-                self.data_received(ahead)
+                self.data_received(pipelined)
 
     @property
     def _keep_alive(self) -> bool:
-        return self._parser.keep_alive and not self._house.is_closing
+        return self._parser.keep_alive and not self._server.is_closing
 
     async def _send(self, answer: Answer, *, is_head: bool) -> None:
         if isinstance(answer, Stream):
@@ -208,7 +210,7 @@ class Connection(asyncio.Protocol):
         head = encode_head(answer.status, headers, keep_alive=self._keep_alive)
         body = b"" if is_head else answer.body
         await self._sender.send([head, body])
-        self._house.traffic.add(self._peer, sent_bytes=len(body))
+        self._server.traffic.add(self._peer, sent_bytes=len(body))
 
     async def _send_stream(self, answer: Stream) -> None:
         async with aclosing(answer.pieces) as rest:
@@ -220,10 +222,10 @@ class Connection(asyncio.Protocol):
             await self._sender.send([b"0\r\n\r\n"])
 
     async def _send_pieces(self, pieces: Pieces) -> None:
-        if self._house.is_closing:
+        if self._server.is_closing:
             raise UnavailableError("this node stops")
         await self._sender.send_chunk(pieces)
-        self._house.traffic.add(self._peer, sent_bytes=sum(map(len, pieces)))
+        self._server.traffic.add(self._peer, sent_bytes=sum(map(len, pieces)))
 
     # --- ending -----------------------------------------------------------------------------------------------------
 
@@ -234,12 +236,12 @@ class Connection(asyncio.Protocol):
     def abort(self) -> None:
         self._transport.abort()
 
-    def _expect_within(self, seconds: float) -> None:
+    def _set_deadline(self, seconds: float) -> None:
         """Abort the connection after `seconds`, unless another deadline replaces this one."""
-        self._disarm()
+        self._clear_deadline()
         self._timer = asyncio.get_running_loop().call_later(seconds, self._transport.abort)
 
-    def _disarm(self) -> None:
+    def _clear_deadline(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

@@ -22,7 +22,7 @@ from ralnode.api import Address, Identity, NodeId, Peer, PeerError, UnavailableE
 from ralnode_transport_http import bounds
 
 
-class Cancel:
+class CancelToken:
     """A token that cancels a worker thread's request from outside, by shutting down the socket on which the thread
     waits.
     """
@@ -145,7 +145,7 @@ class Dialer:
         self._idle: list[Link] = []
         """The idle links, the longest idle first."""
 
-    def take(self, peer: Peer, cancel: Cancel, *, fresh: bool = False) -> Link:
+    def take(self, peer: Peer, cancel: CancelToken, *, fresh: bool = False) -> Link:
         """Return an idle link to the peer, or dial a new one. Raise UnavailableError if the node answers at none of its
         addresses.
 
@@ -194,7 +194,7 @@ class Dialer:
         self._idle = [link for link in self._idle if link not in surplus]
         return surplus
 
-    def _dial(self, peer: Peer, cancel: Cancel) -> Link:
+    def _dial(self, peer: Peer, cancel: CancelToken) -> Link:
         failures: list[str] = []
         for address in peer.addresses[: bounds.ADDRESSES_MAX]:
             cancel.check()  # each address that does not answer holds this thread for seconds
@@ -205,7 +205,7 @@ class Dialer:
                 failures.append(f"{address}: {explain(error)}")
         raise UnavailableError(f"cannot reach the peer: {'; '.join(failures) or 'no address of it is known'}")
 
-    def _connect(self, expected: NodeId | None, address: Address, cancel: Cancel) -> Link:
+    def _connect(self, expected: NodeId | None, address: Address, cancel: CancelToken) -> Link:
         tls = self._tls.wrap_socket(
             socket.create_connection(address, timeout=self._connect_seconds), do_handshake_on_connect=False
         )

@@ -16,7 +16,7 @@ from ralnode.api import Peer, PeerError, RalnodeError, UnavailableError
 from ralnode.dag import cid as cids
 from ralnode_transport_http import bounds
 from ralnode_transport_http.admission import Traffic
-from ralnode_transport_http.dialer import Cancel, Dialer, Link, explain
+from ralnode_transport_http.dialer import CancelToken, Dialer, Link, explain
 
 _BROKEN: Final = (OSError, http.client.HTTPException, ValueError)
 """The exceptions that mean a failed connection or a response that is not HTTP. http.client lets some ValueErrors
@@ -29,7 +29,7 @@ class NotHeldError(UnavailableError):
 
 
 @dataclass(frozen=True, slots=True)
-class Ask:
+class OutgoingRequest:
     """An HTTP request to send."""
 
     method: str
@@ -46,21 +46,25 @@ class Exchanger:
         self._dialer = dialer
         self._traffic = traffic
 
-    def whole(self, peer: Peer, ask: Ask, answer_bytes_max: int, cancel: Cancel) -> tuple[Link, bytes]:
+    def fetch_body(
+        self, peer: Peer, request: OutgoingRequest, answer_bytes_max: int, cancel: CancelToken
+    ) -> tuple[Link, bytes]:
         """Send a request, and return the link that answered and the whole body. Raise NotHeldError, PeerError or
         UnavailableError on failure.
         """
-        with self.opened(peer, ask, cancel) as (link, response):
+        with self.opened(peer, request, cancel) as (link, response):
             data = _read_all(link, response, answer_bytes_max)
             self._traffic.add(link.node, received_bytes=len(data))
             return link, data
 
     @contextmanager
-    def opened(self, peer: Peer, ask: Ask, cancel: Cancel) -> Iterator[tuple[Link, http.client.HTTPResponse]]:
+    def opened(
+        self, peer: Peer, request: OutgoingRequest, cancel: CancelToken
+    ) -> Iterator[tuple[Link, http.client.HTTPResponse]]:
         """Send a request, and yield the link and a response with status 200, whose body the caller reads. Raise the
-        same errors as `whole`. The connection is reused if the body was read to its end.
+        same errors as `fetch_body`. The connection is reused if the body was read to its end.
         """
-        link, response = self._begin(peer, ask, cancel)
+        link, response = self._begin(peer, request, cancel)
         is_broken = False
         try:
             _check_status(link, response)
@@ -76,20 +80,22 @@ class Exchanger:
                 link.abort()
                 response.close()
 
-    def _begin(self, peer: Peer, ask: Ask, cancel: Cancel) -> tuple[Link, http.client.HTTPResponse]:
+    def _begin(
+        self, peer: Peer, request: OutgoingRequest, cancel: CancelToken
+    ) -> tuple[Link, http.client.HTTPResponse]:
         """Send a request. If an idle link proves dead, send it once more over a fresh link."""
-        fresh = not ask.is_repeatable
+        fresh = not request.is_repeatable
         while True:
             link = self._dialer.take(peer, cancel, fresh=fresh)
             try:
-                response = link.request(ask.method, ask.target, ask.body)
+                response = link.request(request.method, request.target, request.body)
             except _BROKEN as error:
                 link.close()
                 if not link.is_reused or isinstance(error, TimeoutError):
                     raise _failure(link, error) from error
                 fresh = True
             else:
-                self._traffic.add(link.node, sent_bytes=len(ask.body))
+                self._traffic.add(link.node, sent_bytes=len(request.body))
                 return link, response
 
 

@@ -12,7 +12,7 @@ from concurrent.futures import Executor
 from typing import Generic, TypeVar
 
 from ralnode.api import UnavailableError
-from ralnode_transport_http.dialer import Cancel
+from ralnode_transport_http.dialer import CancelToken
 
 T = TypeVar("T")
 
@@ -20,7 +20,7 @@ T = TypeVar("T")
 class Handover(Generic[T]):
     """A channel with back-pressure. The thread calls `give`, and the event loop iterates over `batches`."""
 
-    def __init__(self, cancel: Cancel) -> None:
+    def __init__(self, cancel: CancelToken) -> None:
         self._cancel = cancel
         self._loop = asyncio.get_running_loop()
         self._wanted = threading.Semaphore(0)

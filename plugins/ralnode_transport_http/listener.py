@@ -23,8 +23,8 @@ _RETRY_SECONDS: Final = 0.5
 
 
 class Listener:
-    def __init__(self, house: ServerState, tls: ssl.SSLContext, options: HttpOptions) -> None:
-        self._house = house
+    def __init__(self, server: ServerState, tls: ssl.SSLContext, options: HttpOptions) -> None:
+        self._server = server
         self._tls = tls
         self._connections_max = options.connections_max
         self._buckets = Buckets(options.accepts_per_second, 4 * options.accepts_per_second)
@@ -57,37 +57,37 @@ class Listener:
             except OSError as error:
                 if error.errno not in _OUT_OF_FILES:
                     raise LocalError(f"cannot listen for peers any longer: {error.strerror}") from error
-                self._house.log.warning("cannot accept connections for now: %s", error.strerror)
+                self._server.log.warning("cannot accept connections for now: %s", error.strerror)
                 await asyncio.sleep(_RETRY_SECONDS)
                 continue
-            if self._let_in(where[0]):
-                task = loop.create_task(self._shake_hands(accepted, where[0]))
+            if self._admit(where[0]):
+                task = loop.create_task(self._handshake(accepted, where[0]))
                 self._tasks.add(task)
                 task.add_done_callback(self._tasks.discard)
             else:
                 accepted.close()
 
-    def _let_in(self, host: str) -> bool:
+    def _admit(self, host: str) -> bool:
         """Tell whether a new connection is within the limits, before any cryptography is spent on it. If so, count its
         handshake.
         """
         return (
-            len(self._house.connections) < self._connections_max
+            len(self._server.connections) < self._connections_max
             and self._buckets.take(host, asyncio.get_running_loop().time())
             and self._handshakes.enter(host)
         )
 
-    async def _shake_hands(self, accepted: socket.socket, host: str) -> None:
+    async def _handshake(self, accepted: socket.socket, host: str) -> None:
         try:
             await asyncio.get_running_loop().connect_accepted_socket(
-                lambda: Connection(self._house),
+                lambda: Connection(self._server),
                 accepted,
                 ssl=self._tls,
                 ssl_handshake_timeout=bounds.HANDSHAKE_SECONDS,
                 ssl_shutdown_timeout=bounds.LINGER_SECONDS,
             )
         except OSError as error:  # ssl.SSLError and timeouts are OSErrors
-            self._house.log.info("no handshake with %s: %s", host, str(error) or type(error).__name__)
+            self._server.log.info("no handshake with %s: %s", host, str(error) or type(error).__name__)
         finally:
             self._handshakes.leave(host)
 
@@ -95,13 +95,13 @@ class Listener:
         """Stop listening. Close idle connections now, and busy ones after their response or after
         `bounds.STOP_SECONDS`.
         """
-        self._house.is_closing = True
+        self._server.is_closing = True
         if self._socket is not None:
             self._socket.close()
         await asyncio.sleep(0)  # a handshake that is cancelled before it begins would not close its socket
         for task in self._tasks:
             task.cancel()
-        connections = list(self._house.connections)
+        connections = list(self._server.connections)
         for connection in connections:
             if connection.task is None:
                 connection.close()

@@ -31,7 +31,7 @@ class Stage(Enum):
     HEAD = auto()
     BODY = auto()
     """The headers are complete and accepted, but the body is not complete."""
-    WHOLE = auto()
+    COMPLETE = auto()
 
 
 _TOO_LONG: Final = BadRequestError(
@@ -48,7 +48,7 @@ class RequestParser:
     """
 
     def __init__(self, body_bytes_max: Callable[[str, str], int]) -> None:
-        self._ask_body_bytes_max = body_bytes_max
+        self._body_limit_of = body_bytes_max
         self._parser = httptools.HttpRequestParser(self)
         self._refused: BadRequestError | None = None
         self.reset()
@@ -104,7 +104,7 @@ class RequestParser:
         self.method = self._parser.get_method().decode("ascii")
         self.keep_alive = self._parser.should_keep_alive()
         try:
-            bound = self._ask_body_bytes_max(self.method, self.target)
+            bound = self._body_limit_of(self.method, self.target)
         except BadRequestError as error:
             self._refuse(error)
         self.body_bytes_max = self._declared_bytes(bound)
@@ -116,7 +116,7 @@ class RequestParser:
         self.body += part
 
     def on_message_complete(self) -> None:
-        self.stage = Stage.WHOLE
+        self.stage = Stage.COMPLETE
 
     def _declared_bytes(self, bound: int) -> int:
         if "transfer-encoding" in self.headers:

@@ -102,7 +102,9 @@ class Routes:
         if path == wire.INTERIOR_PATH:
             return await _begin(_CAR, self._car_pieces(self._service.interior(wire.decode_root(request.body))))
         if path == wire.SYNC_PATH:
-            return Response(200, _CBOR, await self._service.answer_sync(request.peer, request.seen_at, request.body))
+            return Response(
+                200, _CBOR, await self._service.answer_sync(request.peer, request.remote_address, request.body)
+            )
         if path == wire.COMMAND_PATH:
             return Response(200, _CBOR, await self._service.answer_command(request.peer, request.body))
         return await self._gateway(request)
@@ -134,36 +136,36 @@ class Routes:
     async def _gateway(self, request: Request) -> Answer:
         url = urlsplit(request.target)
         query = dict(parse_qsl(url.query, keep_blank_values=True, max_num_fields=16))
-        asked = parse_request(unquote(url.path), query, request.headers)
-        if asked.is_not_modified:
-            return Response(HTTPStatus.NOT_MODIFIED, asked.headers())
+        parsed = parse_request(unquote(url.path), query, request.headers)
+        if parsed.is_not_modified:
+            return Response(HTTPStatus.NOT_MODIFIED, parsed.headers())
         if request.method == "HEAD":
-            return await self._head(asked, request.headers)
-        if asked.format is Format.CAR:
-            return await self._car(asked, request.headers)
-        block = cids.identity_data(asked.key)
+            return await self._head(parsed, request.headers)
+        if parsed.format is Format.CAR:
+            return await self._car(parsed, request.headers)
+        block = cids.identity_data(parsed.key)
         if block is None:
-            block = await self._service.block(asked.key)
-        return _missing(request.headers) if block is None else Response(200, asked.headers(), block)
+            block = await self._service.block(parsed.key)
+        return _missing(request.headers) if block is None else Response(200, parsed.headers(), block)
 
-    async def _head(self, asked: GatewayRequest, headers: Mapping[str, str]) -> Response:
+    async def _head(self, parsed: GatewayRequest, headers: Mapping[str, str]) -> Response:
         """Answer a HEAD request from the index alone, since clients ask for many blocks that are not here."""
-        inline = cids.identity_data(asked.key)
-        if inline is None and not await self._service.has_block(asked.key):
+        inline = cids.identity_data(parsed.key)
+        if inline is None and not await self._service.has_block(parsed.key):
             return _missing(headers)
-        if inline is not None and asked.format is Format.RAW:
-            return Response(200, {**asked.headers(), "content-length": str(len(inline))})
-        return Response(200, asked.headers())
+        if inline is not None and parsed.format is Format.RAW:
+            return Response(200, {**parsed.headers(), "content-length": str(len(inline))})
+        return Response(200, parsed.headers())
 
-    async def _car(self, asked: GatewayRequest, headers: Mapping[str, str]) -> Answer:
-        if cids.identity_data(asked.key) is None and not await self._service.has_block(asked.key):
+    async def _car(self, parsed: GatewayRequest, headers: Mapping[str, str]) -> Answer:
+        if cids.identity_data(parsed.key) is None and not await self._service.has_block(parsed.key):
             return _missing(headers)
-        return await _begin(asked.headers(), self._walk(asked))
+        return await _begin(parsed.headers(), self._walk(parsed))
 
-    async def _walk(self, asked: GatewayRequest) -> AsyncGenerator[Pieces, None]:
+    async def _walk(self, parsed: GatewayRequest) -> AsyncGenerator[Pieces, None]:
         """Stream the CAR of a DAG. At a block that is not here, raise, which cuts the stream off."""
-        yield [car.encode_header([asked.cid])]
-        walk = plan_car(asked)
+        yield [car.encode_header([parsed.cid])]
+        walk = plan_car(parsed)
         answer: list[bytes | None] = []
         async with self._streams:
             try:
@@ -178,7 +180,7 @@ class Routes:
             except StopIteration:
                 return
             except DagError as error:
-                raise UnavailableError(f"the CAR of {cids.to_text(asked.cid)} ends early: {error}") from None
+                raise UnavailableError(f"the CAR of {cids.to_text(parsed.cid)} ends early: {error}") from None
 
 
 def _missing(headers: Mapping[str, str]) -> Response:

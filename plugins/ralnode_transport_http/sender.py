@@ -17,7 +17,7 @@ _HUNG_UP: Final[int] = getattr(select, "POLLRDHUP", 0)
 
 class Sender:
     """The writing half of a connection. The protocol calls `pause` when the transport's buffer is full, `resume` when
-    it has room, and `lose` when the connection is gone.
+    it has room, and `on_lost` when the connection is gone.
     """
 
     def __init__(self, transport: asyncio.Transport, stall_seconds: float) -> None:
@@ -40,7 +40,7 @@ class Sender:
     def resume(self) -> None:
         self._has_room.set()
 
-    def lose(self) -> None:
+    def on_lost(self) -> None:
         self._is_lost = True
         self._has_room.set()
 

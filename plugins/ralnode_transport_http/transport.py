@@ -35,15 +35,15 @@ from ralnode_transport_http import bounds, wire
 from ralnode_transport_http.admission import Admission, Gate, Traffic
 from ralnode_transport_http.carstream import check_blocks, check_interior, hand_over, read_blocks
 from ralnode_transport_http.connection import ServerState
-from ralnode_transport_http.dialer import Cancel, Dialer
-from ralnode_transport_http.exchange import Ask, Exchanger, NotHeldError
+from ralnode_transport_http.dialer import CancelToken, Dialer
+from ralnode_transport_http.exchange import Exchanger, NotHeldError, OutgoingRequest
 from ralnode_transport_http.handover import Handover, ignore_result
 from ralnode_transport_http.listener import Listener
 from ralnode_transport_http.options import HttpOptions
 from ralnode_transport_http.routes import Routes
 
 T = TypeVar("T")
-BeginCheck = Callable[[], Callable[[Block], None]]
+CheckFactory = Callable[[], Callable[[Block], None]]
 """A function that builds the check for a stream's blocks. It is called in the worker thread, since it takes 20 ms for
 many keys.
 """
@@ -59,7 +59,7 @@ class HttpTransport:
         self._options = options
         self._traffic = Traffic()
         self._stall_seconds = 2 * options.stall_timeout_seconds
-        self._running: set[Cancel] = set()
+        self._running: set[CancelToken] = set()
         self._listener: Listener | None = None
         self._accepting: asyncio.Task[None] | None = None
         self._dialer: Dialer | None = None
@@ -110,7 +110,7 @@ class HttpTransport:
         return self._traffic.counts()
 
     @property
-    def _asking(self) -> Exchanger:
+    def _exchanger(self) -> Exchanger:
         """Return an `Exchanger`, or raise UnavailableError if the transport is not running."""
         if self._dialer is None:
             raise UnavailableError("the transport is not running")
@@ -118,31 +118,33 @@ class HttpTransport:
 
     async def sync(self, peer: Peer, body: bytes) -> tuple[NodeId, Address, bytes]:
         _check_size(body, limits.SYNC_BYTES_MAX, "sync")
-        ask = Ask("POST", wire.SYNC_PATH, body)
-        link, answer = await self._in_thread(partial(self._asking.whole, peer, ask, limits.SYNC_BYTES_MAX))
+        request = OutgoingRequest("POST", wire.SYNC_PATH, body)
+        link, answer = await self._in_thread(partial(self._exchanger.fetch_body, peer, request, limits.SYNC_BYTES_MAX))
         return link.node, link.address, answer
 
     async def command(self, peer: Peer, body: bytes) -> bytes:
         _check_size(body, bounds.COMMAND_BODY_BYTES_MAX, "command")
-        ask = Ask("POST", wire.COMMAND_PATH, body, is_repeatable=False)
-        _, answer = await self._in_thread(partial(self._asking.whole, peer, ask, bounds.COMMAND_ANSWER_BYTES_MAX))
+        request = OutgoingRequest("POST", wire.COMMAND_PATH, body, is_repeatable=False)
+        _, answer = await self._in_thread(
+            partial(self._exchanger.fetch_body, peer, request, bounds.COMMAND_ANSWER_BYTES_MAX)
+        )
         return answer
 
     async def has_block(self, peer: Peer, key: BlockKey) -> bool:
-        ask = Ask("HEAD", f"{wire.GATEWAY_PATH}{cids.to_text(key)}?format=raw")
+        request = OutgoingRequest("HEAD", f"{wire.GATEWAY_PATH}{cids.to_text(key)}?format=raw")
         try:
-            await self._in_thread(partial(self._asking.whole, peer, ask, 0))
+            await self._in_thread(partial(self._exchanger.fetch_body, peer, request, 0))
         except NotHeldError:
             return False
         return True
 
     async def fetch_block(self, peer: Peer, key: BlockKey) -> bytes | None:
-        ask = Ask("GET", f"{wire.GATEWAY_PATH}{cids.to_text(key)}?format=raw")
-        return await self._in_thread(partial(self._fetch_block, peer, ask, key))
+        request = OutgoingRequest("GET", f"{wire.GATEWAY_PATH}{cids.to_text(key)}?format=raw")
+        return await self._in_thread(partial(self._fetch_block, peer, request, key))
 
-    def _fetch_block(self, peer: Peer, ask: Ask, key: BlockKey, cancel: Cancel) -> bytes | None:
+    def _fetch_block(self, peer: Peer, request: OutgoingRequest, key: BlockKey, cancel: CancelToken) -> bytes | None:
         try:
-            _, data = self._asking.whole(peer, ask, limits.BLOCK_BYTES_MAX, cancel)
+            _, data = self._exchanger.fetch_body(peer, request, limits.BLOCK_BYTES_MAX, cancel)
         except NotHeldError:
             return None
         if not cids.verify(key, data):
@@ -160,19 +162,21 @@ class HttpTransport:
             raise UsageError(f"{len(keys)} blocks in one request; {limits.KEYS_MAX} at most")
         _, first = np.unique(keys, return_index=True)
         keys = keys[np.sort(first)]  # a block that repeats in a file is asked for once
-        return self._stream(peer, Ask("POST", target, wire.encode_keys(keys)), partial(check_blocks, keys))
+        return self._stream(peer, OutgoingRequest("POST", target, wire.encode_keys(keys)), partial(check_blocks, keys))
 
     def fetch_interior(self, peer: Peer, root: Root) -> AsyncGenerator[list[Block], None]:
-        return self._stream(peer, Ask("POST", wire.INTERIOR_PATH, root), partial(check_interior, root))
+        return self._stream(peer, OutgoingRequest("POST", wire.INTERIOR_PATH, root), partial(check_interior, root))
 
-    async def _stream(self, peer: Peer, ask: Ask, begin_check: BeginCheck) -> AsyncGenerator[list[Block], None]:
+    async def _stream(
+        self, peer: Peer, request: OutgoingRequest, new_check: CheckFactory
+    ) -> AsyncGenerator[list[Block], None]:
         cancel = self._begin()
         handover: Handover[list[Block]] = Handover(cancel)
 
         def work(to: Handover[list[Block]]) -> None:
-            with self._asking.opened(peer, ask, cancel) as (link, response):
+            with self._exchanger.opened(peer, request, cancel) as (link, response):
                 received = partial(self._traffic.add, link.node)
-                hand_over(read_blocks(response, received), begin_check(), to)
+                hand_over(read_blocks(response, received), new_check(), to)
 
         batches = handover.batches(self._streams, work, self._stall_seconds)
         try:
@@ -183,7 +187,7 @@ class HttpTransport:
             self._running.discard(cancel)
             await batches.aclose()
 
-    async def _in_thread(self, work: Callable[[Cancel], T]) -> T:
+    async def _in_thread(self, work: Callable[[CancelToken], T]) -> T:
         """Run a request in a worker thread, and cancel it if this task is cancelled or times out."""
         cancel = self._begin()
         future = asyncio.get_running_loop().run_in_executor(self._control, work, cancel)
@@ -199,10 +203,10 @@ class HttpTransport:
             self._running.discard(cancel)
             future.add_done_callback(ignore_result)
 
-    def _begin(self) -> Cancel:
+    def _begin(self) -> CancelToken:
         if self._dialer is None:
             raise UnavailableError("the transport is not running")
-        cancel = Cancel()
+        cancel = CancelToken()
         self._running.add(cancel)
         return cancel
 

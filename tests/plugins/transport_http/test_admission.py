@@ -22,7 +22,7 @@ def test_a_gate_bounds_each_and_all_and_forgets_who_left() -> None:
     assert gate.enter("c")
     for kind in ("a", "b", "c"):
         gate.leave(kind)
-    assert not gate._inside
+    assert not gate._counts
 
 
 @pytest.mark.parametrize("size_bytes", [limits.SYNC_BYTES_MAX, bounds.BODIES_BYTES_MAX])

@@ -14,7 +14,7 @@ from ralnode.identity.identity import open_identity
 from ralnode.testing.content import content
 from ralnode.testing.transport_under_test import Node, TransportUnderTest, collect, until
 from ralnode_transport_http import HttpOptions, HttpTransport, bounds
-from ralnode_transport_http.dialer import Cancel, Dialer
+from ralnode_transport_http.dialer import CancelToken, Dialer
 
 
 class HttpNodes(TransportUnderTest):
@@ -32,7 +32,7 @@ def ports(node: Node) -> list[int]:
 
 def test_a_cancelled_request_dials_nobody(tmp_path: Path) -> None:
     """It may have waited for its thread, or for an address that does not answer; others wait for that thread."""
-    dialer, cancel = Dialer(open_identity(tmp_path, bytes(32)), 1.0, 1.0), Cancel()
+    dialer, cancel = Dialer(open_identity(tmp_path, bytes(32)), 1.0, 1.0), CancelToken()
     with socket.create_server(("127.0.0.1", 0)) as server:
         cancel.set()
         with pytest.raises(UnavailableError, match="cancelled"):
@@ -55,7 +55,7 @@ class TestReuse(HttpNodes):
         self, us: Node, them: Node
     ) -> None:
         await us.transport.sync(them.peer, b"x")
-        dialer, cancel = us.transport._dialer, Cancel()  # type: ignore[attr-defined]
+        dialer, cancel = us.transport._dialer, CancelToken()  # type: ignore[attr-defined]
         cancel.set()
         with pytest.raises(UnavailableError, match="cancelled"):
             dialer.take(them.peer, cancel)

@@ -15,7 +15,7 @@ from ralnode.dag import car, cid, varint
 from ralnode.dag.errors import DagError
 from ralnode.testing.store_under_test import make_block
 from ralnode_transport_http.bounds import CAR_HEADER_BYTES_MAX
-from ralnode_transport_http.carstream import Sections
+from ralnode_transport_http.carstream import CarReader
 
 BLOCK = make_block(1, 1000)
 HEADER = car.encode_header([BLOCK.key])
@@ -24,7 +24,7 @@ IDENTITY = b"\x01\x55\x00\x03abc"
 
 
 def read(stream: bytes) -> list[Block]:
-    sections = Sections(io.BytesIO(stream).readinto)
+    sections = CarReader(io.BytesIO(stream).readinto)
     sections.read_header()
     return list(iter(sections.next_block, None))
 
