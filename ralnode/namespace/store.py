@@ -35,7 +35,7 @@ from ralnode.namespace.model.rows import AHEAD_MS_MAX, DAY_MS, NEVER, Kind, Writ
 from ralnode.namespace.model.table import FILE, Table
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.sync.delta_spool import DeltaSpool
-from ralnode.namespace.sync.merge import frames_for, merge, merge_whole, read_delta
+from ralnode.namespace.sync.merge import frames_for, merge, merge_full_state, read_delta
 from ralnode.namespace.sync.merge_overflow import MergeOverflow
 from ralnode.namespace.write import date_repair
 from ralnode.namespace.write.batch import DEFAULT_RULES, WriteBatch
@@ -83,8 +83,8 @@ class NamespaceStore:
         self.txn = ReadTransaction(self.table)
         self._conflict_copies: dict[int, set[str]] = {}
         """The names of the conflict copies that were reported to the engine, by the id of their top-level name."""
-        self._me: Writer = self.node + token
-        self._number_at_start = self._sent_number = self.table.version_vector().get(self._me, 0)
+        self._writer: Writer = self.node + token
+        self._number_at_start = self._sent_number = self.table.version_vector().get(self._writer, 0)
         """This writer's number at the start, and the highest that it has sent. No peer can have seen a higher one."""
         with self._transaction():
             if not self.table.value("is_used"):
@@ -116,7 +116,7 @@ class NamespaceStore:
 
     def _check_high_water_mark(self, high_water_file: HighWaterMarkFile) -> None:
         with self._transaction():
-            repair_state.want(self.table, high_water_file.read().seen)
+            repair_state.require_vector(self.table, high_water_file.read().vector)
         self._high_water_file = high_water_file
         high_water_file.write(self.table)
 
@@ -172,19 +172,21 @@ class NamespaceStore:
             return result, self._changed(batch.touched)
 
     def _apply(self, work: Callable[[WriteBatch], T], batch: WriteBatch) -> T:
-        room = NamespaceQuota(self.table, self.capacity_bytes(), kept_bytes=self.kept_bytes())
+        quota = NamespaceQuota(self.table, self.capacity_bytes(), kept_bytes=self.kept_bytes())
         result = work(batch)
         batch.rows.finish()
         if batch.has_added:
             if has_more_rows_than(self.table, limits.NAME_ROWS_MAX):
                 raise too_many_rows()
-            room.check_capacity()
+            quota.check_capacity()
         return result
 
-    def merge(self, data: bytes | DeltaSpool, now_ms: int, asked: Mapping[Writer, int] | None = None) -> NamesChanged:
+    def merge(
+        self, data: bytes | DeltaSpool, now_ms: int, request_vector: Mapping[Writer, int] | None = None
+    ) -> NamesChanged:
         """Merge a peer's delta. Raises PeerError and NamesTooLargeError, in which case nothing is changed.
 
-        `asked` is the version vector that was sent in the request. If it was empty, the delta holds all of the peer's
+        `request_vector` is the version vector that was sent in the request. If it was empty, the delta holds all of the peer's
         rows, and also fills this table's gaps.
         """
         ages = self.table.ages(now_ms)
@@ -194,27 +196,27 @@ class NamespaceStore:
         overflow = MergeOverflow(self.table.folder)
         try:
             with self._transaction():
-                if asked and repair_state.beyond(asked, self.table.version_vector()):
+                if request_vector and repair_state.ahead_of(request_vector, self.table.version_vector()):
                     raise PeerError(
                         "the names were asked for before this table was repaired; they will be asked for again"
                     )
-                theirs = {writer: seen for writer, _, seen, _ in delta.writers}
-                self._renumber_if_rolled_back(theirs)
-                has_new_dots = asked and repair_state.beyond(theirs, asked)
-                if has_new_dots and not repair_state.beyond(theirs, self.table.version_vector()):
+                peer_vector = {writer: counter for writer, _, counter, _ in delta.writers}
+                self._renumber_if_rolled_back(peer_vector)
+                has_new_dots = request_vector and repair_state.ahead_of(peer_vector, request_vector)
+                if has_new_dots and not repair_state.ahead_of(peer_vector, self.table.version_vector()):
                     delta = replace(delta, rows=lambda _text="": iter(()))  # another peer has sent them meanwhile
                 batch = self._new_batch(now_ms)
                 self._renew_trash(batch, ages.misdated)  # first, since the delta may advance the trash date
-                room = NamespaceQuota(self.table, self.capacity_bytes(), len(data))
+                quota = NamespaceQuota(self.table, self.capacity_bytes(), len(data))
                 if self.inline_contents_max is not None:
                     batch.rows.drain = overflow.drain
-                if asked is None or asked:
-                    merge(batch, delta, room)
+                if request_vector is None or request_vector:
+                    merge(batch, delta, quota)
                 else:
-                    gaps = repair_state.RowSet.load(self.table, repair_state.GAPS)
-                    repair_state.note_differing(batch, merge_whole(batch, delta, gaps, room))
+                    gaps = repair_state.DotSet.load(self.table, repair_state.GAPS)
+                    repair_state.note_differing(batch, merge_full_state(batch, delta, gaps, quota))
                     repair_state.close_gaps(batch, delta.writers)
-                repair_state.end_returned(batch)
+                repair_state.end_resurrected(batch)
                 batch.rows.finish()
                 self._end_loss_wait_if_found()
                 repair_state.end_wait_if_complete(self.table)
@@ -245,9 +247,9 @@ class NamespaceStore:
         return self.change(lambda batch: loss_wait.count_down(batch.table, running_ms), now_ms)[1]
 
     def _new_batch(self, now_ms: int) -> WriteBatch:
-        self.table.number_of(self._me, self.machine)
+        self.table.number_of(self._writer, self.machine)
         loss_wait.follow_clock(self.table, now_ms)
-        return WriteBatch(self.table, self._me, now_ms, self.rules)
+        return WriteBatch(self.table, self._writer, now_ms, self.rules)
 
     def _end_loss_wait_if_found(self) -> None:
         """End the wait for a lost table once a peer has sent a row from before the loss, since that peer has the old
@@ -313,7 +315,7 @@ class NamespaceStore:
         delta = read_delta(data, NEVER)
         if delta.digest is None:
             return True
-        return delta.digest == digest_of(self.table.db) if delta.is_level_with(self.table) else None
+        return delta.digest == digest_of(self.table.db) if delta.has_same_vector(self.table) else None
 
     def vector_digest(self) -> bytes:
         """Return a hash of the version vector and the trash date. It is equal on nodes that have seen the same
@@ -321,30 +323,30 @@ class NamespaceStore:
         """
         return _vector_digest(self.table.version_vector(), self.table.value("expired"))
 
-    def delta_for(self, seen: Mapping[Writer, int]) -> bytes:
-        """Return the encoded delta for a peer with the version vector `seen`."""
-        self.compare(seen)
+    def delta_for(self, vector: Mapping[Writer, int]) -> bytes:
+        """Return the encoded delta for a peer with the version vector `vector`."""
+        self.check_peer_vector(vector)
         frames: list[bytes] = []
-        self.write_delta(seen, self.table, frames.append)
+        self.write_delta(vector, self.table, frames.append)
         return b"".join(frames)
 
-    def compare(self, seen: Mapping[Writer, int]) -> NamesChanged | None:
+    def check_peer_vector(self, vector: Mapping[Writer, int]) -> NamesChanged | None:
         """Examine a requesting peer's version vector. Call this before `write_delta`.
 
         The vector may reveal that this node's disk was rolled back. If it is empty and this table has gaps, the peer
         cannot fill them, so they are closed and the resulting event is returned.
         """
         with self._transaction():
-            self._renumber_if_rolled_back(seen)
-            if seen or not repair_state.has_gaps(self.table):
+            self._renumber_if_rolled_back(vector)
+            if vector or not repair_state.has_gaps(self.table):
                 return None
             batch = self._new_batch(0)
             repair_state.close_gaps(batch, ())
             batch.rows.finish()
             return self._changed(batch.touched)
 
-    def write_delta(self, seen: Mapping[Writer, int], table: Table, write: Callable[[bytes], None]) -> None:
-        """Pass the delta for the version vector `seen` to `write`, frame by frame. `table` may be a second connection,
+    def write_delta(self, vector: Mapping[Writer, int], table: Table, write: Callable[[bytes], None]) -> None:
+        """Pass the delta for the version vector `vector` to `write`, frame by frame. `table` may be a second connection,
         so that writes can go on meanwhile.
         """
         if not self.table.is_checked:
@@ -353,8 +355,8 @@ class NamespaceStore:
         try:
             if repair_state.has_gaps(table):
                 raise PeerError("its list of files is being repaired from the other machines")
-            self._sent_number = max(self._sent_number, table.version_vector().get(self._me, 0))
-            for frame in frames_for(table, seen):
+            self._sent_number = max(self._sent_number, table.version_vector().get(self._writer, 0))
+            for frame in frames_for(table, vector):
                 write(frame)
         finally:
             table.db.execute("ROLLBACK")
@@ -398,7 +400,7 @@ class NamespaceStore:
         self, entries: Iterable[int], contents: ContentsChanged = _NO_CONTENTS, erased: Set[Root] = frozenset()
     ) -> NamesChanged:
         names = [each for entry in sorted(entries) for each in self._entries(entry)]
-        seen = self.table.version_vector()
+        vector = self.table.version_vector()
         latest_ms, expired_ms, lost_ms, remaining_ms, *flags = self.table.values(
             "clock", "expired", loss_wait.LOST, loss_wait.REMAINING, *repair_state.FLAGS
         )
@@ -409,8 +411,8 @@ class NamespaceStore:
             erased=frozenset(contents.gone).intersection(erased),
             entries={name: entry for name, entry in names if name and not name.startswith(HIDDEN)},
             keys=keys_in(self.table) if any(name == KEYS for name, _ in names) else None,
-            version_vector=seen,
-            vector_digest=_vector_digest(seen, expired_ms),
+            version_vector=vector,
+            vector_digest=_vector_digest(vector, expired_ms),
             latest_ms=latest_ms,
             expired_ms=expired_ms,
             is_lost=loss_wait.is_waiting(lost_ms, remaining_ms, latest_ms),
@@ -436,22 +438,24 @@ class NamespaceStore:
         for path, settings in policies.in_entry(name).items():
             if settings.get("copies", copies) not in (copies, *other_copies) and self.table.exists(path):
                 other_copies.add(settings["copies"])
-        beside: dict[str, Entry] = {}
+        conflicts: dict[str, Entry] = {}
         query = "SELECT shown, size, born, root, kind FROM rows WHERE parent = '' AND name = ? AND shown != name"
         for shown, size, at, root, kind in self.table.db.execute(query, (name,)):
-            beside[shown] = Entry(shown, size, 1, copies, at, is_folder=kind == Kind.DAG, root=root, priority=priority)
-        gone = self._conflict_copies.pop(number, set()) - beside.keys()
-        if beside:
-            self._conflict_copies[number] = set(beside)
-        others: list[tuple[str, Entry | None]] = [*beside.items(), *((each, None) for each in sorted(gone))]
+            conflicts[shown] = Entry(
+                shown, size, 1, copies, at, is_folder=kind == Kind.DAG, root=root, priority=priority
+            )
+        gone = self._conflict_copies.pop(number, set()) - conflicts.keys()
+        if conflicts:
+            self._conflict_copies[number] = set(conflicts)
+        others: list[tuple[str, Entry | None]] = [*conflicts.items(), *((each, None) for each in sorted(gone))]
         top = self.table.shown_at(name)
         if top is None and not self.table.has_below(name):
             return [(name, None), *others]
         is_folder = top is None or top.content.kind in (Kind.FOLDER, Kind.DAG)
         root = top.content.root if top is not None else b""
-        size_bytes -= sum(each.size_bytes for each in beside.values())
+        size_bytes -= sum(each.size_bytes for each in conflicts.values())
         changed_ms = max(born, ended or 0)
-        file_count -= len(beside)
+        file_count -= len(conflicts)
         entry = Entry(
             name, size_bytes, file_count, copies, changed_ms, is_folder, root, priority, tuple(sorted(other_copies))
         )
@@ -462,7 +466,7 @@ class NamespaceStore:
     @contextmanager
     def _transaction(self) -> Iterator[None]:
         """Run the body as one atomic transaction. Raises LocalError if the disk fails."""
-        db, numbers = self.table.db, (self._me, self._number_at_start, self._sent_number)
+        db, numbers = self.table.db, (self._writer, self._number_at_start, self._sent_number)
         try:
             db.execute("BEGIN IMMEDIATE")
             yield
@@ -474,8 +478,8 @@ class NamespaceStore:
                 db.execute("ROLLBACK")
             self.table.clear_caches()
             # Restore only after a renumbering: `write_delta` may have raised `_sent_number` in another thread.
-            if self._me != numbers[0]:
-                self._me, self._number_at_start, self._sent_number = numbers
+            if self._writer != numbers[0]:
+                self._writer, self._number_at_start, self._sent_number = numbers
             if isinstance(error, sqlite3.Error):
                 raise damage_in(error) or database_error("the table of names cannot be written", error) from error
             raise
@@ -484,20 +488,20 @@ class NamespaceStore:
             self._high_water_file.write(self.table)
         self.table.trim_wal()
 
-    def _renumber_if_rolled_back(self, seen: Mapping[Writer, int]) -> None:
+    def _renumber_if_rolled_back(self, vector: Mapping[Writer, int]) -> None:
         """Switch to a new writer if a peer has seen numbers of the current one that this node never sent.
 
         That happens when the node was restored to an earlier state. The changes since its start get dots of the new
         writer, or peers would ignore them as already seen.
         """
-        theirs = seen.get(self._me, 0)
-        if theirs <= max(self._number_at_start, self._sent_number):
+        peer_counter = vector.get(self._writer, 0)
+        if peer_counter <= max(self._number_at_start, self._sent_number):
             return
-        old, db = self.table.number_of(self._me), self.table.db
-        token = hashlib.blake2b(self._me + theirs.to_bytes(8, "big"), digest_size=4).digest()
-        since, last = self._number_at_start, self.table.version_vector().get(self._me, 0)
-        self._me = self._me[:32] + token
-        new = self.table.number_of(self._me, self.machine)
+        old, db = self.table.number_of(self._writer), self.table.db
+        token = hashlib.blake2b(self._writer + peer_counter.to_bytes(8, "big"), digest_size=4).digest()
+        since, last = self._number_at_start, self.table.version_vector().get(self._writer, 0)
+        self._writer = self._writer[:32] + token
+        new = self.table.number_of(self._writer, self.machine)
         values = {"old": old, "new": new, "since": since}
         for name, prefix in (("changes", "row_"), ("changes", ""), ("entries", ""), ("rows", "")):
             writer, number = f"{prefix}writer", f"{prefix}number"
@@ -508,6 +512,6 @@ class NamespaceStore:
         self._number_at_start = self._sent_number = 0
 
 
-def _vector_digest(seen: Mapping[Writer, int], expired_ms: int) -> bytes:
-    facts = b"".join(writer + number.to_bytes(8, "big") for writer, number in sorted(seen.items()))
+def _vector_digest(vector: Mapping[Writer, int], expired_ms: int) -> bytes:
+    facts = b"".join(writer + number.to_bytes(8, "big") for writer, number in sorted(vector.items()))
     return hashlib.blake2b(facts + expired_ms.to_bytes(8, "big"), digest_size=16).digest()

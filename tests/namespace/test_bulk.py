@@ -73,7 +73,7 @@ def test_bulk_and_single_rows_give_the_same_table(steps: list[tuple[str, int, st
     in_bulk = played(steps)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(bulk_move, "is_plain", lambda *_arguments: False)
-        patch.setattr(merge, "_PORTION", 1)
+        patch.setattr(merge, "_FRAME_ROWS", 1)
         assert played(steps) == in_bulk
 
 
@@ -161,7 +161,7 @@ def test_a_move_that_makes_one_path_too_long_changes_nothing(pool: Tables) -> No
 
 @pytest.mark.parametrize("at_once", [1, 2, 1000])
 def test_search_finds_the_same_however_the_names_are_cut(pool: Tables, monkeypatch, at_once: int) -> None:
-    monkeypatch.setattr(View, "STRETCH_NAMES_MAX", at_once)
+    monkeypatch.setattr(View, "RANGE_NAMES_MAX", at_once)
     a, _ = pool.nodes
     for path in ("d/Straße", "d/x", "d/y STRASSE", "d/strasse 2/z", "d-e/strasse", "strasse"):
         a.put(path, content(path))

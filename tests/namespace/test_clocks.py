@@ -213,7 +213,7 @@ def test_a_short_keep_goes_by_running_time(lone):
 def test_a_mark_does_not_leave_before_its_row(lone):
     (row,) = lone.rows().values()
     lone.lab.offsets["a"] = 10 * DAY_MS
-    path = hide_markers.mark_path(row.id, hide_markers.BOTH)
+    path = hide_markers.marker_path(row.id, hide_markers.BOTH)
     lone.change(
         lambda w: w.rows.insert(
             w.rows.next_key(), path, Content(Kind.FOLDER), b"", (w.clock, w.clock, row.until, 0), None

@@ -101,7 +101,14 @@ def tell_while_damaged(rng: Random, pool: Pool, folder: Path, kind: str) -> None
     def tell() -> tuple[Any, ...]:
         with closing(Table(folder / FILE, is_reader=True)) as reader:
             news = read_delta(delta_for(reader, seen), NOW)
-        return news.expired, news.writers, news.held, news.digest, {row for row, _ in news.rows()}, set(news.entries)
+        return (
+            news.expired,
+            news.writers,
+            news.remaining,
+            news.digest,
+            {row for row, _ in news.rows()},
+            set(news.entries),
+        )
 
     if bool(seen) not in pool.news:
         pool.news[bool(seen)] = tell()

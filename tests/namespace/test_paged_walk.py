@@ -51,8 +51,8 @@ def test_a_pattern_is_words_or_matches_the_whole_name(text: str, name: str, matc
 def test_steps_of_any_size_find_and_count_every_name_once(steps, stretch: int, limit: int, top: str) -> None:
     with (
         closing(Tables(2, 2)) as pool,
-        patch.object(View, "STRETCH_NAMES_MAX", stretch),
-        patch.object(PastView, "STRETCH_NAMES_MAX", stretch),
+        patch.object(View, "RANGE_NAMES_MAX", stretch),
+        patch.object(PastView, "RANGE_NAMES_MAX", stretch),
         patch.object(paged_walk, "STEP_NAMES_MAX", limit * 10),
     ):
         times = []

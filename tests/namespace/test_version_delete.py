@@ -8,7 +8,7 @@ from name_tables import Tables, content
 
 from ralnode.api import Facts, OccupiedError, limits
 from ralnode.namespace.model import retention
-from ralnode.namespace.model.encodings import MARKS
+from ralnode.namespace.model.encodings import HIDE_MARKERS
 from ralnode.namespace.model.hide_markers import original_of
 from ralnode.namespace.model.rows import DAY_MS, NEVER, decode_facts, encode_facts
 from ralnode.namespace.query.queries import ReadTransaction
@@ -49,7 +49,7 @@ def take(node, *chosen):
 
 
 def marks(node):
-    return [row for row in node.table.rows("1") if row.path.startswith(MARKS)]
+    return [row for row in node.table.rows("1") if row.path.startswith(HIDE_MARKERS)]
 
 
 def confirm(node):

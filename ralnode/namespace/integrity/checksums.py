@@ -26,7 +26,7 @@ class DamagedError(LocalError):
         self.finding = finding
 
 
-class Part(NamedTuple):
+class ChecksummedTable(NamedTuple):
     """A table whose records have checksums. The first of its `columns` is the key."""
 
     number: int
@@ -50,10 +50,12 @@ _FOREIGN: Final = 0
 """The number of the pseudo-digest that counts the writes of releases without checksums."""
 ROWS: Final = 1
 """The part number of the table `rows` in `sums` and `digests`."""
-META: Final = Part(2, "meta", ("key", "value"))
-WRITERS: Final = Part(3, "writers", ("id", "writer", "machine", "seen", "gone"))
-ENTRIES: Final = Part(4, "entries", ("id", "name", "copies", "priority", "origin", "said", "writer", "number"))
-PARTS: Final = (META, WRITERS, ENTRIES, Part(5, "folders", ("id", "path", "time", "root")))
+META: Final = ChecksummedTable(2, "meta", ("key", "value"))
+WRITERS: Final = ChecksummedTable(3, "writers", ("id", "writer", "machine", "seen", "gone"))
+ENTRIES: Final = ChecksummedTable(
+    4, "entries", ("id", "name", "copies", "priority", "origin", "said", "writer", "number")
+)
+SMALL_TABLES: Final = (META, WRITERS, ENTRIES, ChecksummedTable(5, "folders", ("id", "path", "time", "root")))
 """The small tables with checksums. `changes` and `folder_blocks` need none, since an index repeats each of their
 columns.
 """
@@ -70,7 +72,7 @@ _MISMATCH: Final = "a record does not match its checksum"
 
 
 def checksum(*values: Any) -> int:
-    """Return the checksum of a record of one of `PARTS`."""
+    """Return the checksum of a record of one of `SMALL_TABLES`."""
     hashed = _EMPTY_HASH.copy()
     hashed.update(ascii(values).encode())
     return int.from_bytes(hashed.digest())
@@ -130,7 +132,7 @@ CREATE TRIGGER writer_comes AFTER INSERT ON writers BEGIN UPDATE digests SET dig
 CREATE TRIGGER writer_goes AFTER DELETE ON writers BEGIN UPDATE digests SET digest = digest + 1 WHERE part = {_FOREIGN}; END;
 """
 """The tables of checksums and digests. Every run of release 636bb0d that changes anything adds or removes a writer,
-which the two triggers count. `keep_current` cancels the counts that this release causes.
+which the two triggers count. `install_triggers` cancels the counts that this release causes.
 """
 
 
@@ -157,7 +159,7 @@ def _xor(part: str, value: str) -> str:
     return f"UPDATE digests SET digest = (digest | {value}) - (digest & {value}) WHERE part = {part};"
 
 
-def keep_current(db: sqlite3.Connection) -> None:
+def install_triggers(db: sqlite3.Connection) -> None:
     """Install the triggers by which this connection maintains the checksums, and refuses to change or delete a damaged
     record.
 
@@ -183,7 +185,7 @@ def keep_current(db: sqlite3.Connection) -> None:
         f"number = new.number WHERE {_row_place('old')};",
         "AFTER DELETE ON main.rows": f"{check} DELETE FROM sums WHERE {_row_place('old')};",
     }
-    for part in PARTS:
+    for part in SMALL_TABLES:
         check = f"{refuse} {part.checksum('old')} IS NOT {part.stored('old')};"
         triggers |= {
             f"AFTER INSERT ON main.{part.table}": f"INSERT INTO sums VALUES({part.number}, new.{part.columns[0]}, 0, "
@@ -208,11 +210,11 @@ def _compute_all(db: sqlite3.Connection) -> None:
         db.execute(f"DROP {each.replace(' ', ' IF EXISTS ')}")
     run_script(db, TABLES)
     db.execute(f"INSERT INTO sums SELECT {ROWS}, writer, number, {_row_checksum('r')}, {_local('r')} FROM rows r")
-    for part in PARTS:
+    for part in SMALL_TABLES:
         db.execute(
             f"INSERT INTO sums SELECT {part.number}, {part.columns[0]}, 0, {part.checksum('t')}, 0 FROM {part.table} t"
         )
-    titles = {_FOREIGN: "writes of earlier releases", ROWS: "rows"} | {part.number: part.table for part in PARTS}
+    titles = {_FOREIGN: "writes of earlier releases", ROWS: "rows"} | {part.number: part.table for part in SMALL_TABLES}
     digests = dict.fromkeys(titles, 0)
     for number, found in db.execute("SELECT part, sum FROM sums"):
         if found == UNREADABLE:

@@ -33,7 +33,7 @@ class HighWaterMark(NamedTuple):
     """The row digest and the version vector of a commit. They are None and empty if no mark could be read."""
 
     digest: int | None
-    seen: Mapping[Writer, int]
+    vector: Mapping[Writer, int]
 
 
 class HighWaterMarkFile:

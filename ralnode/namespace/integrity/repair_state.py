@@ -22,8 +22,8 @@ from ralnode.namespace.model.table import Table
 from ralnode.namespace.write.batch import WriteBatch
 
 GAPS: Final = "holes"
-"""The `meta` key of the gaps, as a `RowSet`."""
-OPTIONS_AMONG: Final = "options among"
+"""The `meta` key of the gaps, as a `DotSet`."""
+OPTIONS_DOTS: Final = "options among"
 """The `meta` key of the dots under which the lost options of top-level names may have been written."""
 ENDED: Final = "ended"
 """The `meta` key of the dots that were known to have ended when the version vector was lowered below them."""
@@ -37,7 +37,7 @@ FLAGS: Final = (WANTED, OPTIONS_LOST, DIFFERING)
 
 
 @dataclass(frozen=True, slots=True)
-class RowSet:
+class DotSet:
     """A set of dots, which can be stored in the `meta` table as ranges."""
 
     runs: Mapping[Writer, Sequence[tuple[int, int]]]
@@ -52,7 +52,7 @@ class RowSet:
         table.set_value(key, json.dumps({writer.hex(): runs for writer, runs in self.runs.items() if runs}))
 
     @classmethod
-    def load(cls, table: Table, key: str) -> RowSet | None:
+    def load(cls, table: Table, key: str) -> DotSet | None:
         if not (text := table.value(key)):
             return None
         return cls({bytes.fromhex(writer): [(a, b) for a, b in runs] for writer, runs in json.loads(text).items()})
@@ -80,27 +80,27 @@ def close_gaps(batch: WriteBatch, filled_by: Sequence[tuple[Writer, str, int, in
     the rest in an ordinary delta.
     """
     table = batch.table
-    if (gaps := RowSet.load(table, GAPS)) is None:
+    if (gaps := DotSet.load(table, GAPS)) is None:
         return
-    paths = _name_machines(table, filled_by)
-    theirs = {writer: seen for writer, _, seen, _ in filled_by}
-    doubted = (RowSet.load(table, OPTIONS_AMONG) if _lack_options(table) else None) or gaps
-    ended = dict((RowSet.load(table, ENDED) or RowSet({})).runs)
-    for writer, runs in doubted.runs.items():
-        filled, before = theirs.get(writer, 0), table.version_vector().get(writer, 0)
-        if (seen := next((max(first - 1, filled) for first, last in runs if last > filled), None)) is not None:
-            live = _set_back(batch, writer, seen)
+    paths = _restore_machine_names(table, filled_by)
+    peer_vector = {writer: counter for writer, _, counter, _ in filled_by}
+    suspect = (DotSet.load(table, OPTIONS_DOTS) if _has_lost_options(table) else None) or gaps
+    ended = dict((DotSet.load(table, ENDED) or DotSet({})).runs)
+    for writer, runs in suspect.runs.items():
+        filled, before = peer_vector.get(writer, 0), table.version_vector().get(writer, 0)
+        if (counter := next((max(first - 1, filled) for first, last in runs if last > filled), None)) is not None:
+            live = _lower_counter(batch, writer, counter)
             paths.update(row.path for row in live)
             may_live = [*gaps.runs.get(writer, ()), *((row.id.number, row.id.number) for row in live)]
-            ended[writer] = [*missing_runs(may_live, seen + 1, before), *ended.get(writer, ())]
+            ended[writer] = [*missing_runs(may_live, counter + 1, before), *ended.get(writer, ())]
     batch.touched.add_roots(resolve(table, paths))
     if ended:
-        RowSet(ended).store(table, ENDED)
-    for key in (GAPS, OPTIONS_AMONG):
+        DotSet(ended).store(table, ENDED)
+    for key in (GAPS, OPTIONS_DOTS):
         table.set_value(key, 0)
 
 
-def _name_machines(table: Table, writers: Sequence[tuple[Writer, str, int, int]]) -> set[str]:
+def _restore_machine_names(table: Table, writers: Sequence[tuple[Writer, str, int, int]]) -> set[str]:
     """Restore lost machine names from a peer's writers. If any were restored, return the paths of the conflict copies,
     which are named after machines.
     """
@@ -110,13 +110,13 @@ def _name_machines(table: Table, writers: Sequence[tuple[Writer, str, int, int]]
     return set()
 
 
-def _set_back(batch: WriteBatch, writer: Writer, seen: int) -> list[Row]:
-    """Lower a writer's counter to `seen`, and rewrite its rows above that under this node's dots. Return the live ones.
+def _lower_counter(batch: WriteBatch, writer: Writer, counter: int) -> list[Row]:
+    """Lower a writer's counter to `counter`, and rewrite its rows above that under this node's dots. Return the live ones.
 
     If the originals come back from a peer, equal versions of a file count as one.
     """
     table, rows = batch.table, batch.rows
-    values = {"writer": table.number_of(writer), "seen": seen}
+    values = {"writer": table.number_of(writer), "seen": counter}
     later = list(table.rows("r.writer = :writer AND r.number > :seen", **values))
     rows.drop([rows.key(row) for row in later])
     rows.changed.difference_update(map(rows.key, later))
@@ -128,15 +128,15 @@ def _set_back(batch: WriteBatch, writer: Writer, seen: int) -> list[Row]:
     rows.changed_entries.update(entry for (entry,) in table.db.execute(f"SELECT id FROM entries {above}", values))
     table.db.execute(f"DELETE FROM changes {above}", values)
     table.db.execute("UPDATE writers SET seen = :seen, gone = min(gone, :seen) WHERE id = :writer", values)
-    place, number = rows.next_key()
-    table.db.execute("UPDATE writers SET gone = ? WHERE id = ?", (number, place))  # peers still hear of expiries
+    writer_id, number = rows.next_key()
+    table.db.execute("UPDATE writers SET gone = ? WHERE id = ?", (number, writer_id))  # peers still hear of expiries
     return [row for row in later if row.ended == NEVER]
 
 
-def end_returned(batch: WriteBatch) -> None:
+def end_resurrected(batch: WriteBatch) -> None:
     """End the rows that a peer has sent as live, although they had ended before their counter was set back."""
     table = batch.table
-    if (ended := RowSet.load(table, ENDED)) is None:
+    if (ended := DotSet.load(table, ENDED)) is None:
         return
     where = f"r.writer = :writer AND r.number BETWEEN :first AND :last AND r.ended = {NEVER}"
     found = [
@@ -149,48 +149,48 @@ def end_returned(batch: WriteBatch) -> None:
     batch.touched.add_roots(resolve(table, {row.path for row in found}))
     if settings := {path_in(row.facts) for row in found if row.path.startswith(POLICIES)}:
         batch.policy_changed(settings)
-    seen = table.version_vector()
-    left = {writer: [run for run in runs if run[1] > seen.get(writer, 0)] for writer, runs in ended.runs.items()}
+    vector = table.version_vector()
+    left = {writer: [run for run in runs if run[1] > vector.get(writer, 0)] for writer, runs in ended.runs.items()}
     if any(left.values()):
-        RowSet(left).store(table, ENDED)
+        DotSet(left).store(table, ENDED)
     else:
         table.set_value(ENDED, 0)
 
 
-def beyond(counters: Mapping[Writer, int], seen: Mapping[Writer, int]) -> dict[Writer, int]:
-    """Return the entries of the version vector `counters` that are higher than in `seen`."""
-    return {writer: number for writer, number in counters.items() if number > seen.get(writer, 0)}
+def ahead_of(counters: Mapping[Writer, int], vector: Mapping[Writer, int]) -> dict[Writer, int]:
+    """Return the entries of the version vector `counters` that are higher than in `vector`."""
+    return {writer: number for writer, number in counters.items() if number > vector.get(writer, 0)}
 
 
-def want(table: Table, counters: Mapping[Writer, int], *, also_if_seen: bool = False) -> None:
-    """Record that the table must reach this version vector again. With `also_if_seen`, which is for gaps, numbers that
+def require_vector(table: Table, counters: Mapping[Writer, int], *, also_if_reached: bool = False) -> None:
+    """Record that the table must reach this version vector again. With `also_if_reached`, which is for gaps, numbers that
     it has already reached are recorded too.
     """
-    if new := counters if also_if_seen else beyond(counters, table.version_vector()):
+    if new := counters if also_if_reached else ahead_of(counters, table.version_vector()):
         wanted = _wanted(table)
-        table.set_value(WANTED, json.dumps({each.hex(): n for each, n in (wanted | beyond(new, wanted)).items()}))
+        table.set_value(WANTED, json.dumps({each.hex(): n for each, n in (wanted | ahead_of(new, wanted)).items()}))
 
 
 def _wanted(table: Table) -> dict[Writer, int]:
     return {bytes.fromhex(writer): number for writer, number in json.loads(table.value(WANTED) or "{}").items()}
 
 
-def want_options(table: Table, names: Iterable[str], writers: Mapping[Writer, int]) -> None:
+def record_lost_options(table: Table, names: Iterable[str], writers: Mapping[Writer, int]) -> None:
     """Record that the copies and priority of these top-level names are unknown, and which `writers` may have set them."""
     if found := sorted({*names, *json.loads(table.value(OPTIONS_LOST) or "[]")}):
         table.set_value(OPTIONS_LOST, json.dumps(found))
-        RowSet({writer: [(1, seen)] for writer, seen in writers.items()}).store(table, OPTIONS_AMONG)
+        DotSet({writer: [(1, counter)] for writer, counter in writers.items()}).store(table, OPTIONS_DOTS)
 
 
 def end_wait_if_complete(table: Table) -> None:
     """Clear the wanted vector and the list of lost options, if a merge has brought back what they name."""
-    if (wanted := _wanted(table)) and not has_gaps(table) and not beyond(wanted, table.version_vector()):
+    if (wanted := _wanted(table)) and not has_gaps(table) and not ahead_of(wanted, table.version_vector()):
         table.set_value(WANTED, 0)
-    if table.value(OPTIONS_LOST) and not _lack_options(table):
+    if table.value(OPTIONS_LOST) and not _has_lost_options(table):
         table.set_value(OPTIONS_LOST, 0)
 
 
-def _lack_options(table: Table) -> bool:
+def _has_lost_options(table: Table) -> bool:
     query = "SELECT 1 FROM entries WHERE name = ? AND said = 0"
     return any(table.db.execute(query, (name,)).fetchone() for name in json.loads(table.value(OPTIONS_LOST) or "[]"))
 

@@ -28,15 +28,15 @@ from ralnode.namespace.integrity.checksums import (
     META,
     ROWS,
     WRITERS,
+    ChecksummedTable,
     DamagedError,
-    Part,
     checksum,
     row_checksum,
 )
 from ralnode.namespace.integrity.high_water_mark import HighWaterMark, HighWaterMarkFile
 from ralnode.namespace.integrity.page_reader import Pages
 from ralnode.namespace.integrity.readability import require_readable
-from ralnode.namespace.integrity.repair_state import RowSet, missing_runs
+from ralnode.namespace.integrity.repair_state import DotSet, missing_runs
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import NEVER, WRITER_BYTES, Dot, Row, Runs, Writer, entry_of, join, joined, node_of
 from ralnode.namespace.model.table import FILE, Table
@@ -134,14 +134,14 @@ def _rebuild(path: Path, writer: Writer, machine: str) -> str:
     for ending in _ENDINGS:
         Path(f"{building}{ending}").unlink(missing_ok=True)
     with path.open("rb") as file:
-        remains = _Remains(Pages(file), HighWaterMarkFile(path.parent).read())
+        remains = _IntactRecords(Pages(file), HighWaterMarkFile(path.parent).read())
     with closing(Table(building)) as table:
         table.db.execute("BEGIN")
         remains.write(table, writer, machine)
         table.db.execute("COMMIT")
         if table.db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]:
             raise LocalError(f"cannot repair {path}: another program has {building} open. Nothing is lost")
-    if remains.is_whole:
+    if remains.is_complete:
         return f"All {len(remains.rows):,} rows were saved."
     return f"{len(remains.rows):,} rows were saved; the others come back from any machine that knows them."
 
@@ -158,14 +158,14 @@ def _checkpoint(path: Path) -> None:
 
 
 @dataclass(slots=True)
-class _Sums:
+class _Checksums:
     """The checksums that were recovered for one table, by (id, number), and that table's digest."""
 
     found: dict[tuple[Any, Any], Any] = field(default_factory=dict)
     digest: Any = None
 
     @property
-    def are_whole(self) -> bool:
+    def are_complete(self) -> bool:
         """Tell whether all checksums were recovered, judging by the digest."""
         return bool(_xor(self.found.values()) == self.digest)
 
@@ -178,14 +178,14 @@ def _xor(sums: Iterable[Any]) -> int:
     return reduce(xor, (each for each in sums if type(each) is int), 0)
 
 
-class _Remains:
+class _IntactRecords:
     """The trustworthy records of a damaged file. A record is trusted if it matches its checksum, or if its whole table
     matches the digest.
     """
 
     def __init__(self, pages: Pages, high_water_mark: HighWaterMark) -> None:
         self._found: dict[tuple[bool, int], list[list[Any]]] = {each: [] for each in (_PAIR, _WRITER, _ENTRY, _DIGEST)}
-        self._sums = {number: _Sums() for number in (ROWS, META.number, WRITERS.number, ENTRIES.number)}
+        self._sums = {number: _Checksums() for number in (ROWS, META.number, WRITERS.number, ENTRIES.number)}
         for has_rowid, values in pages.records({_SUM, *self._found}):
             if (shape := (has_rowid, len(values))) != _SUM:
                 self._found[shape].append(values)
@@ -200,27 +200,27 @@ class _Remains:
         recognised as damaged.
         """
         self._meta: dict[str, Any] = {}
-        for key, value in self._good(META, [each for each in self._found[_PAIR] if _is_meta(*each)]):
+        for key, value in self._intact(META, [each for each in self._found[_PAIR] if _is_meta(*each)]):
             self._meta.setdefault(key, value)  # `meta` begins earlier in the file
-        self._counted = {each[0]: each[1:] for each in self._good(WRITERS, self._found[_WRITER]) if _is_writer(each)}
+        self._counted = {each[0]: each[1:] for each in self._intact(WRITERS, self._found[_WRITER]) if _is_writer(each)}
         self._writers = {number: name for name, number in self._found[_PAIR] if _is_name(name) and type(number) is int}
         self._writers |= {number: each[0] for number, each in self._counted.items()}
         self.rows: dict[Dot, Row] = {}
         self._read_rows(pages, high_water_mark)
         self._high_water_mark = high_water_mark
 
-    def _good(self, part: Part, records: list[list[Any]]) -> list[list[Any]]:
+    def _intact(self, part: ChecksummedTable, records: list[list[Any]]) -> list[list[Any]]:
         sums, records = self._sums[part.number], [each[: len(part.columns)] for each in records]
         if not self._is_checked or _xor(checksum(*each) for each in records) == sums.digest:
             return records
-        if sums.are_whole:
+        if sums.are_complete:
             return [each for each in records if sums.found.get((each[0], 0)) == checksum(*each)]
         return [each for each in records if sums.allows((each[0], 0), checksum(*each))]
 
     def _read_rows(self, pages: Pages, high_water_mark: HighWaterMark) -> None:
-        """Recover the rows, and set `is_whole` if a stored digest proves that none is missing."""
-        sums, computed, doubtful = self._sums[ROWS], dict[Dot, int](), dict[Dot, Row]()
-        are_sums_whole = self._is_checked and _xor(sums.found.values()) in (sums.digest, high_water_mark.digest)
+        """Recover the rows, and set `is_complete` if a stored digest proves that none is missing."""
+        sums, computed, mismatched = self._sums[ROWS], dict[Dot, int](), dict[Dot, Row]()
+        are_sums_complete = self._is_checked and _xor(sums.found.values()) in (sums.digest, high_water_mark.digest)
         for _, (number_of_writer, number, _entry, *values, _shown) in pages.records({_ROW}):
             writer = self._writers.get(number_of_writer)
             if writer is None or (row := _row(writer, number, values)) is None:
@@ -228,49 +228,49 @@ class _Remains:
             found, key = row_checksum(writer, (number, *values)), (number_of_writer, number)
             if self._is_checked and sums.found.get(key) == found:
                 self.rows[row.id], computed[row.id] = row, found
-            elif self._is_checked and (are_sums_whole or key in sums.found):
-                doubtful[row.id] = row
+            elif self._is_checked and (are_sums_complete or key in sums.found):
+                mismatched[row.id] = row
                 computed.setdefault(row.id, found)
             elif (other := self.rows.setdefault(row.id, row)) is row:
                 computed[row.id] = found
             elif is_same_version(row, other):
                 self.rows[row.id] = join(row, other)
-        for rows in (self.rows, doubtful | self.rows):
+        for rows in (self.rows, mismatched | self.rows):
             self._digest = _xor(computed[each] for each in rows)
-            self.is_whole = self._is_checked and self._digest in (sums.digest, high_water_mark.digest)
-            if self.is_whole:
+            self.is_complete = self._is_checked and self._digest in (sums.digest, high_water_mark.digest)
+            if self.is_complete:
                 self.rows = rows
                 break
-        self._expected = [key for key in sums.found if type(key[1]) is int] if are_sums_whole else None
+        self._expected = [key for key in sums.found if type(key[1]) is int] if are_sums_complete else None
         """The keys of all rows that the table had, or None if they are unknown."""
 
-    def write(self, table: Table, me: Writer, machine: str) -> None:
-        """Fill an empty table. Each row that has ended counts as changed by `me`, which replaces the lost `changes`."""
+    def write(self, table: Table, own_writer: Writer, machine: str) -> None:
+        """Fill an empty table. Each row that has ended counts as changed by `own_writer`, which replaces the lost `changes`."""
         entries = self._entries()
-        writers = self._counters(entries, {node_of(me): machine})
-        places = {each[0]: place for place, each in enumerate(writers)}
+        writers = self._counters(entries, {node_of(own_writer): machine})
+        indexes = {each[0]: index for index, each in enumerate(writers)}
         changed = [(len(writers), 1)]
         times = (time for row in self.rows.values() for time in (row.born, row.ended) if time != NEVER)
         delta = Delta(
             expired=self._meta.get("expired", 0),
             latest=max(self._meta.get("clock", 0), max(times, default=0)),
-            writers=[*writers, (me, machine, 1, 0)],
-            entries=[(*each[:5], places[writer], each[6]) for each, writer in entries if writer],
-            held=None,
+            writers=[*writers, (own_writer, machine, 1, 0)],
+            entries=[(*each[:5], indexes[writer], each[6]) for each, writer in entries if writer],
+            remaining=None,
             rows=lambda _text="": (
                 (row, changed if row.ended != NEVER or row.is_conflict_copy else []) for row in self.rows.values()
             ),
         )
-        table.number_of(me, machine)
-        merge(WriteBatch(table, me, 0), delta)
+        table.number_of(own_writer, machine)
+        merge(WriteBatch(table, own_writer, 0), delta)
         for key in ("lost", repair_state.ENDED, *repair_state.FLAGS):
             table.set_value(key, self._meta.get(key, 0))
         if remaining_ms := self._meta.get(loss_wait.REMAINING):
             table.set_value(loss_wait.REMAINING, remaining_ms)
         if self._has_forgotten(repair_state.WANTED):
             loss_wait.begin(table, delta.latest)
-        table.set_value("is_used", int(bool(self.rows) or self.is_whole))  # else it is lost altogether
-        self._record_lack(table, {each[0]: each[2] for each in writers if each[2]}, {each[0] for each, _ in entries})
+        table.set_value("is_used", int(bool(self.rows) or self.is_complete))  # else it is lost altogether
+        self._record_gaps(table, {each[0]: each[2] for each in writers if each[2]}, {each[0] for each, _ in entries})
 
     def _has_forgotten(self, key: str) -> bool:
         """Tell whether a `meta` value was lost, and its checksum shows that it was not 0."""
@@ -280,7 +280,7 @@ class _Remains:
     def _entries(self) -> list[tuple[tuple[str, int, int, str, int, int, int], Writer | None]]:
         """Return the good entries, each with the writer of its options if it has any."""
         found = []
-        for _, *values in self._good(ENTRIES, self._found[_ENTRY]):
+        for _, *values in self._intact(ENTRIES, self._found[_ENTRY]):
             with suppress(ValueError):
                 entry = read_entry(values, NEVER)
                 if not entry[4] or entry[5] in self._writers:
@@ -293,37 +293,41 @@ class _Remains:
         """Return the writers as in `Delta.writers`. A writer whose record is damaged gets the highest number that it is
         known to have reached.
         """
-        seen = dict(self._high_water_mark.seen) if self._digest == self._high_water_mark.digest else {}
-        reached = [*self.rows, *((writer, each[6]) for each, writer in entries if writer), *self._expected_ids()]
+        vector = dict(self._high_water_mark.vector) if self._digest == self._high_water_mark.digest else {}
+        reached = [*self.rows, *((writer, each[6]) for each, writer in entries if writer), *self._expected_dots()]
         for writer, number in reached:
-            seen[writer] = max(number, seen.get(writer, 0))
+            vector[writer] = max(number, vector.get(writer, 0))
         machines |= {node_of(writer): machine for writer, machine, _, _ in self._counted.values()}
-        found = {writer: (writer, machines.get(node_of(writer), ""), number, number) for writer, number in seen.items()}
+        found = {
+            writer: (writer, machines.get(node_of(writer), ""), number, number) for writer, number in vector.items()
+        }
         for writer, machine, number, gone in self._counted.values():
-            found[writer] = (writer, machine, max(number, 0 if self._is_checked else seen.get(writer, 0)), gone)
+            found[writer] = (writer, machine, max(number, 0 if self._is_checked else vector.get(writer, 0)), gone)
         return list(found.values())
 
-    def _expected_ids(self) -> Iterator[Dot]:
+    def _expected_dots(self) -> Iterator[Dot]:
         return (
             Dot(self._writers[writer], number) for writer, number in self._expected or () if writer in self._writers
         )
 
-    def _record_lack(self, table: Table, seen: Mapping[Writer, int], good_entries: set[str]) -> None:
+    def _record_gaps(self, table: Table, vector: Mapping[Writer, int], good_entries: set[str]) -> None:
         """Record the new table's gaps, its wanted version vector and its lost options."""
         named = {entry_of(row.path) for row in self.rows.values() if not row.path.startswith(HIDDEN)}
-        repair_state.want_options(table, named - good_entries, seen)
+        repair_state.record_lost_options(table, named - good_entries, vector)
         had_gaps = self._meta.get(repair_state.GAPS) or self._has_forgotten(repair_state.GAPS)
         runs: dict[Writer, list[tuple[int, int]]] = {}
-        if had_gaps or (not self.is_whole and self._expected is None):  # lost and expired rows look alike
+        if had_gaps or (not self.is_complete and self._expected is None):  # lost and expired rows look alike
             taken = _runs_of(self.rows)
-            runs = {writer: missing_runs(taken.get(writer, ()), 1, number) for writer, number in seen.items()}
-        elif not self.is_whole:
-            runs = _runs_of(set(self._expected_ids()) - self.rows.keys())
-        lacks_machines = not seen.keys() <= {each[0] for each in self._counted.values()}
-        if had_gaps or not self.is_whole or lacks_machines or table.value(repair_state.OPTIONS_LOST):
-            RowSet(runs).store(table, repair_state.GAPS)
-        if not self.is_whole:
-            repair_state.want(table, {writer: each[-1][1] for writer, each in runs.items() if each}, also_if_seen=True)
+            runs = {writer: missing_runs(taken.get(writer, ()), 1, number) for writer, number in vector.items()}
+        elif not self.is_complete:
+            runs = _runs_of(set(self._expected_dots()) - self.rows.keys())
+        has_lost_machines = not vector.keys() <= {each[0] for each in self._counted.values()}
+        if had_gaps or not self.is_complete or has_lost_machines or table.value(repair_state.OPTIONS_LOST):
+            DotSet(runs).store(table, repair_state.GAPS)
+        if not self.is_complete:
+            repair_state.require_vector(
+                table, {writer: each[-1][1] for writer, each in runs.items() if each}, also_if_reached=True
+            )
 
 
 def _runs_of(rows: Iterable[Dot]) -> dict[Writer, list[tuple[int, int]]]:

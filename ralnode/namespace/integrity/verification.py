@@ -16,12 +16,12 @@ from ralnode.api.disk_errors import is_damage
 from ralnode.api.migrations import read_user_version
 from ralnode.namespace.integrity import checksums
 from ralnode.namespace.integrity.checksums import (
-    PARTS,
     ROW_FIELDS,
     ROWS,
+    SMALL_TABLES,
     STORED,
+    ChecksummedTable,
     DamagedError,
-    Part,
     digest_of,
     row_checksum,
 )
@@ -50,7 +50,7 @@ def damage_in(error: BaseException) -> DamagedError | None:
 def check_all(db: sqlite3.Connection) -> None:
     """Verify every page and record. If another connection may write, call this within a transaction."""
     check_structure(db)
-    check_parts(db)
+    check_small_tables(db)
     writers = dict(db.execute("SELECT id, writer FROM writers"))
     rows = db.execute(f"SELECT writer, {', '.join(ROW_FIELDS)}, {STORED} FROM rows r")
     _compare(db, ROWS, "rows", ((row_checksum(writers.get(row[0]), row[1:17]), row[17]) for row in rows))
@@ -58,11 +58,11 @@ def check_all(db: sqlite3.Connection) -> None:
         raise DamagedError("the totals of a folder are wrong")
 
 
-def check_parts(db: sqlite3.Connection) -> None:
+def check_small_tables(db: sqlite3.Connection) -> None:
     """Check the schema and the small tables: all but the rows, at a cost that does not depend on them."""
     _check_schema(db, schema.TABLES + checksums.TABLES)
-    for part in PARTS:
-        check_part(db, part)
+    for part in SMALL_TABLES:
+        check_small_table(db, part)
 
 
 def check_structure(db: sqlite3.Connection) -> None:
@@ -88,13 +88,13 @@ def check_version(db: sqlite3.Connection) -> None:
         raise DamagedError("its version is wrong")
 
 
-def check_part(db: sqlite3.Connection, part: Part) -> None:
+def check_small_table(db: sqlite3.Connection, part: ChecksummedTable) -> None:
     """Check that one table has all its records, and each as it was written."""
     found = db.execute(f"SELECT {', '.join(part.columns)}, {part.stored('t')} FROM {part.table} t")
     _compare(db, part.number, part.table, ((checksums.checksum(*each[:-1]), each[-1]) for each in found))
 
 
-def numbers_held(db: sqlite3.Connection, writers: Iterable[int]) -> list[list[int]]:
+def remaining_numbers(db: sqlite3.Connection, writers: Iterable[int]) -> list[list[int]]:
     """Return the numbers of each writer's rows as packed `Runs`. Raises DamagedError unless all rows together match the
     digest.
     """
@@ -109,10 +109,10 @@ def numbers_held(db: sqlite3.Connection, writers: Iterable[int]) -> list[list[in
             digest, last = digest ^ stored, number
             yield number
 
-    held = [Runs.pack(numbers(writer)) for writer in writers]
+    remaining = [Runs.pack(numbers(writer)) for writer in writers]
     if digest != digest_of(db):
         raise DamagedError("rows are missing")
-    return held
+    return remaining
 
 
 def count_rows(db: sqlite3.Connection, writer: int, after: int) -> int:

@@ -50,11 +50,11 @@ _ROOT, _PARENT, _NAME, _WRITER, _ENTRY, _COPIES, _PRIORITY, _SHOWN_COUNT = 0, 2,
 
 def sources_of(table: Table, roots: Iterable[Root]) -> list[Source]:
     """Return a `Source` for each of these roots that some row refers to, in ascending order of root."""
-    roots, found, maker = sorted(roots), list[Source](), _SourceMaker(table)
+    roots, found, builder = sorted(roots), list[Source](), _SourceBuilder(table)
     for start in range(0, len(roots), _ROOTS_PER_QUERY):
         some = roots[start : start + _ROOTS_PER_QUERY]
         rows = table.db.execute(_BY_ENTRY.format(values=",".join(["(?)"] * len(some))), some)
-        found += [maker.make(list(group)) for _, group in groupby(rows, itemgetter(_ROOT))]
+        found += [builder.make(list(group)) for _, group in groupby(rows, itemgetter(_ROOT))]
     return found
 
 
@@ -62,13 +62,13 @@ def sources_after(table: Table, position: Position, row_count: int) -> tuple[lis
     """Return the contents of the rows after a cursor, and the next cursor or None at the end. A content may appear in
     several calls.
     """
-    rows, maker = table.db.execute(_IN_ORDER, (*position, row_count)).fetchall(), _SourceMaker(table)
-    found = [maker.make([row]) for row in rows if not row[-1]]
+    rows, builder = table.db.execute(_IN_ORDER, (*position, row_count)).fetchall(), _SourceBuilder(table)
+    found = [builder.make([row]) for row in rows if not row[-1]]
     found += sources_of(table, {row[_ROOT] for row in rows if row[-1]})
     return found, (rows[-1][_WRITER], rows[-1][-2]) if len(rows) == row_count else None
 
 
-class _SourceMaker:
+class _SourceBuilder:
     def __init__(self, table: Table) -> None:
         self._table = table
         self._policies = Policies(table)

@@ -1,7 +1,7 @@
 """Stores what S3 versioning needs to know beyond the ordinary rows. Older releases relay all of it unread.
 
-- A *mark* (hide marker) hides a row's version, its deletion, or both from gateways. It is a hidden row that has ended
-  at birth, is named after the dot of its row, and is kept as long as that row. Marks only accumulate, so they merge in
+- A *hide marker* hides a row's version, its deletion, or both from gateways. It is a hidden row that has ended
+  at birth, is named after the dot of its row, and is kept as long as that row. Markers only accumulate, so they merge in
   any order.
 - A row that makes an earlier version current again names that *original* at the end of its facts, so the version keeps
   its id.
@@ -18,19 +18,19 @@ from typing import Final, NamedTuple
 
 from ralnode.api import Facts
 from ralnode.engine.encoding import dagcbor, fields
-from ralnode.namespace.model.encodings import HIDE_MARKER_ROW, MARKS
+from ralnode.namespace.model.encodings import HIDE_MARKER_ROW, HIDE_MARKERS
 from ralnode.namespace.model.rows import FACTS_BYTES_MAX, WRITER_BYTES, Dot, Row, clamp_time, encode_facts, split
 from ralnode.namespace.model.table import Table
 
-MARKS_A_ROW: Final = (
+MARKED_ROW_EXISTS: Final = (
     "EXISTS (SELECT 1 FROM rows m WHERE m.number = CAST(r.name AS INTEGER) "
-    f"AND m.writer = (SELECT id FROM writers WHERE '{MARKS}' || lower(hex(writer)) = r.parent))"
+    f"AND m.writer = (SELECT id FROM writers WHERE '{HIDE_MARKERS}' || lower(hex(writer)) = r.parent))"
 )
-"""Selects the marks whose row still exists. Fewer clock gaps delay a mark's expiry than its older row's, so expiry uses
-this condition to make the mark outlast the row.
+"""Selects the markers whose row still exists. Fewer clock gaps delay a marker's expiry than its older row's, so expiry uses
+this condition to make the marker outlast the row.
 """
 VERSION: Final = "v"
-"""The suffix of a mark that hides a version. `END` hides the deletion that ended it."""
+"""The suffix of a marker that hides a version. `END` hides the deletion that ended it."""
 END: Final = "e"
 BOTH: Final = VERSION + END
 DELETION: Final = encode_facts(Facts(meta={"row": "deletion"}))
@@ -68,39 +68,39 @@ def with_original(facts: bytes, original: Original, born: int) -> bytes:
     return found if len(found) <= FACTS_BYTES_MAX else facts
 
 
-def mark_path(row: Dot, parts: str) -> str:
-    """Return the hidden path of the mark that hides `parts` (`VERSION`, `END` or `BOTH`) of a row."""
-    return f"{MARKS}{row.writer.hex()}/{row.number}.{parts}"
+def marker_path(row: Dot, parts: str) -> str:
+    """Return the hidden path of the marker that hides `parts` (`VERSION`, `END` or `BOTH`) of a row."""
+    return f"{HIDE_MARKERS}{row.writer.hex()}/{row.number}.{parts}"
 
 
 def hidden_parts(table: Table, row: Row) -> str:
-    """Return a string that contains `VERSION` if a mark hides the row's version, and `END` if one hides its
+    """Return a string that contains `VERSION` if a marker hides the row's version, and `END` if one hides its
     deletion.
     """
-    parent, name = split(mark_path(row.id, ""))
+    parent, name = split(marker_path(row.id, ""))
     query = "SELECT name FROM rows WHERE parent = ? AND name > ? AND name < ?"
     return "".join(each for (each,) in table.db.execute(query, (parent, name, f"{name}~")))
 
 
 def is_hidden_sql(part: str) -> str:
-    """Return the SQL condition that selects the `rows r` of which a mark hides this part."""
+    """Return the SQL condition that selects the `rows r` of which a marker hides this part."""
     return (
-        f"EXISTS (SELECT 1 FROM rows m WHERE m.parent = '{MARKS}' || (SELECT lower(hex(writer)) FROM writers WHERE id = r.writer) "
+        f"EXISTS (SELECT 1 FROM rows m WHERE m.parent = '{HIDE_MARKERS}' || (SELECT lower(hex(writer)) FROM writers WHERE id = r.writer) "
         f"AND m.name IN (r.number || '.{part}', r.number || '.{BOTH}'))"
     )
 
 
-def marked_row(table: Table, mark: Row) -> Row | None:
-    """Return the row to which a mark refers, or None if that row is gone or `mark` is no mark."""
-    if not mark.path.startswith(MARKS):
+def marked_row(table: Table, marker: Row) -> Row | None:
+    """Return the row to which a marker refers, or None if that row is gone or `marker` is no marker."""
+    if not marker.path.startswith(HIDE_MARKERS):
         return None
-    writer, _, name = mark.path.removeprefix(MARKS).partition("/")
+    writer, _, name = marker.path.removeprefix(HIDE_MARKERS).partition("/")
     where = "r.writer = (SELECT id FROM writers WHERE lower(hex(writer)) = :writer) AND r.number = :number"
     return next(table.rows(where, writer=writer, number=name.partition(".")[0]), None)
 
 
-def outliving(table: Table) -> Iterator[tuple[Row, int]]:
-    """Yield the marks that would be kept longer than their rows, each with the stay in milliseconds that it needs."""
-    for mark in list(table.rows(HIDE_MARKER_ROW)):
-        if (row := marked_row(table, mark)) and row.kept_until < mark.kept_until:
-            yield mark, row.kept_until - mark.ended
+def overlong_markers(table: Table) -> Iterator[tuple[Row, int]]:
+    """Yield the markers that would be kept longer than their rows, each with the stay in milliseconds that it needs."""
+    for marker in list(table.rows(HIDE_MARKER_ROW)):
+        if (row := marked_row(table, marker)) and row.kept_until < marker.kept_until:
+            yield marker, row.kept_until - marker.ended

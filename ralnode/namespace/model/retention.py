@@ -199,9 +199,9 @@ def room_in_quotas(
                 having_content.append(folder)
                 size_bytes = 0
             if size_bytes + new_name_bytes and bounds.get(folder, NEVER) + size_bytes + new_name_bytes > quota_bytes:
-                going = {row.content.root for row in found}
+                evicted = {row.content.root for row in found}
                 charge = _Charge(path, content.root, size_bytes, new_name_bytes)
-                found += _room_in_quota(table, charge, folder, quota_bytes, going, now_ms)
+                found += _room_in_quota(table, charge, folder, quota_bytes, evicted, now_ms)
     # Writing the row will add its size to the bound, although its content is counted already.
     for folder in bounds.keys() & having_content:
         bounds[folder] -= content.size_bytes
@@ -218,9 +218,9 @@ class _Charge(NamedTuple):
 
 
 def _room_in_quota(
-    table: Table, charge: _Charge, folder: str, quota_bytes: int, going: set[Root], now_ms: int
+    table: Table, charge: _Charge, folder: str, quota_bytes: int, evicted: set[Root], now_ms: int
 ) -> list[Row]:
-    """Return the trash rows to evict from one folder, preferring the contents that are already `going` for another
+    """Return the trash rows to evict from one folder, preferring the contents that are already `evicted` for another
     quota.
     """
     content_bytes, trash_bytes, all_name_bytes = _totals(table, folder)
@@ -229,13 +229,13 @@ def _room_in_quota(
     added_bytes = (
         charge.size_bytes + max(0, all_name_bytes + charge.name_bytes - NAME_ALLOWANCE_BYTES) - charged_name_bytes
     )
-    lacking_bytes, found = used_bytes + added_bytes - quota_bytes if added_bytes else 0, list[Row]()
-    candidates = victims(table, now_ms, charge.path, folder) if lacking_bytes > 0 else []
-    for victim in sorted(candidates, key=lambda victim: victim.root not in going):
-        if lacking_bytes > 0 and victim.root != charge.root:
+    shortfall_bytes, found = used_bytes + added_bytes - quota_bytes if added_bytes else 0, list[Row]()
+    candidates = victims(table, now_ms, charge.path, folder) if shortfall_bytes > 0 else []
+    for victim in sorted(candidates, key=lambda victim: victim.root not in evicted):
+        if shortfall_bytes > 0 and victim.root != charge.root:
             found += victim.rows
-            lacking_bytes -= victim.size_bytes
-    if lacking_bytes > 0:
+            shortfall_bytes -= victim.size_bytes
+    if shortfall_bytes > 0:
         used = QuotaUsage(used_bytes, trash_bytes, charged_name_bytes)
         cause = QuotaExcessError(charge.path, added_bytes, folder, quota_bytes, used)
         raise QuotaError(str(cause)) from cause

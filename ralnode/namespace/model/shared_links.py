@@ -94,24 +94,24 @@ def _link_of(row: Row) -> SharedLink | None:
     return None
 
 
-def add_link(batch: WriteBatch, asked: SharedLink) -> SharedLink:
+def add_link(batch: WriteBatch, requested: SharedLink) -> SharedLink:
     """Store a link, bound to what is at its path now, and delete the expired links. Raises NotFoundError and
     RefusedError.
     """
     txn = ReadTransaction(batch.table)
-    found = _find(txn, asked.path)
+    found = _find(txn, requested.path)
     if found is None:
-        raise NotFoundError(f"there is no file or folder {asked.path[:200]!r} any more. Nothing was changed")
-    live = {each.id for each in links_in(txn) if is_live(each, asked.pool, asked.created_unix_ms)}
+        raise NotFoundError(f"there is no file or folder {requested.path[:200]!r} any more. Nothing was changed")
+    live = {each.id for each in links_in(txn) if is_live(each, requested.pool, requested.created_unix_ms)}
     if len(live) >= LINKS_MAX:
         raise RefusedError(f"there are {LINKS_MAX:,} links already; remove one first. Nothing was changed")
-    link = replace(asked, content=found.content, latest_ms=_latest_births(txn, found.entry))
+    link = replace(requested, content=found.content, latest_ms=_latest_births(txn, found.entry))
     facts = _facts_of(link, batch.clock)
-    ages = batch.table.ages(asked.created_unix_ms)  # a clock that is ahead must not delete links
+    ages = batch.table.ages(requested.created_unix_ms)  # a clock that is ahead must not delete links
     live |= {
         each.id
         for each in links_in(txn)
-        if each.pool == asked.pool
+        if each.pool == requested.pool
         and each.created_unix_ms > ages.date_before(each.expires_unix_ms - each.created_unix_ms)
     }
     for name in sorted(txn.files_in(LINKS).keys() - live):

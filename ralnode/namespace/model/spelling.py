@@ -54,7 +54,7 @@ def resolve(table: Table, path: str, *, with_trash: bool = False) -> str:
     return "/".join(names)
 
 
-def settings_evaded(table: Table, policies: Policies, path: str) -> Iterator[str]:
+def respelled_settings(table: Table, policies: Policies, path: str) -> Iterator[str]:
     """Yield the paths with settings of which a write to this path would create a second spelling."""
     if path.isascii():
         return

@@ -20,8 +20,8 @@ from ralnode.namespace.integrity import checksums
 from ralnode.namespace.integrity.checksums import STORED, DamagedError, row_checksum
 from ralnode.namespace.integrity.verification import (
     check_all,
-    check_parts,
     check_side_tables,
+    check_small_tables,
     check_structure,
     check_version,
     damage_in,
@@ -141,12 +141,12 @@ class Table:
             check_structure(self.db)
             migrate(self.db, path, checksums.SCHEMA, report)
         elif defers_check:
-            check_parts(self.db)
+            check_small_tables(self.db)
             self.is_checked = False
         else:
             check_all(self.db)
         checkpoint_old_wal(self.db)
-        checksums.keep_current(self.db)
+        checksums.install_triggers(self.db)
         for each in _SCRATCH:
             self.db.execute(f"CREATE TEMP TABLE {each}")
 

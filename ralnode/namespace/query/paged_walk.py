@@ -44,64 +44,64 @@ class Walk:
 
 
 def find_step(
-    view: View, walk: Walk, pattern: Pattern, limit: int, visit: Callable[[NameRange], None] = lambda _stretch: None
+    view: View, walk: Walk, pattern: Pattern, limit: int, visit: Callable[[NameRange], None] = lambda _range: None
 ) -> tuple[list[DirEntry], str]:
     """Return the next entries whose names match, and the next cursor. Only conflict copies may exceed `limit`. `visit`
     gets each range of names that was examined.
     """
     found: list[DirEntry] = []
-    work, place = 0, walk.start
-    for stretch, end in _stretches(view, walk):
+    work, cursor = 0, walk.start
+    for name_range, end in _ranges(view, walk):
         if work >= STEP_NAMES_MAX or len(found) >= limit:
-            return found, place
-        is_entered = not stretch.after and stretch.folder != walk.top and place != f"{stretch.folder}/"
-        if is_entered and pattern.matches(split(stretch.folder)[1]):
-            found.append(view.stat(stretch.folder) or DirEntry(stretch.folder, None))
-        last = stretch.after
-        for name, entry in view.matching(stretch, pattern):
+            return found, cursor
+        is_entered = not name_range.after and name_range.folder != walk.top and cursor != f"{name_range.folder}/"
+        if is_entered and pattern.matches(split(name_range.folder)[1]):
+            found.append(view.stat(name_range.folder) or DirEntry(name_range.folder, None))
+        last = name_range.after
+        for name, entry in view.matching(name_range, pattern):
             if name != last and len(found) >= limit:
-                visit(NameRange(stretch.folder, stretch.after, [last] if last else []))
-                return found, f"{stretch.folder}/{last}"
+                visit(NameRange(name_range.folder, name_range.after, [last] if last else []))
+                return found, f"{name_range.folder}/{last}"
             last = name
             if not entry.path.startswith(HIDDEN) and not (entry.is_folder and view.has_below(entry.path)):
                 found.append(entry)
-        visit(stretch)
-        work, place = work + len(stretch.names) + _FOLDER_NAMES, end
+        visit(name_range)
+        work, cursor = work + len(name_range.names) + _FOLDER_NAMES, end
     return found, ""
 
 
 def count_step(view: View, walk: Walk, totals: Totals, depth: int, work_max: int) -> tuple[str, int]:
     """Add the next files to the totals of their folders, down to `depth`. Return the next cursor and the work done."""
-    work, place = 0, walk.start
+    work, cursor = 0, walk.start
 
     def add(folder: str, count: int, size_bytes: int) -> None:
         for each in (walk.top, *(each for each in (*folders_above(folder), folder) if 0 < walk.level(each) <= depth)):
             before = totals.get(each, (0, 0))
             totals[each] = (before[0] + count, before[1] + size_bytes)
 
-    for stretch, end in _stretches(view, walk):
+    for name_range, end in _ranges(view, walk):
         if work >= work_max:
-            return place, work
-        add(stretch.folder, *view.totals(stretch))
-        if walk.level(stretch.folder) < depth:
-            for path, kind, size_bytes in view.folder_rows(stretch):
+            return cursor, work
+        add(name_range.folder, *view.totals(name_range))
+        if walk.level(name_range.folder) < depth:
+            for path, kind, size_bytes in view.folder_rows(name_range):
                 before = totals.get(path, (0, 0))
                 totals[path] = (before[0] + 1, before[1] + size_bytes) if kind == Kind.DAG else before
-        work, place = work + len(stretch.names) + _FOLDER_NAMES, end
+        work, cursor = work + len(name_range.names) + _FOLDER_NAMES, end
     return "", work
 
 
-def _stretches(view: View, walk: Walk) -> Iterator[tuple[NameRange, str]]:
+def _ranges(view: View, walk: Walk) -> Iterator[tuple[NameRange, str]]:
     """Yield each range of names from the walk's start on, with the cursor after it. Each folder has at least one
     range.
     """
     folder, _, after = walk.start.rpartition("/") if walk.start else (walk.top, "", "")
     while True:
-        stretch = view.stretch(folder, after) if walk.is_read(folder) else NameRange(folder, after, [])
-        after = stretch.names[-1] if stretch.names else after
+        name_range = view.name_range(folder, after) if walk.is_read(folder) else NameRange(folder, after, [])
+        after = name_range.names[-1] if name_range.names else after
         if f"{folder}/{after}" != walk.start:  # or a small step might never get past the end of a folder
-            yield stretch, f"{folder}/{after}"
-        if len(stretch.names) < view.STRETCH_NAMES_MAX:
+            yield name_range, f"{folder}/{after}"
+        if len(name_range.names) < view.RANGE_NAMES_MAX:
             folder, after = _next_folder(view, walk, folder), ""
             if not folder:
                 return

@@ -217,9 +217,9 @@ class ReadTransaction:
         """Yield the rows of each deletion as `deleted_last` does, newest first. `with_displaced` includes files whose
         name a folder has taken.
         """
-        return _together(list(self._gone(path, with_displaced=with_displaced)))
+        return _group_deletions(list(self._deleted_rows(path, with_displaced=with_displaced)))
 
-    def _gone(self, path: str, *, with_displaced: bool) -> Iterator[Row]:
+    def _deleted_rows(self, path: str, *, with_displaced: bool) -> Iterator[Row]:
         """Yield the ended rows of paths where nothing is now, newest first. Moved files are left out: their old row
         ended in the change that created the new one.
         """
@@ -255,8 +255,10 @@ class ReadTransaction:
     def versions_at(self, path: str) -> Sequence[Row]:
         """List one file's versions, newest first. It takes two queries, since one with OR reads the whole folder."""
         parent, name = split(path)
-        beside = self.table.rows("r.parent = :parent AND r.shown = :name AND r.name != :name", parent=parent, name=name)
-        files = (row for row in (*self.table.ever_at(path), *beside) if row.content.kind is Kind.FILE)
+        conflict_copies = self.table.rows(
+            "r.parent = :parent AND r.shown = :name AND r.name != :name", parent=parent, name=name
+        )
+        files = (row for row in (*self.table.ever_at(path), *conflict_copies) if row.content.kind is Kind.FILE)
         return sorted((row for row in files if row.content.root), key=lambda row: row.born, reverse=True)
 
     def history(self, path: str, limit: int, until_ms: int | None = None) -> list[Version]:
@@ -280,9 +282,9 @@ class ReadTransaction:
         if until_ms is not None:
             found = [each for each in found if each[0] <= until_ms]
         latest, links = sorted(found, key=lambda each: each[0], reverse=True)[:limit], LinkMoves(self.table)
-        return [self._explained(each, links) for _, each in latest]
+        return [self._with_author_and_rename(each, links) for _, each in latest]
 
-    def _explained(self, version: Version, links: LinkMoves) -> Version:
+    def _with_author_and_rename(self, version: Version, links: LinkMoves) -> Version:
         """Return the event with its author's machine, and as a rename if it was one. This reads all rows with the same
         content.
         """
@@ -356,7 +358,7 @@ def _comes_before(path: str, folder: str) -> bool:
     return path.startswith(folder) and path[len(folder) : len(folder) + 1] < "/"
 
 
-def _together(rows: Sequence[Row]) -> Iterator[list[Row]]:
+def _group_deletions(rows: Sequence[Row]) -> Iterator[list[Row]]:
     """Group ended rows, given newest first, into deletions: runs in which each ended within a minute of the next. Only
     each path's newest row is kept.
     """

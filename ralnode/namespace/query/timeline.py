@@ -128,12 +128,14 @@ def _folders(table: Table, folder: str, start: str) -> Iterator[str]:
     """Yield `name/` for each subfolder with kept files, in order. The index has `a` before `a-b`, but `a/` sorts after
     `a-b/`, so each folder is held back until the scan has passed its place.
     """
-    prefix, ask = joined(folder, ""), table.db.execute
+    prefix, execute = joined(folder, ""), table.db.execute
     earlier = (start[:cut] for cut, char in enumerate(start) if cut and char <= "/" and "/" not in start[:cut])
-    waiting = {f"{name}/" for name in earlier if ask(f"SELECT 1 {_KEPT} AND parent = ?", (prefix + name,)).fetchone()}
+    waiting = {
+        f"{name}/" for name in earlier if execute(f"SELECT 1 {_KEPT} AND parent = ?", (prefix + name,)).fetchone()
+    }
     query = f"SELECT parent {_KEPT} AND parent >= ? AND parent < ? ORDER BY parent LIMIT 1"
     at, end = prefix + (start or "\x01"), f"{folder}0" if folder else b""  # "0" comes after "/", and bytes after text
-    while found := ask(query, (at, end)).fetchone():
+    while found := execute(query, (at, end)).fetchone():
         name, slash, _ = found[0][len(prefix) :].partition("/")
         passed = sorted(each for each in waiting if each < name + slash)
         yield from passed

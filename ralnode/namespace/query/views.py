@@ -1,7 +1,6 @@
 """Reads the namespace as it is now or as it was at a past time, one bounded range of one folder at a time.
 
-`View` and `PastView` have the same interface, so paged_walk.py can search and count in either. The code calls a
-`NameRange` a stretch.
+`View` and `PastView` have the same interface, so paged_walk.py can search and count in either.
 """
 
 from __future__ import annotations
@@ -35,10 +34,10 @@ class NameRange:
 class View:
     """The namespace as it is now."""
 
-    STRETCH_NAMES_MAX: ClassVar[int] = 5000
-    _THERE: ClassVar[str] = "r.shown IS NOT NULL"
+    RANGE_NAMES_MAX: ClassVar[int] = 5000
+    _EXISTS: ClassVar[str] = "r.shown IS NOT NULL"
     _NAME: ClassVar[str] = "r.shown"
-    _ONCE: ClassVar[str] = ""
+    _DISTINCT: ClassVar[str] = ""
     """"DISTINCT" where several rows may have one name, as at a past time. At present only one row is shown under a
     name.
     """
@@ -46,16 +45,16 @@ class View:
     def __init__(self, txn: ReadTransaction, time_ms: int = 0) -> None:
         self._txn = txn
         self._time_ms = time_ms
-        self._in_stretch = f"{self._THERE} AND r.parent = :folder AND {self._NAME} > :after AND {self._NAME} <= :last"
+        self._in_range = f"{self._EXISTS} AND r.parent = :folder AND {self._NAME} > :after AND {self._NAME} <= :last"
 
-    def _ask(self, columns: str, where: str, **values: str) -> list[Any]:
+    def _select(self, columns: str, where: str, **values: str) -> list[Any]:
         query = f"SELECT {columns} FROM rows r WHERE {where}"
         return self._txn.table.db.execute(query, {"time": self._time_ms, **values}).fetchall()
 
-    def stretch(self, folder: str, after: str) -> NameRange:
+    def name_range(self, folder: str, after: str) -> NameRange:
         """Read the next range of names in a folder. A subfolder is included only if it has a row."""
-        where = f"{self._THERE} AND r.parent = :folder AND {self._NAME} > :after"
-        part = f"SELECT {self._ONCE} {self._NAME} AS name FROM rows r WHERE {where} ORDER BY 1 LIMIT {self.STRETCH_NAMES_MAX}"
+        where = f"{self._EXISTS} AND r.parent = :folder AND {self._NAME} > :after"
+        part = f"SELECT {self._DISTINCT} {self._NAME} AS name FROM rows r WHERE {where} ORDER BY 1 LIMIT {self.RANGE_NAMES_MAX}"
         values = {"time": self._time_ms, "folder": folder, "after": after}
         (names,) = self._txn.table.db.execute(f"SELECT group_concat(name, '/') FROM ({part})", values).fetchone()
         return NameRange(folder, after, sorted(names.split("/")) if names else [])
@@ -63,9 +62,11 @@ class View:
     def subfolder_after(self, folder: str, after: str) -> str:
         """Return the name of the first nonempty subfolder after the name `after`, or ""."""
         prefix = f"{folder}/" if folder else ""
-        where = f"{self._THERE} AND r.parent >= :at {'AND r.parent < :end' if folder else ''} ORDER BY r.parent LIMIT 1"
+        where = (
+            f"{self._EXISTS} AND r.parent >= :at {'AND r.parent < :end' if folder else ''} ORDER BY r.parent LIMIT 1"
+        )
         at = f"{prefix}{after}\x01"
-        while found := self._ask("r.parent", where, at=at, end=f"{folder}0"):
+        while found := self._select("r.parent", where, at=at, end=f"{folder}0"):
             name = found[0][0][len(prefix) :].partition("/")[0]
             # `a/c` comes after `a-b` in the index, but `a` before it.
             starts = (name[:cut] for cut, char in enumerate(name) if char < "/" and name[:cut] > after)
@@ -78,50 +79,50 @@ class View:
 
     def has_below(self, path: str) -> bool:
         ranges = ("r.parent = :path", "r.parent >= :path || '/' AND r.parent < :path || '0'")
-        return any(self._ask("1", f"{self._THERE} AND {each} LIMIT 1", path=path) for each in ranges)
+        return any(self._select("1", f"{self._EXISTS} AND {each} LIMIT 1", path=path) for each in ranges)
 
     def stat(self, path: str) -> DirEntry | None:
         return self._txn.stat(path)
 
-    def matching(self, stretch: NameRange, pattern: Pattern) -> Iterator[tuple[str, DirEntry]]:
+    def matching(self, name_range: NameRange, pattern: Pattern) -> Iterator[tuple[str, DirEntry]]:
         """Yield the entries in a range whose names match, each with the name in the range that it belongs to."""
-        for name in pattern.among(stretch.names):
-            if entry := self.stat(joined(stretch.folder, name)):
+        for name in pattern.among(name_range.names):
+            if entry := self.stat(joined(name_range.folder, name)):
                 yield name, entry
 
-    def totals(self, stretch: NameRange) -> tuple[int, int]:
+    def totals(self, name_range: NameRange) -> tuple[int, int]:
         """Return the number and total size of the files in a range."""
-        where = f"{self._in_stretch} AND r.kind != {Kind.FOLDER}"
-        if not stretch.folder:
+        where = f"{self._in_range} AND r.kind != {Kind.FOLDER}"
+        if not name_range.folder:
             where += f" AND NOT {HIDDEN_NAME}"
-        files = f"SELECT {self._ONCE} {self._NAME}, r.root, r.size FROM rows r WHERE {where}"
-        query, values = f"SELECT count(*), total(size) FROM ({files})", {"time": self._time_ms, **stretch.values}
+        files = f"SELECT {self._DISTINCT} {self._NAME}, r.root, r.size FROM rows r WHERE {where}"
+        query, values = f"SELECT count(*), total(size) FROM ({files})", {"time": self._time_ms, **name_range.values}
         count, size_bytes = self._txn.table.db.execute(query, values).fetchone()
         return count, int(size_bytes)
 
-    def folder_rows(self, stretch: NameRange) -> list[tuple[str, int, int]]:
+    def folder_rows(self, name_range: NameRange) -> list[tuple[str, int, int]]:
         """Return the path, kind and size of each folder in a range that has a row, including imported folders."""
-        where = f"{self._in_stretch} AND r.kind IN ({Kind.FOLDER}, {Kind.DAG})"
-        found = self._ask(f"{self._ONCE} {self._NAME}, r.kind, r.size", where, **stretch.values)
-        paths = ((joined(stretch.folder, name), kind, size_bytes) for name, kind, size_bytes in found)
+        where = f"{self._in_range} AND r.kind IN ({Kind.FOLDER}, {Kind.DAG})"
+        found = self._select(f"{self._DISTINCT} {self._NAME}, r.kind, r.size", where, **name_range.values)
+        paths = ((joined(name_range.folder, name), kind, size_bytes) for name, kind, size_bytes in found)
         return [each for each in paths if not each[0].startswith(HIDDEN)]
 
 
 class PastView(View):
     """The namespace as it was at a past time, as far as its versions are still kept."""
 
-    STRETCH_NAMES_MAX = 1000
-    _THERE = f"r.born <= :time AND r.ended > :time AND (+r.root != x'' OR r.kind IN ({Kind.LINK}, {Kind.FOLDER}))"
+    RANGE_NAMES_MAX = 1000
+    _EXISTS = f"r.born <= :time AND r.ended > :time AND (+r.root != x'' OR r.kind IN ({Kind.LINK}, {Kind.FOLDER}))"
     _NAME = "r.name"
-    _ONCE = "DISTINCT"
+    _DISTINCT = "DISTINCT"
 
     def stat(self, path: str) -> DirEntry | None:
         if not path or self.has_below(path):
             return DirEntry(path, None)
         return next((DirEntry(path, row) for row in self._txn.at(path, self._time_ms) if row.path == path), None)
 
-    def matching(self, stretch: NameRange, pattern: Pattern) -> Iterator[tuple[str, DirEntry]]:
-        rows = self._txn.table.rows(f"{self._in_stretch} ORDER BY r.name", time=self._time_ms, **stretch.values)
+    def matching(self, name_range: NameRange, pattern: Pattern) -> Iterator[tuple[str, DirEntry]]:
+        rows = self._txn.table.rows(f"{self._in_range} ORDER BY r.name", time=self._time_ms, **name_range.values)
         for path, twins in groupby(list(rows), lambda row: row.path):
             shown = self._txn.shown_then(list(twins), self._time_ms, self._is_taken, is_folder=self.has_below(path))
             entries = (DirEntry(row.path, row) for row in shown)
@@ -129,8 +130,8 @@ class PastView(View):
 
     def _is_taken(self, path: str) -> bool:
         folder, name = split(path)
-        where = f"{self._THERE} AND r.parent = :folder AND r.name = :name LIMIT 1"
-        return bool(self._ask("1", where, folder=folder, name=name)) or self.has_below(path)
+        where = f"{self._EXISTS} AND r.parent = :folder AND r.name = :name LIMIT 1"
+        return bool(self._select("1", where, folder=folder, name=name)) or self.has_below(path)
 
 
 def view_of(txn: ReadTransaction, time_ms: int | None) -> View:

@@ -95,12 +95,12 @@ class NamespaceDb:
         self._is_readable.set()
         self._ballast = Ballast(folder)
         self._clock = clock
-        self._feed = ChangeFeed(names, lambda work: self._in(self._writer, work), emit, self.is_damaged.set)
+        self._feed = ChangeFeed(names, lambda work: self._run_in(self._writer, work), emit, self.is_damaged.set)
         self._writer = Workers("names")
         self._reader = Workers(_READER)
         self._delta_sender = Workers("names told")
         self._checker = Workers("names check")
-        self._under_way: set[asyncio.Task[Any]] = set()
+        self._shielded_tasks: set[asyncio.Task[Any]] = set()
         self._lock = asyncio.Lock()
         self._waiting: list[_Work] = []
         self._has_waiting = asyncio.Event()
@@ -156,7 +156,7 @@ class NamespaceDb:
         try:
             async with self._lock:
                 write = partial(self.store.write, [work.run for work in works], self._clock().unix_ms)
-                results, changed = await self._changing(write)
+                results, changed = await self._run_change(write)
                 good = [work for work, result in zip(works, results, strict=True) if not isinstance(result, Exception)]
                 await self._feed.emit(replace(changed, blocks=tuple(listed for work in good for listed in work.blocks)))
         except RalnodeError as error:
@@ -181,11 +181,11 @@ class NamespaceDb:
         """Make a change that removes files, also on a full disk. `work` may run more than once."""
         return await self._ballast.retry_when_full(partial(self.change, work))
 
-    async def merge(self, data: bytes | DeltaSpool, asked: Mapping[bytes, int] | None = None) -> NamesChanged:
+    async def merge(self, data: bytes | DeltaSpool, request_vector: Mapping[bytes, int] | None = None) -> NamesChanged:
         """Merge a peer's delta, also on a full disk; see `NamespaceStore.merge`. If it raises PeerError, nothing is
         changed.
         """
-        merge = partial(self._change_and_emit, partial(self.store.merge, data, self._clock().unix_ms, asked))
+        merge = partial(self._change_and_emit, partial(self.store.merge, data, self._clock().unix_ms, request_vector))
         # The delta may be a removal that frees this disk. Other deltas must not use up all the reserve files.
         return await self._ballast.retry_when_full(merge, kept_count=len(BALLAST_FILES) // 2)
 
@@ -209,7 +209,7 @@ class NamespaceDb:
             rewrite_header(self.store.table.db)
 
         async with self._lock:
-            await self._in(self._writer, work)
+            await self._run_in(self._writer, work)
 
     async def between_changes(self, work: Callable[[], None]) -> None:
         """Call `work` at a moment when the engine has received no change only in part."""
@@ -226,7 +226,7 @@ class NamespaceDb:
         async def run() -> None:
             async with self._lock:
                 if not self.is_damaged.is_set():
-                    await self._in(self._writer, self.store.compact)
+                    await self._run_in(self._writer, self.store.compact)
 
         await self._shielded(run())
 
@@ -273,7 +273,7 @@ class NamespaceDb:
                 check_all(table.db)
 
         with suppress(DamagedError):
-            await self._reading(self._checker, work)
+            await self._run_read(self._checker, work)
 
     async def repair(self, known: ContentSet, log_event: Callable[[str, str], None]) -> None:
         """Reopen the table, salvaging it if necessary, and send the engine the differences from `known`. All other
@@ -297,8 +297,8 @@ class NamespaceDb:
             self._is_readable.clear()
             try:
                 for thread in (self._reader, self._delta_sender, self._checker):
-                    await self._in(thread, lambda: None, needs_table=False)  # wait for the thread's current work
-                found = await self._in(self._writer, reopen, needs_table=False)
+                    await self._run_in(thread, lambda: None, needs_table=False)  # wait for the thread's current work
+                found = await self._run_in(self._writer, reopen, needs_table=False)
             finally:
                 self.change_count += 1
                 self._is_readable.set()
@@ -318,7 +318,7 @@ class NamespaceDb:
         await self._run_and_emit(run)
 
     async def _change_and_emit(self, work: Callable[[], NamesChanged]) -> NamesChanged:
-        return await self._run_and_emit(partial(self._changing, work))
+        return await self._run_and_emit(partial(self._run_change, work))
 
     async def _run_and_emit(self, work: Callable[[], Awaitable[NamesChanged]]) -> NamesChanged:
         """Run a change and emit its event, even if the caller is cancelled: the engine must learn of every commit."""
@@ -333,12 +333,12 @@ class NamespaceDb:
 
     async def _shielded(self, work: Coroutine[Any, Any, T]) -> T:
         task = asyncio.create_task(work)
-        self._under_way.add(task)
+        self._shielded_tasks.add(task)
         task.add_done_callback(self._ended)
         return await asyncio.shield(task)
 
     def _ended(self, task: asyncio.Task[Any]) -> None:
-        self._under_way.discard(task)
+        self._shielded_tasks.discard(task)
         if not task.cancelled():
             task.exception()  # marks it as retrieved; a waiting caller gets it too
 
@@ -347,14 +347,14 @@ class NamespaceDb:
         self._spools.add(spool := DeltaSpool(self._folder))
         return spool
 
-    async def delta_for(self, seen: Mapping[bytes, int]) -> bytes:
-        """Return the whole delta for a peer with the version vector `seen`, as one byte string."""
+    async def delta_for(self, vector: Mapping[bytes, int]) -> bytes:
+        """Return the whole delta for a peer with the version vector `vector`, as one byte string."""
         frames: list[bytes] = []
-        await self.write_delta(seen, frames.append)
+        await self.write_delta(vector, frames.append)
         return await asyncio.to_thread(b"".join, frames)
 
-    async def write_delta(self, seen: Mapping[bytes, int], write: Callable[[bytes], None]) -> None:
-        """Pass the delta for the version vector `seen` to `write`, frame by frame, in a thread. Changes go on
+    async def write_delta(self, vector: Mapping[bytes, int], write: Callable[[bytes], None]) -> None:
+        """Pass the delta for the version vector `vector` to `write`, frame by frame, in a thread. Changes go on
         meanwhile.
 
         Raises PeerError during a repair, and whatever `write` raises.
@@ -366,43 +366,43 @@ class NamespaceDb:
             async with self._lock:
                 if self.is_damaged.is_set():
                     raise PeerError("its list of files is damaged, and is being repaired")
-                if changed := await self._changing(partial(self.store.compare, seen)):
+                if changed := await self._run_change(partial(self.store.check_peer_vector, vector)):
                     await self._feed.emit(changed)
 
         await self._shielded(compare())
-        await self._reading(self._delta_sender, lambda: self.store.write_delta(seen, self._delta_table, write))
+        await self._run_read(self._delta_sender, lambda: self.store.write_delta(vector, self._delta_table, write))
 
     async def agrees_with(self, data: bytes | DeltaSpool) -> bool | None:
         """Tell whether the sender of a merged delta has the same rows. Return None if one side has seen more
         changes.
         """
         async with self._lock:
-            return await self._in(self._writer, partial(self.store.agrees_with, data))
+            return await self._run_in(self._writer, partial(self.store.agrees_with, data))
 
     async def version_vector(self) -> Mapping[bytes, int]:
         """Return the version vector to send in a request for a delta. It is empty while the table has gaps."""
         async with self._lock:
-            return await self._in(self._writer, self.store.version_vector_for_request)
+            return await self._run_in(self._writer, self.store.version_vector_for_request)
 
-    async def read(self, question: Callable[[ReadTransaction], T]) -> T:
+    async def read(self, query: Callable[[ReadTransaction], T]) -> T:
         """Run a query in the reader thread. It does not wait for changes in progress, and sees every change that has
         returned.
         """
         async with self._monitor.unless_stalled(_READER):
-            return await self._reading(self._reader, lambda: question(self._txn))
+            return await self._run_read(self._reader, lambda: query(self._txn))
 
-    async def _reading(self, thread: Workers, work: Callable[[], T]) -> T:
+    async def _run_read(self, thread: Workers, work: Callable[[], T]) -> T:
         while not self._is_readable.is_set():
             await self._is_readable.wait()
-        return await self._in(thread, work)
+        return await self._run_in(thread, work)
 
-    async def _changing(self, work: Callable[[], T]) -> T:
+    async def _run_change(self, work: Callable[[], T]) -> T:
         try:
-            return await self._in(self._writer, work)
+            return await self._run_in(self._writer, work)
         finally:
             self.change_count += 1
 
-    async def _in(self, thread: Workers, work: Callable[[], T], *, needs_table: bool = True) -> T:
+    async def _run_in(self, thread: Workers, work: Callable[[], T], *, needs_table: bool = True) -> T:
         """Run `work` in one of the table's threads, and note any damage. Work that has begun finishes even if the
         caller is cancelled.
         """

@@ -75,7 +75,7 @@ class FolderDags:
 
         Without `stores`, the blocks take no space until somebody reads them.
         """
-        time_ms, entries = await self._namespace_db.read(partial(_now, path=path))
+        time_ms, entries = await self._namespace_db.read(partial(_entries_now, path=path))
         root, blocks = await asyncio.to_thread(_build, path, entries)
         if stores:
             await self._store(blocks)
@@ -95,12 +95,12 @@ class FolderDags:
         """Return a mask of the keys whose blocks can be rebuilt. The keys need not be sorted."""
         return within(keys, self._made)
 
-    def vouch(self, question: bytes, answer: bytes) -> bytes:
+    def vouch(self, request: bytes, response: bytes) -> bytes:
         """Extend the engine's answer to a have request with the blocks that can be rebuilt."""
-        keys = decode_request(question).keys
+        keys = decode_request(request).keys
         if not self.can_make(keys).any():
-            return answer
-        found = decode_response(answer, len(keys))
+            return response
+        found = decode_response(response, len(keys))
         return encode_response(replace(found, there=found.there | self.can_make(keys)))
 
     async def restore(self, keys: Keys) -> bool:
@@ -110,27 +110,27 @@ class FolderDags:
         if not self.can_make(keys).any():
             return False
         async with self._lock:
-            lacking = await self._lacking(keys)
-            for path, time_ms in await self._namespace_db.read(partial(_places_of, keys=lacking)):
-                await self._make_again(path, time_ms, lacking)
-            lost = await self._lacking(lacking)
+            evicted = await self._evicted(keys)
+            for path, time_ms in await self._namespace_db.read(partial(_places_of, keys=evicted)):
+                await self._rebuild(path, time_ms, evicted)
+            lost = await self._evicted(evicted)
             if len(lost):  # a file of that time has been erased
                 await self._namespace_db.change(partial(_forget, keys=lost))
                 self._made = self._made[~within(self._made, lost)]
         return True
 
-    async def _lacking(self, keys: Keys) -> Keys:
+    async def _evicted(self, keys: Keys) -> Keys:
         ours = distinct(keys[within(keys, self._made)])
         return ours[~within(ours, distinct(cids.short_keys(await self._storage.find(ours))))]
 
-    async def _make_again(self, path: str, time_ms: int, lacking: Keys) -> None:
+    async def _rebuild(self, path: str, time_ms: int, evicted: Keys) -> None:
         """Rebuild a folder as it was at `time_ms`. If that yields no lacking block, try the present state, since the
         names of conflict copies are stored only for the present.
         """
-        for list_entries in (partial(_then, time_ms=time_ms), _now):
+        for list_entries in (partial(_entries_at, time_ms=time_ms), _entries_now):
             _, entries = await self._namespace_db.read(partial(list_entries, path=path))
             _, blocks = await asyncio.to_thread(_build, path, entries)
-            if within(lacking, distinct(cids.short_keys(block.key for block in blocks))).any():
+            if within(evicted, distinct(cids.short_keys(block.key for block in blocks))).any():
                 await self._store(blocks)
                 return
 
@@ -143,7 +143,7 @@ class FolderDags:
 # --- what is in a folder ----------------------------------------------------------------------------------------------
 
 
-def _now(txn: ReadTransaction, path: str) -> tuple[int, list[_Entry]]:
+def _entries_now(txn: ReadTransaction, path: str) -> tuple[int, list[_Entry]]:
     """Return the time of the table's latest change, and the folder's entries at that moment."""
     txn.table.db.execute("BEGIN")  # read both from one snapshot
     try:
@@ -152,7 +152,7 @@ def _now(txn: ReadTransaction, path: str) -> tuple[int, list[_Entry]]:
         txn.table.db.execute("COMMIT")
 
 
-def _then(txn: ReadTransaction, path: str, time_ms: int) -> tuple[int, list[_Entry]]:
+def _entries_at(txn: ReadTransaction, path: str, time_ms: int) -> tuple[int, list[_Entry]]:
     found = _entries(txn, path, "r.name", f"r.born <= {time_ms} AND r.ended > {time_ms}")
     return time_ms, list({(entry.parent, entry.name): entry for entry in found}.values())
 

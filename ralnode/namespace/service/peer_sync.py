@@ -48,11 +48,11 @@ requesters.
 _ABANDONED_SECONDS: Final = 2 * SYNC_SECONDS_MAX
 """The time after which a delta that nobody has asked for is dropped."""
 _SPOOLS_MAX: Final = 8
-_WHOLE_SECONDS: Final = 600.0
+_FULL_PULL_SECONDS: Final = 600.0
 """The least time between two pulls of all rows from a peer whose digest differs, since that peer may be the one to
 correct itself. It is also the pause before a delta that did not fit is fetched again.
 """
-_SEEN: Final = struct.Struct(f">{WRITER_BYTES}sQ")
+_VECTOR_ENTRY: Final = struct.Struct(f">{WRITER_BYTES}sQ")
 
 
 def is_request(body: bytes) -> bool:
@@ -60,9 +60,9 @@ def is_request(body: bytes) -> bool:
     return body[2:3] == bytes([TYPE_NAMES])
 
 
-def encode_request(seen: Mapping[bytes, int], number: int = 0, offset: int = 0, version: int = VERSION) -> bytes:
-    """Encode a request: for a new delta beyond `seen` if `number` is 0, or else for that delta's piece at `offset`."""
-    packed = b"".join(_SEEN.pack(*each) for each in sorted(seen.items()))
+def encode_request(vector: Mapping[bytes, int], number: int = 0, offset: int = 0, version: int = VERSION) -> bytes:
+    """Encode a request: for a new delta beyond `vector` if `number` is 0, or else for that delta's piece at `offset`."""
+    packed = b"".join(_VECTOR_ENTRY.pack(*each) for each in sorted(vector.items()))
     return dagcbor.encode([version, TYPE_NAMES, packed, number, offset, True])
 
 
@@ -70,12 +70,16 @@ def decode_request(body: bytes) -> tuple[Mapping[bytes, int], int, int]:
     """Return a request's version vector, delta number and offset. Raises ValueError if it is malformed."""
     _, _, packed, number, offset = fields.array(dagcbor.decode(body), "the request", 5)[:5]
     packed = fields.binary(packed, "the numbers seen", limits.SYNC_BYTES_MAX)
-    if len(packed) % _SEEN.size:
+    if len(packed) % _VECTOR_ENTRY.size:
         raise ValueError("the numbers seen have a wrong length")
-    return dict(_SEEN.iter_unpack(packed)), fields.integer(number, "the number"), fields.integer(offset, "the offset")
+    return (
+        dict(_VECTOR_ENTRY.iter_unpack(packed)),
+        fields.integer(number, "the number"),
+        fields.integer(offset, "the offset"),
+    )
 
 
-def _can_wait(request: bytes) -> bool:
+def _can_poll(request: bytes) -> bool:
     return any(each is True for each in dagcbor.decode(request)[5:6])
 
 
@@ -108,7 +112,7 @@ class NamespaceSync:
         """Serialises pulls into an empty table. A new node meets all peers at once, and needs the whole table from only
         one.
         """
-        self._whole_at: dict[NodeId, float] = {}
+        self._full_pull_at: dict[NodeId, float] = {}
         self._pull_count = 0
         self._too_large: dict[NodeId | None, tuple[NamesTooLargeError, float]] = {}
         """The error and the monotonic time of the next try, for each peer whose last delta did not fit."""
@@ -119,7 +123,7 @@ class NamespaceSync:
             peer: (error, retry_at)
             for peer, (error, retry_at) in self._too_large.items()
             if error.capacity_bytes >= self._namespace_db.store.capacity_bytes()
-            and time.monotonic() < retry_at + _WHOLE_SECONDS
+            and time.monotonic() < retry_at + _FULL_PULL_SECONDS
         }
         return next((error for error, _ in self._too_large.values()), None)
 
@@ -157,39 +161,39 @@ class NamespaceSync:
         try:
             agrees = await self._merge_delta(peer)
             if agrees is False:
-                if time.monotonic() < self._whole_at.get(peer.id, 0.0):
+                if time.monotonic() < self._full_pull_at.get(peer.id, 0.0):
                     return False
                 agrees = await self._merge_from(peer, {})
-                self._whole_at[peer.id] = time.monotonic() + _WHOLE_SECONDS
+                self._full_pull_at[peer.id] = time.monotonic() + _FULL_PULL_SECONDS
             return agrees is not None
         finally:
             self._pull_count -= 1
 
     async def _merge_delta(self, peer: Peer) -> bool | None:
-        if not (seen := await self._namespace_db.version_vector()):
+        if not (vector := await self._namespace_db.version_vector()):
             async with self._first_pull:
-                if not (seen := await self._namespace_db.version_vector()):
-                    return await self._merge_from(peer, seen)
-        return await self._merge_from(peer, seen)
+                if not (vector := await self._namespace_db.version_vector()):
+                    return await self._merge_from(peer, vector)
+        return await self._merge_from(peer, vector)
 
-    async def _merge_from(self, peer: Peer, seen: Mapping[bytes, int]) -> bool | None:
+    async def _merge_from(self, peer: Peer, vector: Mapping[bytes, int]) -> bool | None:
         if self.too_large() and (refused := self._too_large.get(peer.id)) and time.monotonic() < refused[1]:
             raise NamesTooLargeError(refused[0].needed_bytes, refused[0].capacity_bytes)
         with closing(self._namespace_db.new_spool()) as spool:
             try:
-                await self._fetch(peer, seen, spool)
-                await self._namespace_db.merge(spool, seen)
+                await self._fetch(peer, vector, spool)
+                await self._namespace_db.merge(spool, vector)
             except NamesTooLargeError as error:
-                self._too_large[peer.id] = (error.with_traceback(None), time.monotonic() + _WHOLE_SECONDS)
+                self._too_large[peer.id] = (error.with_traceback(None), time.monotonic() + _FULL_PULL_SECONDS)
                 raise
             self._too_large.pop(peer.id, None)
             return await self._namespace_db.agrees_with(spool)
 
-    async def _fetch(self, peer: Peer, seen: Mapping[bytes, int], spool: DeltaSpool) -> None:
+    async def _fetch(self, peer: Peer, vector: Mapping[bytes, int], spool: DeltaSpool) -> None:
         number, deadline = 0, time.monotonic() + _READY_SECONDS_MAX
         while True:
             async with asyncio.timeout(SYNC_SECONDS_MAX):
-                request = encode_request({} if number else seen, number, len(spool), self._version)
+                request = encode_request({} if number else vector, number, len(spool), self._version)
                 _, _, body = await self._transport.sync(peer, request)
             number, total, piece = _read_answer(body, len(spool))
             if 0 < (capacity_bytes := self._namespace_db.store.capacity_bytes()) < total:
@@ -209,17 +213,17 @@ class NamespaceSync:
         or of another version.
         """
         try:
-            seen, number, offset = decode_request(body)
+            vector, number, offset = decode_request(body)
         except ValueError as error:
             raise PeerError(f"the request for names is malformed: {error}") from error
-        offer = self._offers.get(peer) if number else self._offer(peer, seen)
+        offer = self._offers.get(peer) if number else self._offer(peer, vector)
         if offer is None or number not in (0, offer.number):
             raise PeerError("what this request goes on with is not here any more")
         if offer.expiry is not None:
             offer.expiry.cancel()
         is_over = True
         try:
-            await asyncio.wait([offer.fill_task], timeout=_ANSWER_SECONDS if _can_wait(body) else None)
+            await asyncio.wait([offer.fill_task], timeout=_ANSWER_SECONDS if _can_poll(body) else None)
             if offer.fill_task.cancelled():
                 raise PeerError("what this request goes on with is not here any more")
             if is_ready := offer.fill_task.done():
@@ -240,11 +244,11 @@ class NamespaceSync:
             else:
                 offer.expiry = asyncio.get_running_loop().call_later(_ABANDONED_SECONDS, self._drop, peer, offer)
 
-    def _offer(self, peer: NodeId, seen: Mapping[bytes, int]) -> _Offer:
+    def _offer(self, peer: NodeId, vector: Mapping[bytes, int]) -> _Offer:
         if (earlier := peer if peer in self._offers else self._first_to_drop()) is not None:
             self._drop(earlier, self._offers[earlier])
         spool = self._namespace_db.new_spool()
-        fill_task = asyncio.create_task(self._namespace_db.write_delta(seen, spool.append))
+        fill_task = asyncio.create_task(self._namespace_db.write_delta(vector, spool.append))
         self._offers[peer] = _Offer(next(self._numbers), spool, fill_task)
         return self._offers[peer]
 

@@ -5,8 +5,8 @@ applies such a delta in one transaction, so a node that has a change also has ev
 with an unseen dot is inserted, a row that both sides have is joined, and a row that one side has seen but dropped stays
 dropped. The result is the same in any order and for any number of repeats.
 
-A delta is a sequence of CBOR frames, each preceded by its length: a head (see `Delta`), then portions of rows. Rows
-refer to writers by their index in the head, which the code calls a place.
+A delta is a sequence of CBOR frames, each preceded by its length: a head (see `Delta`), then frames of rows. Rows
+refer to writers by their index in the head, and never by a local id.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ from ralnode.dag.cid import is_hash
 from ralnode.dag.dagcbor import decode_plain
 from ralnode.engine.encoding import dagcbor, fields
 from ralnode.namespace.integrity.checksums import ENTRIES, META, WRITERS, DamagedError, digest_of
-from ralnode.namespace.integrity.repair_state import RowSet, missing_runs
-from ralnode.namespace.integrity.verification import check_part, count_rows, numbers_held
+from ralnode.namespace.integrity.repair_state import DotSet, missing_runs
+from ralnode.namespace.integrity.verification import check_small_table, count_rows, remaining_numbers
 from ralnode.namespace.model.conflicts import note_paths, resolve_noted
 from ralnode.namespace.model.encodings import ADDED, BLANK, HIDDEN, KEYS, LINKS, POLICIES
 from ralnode.namespace.model.policy import path_in
@@ -61,11 +61,11 @@ from ralnode.namespace.write.batch import WriteBatch
 
 T = TypeVar("T")
 VERSION: Final = 1
-_PORTION: Final = 500
+_FRAME_ROWS: Final = 500
 """The number of rows that are encoded or decoded together, in one frame."""
 _ELEMENTS_MAX: Final = 4_000_000
 """The most CBOR elements in one frame. The head may be large, since it can list every writer's remaining rows."""
-_USUAL_PORTION_BYTES: Final = 256 * KIB
+_USUAL_FRAME_BYTES: Final = 256 * KIB
 _FRAME_BYTES_MAX: Final = 256 * MIB
 """The largest frame, which is read into memory whole. It equals the limit of release 636bb0d for an entire delta."""
 _WITH_CHANGES: Final = f"SELECT {COLUMNS}, (SELECT group_concat(writer || ' ' || number, ' ') FROM changes WHERE row_writer = r.writer AND row_number = r.number) "
@@ -92,49 +92,49 @@ _ROOT_BYTES_MAX: Final = 128
 _CHANGES_MAX: Final = 10_000
 
 
-def delta_for(table: Table, seen: Mapping[Writer, int]) -> bytes:
+def delta_for(table: Table, vector: Mapping[Writer, int]) -> bytes:
     """Return the frames of `frames_for` as one byte string."""
-    return b"".join(frames_for(table, seen))
+    return b"".join(frames_for(table, vector))
 
 
-def frames_for(table: Table, seen: Mapping[Writer, int]) -> Iterator[bytes]:
-    """Yield the frames of the delta for a peer with the version vector `seen`.
+def frames_for(table: Table, vector: Mapping[Writer, int]) -> Iterator[bytes]:
+    """Yield the frames of the delta for a peer with the version vector `vector`.
 
     Every record is verified against its checksum first. Raises DamagedError and sqlite3.Error.
     """
     db = table.db
     for part in (META, WRITERS):
-        check_part(db, part)
+        check_small_table(db, part)
     writers = db.execute("SELECT id, writer, machine, seen, gone FROM writers ORDER BY id").fetchall()
-    places = {number: place for place, (number, *_) in enumerate(writers)}
-    since = {number: seen.get(writer, 0) for number, writer, *_ in writers}
-    delta = [(number, since[number]) for number, _, _, last, _ in writers if last > since[number]]
+    indexes = {number: index for index, (number, *_) in enumerate(writers)}
+    since = {number: vector.get(writer, 0) for number, writer, *_ in writers}
+    newer = [(number, since[number]) for number, _, _, last, _ in writers if last > since[number]]
     latest, entries = 0, list[list[Any]]()
-    for each in delta:
+    for each in newer:
         times = [time for query in (_LATEST_BORN, _LATEST_CHANGED) for time in db.execute(query, each).fetchone()]
         latest = max(latest, *(time for time in times if type(time) is int))  # a damaged row is refused below
-        entries += [[*entry[:5], places[entry[5]], entry[6]] for entry in db.execute(_OPTIONS, each)]
+        entries += [[*entry[:5], indexes[entry[5]], entry[6]] for entry in db.execute(_OPTIONS, each)]
     # If rows have expired here whose end the peer has not seen, only the list of remaining rows can tell it so.
-    held = None
-    if seen and any(gone > since[number] for number, _, _, _, gone in writers):
-        held = numbers_held(db, places)
-    head = [VERSION, table.value("expired"), latest, [list(writer[1:]) for writer in writers], entries, held]
+    remaining = None
+    if vector and any(gone > since[number] for number, _, _, _, gone in writers):
+        remaining = remaining_numbers(db, indexes)
+    head = [VERSION, table.value("expired"), latest, [list(writer[1:]) for writer in writers], entries, remaining]
     yield _framed([*head, digest_of(db)])
     last = {number: each for number, _, _, each, _ in writers}
-    for portion in batched(_rows_since(table, delta, since, partial(_encode_row, table, places, last)), _PORTION):
-        yield _framed(portion)
+    for frame in batched(_rows_since(table, newer, since, partial(_encode_row, table, indexes, last)), _FRAME_ROWS):
+        yield _framed(frame)
 
 
 def _rows_since(
     table: Table,
-    delta: Sequence[tuple[int, int]],
+    newer: Sequence[tuple[int, int]],
     since: Mapping[int, int],
     encode_row: Callable[[Sequence[Any]], list[Any]],
 ) -> Iterator[list[Any]]:
     """Yield the encoded rows that were created or changed after the numbers in `since`, which are by local
     writer id.
     """
-    for each in delta:
+    for each in newer:
         count, last = 0, each[1]
         for row in table.db.execute(_BORN, each):
             yield encode_row(row)
@@ -146,15 +146,15 @@ def _rows_since(
                 yield encode_row(row)  # newer rows are sent by the loop above
 
 
-def _encode_row(table: Table, places: Mapping[int, int], last: Mapping[int, int], row: Sequence[Any]) -> list[Any]:
+def _encode_row(table: Table, indexes: Mapping[int, int], last: Mapping[int, int], row: Sequence[Any]) -> list[Any]:
     """Verify a stored row, and return it as it is sent, with the dots of the changes that altered it."""
     table.check_row(row)
-    words, named = row[18].split() if row[18] else [], list[int]()
-    for changer, number in zip(words[::2], words[1::2], strict=False):
+    tokens, named = row[18].split() if row[18] else [], list[int]()
+    for changer, number in zip(tokens[::2], tokens[1::2], strict=False):
         # `changes` has no checksums, so an impossible record is skipped as damage.
         if changer.isdecimal() and number.isdecimal() and int(number) <= last.get(int(changer), -1):
-            named += places[int(changer)], int(number)
-    return [places[row[0]], row[1], joined(row[2], row[3]), *row[4:17], named]
+            named += indexes[int(changer)], int(number)
+    return [indexes[row[0]], row[1], joined(row[2], row[3]), *row[4:17], named]
 
 
 def batched(values: Iterable[T], count: int) -> Iterator[list[T]]:
@@ -181,7 +181,7 @@ class Delta:
     """The sender's version vector, as (writer, machine, seen, gone); see model/schema.py."""
     entries: Sequence[tuple[str, int, int, str, int, int, int]]
     """The changed options of top-level names, as (name, copies, priority, origin, time, writer's index, number)."""
-    held: Sequence[Sequence[tuple[int, int]]] | None
+    remaining: Sequence[Sequence[tuple[int, int]]] | None
     """The (first, last) ranges of the rows that the sender still has, for each writer. None if the receiver needs no
     such list.
     """
@@ -192,19 +192,19 @@ class Delta:
     digest: int | None = None
     """The digest of all the sender's rows. Release 636bb0d sends none."""
 
-    def is_level_with(self, table: Table) -> bool:
+    def has_same_vector(self, table: Table) -> bool:
         """Tell whether both sides have seen the same changes, so that their rows must be equal."""
-        seen = {writer: seen for writer, _, seen, _ in self.writers if seen}
-        return seen == table.version_vector() and self.expired == table.value("expired")
+        vector = {writer: counter for writer, _, counter, _ in self.writers if counter}
+        return vector == table.version_vector() and self.expired == table.value("expired")
 
 
 def _rows_in(
     data: bytes | DeltaSpool, writers: Sequence[tuple[Writer, str, int, int]], latest: int, text: str = ""
 ) -> Iterator[tuple[Row, list[tuple[int, int]]]]:
     try:
-        for portion in islice(_portions(data), 1, None):
-            if text.encode() in portion:
-                found = [read_row(each, writers) for each in fields.array(_decoded(portion), "the rows", 1, _PORTION)]
+        for frame in islice(_frames(data), 1, None):
+            if text.encode() in frame:
+                found = [read_row(each, writers) for each in fields.array(_decoded(frame), "the rows", 1, _FRAME_ROWS)]
                 if any(latest < row.born != NEVER or latest < row.ended != NEVER for row, _ in found):
                     raise ValueError("a row is later than it may be")
                 yield from found
@@ -219,14 +219,14 @@ class _NoTags(UserDict[int, Any]):
         raise ValueError("tags are not used here")
 
 
-def _decoded(portion: bytes) -> Any:
-    """Decode a portion of the usual size with cbor2, five times as fast; `read_row` checks each type. Raises ValueError."""
-    if len(portion) <= _USUAL_PORTION_BYTES:
+def _decoded(frame: bytes) -> Any:
+    """Decode a frame of the usual size with cbor2, five times as fast; `read_row` checks each type. Raises ValueError."""
+    if len(frame) <= _USUAL_FRAME_BYTES:
         with suppress(cbor2.CBORError):
-            found = cbor2.loads(portion, semantic_decoders=_NoTags(), max_depth=8)
-            if cbor2.dumps(found) == portion:
+            found = cbor2.loads(frame, semantic_decoders=_NoTags(), max_depth=8)
+            if cbor2.dumps(found) == frame:
                 return found
-    return decode_plain(portion, 8, _ELEMENTS_MAX)
+    return decode_plain(frame, 8, _ELEMENTS_MAX)
 
 
 def read_delta(data: bytes | DeltaSpool, now_ms: int, known_ms: int = 0) -> Delta:
@@ -237,12 +237,12 @@ def read_delta(data: bytes | DeltaSpool, now_ms: int, known_ms: int = 0) -> Delt
     because every later change must be dated after it.
     """
     try:
-        values = fields.array(decode_plain(next(_portions(data)), 8, _ELEMENTS_MAX), "the news", 6)
-        version, expired, latest, writers, entries, held = values[:6]
+        values = fields.array(decode_plain(next(_frames(data)), 8, _ELEMENTS_MAX), "the news", 6)
+        version, expired, latest, writers, entries, remaining = values[:6]
         if version != VERSION:
             raise ValueError("made by another version of ralnode")
         known = [_writer(each) for each in fields.array(writers, "the writers", 0, 4 * AUTHORS_MAX)]
-        runs = None if held is None else fields.array(held, "what is held", len(known), len(known))
+        runs = None if remaining is None else fields.array(remaining, "what is held", len(known), len(known))
         delta = Delta(
             fields.integer(expired, "the clock of the trash", now_ms + AHEAD_MS_MAX + DAY_MS),
             fields.integer(latest, "a time"),
@@ -259,7 +259,7 @@ def read_delta(data: bytes | DeltaSpool, now_ms: int, known_ms: int = 0) -> Delt
     return delta
 
 
-def _portions(data: bytes | DeltaSpool) -> Iterator[bytes]:
+def _frames(data: bytes | DeltaSpool) -> Iterator[bytes]:
     """Yield the frames of a delta, of which there must be at least one. Raises ValueError."""
     at = 0
     while not at or at < len(data):
@@ -277,11 +277,11 @@ def _malformed(error: Exception) -> PeerError:
 
 
 def _writer(value: Any) -> tuple[Writer, str, int, int]:
-    writer, machine, seen, gone = fields.array(value, "a writer", 4)[:4]
+    writer, machine, counter, gone = fields.array(value, "a writer", 4)[:4]
     return (
         fields.binary(writer, "a writer", WRITER_BYTES, WRITER_BYTES),
         fields.text(machine, "the name of a machine", 1024),
-        fields.integer(seen, "a number"),
+        fields.integer(counter, "a number"),
         fields.integer(gone, "a number"),
     )
 
@@ -339,27 +339,27 @@ def _runs(value: Any) -> list[tuple[int, int]]:
 # --- merging ----------------------------------------------------------------------------------------------------------
 
 
-def merge(batch: WriteBatch, delta: Delta, room: NamespaceQuota | None = None) -> None:
+def merge(batch: WriteBatch, delta: Delta, quota: NamespaceQuota | None = None) -> None:
     """Merge a delta: keep the rows of both sides, except those that either has dropped. Raises NamesTooLargeError if
-    new files exceed `room`.
+    new files exceed `quota`.
     """
-    _Merge(batch, delta).run(room)
+    _Merge(batch, delta).run(quota)
 
 
-def merge_whole(batch: WriteBatch, delta: Delta, gaps: RowSet | None, room: NamespaceQuota | None = None) -> int:
+def merge_full_state(batch: WriteBatch, delta: Delta, gaps: DotSet | None, quota: NamespaceQuota | None = None) -> int:
     """Merge a delta that holds every row of its sender. Its rows fill `gaps`, and settle differences that no change
     explains.
 
     Return the number of files that differed in that way.
     """
-    merging = _WholeMerge(batch, delta, gaps)
-    merging.run(room)
+    merging = _FullStateMerge(batch, delta, gaps)
+    merging.run(quota)
     return merging.differing_count
 
 
 @dataclass(slots=True)
-class _Portion:
-    """The pending writes for one portion of rows."""
+class _PendingWrites:
+    """The pending writes for one frame of rows."""
 
     new: list[tuple[tuple[int, int], Row]] = field(default_factory=list)
     joined: list[tuple[int, ...]] = field(default_factory=list)
@@ -383,34 +383,34 @@ class _Merge:
         batch.rows.expired = max(batch.rows.expired, delta.expired)
         self._now_ms = max(self._latest, batch.rows.expired)
         """The current date according to the pool's changes."""
-        self._seen = self._table.version_vector()
-        self._places = [self._table.number_of(writer, machine) for writer, machine, _, _ in delta.writers]
+        self._vector = self._table.version_vector()
+        self._writer_ids = [self._table.number_of(writer, machine) for writer, machine, _, _ in delta.writers]
         self._lost: list[Row] = []
         """The files that were live here, and that the sender removed long ago. They get a new stay in the trash."""
         self._add_wins = AddWinsResolver(
-            batch, {writer: seen for writer, _, seen, _ in delta.writers}, (row for row, _ in delta.rows(ADDED))
+            batch, {writer: counter for writer, _, counter, _ in delta.writers}, (row for row, _ in delta.rows(ADDED))
         )
-        self._portion = _Portion()
+        self._pending = _PendingWrites()
         self._policy_paths: set[str] = set()
 
-    def run(self, room: NamespaceQuota | None) -> None:
-        for portion in batched(self._delta.rows(), _PORTION):
-            self._take_portion(portion)
-            if room and any(row.ended == NEVER and _is_file(row) and not self._is_known(row.id) for row, _ in portion):
-                room.check_capacity()
-        if (held := self._held()) is not None:
-            self._drop_missing(held)
+    def run(self, quota: NamespaceQuota | None) -> None:
+        for frame in batched(self._delta.rows(), _FRAME_ROWS):
+            self._merge_frame(frame)
+            if quota and any(row.ended == NEVER and _is_file(row) and not self._is_known(row.id) for row, _ in frame):
+                quota.check_capacity()
+        if (remaining := self._remaining()) is not None:
+            self._drop_missing(remaining)
         self._flush()
-        self._take_options()
+        self._merge_options()
         for path in self._policy_paths:
             self._touch_known(*within(path))
         batch = self._batch
         revived = self._add_wins.finish()
         batch.keep_in_trash([row for row in self._lost if row.id not in revived], self._latest)
-        writers = zip(self._places, self._delta.writers, strict=True)
+        writers = zip(self._writer_ids, self._delta.writers, strict=True)
         self._table.db.executemany(
             "UPDATE writers SET seen = max(seen, ?), gone = max(gone, ?) WHERE id = ? AND (seen < ? OR gone < ?)",
-            [(seen, gone, place, seen, gone) for place, (_, _, seen, gone) in writers],
+            [(counter, gone, writer_id, counter, gone) for writer_id, (_, _, counter, gone) in writers],
         )
         batch.rows.expire(batch.rows.expired)
         self._table.set_value("clock", self._latest)
@@ -418,11 +418,11 @@ class _Merge:
         if self._policy_paths:
             batch.policy_changed(())
 
-    def _held(self) -> Sequence[Sequence[tuple[int, int]]] | None:
-        return self._delta.held
+    def _remaining(self) -> Sequence[Sequence[tuple[int, int]]] | None:
+        return self._delta.remaining
 
     def _is_known(self, row: Dot) -> bool:
-        return row.number <= self._seen.get(row.writer, 0)
+        return row.number <= self._vector.get(row.writer, 0)
 
     def _touch_known(self, where: str, values: Mapping[str, Any]) -> None:
         """Report the contents of the matching rows to the engine, except for rows that this merge has inserted and so
@@ -431,74 +431,74 @@ class _Merge:
         self._batch.rows.touch_where(f"{where} AND r.number <= (SELECT seen FROM writers WHERE id = r.writer)", values)
 
     def _note(self, row: Row) -> None:
-        self._portion.paths.append(row.path)
+        self._pending.paths.append(row.path)
         if row.path.startswith(POLICIES):
             self._policy_paths.add(path_in(row.facts))
 
-    def _take_portion(self, portion: Sequence[tuple[Row, Sequence[tuple[int, int]]]]) -> None:
+    def _merge_frame(self, frame: Sequence[tuple[Row, Sequence[tuple[int, int]]]]) -> None:
         known: dict[Writer, list[int]] = {}
-        for row, _ in portion:
+        for row, _ in frame:
             if self._is_known(row.id):
                 known.setdefault(row.id.writer, []).append(row.id.number)
         mine = {row.id: row for each in known.items() for row in self._table.by_numbers(*each)}
         taken = set[Dot]()
-        for row, changes in portion:
+        for row, changes in frame:
             if row.id in taken:  # a row is sent once for each of its changes
                 self._flush()
-                self._take(self._table.by_id(row.id) if self._is_known(row.id) else None, row, changes)
+                self._merge_row(self._table.by_id(row.id) if self._is_known(row.id) else None, row, changes)
             else:
-                self._take(mine.get(row.id), row, changes)
+                self._merge_row(mine.get(row.id), row, changes)
             taken.add(row.id)
         self._flush()
 
-    def _take(self, mine: Row | None, theirs: Row, changes: Sequence[tuple[int, int]]) -> None:
+    def _merge_row(self, mine: Row | None, theirs: Row, changes: Sequence[tuple[int, int]]) -> None:
         if mine is None and self._is_known(theirs.id):
             return  # this node has dropped the row
         self._add_wins.take(mine, theirs)
         key = self._batch.rows.key(theirs)
         self._note(mine or theirs)
         if mine is None:
-            self._portion.new.append((key, theirs))
+            self._pending.new.append((key, theirs))
         elif (row := join(mine, theirs)) != mine:
             self._alter(key, mine, row)
         for changer, number in changes:
-            self._portion.changes.append((self._places[changer], number, *key))
+            self._pending.changes.append((self._writer_ids[changer], number, *key))
 
     def _alter(self, key: tuple[int, int], mine: Row, row: Row) -> None:
         batch = self._batch
-        is_out_of_sight = row.ended < self._now_ms - STALE_MS or row.until <= batch.rows.expired
-        if mine.ended == NEVER and is_out_of_sight and mine.content.root == row.content.root and _is_file(mine):
+        is_long_gone = row.ended < self._now_ms - STALE_MS or row.until <= batch.rows.expired
+        if mine.ended == NEVER and is_long_gone and mine.content.root == row.content.root and _is_file(mine):
             self._lost.append(mine)
         is_erased = bool(mine.content.root) and not row.content.root
         if is_erased and not row.was_evicted and not mine.path.startswith(HIDDEN):
             batch.touched.erased.add(mine.content.root)
         batch.rows.touch(row.path, mine.content.root)
-        self._portion.joined.append((*key, row.born, row.ended, row.until, int(row.is_conflict_copy), int(is_erased)))
+        self._pending.joined.append((*key, row.born, row.ended, row.until, int(row.is_conflict_copy), int(is_erased)))
 
     def _flush(self) -> None:
-        """Write what `_take` has decided. Updates go in one statement, since SQLite journals each statement
+        """Write what `_merge_row` has decided. Updates go in one statement, since SQLite journals each statement
         separately.
         """
-        portion, db = self._portion, self._table.db
-        self._portion = _Portion()
-        self._batch.rows.insert_copies(portion.new)
-        if portion.joined:
-            db.executemany("INSERT INTO joined VALUES(?, ?, ?, ?, ?, ?, ?)", portion.joined)
-            for is_erased in {each[-1] for each in portion.joined}:
+        pending, db = self._pending, self._table.db
+        self._pending = _PendingWrites()
+        self._batch.rows.insert_copies(pending.new)
+        if pending.joined:
+            db.executemany("INSERT INTO joined VALUES(?, ?, ?, ?, ?, ?, ?)", pending.joined)
+            for is_erased in {each[-1] for each in pending.joined}:
                 db.execute(_JOIN.format(more=f", {BLANK}" if is_erased else ""), (is_erased,))
             db.execute("DELETE FROM joined")
-        db.executemany("INSERT OR IGNORE INTO changes VALUES(?, ?, ?, ?)", portion.changes)
-        note_paths(self._table, portion.paths)
+        db.executemany("INSERT OR IGNORE INTO changes VALUES(?, ?, ?, ?)", pending.changes)
+        note_paths(self._table, pending.paths)
         self._batch.rows.drain(self._batch.touched)
 
-    def _drop_missing(self, held: Sequence[Sequence[tuple[int, int]]]) -> None:
+    def _drop_missing(self, remaining: Sequence[Sequence[tuple[int, int]]]) -> None:
         """Drop the rows whose dots the sender has seen, but which it no longer has."""
         rows = self._batch.rows
-        where = f"r.writer = :writer AND r.number BETWEEN :first AND :last ORDER BY r.number LIMIT {_PORTION}"
-        for place, (_, _, seen, _), runs in zip(self._places, self._delta.writers, held, strict=True):
-            for start, last in missing_runs((run for run in runs if run[0] <= seen), 1, min(seen, NEVER)):
+        where = f"r.writer = :writer AND r.number BETWEEN :first AND :last ORDER BY r.number LIMIT {_FRAME_ROWS}"
+        for writer_id, (_, _, counter, _), runs in zip(self._writer_ids, self._delta.writers, remaining, strict=True):
+            for start, last in missing_runs((run for run in runs if run[0] <= counter), 1, min(counter, NEVER)):
                 first = start
-                while gone := list(self._table.rows(where, writer=place, first=first, last=last)):
+                while gone := list(self._table.rows(where, writer=writer_id, first=first, last=last)):
                     first = max(first, gone[-1].id.number) + 1
                     for row in gone:
                         self._note(row)
@@ -506,41 +506,43 @@ class _Merge:
                         self._add_wins.take_expired(row)
                         if row.ended == NEVER and _is_file(row):
                             self._lost.append(row)
-                    rows.drop([(place, row.id.number) for row in gone])
+                    rows.drop([(writer_id, row.id.number) for row in gone])
                     self._flush()
 
-    def _take_options(self) -> None:
+    def _merge_options(self) -> None:
         """Take the later default options of each top-level name. Of two concurrent changes, the larger copy
         count wins.
         """
         table, batch = self._table, self._batch
-        their_seen = {place: each[2] for place, each in zip(self._places, self._delta.writers, strict=True)}
-        for name, copies, priority, origin, set_ms, place, number in self._delta.entries:
+        their_counters = {
+            writer_id: each[2] for writer_id, each in zip(self._writer_ids, self._delta.writers, strict=True)
+        }
+        for name, copies, priority, origin, set_ms, index, number in self._delta.entries:
             options = [copies, priority, origin]
-            entry, writer = table.entry(name), self._delta.writers[place][0]
+            entry, writer = table.entry(name), self._delta.writers[index][0]
             query = "SELECT copies, priority, origin, said, writer, number FROM entries WHERE id = ?"
             *mine, my_set_ms, my_writer, my_number = table.db.execute(query, (entry,)).fetchone()
             is_later = (set_ms, writer) > (my_set_ms, table.writer_of(my_writer) if my_writer else b"")
             if is_later:
                 table.db.execute(
                     "UPDATE entries SET copies = ?, priority = ?, origin = ?, said = ?, writer = ?, number = ? WHERE id = ?",
-                    (*options, set_ms, self._places[place], number, entry),
+                    (*options, set_ms, self._writer_ids[index], number, entry),
                 )
                 batch.touched.entries.add(entry)
                 if mine[:2] != options[:2]:
                     self._touch_known("r.entry = :entry", {"entry": entry})
             winner: list[Any] = options if is_later else mine
             most = max(mine[0], copies)
-            is_concurrent = my_number > their_seen.get(my_writer, 0) and number > self._seen.get(writer, 0)
+            is_concurrent = my_number > their_counters.get(my_writer, 0) and number > self._vector.get(writer, 0)
             if is_concurrent and most > winner[0]:  # as a change of its own, which earlier releases follow too
                 batch.set_options(name, most, winner[1], winner[2])
 
 
-class _WholeMerge(_Merge):
+class _FullStateMerge(_Merge):
     """A merge of all the sender's rows, which also repairs gaps and divergence."""
 
-    def __init__(self, batch: WriteBatch, delta: Delta, gaps: RowSet | None) -> None:
-        self._is_level = delta.is_level_with(batch.table)
+    def __init__(self, batch: WriteBatch, delta: Delta, gaps: DotSet | None) -> None:
+        self._has_same_vector = delta.has_same_vector(batch.table)
         super().__init__(batch, delta)
         self.differing_count = 0
         self._gaps = gaps
@@ -551,7 +553,7 @@ class _WholeMerge(_Merge):
     def _is_known(self, row: Dot) -> bool:
         return super()._is_known(row) and row not in self._refilled
 
-    def _take(self, mine: Row | None, theirs: Row, changes: Sequence[tuple[int, int]]) -> None:
+    def _merge_row(self, mine: Row | None, theirs: Row, changes: Sequence[tuple[int, int]]) -> None:
         runs, number = self._runs.setdefault(theirs.id.writer, []), theirs.id.number
         if runs and runs[-1][1] == number - 1:
             runs[-1] = (runs[-1][0], number)
@@ -564,7 +566,7 @@ class _WholeMerge(_Merge):
             elif not is_same_version(mine, theirs):
                 self._split_dot(mine, theirs)
                 mine = None
-        super()._take(mine, theirs, changes)
+        super()._merge_row(mine, theirs, changes)
 
     def _split_dot(self, mine: Row, theirs: Row) -> None:
         """Resolve a dot that identifies different versions on the two sides.
@@ -585,13 +587,13 @@ class _WholeMerge(_Merge):
                 self._note(row)
                 rows.insert_copies([(rows.next_key(), row)])
 
-    def _held(self) -> Sequence[Sequence[tuple[int, int]]]:
+    def _remaining(self) -> Sequence[Sequence[tuple[int, int]]]:
         return [self._runs.get(each[0], ()) for each in self._delta.writers]
 
-    def _drop_missing(self, held: Sequence[Sequence[tuple[int, int]]]) -> None:
+    def _drop_missing(self, remaining: Sequence[Sequence[tuple[int, int]]]) -> None:
         before = len(self._lost)
-        super()._drop_missing(held)
-        self.differing_count += len(self._lost) - before if self._is_level else 0
+        super()._drop_missing(remaining)
+        self.differing_count += len(self._lost) - before if self._has_same_vector else 0
 
 
 def is_same_version(one: Row, other: Row) -> bool:

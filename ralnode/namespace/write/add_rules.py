@@ -36,19 +36,19 @@ from ralnode.namespace.write.add_wins import note_added
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.keep_both import free_path, has_content, move_aside
 
-MARK_END: Final = " "
+_NODE_ID_END: Final = " "
 
 
 def machine_mark(node: NodeInfo) -> str:
     """Return the prefix of an origin, such as `0123456789ab attic:`. It includes the node's id, since two machines may
     have one name.
     """
-    return f"{node.id.hex()[:12]}{MARK_END}{node.name}:"
+    return f"{node.id.hex()[:12]}{_NODE_ID_END}{node.name}:"
 
 
 def is_same_origin(one: str, other: str) -> bool:
     """Tell whether two origins are one path on one machine."""
-    return bool(one) and _nameless(one) == _nameless(other)
+    return bool(one) and _without_machine_name(one) == _without_machine_name(other)
 
 
 def is_other_machine(origin: str, node: NodeInfo) -> bool:
@@ -56,7 +56,7 @@ def is_other_machine(origin: str, node: NodeInfo) -> bool:
     return bool(re.match(r"[0-9a-f]{12} ", origin)) and not origin.startswith(node.id.hex()[:12])
 
 
-def _nameless(origin: str) -> str:
+def _without_machine_name(origin: str) -> str:
     """Return an origin without the machine's name, which may change."""
     return re.sub(r"^([0-9a-f]{12}) .*?:/", r"\1:/", origin)
 
@@ -72,12 +72,12 @@ class NewFile:
     """Whether the content was taken from an existing version, without reading the file."""
 
 
-def add(batch: WriteBatch, files: Sequence[NewFile], place: AddTarget) -> AddOutcome:
+def add(batch: WriteBatch, files: Sequence[NewFile], target: AddTarget) -> AddOutcome:
     """Write the rows for these files at a target. Raises RefusedError if other files are in the way, and UsageError for
     invalid names.
     """
-    batch.check_name(place.path)
-    return _Add(batch, files, place).run()
+    batch.check_name(target.path)
+    return _Add(batch, files, target).run()
 
 
 class _Add:
@@ -88,39 +88,39 @@ class _Add:
     new versions.
     """
 
-    def __init__(self, batch: WriteBatch, files: Sequence[NewFile], place: AddTarget) -> None:
-        self._batch, self._table, self._files, self._place = batch, batch.table, files, place
+    def __init__(self, batch: WriteBatch, files: Sequence[NewFile], target: AddTarget) -> None:
+        self._batch, self._table, self._files, self._target = batch, batch.table, files, target
         self._is_single = len(files) == 1 and not files[0].path and files[0].content.kind is not Kind.FOLDER
-        self._path = next(filter(self._is_free, numbered_paths(place.path))) if place.keeps_both else place.path
+        self._path = next(filter(self._is_free, numbered_paths(target.path))) if target.keeps_both else target.path
         self._named = [(joined(self._path, file.path) if file.path else self._path, file) for file in files]
         self._rows = dict(batch.seen_below(self._path))
         if (top := self._table.shown_at(self._path)) is not None:
             self._rows[self._path] = top
         self._before = {name: row for name, row in self._rows.items() if not folders.is_implied(row)}
         """The existing rows by shown path, minus those that an added file has been matched with."""
-        self._newcomers = {} if place.replaces or place.mirrors else place.newcomers
+        self._newcomers = {} if target.replaces or target.mirrors else target.newcomers
         self._counts = Counter[str]()
         self._unchanged: set[Dot] = set()
         self._moved_aside: dict[str, str] = {}
-        self._stored_as = {} if self._path == place.path else {place.path: self._path}
+        self._stored_as = {} if self._path == target.path else {target.path: self._path}
 
     def run(self) -> AddOutcome:
-        batch, place, path, counts = self._batch, self._place, self._path, self._counts
-        if path.startswith(HIDDEN) or not ("/" in path or place.asked or batch.policies.along(path)):
-            batch.claim(entry_of(path), place.copies, place.priority)
+        batch, target, path, counts = self._batch, self._target, self._path, self._counts
+        if path.startswith(HIDDEN) or not ("/" in path or target.asked or batch.policies.along(path)):
+            batch.claim(entry_of(path), target.copies, target.priority)
         self._check()
         self._clear_other_kind()
         old_origin = ReadTransaction(self._table).origin(path)
-        keeps_origin = bool(self._before and old_origin) and not place.replaces
+        keeps_origin = bool(self._before and old_origin) and not target.replaces
         if self._table.exists(path):
             self._update()
         elif self._files:
             self._create()
-        self._settle_rest(is_other=place.replaces and "/" not in path and place.origin not in ("", old_origin))
+        self._settle_rest(is_other=target.replaces and "/" not in path and target.origin not in ("", old_origin))
         if "/" not in path:
-            batch.set_origin(path, old_origin if keeps_origin else place.origin)
+            batch.set_origin(path, old_origin if keeps_origin else target.origin)
         self._apply_settings()
-        if place.is_explicit and self._unchanged:
+        if target.is_explicit and self._unchanged:
             # The rows of folders are listed too, so that their modes survive.
             folder_rows = {self._rows[name].id for name in self._wanted_folders() & self._rows.keys()}
             note_added(batch, path, self._unchanged | folder_rows)
@@ -135,12 +135,12 @@ class _Add:
         return not self._table.has_below(path) if row is None else row.content.root == self._files[0].content.root
 
     def _check(self) -> None:
-        place, before = self._place, self._before
+        target, before = self._target, self._before
         _check_known(self._batch, self._named)
-        if place.mirrors and before and all(file.content.kind is Kind.FOLDER for file in self._files):
-            raise _empty_mirror_error(place)
-        if before and not (place.replaces or place.keeps_both or self._fills_new_folder()):
-            _check(self._batch, place, {name: row.content.root for name, row in before.items()}, self._named)
+        if target.mirrors and before and all(file.content.kind is Kind.FOLDER for file in self._files):
+            raise _empty_mirror_error(target)
+        if before and not (target.replaces or target.keeps_both or self._fills_new_folder()):
+            _check(self._batch, target, {name: row.content.root for name, row in before.items()}, self._named)
 
     def _fills_new_folder(self) -> bool:
         """Tell whether a folder is added onto an empty one that no add has made, such as that of `set --create`."""
@@ -167,7 +167,7 @@ class _Add:
             self._count("new", file)
 
     def _update(self) -> None:
-        if self._newcomers or self._place.keeps_both:
+        if self._newcomers or self._target.keeps_both:
             self._clear_files_for_folders()
         matched = [(name, file, self._before.pop(name, None)) for name, file in self._named]
         alike = [has_content(row, file.content, file.facts) for _, file, row in matched if row and row.content.root]
@@ -179,7 +179,7 @@ class _Add:
             else:
                 self._put(name, file, row)
         for name, file in conflicting:  # last, so that the names they make up are not those of other added files
-            if self._place.keeps_both:
+            if self._target.keeps_both:
                 free = self._stored_as[name] = free_path(self._table, name, file.content, file.facts)
                 self._put(free, file, self._before.pop(free, None))
             else:
@@ -193,7 +193,7 @@ class _Add:
 
     def _conflicts(self, name: str, file: NewFile, row: Row | None, *, is_unrelated: bool) -> bool:
         """Tell whether a name is taken by something that must not become an old version of this file."""
-        since_ms = NEVER if self._place.keeps_both else self._newcomers.get(file.path)
+        since_ms = NEVER if self._target.keeps_both else self._newcomers.get(file.path)
         if since_ms is None or file.content.kind is Kind.FOLDER or has_content(row, file.content, file.facts):
             return False
         if row is None:
@@ -221,7 +221,7 @@ class _Add:
         if row.facts == file.facts or folders.is_marked(row):
             return True
         facts = decode_facts(file.facts)
-        is_untouched = file.is_known or self._place.newcomers.get(file.path, NEVER) <= row.born
+        is_untouched = file.is_known or self._target.newcomers.get(file.path, NEVER) <= row.born
         is_public = bool((facts.mode or 0) & stat.S_IROTH)
         return is_untouched and is_public and replace(facts, mode=None) == decode_facts(row.facts)
 
@@ -231,12 +231,12 @@ class _Add:
     def _settle_rest(self, *, is_other: bool) -> None:
         """Count the files that the source does not have. Delete them if it is mirrored, or replaces another source."""
         start = len(self._path) + 1
-        spared = set() if is_other else {name for name in self._rows if self._place.leaves_out(name[start:])}
+        spared = set() if is_other else {name for name in self._rows if self._target.leaves_out(name[start:])}
         left = [
             name for name, row in self._before.items() if row.content.kind is not Kind.FOLDER and name not in spared
         ]
         self._counts["missing"] = len(left)
-        if not (self._place.mirrors or is_other):
+        if not (self._target.mirrors or is_other):
             return
         for name in left:
             self._batch.delete(name)
@@ -253,17 +253,17 @@ class _Add:
         return parents.union(*map(folders_above, parents))
 
     def _apply_settings(self) -> None:
-        if copies := self._place.asked.get("copies"):  # for every file of this write, whatever its folders had
+        if copies := self._target.asked.get("copies"):  # for every file of this write, whatever its folders had
             for below, settings in self._batch.policies.within(self._path).items():
                 if below != self._path and settings.get("copies", copies) < copies:
                     self._batch.set_policy(below, {"copies": None})
-        self._batch.set_policy(self._path, self._place.asked)
+        self._batch.set_policy(self._path, self._target.asked)
 
 
-def _empty_mirror_error(place: AddTarget) -> RefusedError:
+def _empty_mirror_error(target: AddTarget) -> RefusedError:
     return RefusedError(
         "the folder that you add is empty. Nothing was removed: is its disk mounted? "
-        f"To remove all of {place.path}: ralnode rm {place.path}"
+        f"To remove all of {target.path}: ralnode rm {target.path}"
     )
 
 
@@ -277,21 +277,23 @@ def _check_known(batch: WriteBatch, named: Sequence[tuple[str, NewFile]]) -> Non
             raise RefusedError(f"{name} was deleted for good while it was added. Nothing was changed. Add it again")
 
 
-def _check(batch: WriteBatch, place: AddTarget, before: dict[str, bytes], named: Sequence[tuple[str, NewFile]]) -> None:
+def _check(
+    batch: WriteBatch, target: AddTarget, before: dict[str, bytes], named: Sequence[tuple[str, NewFile]]
+) -> None:
     """Raise RefusedError if the add would replace other files. `before` has the existing roots by path."""
-    if "/" in place.path:  # within a folder, each file must be new or unchanged
+    if "/" in target.path:  # within a folder, each file must be new or unchanged
         other = next((name for name, file in named if before.get(name, file.content.root) != file.content.root), "")
         if other:
             raise RefusedError(
                 f"{other} is there already, with other content. Nothing was changed. To replace it: --replace; to keep both: --keep-both"
             )
         return
-    origin = ReadTransaction(batch.table).origin(place.path)
+    origin = ReadTransaction(batch.table).origin(target.path)
     is_same = len(named) == len(before) and all(before.get(name) == file.content.root for name, file in named)
-    if is_same or is_same_origin(origin, place.origin):
+    if is_same or is_same_origin(origin, target.origin):
         return
-    whence = f"was added from {origin.partition(MARK_END)[2]}" if origin else "is there already"
+    whence = f"was added from {origin.partition(_NODE_ID_END)[2]}" if origin else "is there already"
     raise OccupiedError(
-        f"{place.path} {whence}. Nothing was changed. To keep both: --name {place.path}-2; to replace it: --replace (what is there now "
+        f"{target.path} {whence}. Nothing was changed. To keep both: --name {target.path}-2; to replace it: --replace (what is there now "
         "goes to the trash)"
     )

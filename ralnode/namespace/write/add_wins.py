@@ -78,7 +78,7 @@ def note_added(batch: WriteBatch, path: str, unchanged: set[Dot]) -> None:
 class AddWinsResolver:
     """Collects the removals in one merge, and then writes again the files that a later add has listed."""
 
-    def __init__(self, batch: WriteBatch, sender_seen: Mapping[Writer, int], coming: Iterable[Row]) -> None:
+    def __init__(self, batch: WriteBatch, sender_vector: Mapping[Writer, int], coming: Iterable[Row]) -> None:
         """Create the resolver before the merge changes anything. `coming` are rows of the delta, and must include all
         its notes.
         """
@@ -87,9 +87,9 @@ class AddWinsResolver:
         self._added_ms = max(here_ms, max((row.born for row in coming if row.path.startswith(ADDED)), default=0))
         """The time of the latest note. Rows that ended after it need not be remembered."""
         self._batch = batch
-        self._sender_seen = sender_seen
+        self._sender_vector = sender_vector
         expired = batch.table.db.execute("SELECT writer, gone FROM writers WHERE gone > 0").fetchall()
-        self._is_sender_late = any(gone > sender_seen.get(writer, 0) for writer, gone in expired)
+        self._is_sender_late = any(gone > sender_vector.get(writer, 0) for writer, gone in expired)
         self._late_notes: list[Row] = []
         self._ended: list[tuple[Row, int]] = []
         self._ended_twice: list[tuple[Dot, int, int]] = []
@@ -132,7 +132,7 @@ class AddWinsResolver:
         return revived
 
     def _follows_expired_removals(self, note: Row) -> bool:
-        is_unseen = note.id.number > self._sender_seen.get(note.id.writer, 0)
+        is_unseen = note.id.number > self._sender_vector.get(note.id.writer, 0)
         return is_unseen or note.born >= self._batch.rows.expired - DAY_MS
 
     def _has_successor(self, row: Row, added_ms: int) -> bool:

@@ -194,8 +194,8 @@ class WriteBatch:
 
     def _charge(self, path: str, content: Content, new_name_bytes: int) -> None:
         """Make room in the quotas over a path. Raises QuotaError before it changes anything."""
-        going = retention.room_in_quotas(self.table, self.policies, path, content, self.clock, new_name_bytes)
-        self.evict(going, room_for=path)
+        evicted = retention.room_in_quotas(self.table, self.policies, path, content, self.clock, new_name_bytes)
+        self.evict(evicted, room_for=path)
 
     @contextmanager
     def without_name_charge(self, *, are_free: bool = True) -> Iterator[None]:
@@ -208,7 +208,7 @@ class WriteBatch:
 
     def _check_spelling(self, path: str) -> None:
         """Raise OccupiedError for a new spelling of a path with settings, unless that path is being renamed."""
-        for where in () if self._is_restoring else spelling.settings_evaded(self.table, self.policies, path):
+        for where in () if self._is_restoring else spelling.respelled_settings(self.table, self.policies, path):
             if where not in self._emptied or self.table.exists(where):
                 raise OccupiedError(
                     f"{where} has settings, and is spelled {where!a}; {path!a} would not be under them. "
@@ -471,15 +471,15 @@ class WriteBatch:
             ended = self.table.rows(f"{retention.ENDED} AND {where}", **values)
             governed = (row for row in ended if self.policies.at(row.path).set_at["keep_seconds"] == path)
             self.rows.shorten(governed, max(DAY_MS, keep_seconds * 1000, self.rows.expired + DAY_MS - self.clock))
-            for mark, kept_ms in hide_markers.outliving(self.table):
-                self.rows.shorten([mark], kept_ms)
+            for marker, kept_ms in hide_markers.overlong_markers(self.table):
+                self.rows.shorten([marker], kept_ms)
 
     def _write_settings(self, path: str, change: PolicyChange) -> None:
         for setting, value in change.items():
-            place = policy.row_path(path, setting)
-            self.end(self.table.live_at(place))
+            setting_path = policy.row_path(path, setting)
+            self.end(self.table.live_at(setting_path))
             if value is not None:
-                self.rows.insert_live(place, Content(Kind.FOLDER), policy.row_facts(path, value))
+                self.rows.insert_live(setting_path, Content(Kind.FOLDER), policy.row_facts(path, value))
         self.policy_changed([path])
 
     def policy_changed(self, paths: Iterable[str]) -> None:

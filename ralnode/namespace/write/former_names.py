@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import Final
 
 from ralnode.namespace.model.encodings import HIDDEN_ROW, HIDE_MARKER_ROW
-from ralnode.namespace.model.hide_markers import MARKS_A_ROW
+from ralnode.namespace.model.hide_markers import MARKED_ROW_EXISTS
 from ralnode.namespace.model.name_sizes import NAME_ALLOWANCE_BYTES, NAME_BYTES_SQL
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import NEVER, is_within
@@ -19,7 +19,7 @@ from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.write.batch import WriteBatch
 
 _FORMER: Final = f"+r.ended < {NEVER} AND +r.root = x'' AND NOT {HIDDEN_ROW}"
-_ORPHANED_MARK: Final = f"{HIDE_MARKER_ROW} AND NOT {MARKS_A_ROW}"
+_ORPHANED_MARKER: Final = f"{HIDE_MARKER_ROW} AND NOT {MARKED_ROW_EXISTS}"
 
 
 def former_bytes(table: Table, path: str) -> int:
@@ -52,10 +52,10 @@ def drop_former(batch: WriteBatch, path: str, until_ms: int) -> int:
     where, values = within(path)
     count = _drop(batch, f"{where} AND {_FORMER} AND +r.ended <= :until", {**values, "until": until_ms})
     if count:
-        _drop(batch, _ORPHANED_MARK, {})
-        place, number = batch.rows.next_key()
+        _drop(batch, _ORPHANED_MARKER, {})
+        writer_id, number = batch.rows.next_key()
         # A peer that has not seen this number gets the list of the remaining rows, and drops the others.
-        batch.table.db.execute("UPDATE writers SET gone = ? WHERE id = ?", (number, place))
+        batch.table.db.execute("UPDATE writers SET gone = ? WHERE id = ?", (number, writer_id))
         batch.table.usage_bounds.clear()
     return count
 

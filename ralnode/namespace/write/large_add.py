@@ -38,10 +38,10 @@ class LargeAdd:
     `settle` until it returns True.
     """
 
-    def __init__(self, place: AddTarget, *, has_files: bool) -> None:
+    def __init__(self, target: AddTarget, *, has_files: bool) -> None:
         self.part_count = 0
         """The number of parts written so far."""
-        self._place, self._asked_path, self._has_files = place, place.path, has_files
+        self._target, self._requested_path, self._has_files = target, target.path, has_files
         self._was_there = self._is_other = False
         self._unchecked_count = 0
         self._counts = Counter[str]()
@@ -61,29 +61,29 @@ class LargeAdd:
     def outcome(self) -> AddOutcome:
         counts = self._counts
         numbers = counts["new"], counts["changed"], counts["same"], counts["missing"], counts["removed"]
-        return AddOutcome(self._place.path, *numbers, self._moved_aside, self._stored_as)
+        return AddOutcome(self._target.path, *numbers, self._moved_aside, self._stored_as)
 
     def needs_check(self, names: ReadTransaction) -> bool:
         """Tell whether existing files could cause a part to be refused. Raises RefusedError if an empty source would be
         mirrored.
         """
-        place = self._place
-        if not _has_rows(names.table, place.path):
+        target = self._target
+        if not _has_rows(names.table, target.path):
             return False
-        if place.mirrors and not self._has_files:
-            raise _empty_mirror_error(place)
+        if target.mirrors and not self._has_files:
+            raise _empty_mirror_error(target)
         if not self._may_be_refused(names):
-            return place.mirrors or place.replaces  # other adds move aside what is in their way
-        self._unchecked_count = 0 if "/" in place.path else sum(1 for _ in names.below(place.path))
+            return target.mirrors or target.replaces  # other adds move aside what is in their way
+        self._unchecked_count = 0 if "/" in target.path else sum(1 for _ in names.below(target.path))
         return True
 
     def check(self, batch: WriteBatch, files: Sequence[NewFile], *, is_last: bool) -> None:
         """Raise RefusedError if a part would replace what it must not. Changes nothing."""
         self._unchecked_count -= len(files)
-        part = _Part(batch, files, self._place)
+        part = _Part(batch, files, self._target)
         if self._may_be_refused(ReadTransaction(batch.table)):
             part.check(has_others=is_last and self._unchecked_count > 0)
-        if self._place.mirrors or self._place.replaces:
+        if self._target.mirrors or self._target.replaces:
             part.check_kinds()
 
     def write(self, batch: WriteBatch, files: Sequence[NewFile], newcomers: dict[str, int]) -> AddOutcome:
@@ -93,50 +93,52 @@ class LargeAdd:
         is_first, names = not self.part_count, ReadTransaction(batch.table)
         if is_first:
             self._begin(batch)
-        place = replace(self._place, newcomers=newcomers)
-        part = _Part(batch, files, place)
-        if self._was_there and self._may_be_refused(names) and (is_first or "/" in place.path):
+        target = replace(self._target, newcomers=newcomers)
+        part = _Part(batch, files, target)
+        if self._was_there and self._may_be_refused(names) and (is_first or "/" in target.path):
             part.check(has_others=False)
         outcome = part.write(self.part_count, is_first=is_first)
-        sets_origin = is_first and "/" not in place.path
-        if sets_origin and not (self._was_there and (self._is_other or names.origin(place.path))):
-            batch.set_origin(place.path, place.origin)
+        sets_origin = is_first and "/" not in target.path
+        if sets_origin and not (self._was_there and (self._is_other or names.origin(target.path))):
+            batch.set_origin(target.path, target.origin)
         self._note(part, outcome)
         return outcome
 
     def settle(self, batch: WriteBatch) -> bool:
         """Count or delete the next batch of existing files that the source lacks. Return whether all are done."""
-        place, left_count = self._place, _PAGE_ENTRIES
+        target, left_count = self._target, _PAGE_ENTRIES
         while self._to_visit and left_count > 0:
             left_count -= 1 + self._visit(batch, *self._to_visit.pop())
-        if not self._to_visit and place.replaces and "/" not in place.path:  # last, so that another try still replaces
-            batch.set_origin(place.path, place.origin)
+        if (
+            not self._to_visit and target.replaces and "/" not in target.path
+        ):  # last, so that another try still replaces
+            batch.set_origin(target.path, target.origin)
         return not self._to_visit
 
     def end_parts(self) -> None:
         """Sort the hashes of the added paths for `settle`. This blocks the calling thread."""
         np.frombuffer(self._wanted, np.int64).sort()
-        self._to_visit = [(self._place.path, "")] if self._was_there else []
+        self._to_visit = [(self._target.path, "")] if self._was_there else []
 
     def _may_be_refused(self, names: ReadTransaction) -> bool:
-        place = self._place
-        is_again = "/" not in place.path and is_same_origin(names.origin(place.path), place.origin)
-        return not (place.replaces or place.keeps_both or is_again)
+        target = self._target
+        is_again = "/" not in target.path and is_same_origin(names.origin(target.path), target.origin)
+        return not (target.replaces or target.keeps_both or is_again)
 
     def _begin(self, batch: WriteBatch) -> None:
-        place, table = self._place, batch.table
-        batch.check_name(place.path)
-        if place.keeps_both:
-            path = next(each for each in numbered_paths(place.path) if table.kind_at(each) in (None, Kind.FOLDER))
-            place = self._place = replace(place, path=path)
-            self._stored_as = {} if path == self._asked_path else {self._asked_path: path}
-        if not ("/" in place.path or place.asked or batch.policies.along(place.path)):
-            batch.claim(entry_of(place.path), place.copies, place.priority)
-        if not table.exists(place.path):
-            batch.check_free(place.path, Kind.FOLDER, None)
-        self._was_there = _has_rows(table, place.path)
-        origin = ReadTransaction(table).origin(place.path)
-        self._is_other = place.replaces and "/" not in place.path and place.origin not in ("", origin)
+        target, table = self._target, batch.table
+        batch.check_name(target.path)
+        if target.keeps_both:
+            path = next(each for each in numbered_paths(target.path) if table.kind_at(each) in (None, Kind.FOLDER))
+            target = self._target = replace(target, path=path)
+            self._stored_as = {} if path == self._requested_path else {self._requested_path: path}
+        if not ("/" in target.path or target.asked or batch.policies.along(target.path)):
+            batch.claim(entry_of(target.path), target.copies, target.priority)
+        if not table.exists(target.path):
+            batch.check_free(target.path, Kind.FOLDER, None)
+        self._was_there = _has_rows(table, target.path)
+        origin = ReadTransaction(table).origin(target.path)
+        self._is_other = target.replaces and "/" not in target.path and target.origin not in ("", origin)
 
     def _note(self, part: _Part, outcome: AddOutcome) -> None:
         self.part_count += 1
@@ -149,8 +151,8 @@ class LargeAdd:
 
     def _visit(self, batch: WriteBatch, folder: str, after: str | None) -> int:
         """Settle the next page of a folder, or the folder itself. Return the number of entries."""
-        place = self._place
-        removes = place.mirrors or self._is_other
+        target = self._target
+        removes = target.mirrors or self._is_other
         if after is None:
             if removes and folder not in self._spared_folders and batch.table.exists(folder):
                 batch.delete(folder)
@@ -160,7 +162,7 @@ class LargeAdd:
             self._to_visit.append((folder, _position(page[-1])))
         for entry in (each for each in page if _position(each) != after and each.path not in self._kept):
             is_wanted = self._is_wanted(entry.path)
-            if not self._is_other and place.leaves_out(entry.path[len(place.path) + 1 :]):
+            if not self._is_other and target.leaves_out(entry.path[len(target.path) + 1 :]):
                 self._spared_folders.update(folders_above(entry.path))
             elif entry.row is None or entry.row.content.kind is Kind.FOLDER:
                 self._to_visit += [(entry.path, "")] if is_wanted else [(entry.path, None), (entry.path, "")]
@@ -180,9 +182,9 @@ class _Part(_Add):
 
     _UNRELATED_FILES_MIN = 1  # the others may be in other parts; in doubt both are kept
 
-    def __init__(self, batch: WriteBatch, files: Sequence[NewFile], place: AddTarget) -> None:
-        self._batch, self._table, self._files, self._place = batch, batch.table, files, place
-        self._is_single, self._path = False, place.path
+    def __init__(self, batch: WriteBatch, files: Sequence[NewFile], target: AddTarget) -> None:
+        self._batch, self._table, self._files, self._target = batch, batch.table, files, target
+        self._is_single, self._path = False, target.path
         self._named = [(joined(self._path, file.path) if file.path else self._path, file) for file in files]
         self._folders = self._wanted_folders()
         self.paths = self._folders.union(name for name, _ in self._named)
@@ -190,7 +192,7 @@ class _Part(_Add):
         rows = ((name, self._table.shown_at(name)) for name in self.paths if self._has_below(split(name)[0]))
         self._rows = {name: row for name, row in rows if row is not None}
         self._before = {name: row for name, row in self._rows.items() if not folders.is_implied(row)}
-        self._newcomers = {} if place.replaces or place.mirrors else place.newcomers
+        self._newcomers = {} if target.replaces or target.mirrors else target.newcomers
         self.counts = self._counts = Counter[str]()
         self._unchanged, self._moved_aside, self._stored_as = set(), {}, {}
 
@@ -200,7 +202,7 @@ class _Part(_Add):
         """
         before = {name: self._before[name].content.root for name, _ in self._named if name in self._before}
         is_refused = has_others and "/" not in self._path
-        _check(self._batch, self._place, {} if is_refused else before, self._named)
+        _check(self._batch, self._target, {} if is_refused else before, self._named)
 
     def check_kinds(self) -> None:
         """Raise OccupiedError where a file has become a folder, or the reverse. The target itself is exempt, since
@@ -225,7 +227,7 @@ class _Part(_Add):
         self._update()
         if is_first:
             self._apply_settings()
-        if self._place.is_explicit and self._unchanged:
+        if self._target.is_explicit and self._unchanged:
             folder_rows = {self._rows[name].id for name in self._folders & self._rows.keys()}
             note_added(self._batch, f"{self._path}\0{number}", self._unchanged | folder_rows)
         return AddOutcome(self._path, moved_aside=self._moved_aside, stored_as=self._stored_as)

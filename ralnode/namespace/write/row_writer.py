@@ -14,7 +14,7 @@ from ralnode.api import Root
 from ralnode.engine.cluster.trusted_time import Ages
 from ralnode.namespace.integrity.checksums import COMPUTED, ROW_FIELDS, row_checksum
 from ralnode.namespace.model.encodings import HIDDEN, HIDE_MARKER_ROW, HOLD_OFFSET
-from ralnode.namespace.model.hide_markers import MARKS_A_ROW
+from ralnode.namespace.model.hide_markers import MARKED_ROW_EXISTS
 from ralnode.namespace.model.name_sizes import name_bytes
 from ralnode.namespace.model.rows import NEVER, Content, Dot, Row, Writer, entry_of, is_within, split
 from ralnode.namespace.model.table import BELOW, Table
@@ -221,7 +221,7 @@ class RowWriter:
         """
         skipped = " + ".join(f"max(0, min({gap.size_ms}, {gap.end_ms} - r.ended))" for gap in ages.gaps) or "0"
         due = f"r.until < {NEVER} AND r.until <= :now AND r.until + {skipped} <= :now"
-        for kind in (f"NOT ({HIDE_MARKER_ROW})", f"{HIDE_MARKER_ROW} AND NOT {MARKS_A_ROW}"):
+        for kind in (f"NOT ({HIDE_MARKER_ROW})", f"{HIDE_MARKER_ROW} AND NOT {MARKED_ROW_EXISTS}"):
             self._delete_due(f"{due} AND {kind}", {"now": ages.now_ms})
 
     def _delete_due(self, due: str, values: Mapping[str, int]) -> None:

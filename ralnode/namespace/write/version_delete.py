@@ -19,7 +19,7 @@ from ralnode.namespace.model.hide_markers import (
     END,
     VERSION,
     hidden_parts,
-    mark_path,
+    marker_path,
     original_of,
     with_original,
 )
@@ -95,7 +95,7 @@ def delete_versions(batch: WriteBatch, path: str, is_chosen: Callable[[Step], bo
                 batch.end([row])
                 batch.touched.add_roots(resolve_one(table, row.path))
     for row_id, parts in hidden.items():
-        _mark(batch, row_id, BOTH if VERSION in parts and row_id not in staying else parts)
+        _write_marker(batch, row_id, BOTH if VERSION in parts and row_id not in staying else parts)
     return chosen
 
 
@@ -107,10 +107,10 @@ def _make_current(batch: WriteBatch, path: str, row: Row) -> None:
     batch.has_added = True
 
 
-def _mark(batch: WriteBatch, row_id: Dot, parts: str) -> None:
+def _write_marker(batch: WriteBatch, row_id: Dot, parts: str) -> None:
     """Write a hide marker for these parts of a row, unless they are hidden already."""
     row = batch.table.by_id(row_id)
     if row and not set(parts) <= set(hidden_parts(batch.table, row)):
         batch.rows.insert_ended(
-            mark_path(row_id, parts), Content(Kind.FOLDER), b"", batch.clock, batch.clock, row.until
+            marker_path(row_id, parts), Content(Kind.FOLDER), b"", batch.clock, batch.clock, row.until
         )
