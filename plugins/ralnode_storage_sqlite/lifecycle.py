@@ -147,24 +147,25 @@ async def open_store(
         return Parts(
             store_dir, disk, index, table, account, segments, threads, verified, audit, options, log
         ), recovered
-    except sqlite3.Error as error:
-        await _abandon(index, threads)
-        reason, remedy = str(error), remedy_for(error)
-        if is_damage(error):  # the check has just passed, so this may be a read that failed with EIO
-            reason = "corruption or a disk I/O error"
-            remedy = "Check the disk, and start again, which checks the index anew"
-        raise StorageError(
-            f"cannot open storage {store_dir.index}: {reason}. No block was deleted. {remedy}."
-        ) from error
-    except OSError as error:
-        await _abandon(index, threads)
-        remedy = "Make room on the disk" if is_full(error) else "Check the disk and its permissions"
-        raise StorageError(
-            f"cannot open storage {store_dir.data_dir}: {error.strerror or error}. No block was deleted. {remedy}."
-        ) from error
-    except BaseException:
-        await _abandon(index, threads)
+    except BaseException as error:
+        with contextlib.suppress(sqlite3.Error):
+            await index.close()
+        threads.stop()
+        if isinstance(error, sqlite3.Error | OSError):
+            raise _open_error(error, store_dir) from error
         raise
+
+
+def _open_error(error: sqlite3.Error | OSError, store_dir: StoreDir) -> StorageError:
+    if isinstance(error, OSError):
+        path, reason = store_dir.data_dir, error.strerror or str(error)
+        remedy = "Make room on the disk" if is_full(error) else "Check the disk and its permissions"
+    elif is_damage(error):  # the check has just passed, so this may be a read that failed with EIO
+        path, reason = store_dir.index, "corruption or a disk I/O error"
+        remedy = "Check the disk, and start again, which checks the index anew"
+    else:
+        path, reason, remedy = store_dir.index, str(error), remedy_for(error)
+    return StorageError(f"cannot open storage {path}: {reason}. No block was deleted. {remedy}.")
 
 
 def _check_for(faults: DiskHealth, *, was_clean: bool) -> Check:
@@ -172,12 +173,6 @@ def _check_for(faults: DiskHealth, *, was_clean: bool) -> Check:
     if faults.is_index_suspect:
         return Check.KNOWN_CORRUPT if faults.is_index_inconsistent else Check.THOROUGH
     return Check.LATER if was_clean else Check.QUICK
-
-
-async def _abandon(index: Index, threads: Threads) -> None:
-    with contextlib.suppress(sqlite3.Error):
-        await index.close()
-    threads.stop()
 
 
 async def _fill(

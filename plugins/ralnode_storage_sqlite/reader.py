@@ -36,7 +36,7 @@ _GAP_BYTES: Final = 16 * KIB
 _ATTEMPTS: Final = 4
 
 Piece: TypeAlias = tuple[BlockKey, Place]
-Verifier: TypeAlias = "Callable[[Piece, bytes], Outcome]"
+Verifier: TypeAlias = "Callable[[Piece, bytes], ReadResult]"
 
 
 class ReadFailure(NamedTuple):
@@ -197,9 +197,8 @@ class Reader:
 
     async def _run(self, job: ReadJob, uncached: bool, in_background: bool) -> ReadResult:
         if job.linked is None:
-            return await (self._threads.read_in_background if in_background else self._threads.read)(
-                self._try_job, job, uncached
-            )
+            read = self._threads.read_in_background if in_background else self._threads.read
+            return await read(self._try_job, job, uncached)
         try:
             outcome = await self._threads.read_linked(partial(self._try_job, job, uncached))
             if outcome.failed:  # a single error should not make the pool look for other copies

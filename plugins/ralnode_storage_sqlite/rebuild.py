@@ -56,7 +56,7 @@ class Rebuild:
         self._remove(self._new)
         with contextlib.closing(self._fresh()) as new:
             for segment in segments:
-                if not scan.index_segment(new, segment):
+                if not scan.add_segment(new, segment):
                     scan.discard(segment)
             self._keep_old(new)
             new.execute("COMMIT")

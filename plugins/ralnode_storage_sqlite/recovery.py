@@ -57,9 +57,7 @@ class _RebuildCause(NamedTuple):
     is_damage: bool = False
 
 
-def recover(
-    store_dir: StoreDir, disk: Disk, log: Logger, announce: Announce, check: Check = Check.QUICK
-) -> RecoveryResult:
+def recover(store_dir: StoreDir, disk: Disk, log: Logger, announce: Announce, check: Check) -> RecoveryResult:
     """Bring the index in line with the segments. This blocks; `announce` is called with lines about slow steps.
 
     StorageError, OSError and sqlite3.Error may be raised, but no block has been deleted then. The next start continues
@@ -273,7 +271,7 @@ class _Reconciler:
         may_be_torn = start > 0 or segment > _last_id(index)  # or its disk was away, and it is older than the index
         index.execute("BEGIN IMMEDIATE")
         try:
-            end = scan.index_segment(index, segment, start, may_be_torn=may_be_torn)
+            end = scan.add_segment(index, segment, start, may_be_torn=may_be_torn)
             if end:
                 count_links(index)
                 self._cut_off(segment, end)

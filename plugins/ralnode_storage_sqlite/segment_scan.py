@@ -64,9 +64,7 @@ class SegmentScan:
     _segment: int = 0
     _has_unreadable: bool = False
 
-    def index_segment(
-        self, index: sqlite3.Connection, segment: int, start: int = 0, *, may_be_torn: bool = False
-    ) -> int:
+    def add_segment(self, index: sqlite3.Connection, segment: int, start: int = 0, *, may_be_torn: bool = False) -> int:
         """Sync a segment, and enter its blocks from `start` on in the caller's open transaction.
 
         Return the length that the file should have, or 0 if nothing was entered because nothing verifies. `may_be_torn`

@@ -48,7 +48,7 @@ class StoreDir:
         self.owner = cid.peer_id(node)
         self._text = f"this is a ralnode store of node {self.owner}\n"
         self._generation = self.segments / "GENERATION"
-        self._written_generation: Generation | None = None
+        self._last_written: Generation | None = None
         self.ballast = Ballast(data_dir)
         self._disk = disk
         self._lock_path = data_dir / "storage.lock"
@@ -121,9 +121,9 @@ class StoreDir:
         """Write the index's generation durably; call this before freeing bytes of a segment. The file's length never
         changes, so it needs free space only on a copy-on-write file system.
         """
-        if generation != self._written_generation:
+        if generation != self._last_written:
             self._write(self._generation, f"{generation.lineage} {generation.removals:20}\n")
-            self._written_generation = generation
+            self._last_written = generation
 
     @staticmethod
     def _read(path: Path) -> str:
@@ -131,9 +131,7 @@ class StoreDir:
 
     def _write(self, path: Path, text: str) -> None:
         """Write all bytes anew each time, so that no fsync vouches for those of an attempt that has failed."""
-        is_new = (
-            self._written_generation is None or not path.exists()
-        )  # an earlier run may have failed to sync the folders
+        is_new = self._last_written is None or not path.exists()  # an earlier run may have failed to sync the folders
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT, 0o600)
         try:
             os.pwrite(descriptor, text.encode(), 0)

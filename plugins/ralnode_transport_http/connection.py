@@ -58,18 +58,18 @@ class Connection(asyncio.Protocol):
         self._transport: asyncio.Transport
         self._sender: Sender
         self._peer: NodeId
-        self._remote_address: Address
+        self._address: Address
 
     # --- what asyncio calls -----------------------------------------------------------------------------------------
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)  # uvloop's transport does not inherit from it
         self._sender = Sender(self._transport, self._server.stall_seconds)
-        self._remote_address = _address_of(transport)
+        self._address = _address_of(transport)
         try:
             self._peer = _peer_of(transport, self._server.identity)
         except PeerError as error:
-            self._server.log.warning("closed a connection from %s: %s", self._remote_address, error)
+            self._server.log.warning("closed a connection from %s: %s", self._address, error)
             self._transport.abort()
             return
         self._server.connections.add(self)
@@ -146,7 +146,7 @@ class Connection(asyncio.Protocol):
         instead.
         """
         self._is_refused = True
-        self._server.log.info("refused a request from %s: %s", self._remote_address, refused.reason)
+        self._server.log.info("refused a request from %s: %s", self._address, refused.reason)
         if self.task is not None:
             self._transport.abort()
             return
@@ -159,9 +159,7 @@ class Connection(asyncio.Protocol):
 
     async def _serve(self) -> None:
         parser = self._parser
-        request = Request(
-            self._peer, self._remote_address, parser.method, parser.target, parser.headers, bytes(parser.body)
-        )
+        request = Request(self._peer, self._address, parser.method, parser.target, parser.headers, bytes(parser.body))
         self._server.traffic.add(self._peer, received_bytes=len(request.body))
         try:
             answer = await self._server.answer(request)
@@ -170,11 +168,11 @@ class Connection(asyncio.Protocol):
             finally:
                 self._sender.flush()
         except RalnodeError as error:  # a stream failed; its missing last chunk tells the peer so
-            self._server.log.info("ended the answer to %s early: %s", self._remote_address, error)
+            self._server.log.info("ended the answer to %s early: %s", self._address, error)
             self._transport.close()
             self._set_deadline(self._server.stall_seconds)
         except OSError as error:  # TimeoutError is one: the peer reads nothing
-            self._server.log.info("gave up answering %s: %s", self._remote_address, str(error) or type(error).__name__)
+            self._server.log.info("gave up answering %s: %s", self._address, str(error) or type(error).__name__)
             self._transport.abort()
         except Exception:
             self._server.log.exception("cannot answer %s %s", request.method, request.target)

@@ -5,11 +5,11 @@ errors of the transport role.
 
 from __future__ import annotations
 
-import http.client
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from http import HTTPStatus
+from http.client import HTTPException, HTTPResponse
 from typing import Final
 
 from ralnode.api import Peer, PeerError, RalnodeError, UnavailableError
@@ -18,7 +18,7 @@ from ralnode_transport_http import bounds
 from ralnode_transport_http.admission import Traffic
 from ralnode_transport_http.dialer import CancelToken, Dialer, Link, explain
 
-_BROKEN: Final = (OSError, http.client.HTTPException, ValueError)
+_BROKEN: Final = (OSError, HTTPException, ValueError)
 """The exceptions that mean a failed connection or a response that is not HTTP. http.client lets some ValueErrors
 through.
 """
@@ -47,20 +47,18 @@ class Exchanger:
         self._traffic = traffic
 
     def fetch_body(
-        self, peer: Peer, request: OutgoingRequest, answer_bytes_max: int, cancel: CancelToken
+        self, peer: Peer, request: OutgoingRequest, bytes_max: int, cancel: CancelToken
     ) -> tuple[Link, bytes]:
         """Send a request, and return the link that answered and the whole body. Raise NotHeldError, PeerError or
         UnavailableError on failure.
         """
         with self.opened(peer, request, cancel) as (link, response):
-            data = _read_all(link, response, answer_bytes_max)
+            data = _read_all(link, response, bytes_max)
             self._traffic.add(link.node, received_bytes=len(data))
             return link, data
 
     @contextmanager
-    def opened(
-        self, peer: Peer, request: OutgoingRequest, cancel: CancelToken
-    ) -> Iterator[tuple[Link, http.client.HTTPResponse]]:
+    def opened(self, peer: Peer, request: OutgoingRequest, cancel: CancelToken) -> Iterator[tuple[Link, HTTPResponse]]:
         """Send a request, and yield the link and a response with status 200, whose body the caller reads. Raise the
         same errors as `fetch_body`. The connection is reused if the body was read to its end.
         """
@@ -80,9 +78,7 @@ class Exchanger:
                 link.abort()
                 response.close()
 
-    def _begin(
-        self, peer: Peer, request: OutgoingRequest, cancel: CancelToken
-    ) -> tuple[Link, http.client.HTTPResponse]:
+    def _begin(self, peer: Peer, request: OutgoingRequest, cancel: CancelToken) -> tuple[Link, HTTPResponse]:
         """Send a request. If an idle link proves dead, send it once more over a fresh link."""
         fresh = not request.is_repeatable
         while True:
@@ -99,7 +95,7 @@ class Exchanger:
                 return link, response
 
 
-def _read_all(link: Link, response: http.client.HTTPResponse, bytes_max: int) -> bytes:
+def _read_all(link: Link, response: HTTPResponse, bytes_max: int) -> bytes:
     """Read the whole body. Raise PeerError if it is cut short, or as soon as it is known to exceed `bytes_max`."""
     if (response.length or 0) > bytes_max:
         raise PeerError(f"{name_of(link)} announces {response.length} bytes where {bytes_max} are allowed")
@@ -111,7 +107,7 @@ def _read_all(link: Link, response: http.client.HTTPResponse, bytes_max: int) ->
     return data
 
 
-def _check_status(link: Link, response: http.client.HTTPResponse) -> None:
+def _check_status(link: Link, response: HTTPResponse) -> None:
     if response.length is None and not response.chunked:
         # Then only the end of the connection would end the body, and a cut off one would look whole.
         raise PeerError(f"{name_of(link)} answered without saying how long its answer is")

@@ -20,10 +20,10 @@ _TEXT: Final = "text/plain; charset=utf-8"
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """A complete request from an authenticated peer, whose connection comes from `remote_address`."""
+    """A complete request from an authenticated peer, whose connection comes from `address`."""
 
     peer: NodeId
-    remote_address: Address
+    address: Address
     method: str
     target: str
     """The path and query, as sent."""

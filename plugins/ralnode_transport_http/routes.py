@@ -102,9 +102,7 @@ class Routes:
         if path == wire.INTERIOR_PATH:
             return await _begin(_CAR, self._car_pieces(self._service.interior(wire.decode_root(request.body))))
         if path == wire.SYNC_PATH:
-            return Response(
-                200, _CBOR, await self._service.answer_sync(request.peer, request.remote_address, request.body)
-            )
+            return Response(200, _CBOR, await self._service.answer_sync(request.peer, request.address, request.body))
         if path == wire.COMMAND_PATH:
             return Response(200, _CBOR, await self._service.answer_command(request.peer, request.body))
         return await self._gateway(request)

@@ -43,6 +43,7 @@ from ralnode_transport_http.options import HttpOptions
 from ralnode_transport_http.routes import Routes
 
 T = TypeVar("T")
+Batches = AsyncGenerator[list[Block], None]
 CheckFactory = Callable[[], Callable[[Block], None]]
 """A function that builds the check for a stream's blocks. It is called in the worker thread, since it takes 20 ms for
 many keys.
@@ -125,10 +126,8 @@ class HttpTransport:
     async def command(self, peer: Peer, body: bytes) -> bytes:
         _check_size(body, bounds.COMMAND_BODY_BYTES_MAX, "command")
         request = OutgoingRequest("POST", wire.COMMAND_PATH, body, is_repeatable=False)
-        _, answer = await self._in_thread(
-            partial(self._exchanger.fetch_body, peer, request, bounds.COMMAND_ANSWER_BYTES_MAX)
-        )
-        return answer
+        send = partial(self._exchanger.fetch_body, peer, request, bounds.COMMAND_ANSWER_BYTES_MAX)
+        return (await self._in_thread(send))[1]
 
     async def has_block(self, peer: Peer, key: BlockKey) -> bool:
         request = OutgoingRequest("HEAD", f"{wire.GATEWAY_PATH}{cids.to_text(key)}?format=raw")
@@ -151,25 +150,23 @@ class HttpTransport:
             raise BadBlockError(f"what a peer sent as block {cids.to_text(key)} does not hash to it")
         return data
 
-    def fetch_blocks(self, peer: Peer, keys: Keys) -> AsyncGenerator[list[Block], None]:
+    def fetch_blocks(self, peer: Peer, keys: Keys) -> Batches:
         return self._fetch(peer, keys, wire.READ_TARGET)
 
-    def fetch_copies(self, peer: Peer, keys: Keys) -> AsyncGenerator[list[Block], None]:
+    def fetch_copies(self, peer: Peer, keys: Keys) -> Batches:
         return self._fetch(peer, keys, wire.COPY_TARGET)
 
-    def _fetch(self, peer: Peer, keys: Keys, target: str) -> AsyncGenerator[list[Block], None]:
+    def _fetch(self, peer: Peer, keys: Keys, target: str) -> Batches:
         if len(keys) > limits.KEYS_MAX:
             raise UsageError(f"{len(keys)} blocks in one request; {limits.KEYS_MAX} at most")
         _, first = np.unique(keys, return_index=True)
         keys = keys[np.sort(first)]  # a block that repeats in a file is asked for once
         return self._stream(peer, OutgoingRequest("POST", target, wire.encode_keys(keys)), partial(check_blocks, keys))
 
-    def fetch_interior(self, peer: Peer, root: Root) -> AsyncGenerator[list[Block], None]:
+    def fetch_interior(self, peer: Peer, root: Root) -> Batches:
         return self._stream(peer, OutgoingRequest("POST", wire.INTERIOR_PATH, root), partial(check_interior, root))
 
-    async def _stream(
-        self, peer: Peer, request: OutgoingRequest, new_check: CheckFactory
-    ) -> AsyncGenerator[list[Block], None]:
+    async def _stream(self, peer: Peer, request: OutgoingRequest, new_check: CheckFactory) -> Batches:
         cancel = self._begin()
         handover: Handover[list[Block]] = Handover(cancel)
 

@@ -441,9 +441,7 @@ class NamespaceStore:
         conflicts: dict[str, Entry] = {}
         query = "SELECT shown, size, born, root, kind FROM rows WHERE parent = '' AND name = ? AND shown != name"
         for shown, size, at, root, kind in self.table.db.execute(query, (name,)):
-            conflicts[shown] = Entry(
-                shown, size, 1, copies, at, is_folder=kind == Kind.DAG, root=root, priority=priority
-            )
+            conflicts[shown] = Entry(shown, size, 1, copies, at, kind == Kind.DAG, root, priority)
         gone = self._conflict_copies.pop(number, set()) - conflicts.keys()
         if conflicts:
             self._conflict_copies[number] = set(conflicts)

@@ -58,6 +58,6 @@ def test_eviction_and_conflict_copies_share_one_column() -> None:
 
 
 def test_hidden_rows_keep_their_paths() -> None:
-    kinds = ("KEYS", "LINKS", "SETTINGS", "POLICIES", "MARKS", "ADDED", "REMOVED", "LATE")
+    kinds = ("KEYS", "LINKS", "SETTINGS", "POLICIES", "HIDE_MARKERS", "ADDED", "REMOVED", "LATE")
     stored = ("keys", "links", "settings", "policy/", "marks/", "added", "removed", "late")
     assert [getattr(encodings, kind) for kind in kinds] == [f".ralnode {name}" for name in stored]

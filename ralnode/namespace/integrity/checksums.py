@@ -26,7 +26,7 @@ class DamagedError(LocalError):
         self.finding = finding
 
 
-class ChecksummedTable(NamedTuple):
+class SmallTable(NamedTuple):
     """A table whose records have checksums. The first of its `columns` is the key."""
 
     number: int
@@ -50,12 +50,10 @@ _FOREIGN: Final = 0
 """The number of the pseudo-digest that counts the writes of releases without checksums."""
 ROWS: Final = 1
 """The part number of the table `rows` in `sums` and `digests`."""
-META: Final = ChecksummedTable(2, "meta", ("key", "value"))
-WRITERS: Final = ChecksummedTable(3, "writers", ("id", "writer", "machine", "seen", "gone"))
-ENTRIES: Final = ChecksummedTable(
-    4, "entries", ("id", "name", "copies", "priority", "origin", "said", "writer", "number")
-)
-SMALL_TABLES: Final = (META, WRITERS, ENTRIES, ChecksummedTable(5, "folders", ("id", "path", "time", "root")))
+META: Final = SmallTable(2, "meta", ("key", "value"))
+WRITERS: Final = SmallTable(3, "writers", ("id", "writer", "machine", "seen", "gone"))
+ENTRIES: Final = SmallTable(4, "entries", ("id", "name", "copies", "priority", "origin", "said", "writer", "number"))
+SMALL_TABLES: Final = (META, WRITERS, ENTRIES, SmallTable(5, "folders", ("id", "path", "time", "root")))
 """The small tables with checksums. `changes` and `folder_blocks` need none, since an index repeats each of their
 columns.
 """

@@ -28,8 +28,8 @@ from ralnode.namespace.integrity.checksums import (
     META,
     ROWS,
     WRITERS,
-    ChecksummedTable,
     DamagedError,
+    SmallTable,
     checksum,
     row_checksum,
 )
@@ -209,7 +209,7 @@ class _IntactRecords:
         self._read_rows(pages, high_water_mark)
         self._high_water_mark = high_water_mark
 
-    def _intact(self, part: ChecksummedTable, records: list[list[Any]]) -> list[list[Any]]:
+    def _intact(self, part: SmallTable, records: list[list[Any]]) -> list[list[Any]]:
         sums, records = self._sums[part.number], [each[: len(part.columns)] for each in records]
         if not self._is_checked or _xor(checksum(*each) for each in records) == sums.digest:
             return records
@@ -298,9 +298,7 @@ class _IntactRecords:
         for writer, number in reached:
             vector[writer] = max(number, vector.get(writer, 0))
         machines |= {node_of(writer): machine for writer, machine, _, _ in self._counted.values()}
-        found = {
-            writer: (writer, machines.get(node_of(writer), ""), number, number) for writer, number in vector.items()
-        }
+        found = {writer: (writer, machines.get(node_of(writer), ""), last, last) for writer, last in vector.items()}
         for writer, machine, number, gone in self._counted.values():
             found[writer] = (writer, machine, max(number, 0 if self._is_checked else vector.get(writer, 0)), gone)
         return list(found.values())
@@ -325,9 +323,8 @@ class _IntactRecords:
         if had_gaps or not self.is_complete or has_lost_machines or table.value(repair_state.OPTIONS_LOST):
             DotSet(runs).store(table, repair_state.GAPS)
         if not self.is_complete:
-            repair_state.require_vector(
-                table, {writer: each[-1][1] for writer, each in runs.items() if each}, also_if_reached=True
-            )
+            gap_ends = {writer: each[-1][1] for writer, each in runs.items() if each}
+            repair_state.require_vector(table, gap_ends, also_if_reached=True)
 
 
 def _runs_of(rows: Iterable[Dot]) -> dict[Writer, list[tuple[int, int]]]:

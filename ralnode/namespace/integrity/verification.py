@@ -20,8 +20,8 @@ from ralnode.namespace.integrity.checksums import (
     ROWS,
     SMALL_TABLES,
     STORED,
-    ChecksummedTable,
     DamagedError,
+    SmallTable,
     digest_of,
     row_checksum,
 )
@@ -88,7 +88,7 @@ def check_version(db: sqlite3.Connection) -> None:
         raise DamagedError("its version is wrong")
 
 
-def check_small_table(db: sqlite3.Connection, part: ChecksummedTable) -> None:
+def check_small_table(db: sqlite3.Connection, part: SmallTable) -> None:
     """Check that one table has all its records, and each as it was written."""
     found = db.execute(f"SELECT {', '.join(part.columns)}, {part.stored('t')} FROM {part.table} t")
     _compare(db, part.number, part.table, ((checksums.checksum(*each[:-1]), each[-1]) for each in found))

@@ -26,8 +26,8 @@ MARKED_ROW_EXISTS: Final = (
     "EXISTS (SELECT 1 FROM rows m WHERE m.number = CAST(r.name AS INTEGER) "
     f"AND m.writer = (SELECT id FROM writers WHERE '{HIDE_MARKERS}' || lower(hex(writer)) = r.parent))"
 )
-"""Selects the markers whose row still exists. Fewer clock gaps delay a marker's expiry than its older row's, so expiry uses
-this condition to make the marker outlast the row.
+"""Selects the markers whose row still exists. Fewer clock gaps delay a marker's expiry than its older row's, so expiry
+uses this condition to make the marker outlast the row.
 """
 VERSION: Final = "v"
 """The suffix of a marker that hides a version. `END` hides the deletion that ended it."""

@@ -255,9 +255,8 @@ class ReadTransaction:
     def versions_at(self, path: str) -> Sequence[Row]:
         """List one file's versions, newest first. It takes two queries, since one with OR reads the whole folder."""
         parent, name = split(path)
-        conflict_copies = self.table.rows(
-            "r.parent = :parent AND r.shown = :name AND r.name != :name", parent=parent, name=name
-        )
+        shown_here = "r.parent = :parent AND r.shown = :name AND r.name != :name"
+        conflict_copies = self.table.rows(shown_here, parent=parent, name=name)
         files = (row for row in (*self.table.ever_at(path), *conflict_copies) if row.content.kind is Kind.FILE)
         return sorted((row for row in files if row.content.root), key=lambda row: row.born, reverse=True)
 

@@ -130,9 +130,8 @@ def _folders(table: Table, folder: str, start: str) -> Iterator[str]:
     """
     prefix, execute = joined(folder, ""), table.db.execute
     earlier = (start[:cut] for cut, char in enumerate(start) if cut and char <= "/" and "/" not in start[:cut])
-    waiting = {
-        f"{name}/" for name in earlier if execute(f"SELECT 1 {_KEPT} AND parent = ?", (prefix + name,)).fetchone()
-    }
+    has_files = f"SELECT 1 {_KEPT} AND parent = ?"
+    waiting = {f"{name}/" for name in earlier if execute(has_files, (prefix + name,)).fetchone()}
     query = f"SELECT parent {_KEPT} AND parent >= ? AND parent < ? ORDER BY parent LIMIT 1"
     at, end = prefix + (start or "\x01"), f"{folder}0" if folder else b""  # "0" comes after "/", and bytes after text
     while found := execute(query, (at, end)).fetchone():

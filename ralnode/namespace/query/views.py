@@ -35,7 +35,7 @@ class View:
     """The namespace as it is now."""
 
     RANGE_NAMES_MAX: ClassVar[int] = 5000
-    _EXISTS: ClassVar[str] = "r.shown IS NOT NULL"
+    _ALIVE: ClassVar[str] = "r.shown IS NOT NULL"
     _NAME: ClassVar[str] = "r.shown"
     _DISTINCT: ClassVar[str] = ""
     """"DISTINCT" where several rows may have one name, as at a past time. At present only one row is shown under a
@@ -45,7 +45,7 @@ class View:
     def __init__(self, txn: ReadTransaction, time_ms: int = 0) -> None:
         self._txn = txn
         self._time_ms = time_ms
-        self._in_range = f"{self._EXISTS} AND r.parent = :folder AND {self._NAME} > :after AND {self._NAME} <= :last"
+        self._in_range = f"{self._ALIVE} AND r.parent = :folder AND {self._NAME} > :after AND {self._NAME} <= :last"
 
     def _select(self, columns: str, where: str, **values: str) -> list[Any]:
         query = f"SELECT {columns} FROM rows r WHERE {where}"
@@ -53,7 +53,7 @@ class View:
 
     def name_range(self, folder: str, after: str) -> NameRange:
         """Read the next range of names in a folder. A subfolder is included only if it has a row."""
-        where = f"{self._EXISTS} AND r.parent = :folder AND {self._NAME} > :after"
+        where = f"{self._ALIVE} AND r.parent = :folder AND {self._NAME} > :after"
         part = f"SELECT {self._DISTINCT} {self._NAME} AS name FROM rows r WHERE {where} ORDER BY 1 LIMIT {self.RANGE_NAMES_MAX}"
         values = {"time": self._time_ms, "folder": folder, "after": after}
         (names,) = self._txn.table.db.execute(f"SELECT group_concat(name, '/') FROM ({part})", values).fetchone()
@@ -62,9 +62,7 @@ class View:
     def subfolder_after(self, folder: str, after: str) -> str:
         """Return the name of the first nonempty subfolder after the name `after`, or ""."""
         prefix = f"{folder}/" if folder else ""
-        where = (
-            f"{self._EXISTS} AND r.parent >= :at {'AND r.parent < :end' if folder else ''} ORDER BY r.parent LIMIT 1"
-        )
+        where = f"{self._ALIVE} AND r.parent >= :at {'AND r.parent < :end' if folder else ''} ORDER BY r.parent LIMIT 1"
         at = f"{prefix}{after}\x01"
         while found := self._select("r.parent", where, at=at, end=f"{folder}0"):
             name = found[0][0][len(prefix) :].partition("/")[0]
@@ -79,7 +77,7 @@ class View:
 
     def has_below(self, path: str) -> bool:
         ranges = ("r.parent = :path", "r.parent >= :path || '/' AND r.parent < :path || '0'")
-        return any(self._select("1", f"{self._EXISTS} AND {each} LIMIT 1", path=path) for each in ranges)
+        return any(self._select("1", f"{self._ALIVE} AND {each} LIMIT 1", path=path) for each in ranges)
 
     def stat(self, path: str) -> DirEntry | None:
         return self._txn.stat(path)
@@ -112,7 +110,7 @@ class PastView(View):
     """The namespace as it was at a past time, as far as its versions are still kept."""
 
     RANGE_NAMES_MAX = 1000
-    _EXISTS = f"r.born <= :time AND r.ended > :time AND (+r.root != x'' OR r.kind IN ({Kind.LINK}, {Kind.FOLDER}))"
+    _ALIVE = f"r.born <= :time AND r.ended > :time AND (+r.root != x'' OR r.kind IN ({Kind.LINK}, {Kind.FOLDER}))"
     _NAME = "r.name"
     _DISTINCT = "DISTINCT"
 
@@ -130,7 +128,7 @@ class PastView(View):
 
     def _is_taken(self, path: str) -> bool:
         folder, name = split(path)
-        where = f"{self._EXISTS} AND r.parent = :folder AND r.name = :name LIMIT 1"
+        where = f"{self._ALIVE} AND r.parent = :folder AND r.name = :name LIMIT 1"
         return bool(self._select("1", where, folder=folder, name=name)) or self.has_below(path)
 
 

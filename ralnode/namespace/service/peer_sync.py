@@ -72,11 +72,8 @@ def decode_request(body: bytes) -> tuple[Mapping[bytes, int], int, int]:
     packed = fields.binary(packed, "the numbers seen", limits.SYNC_BYTES_MAX)
     if len(packed) % _VECTOR_ENTRY.size:
         raise ValueError("the numbers seen have a wrong length")
-    return (
-        dict(_VECTOR_ENTRY.iter_unpack(packed)),
-        fields.integer(number, "the number"),
-        fields.integer(offset, "the offset"),
-    )
+    vector = dict(_VECTOR_ENTRY.iter_unpack(packed))
+    return vector, fields.integer(number, "the number"), fields.integer(offset, "the offset")
 
 
 def _can_poll(request: bytes) -> bool:

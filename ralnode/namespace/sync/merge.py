@@ -6,7 +6,7 @@ with an unseen dot is inserted, a row that both sides have is joined, and a row 
 dropped. The result is the same in any order and for any number of repeats.
 
 A delta is a sequence of CBOR frames, each preceded by its length: a head (see `Delta`), then frames of rows. Rows
-refer to writers by their index in the head, and never by a local id.
+refer to writers by their index in the head.
 """
 
 from __future__ import annotations
@@ -514,9 +514,7 @@ class _Merge:
         count wins.
         """
         table, batch = self._table, self._batch
-        their_counters = {
-            writer_id: each[2] for writer_id, each in zip(self._writer_ids, self._delta.writers, strict=True)
-        }
+        their_counters = dict(zip(self._writer_ids, (each[2] for each in self._delta.writers), strict=True))
         for name, copies, priority, origin, set_ms, index, number in self._delta.entries:
             options = [copies, priority, origin]
             entry, writer = table.entry(name), self._delta.writers[index][0]

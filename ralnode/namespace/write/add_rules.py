@@ -72,6 +72,10 @@ class NewFile:
     """Whether the content was taken from an existing version, without reading the file."""
 
 
+_Named = Sequence[tuple[str, NewFile]]
+"""The files of an add, each with its full path."""
+
+
 def add(batch: WriteBatch, files: Sequence[NewFile], target: AddTarget) -> AddOutcome:
     """Write the rows for these files at a target. Raises RefusedError if other files are in the way, and UsageError for
     invalid names.
@@ -267,7 +271,7 @@ def _empty_mirror_error(target: AddTarget) -> RefusedError:
     )
 
 
-def _check_known(batch: WriteBatch, named: Sequence[tuple[str, NewFile]]) -> None:
+def _check_known(batch: WriteBatch, named: _Named) -> None:
     """Raise RefusedError if content that was not read again has been erased meanwhile, since its blocks are being
     deleted.
     """
@@ -277,9 +281,7 @@ def _check_known(batch: WriteBatch, named: Sequence[tuple[str, NewFile]]) -> Non
             raise RefusedError(f"{name} was deleted for good while it was added. Nothing was changed. Add it again")
 
 
-def _check(
-    batch: WriteBatch, target: AddTarget, before: dict[str, bytes], named: Sequence[tuple[str, NewFile]]
-) -> None:
+def _check(batch: WriteBatch, target: AddTarget, before: dict[str, bytes], named: _Named) -> None:
     """Raise RefusedError if the add would replace other files. `before` has the existing roots by path."""
     if "/" in target.path:  # within a folder, each file must be new or unchanged
         other = next((name for name, file in named if before.get(name, file.content.root) != file.content.root), "")

@@ -109,9 +109,8 @@ class LargeAdd:
         target, left_count = self._target, _PAGE_ENTRIES
         while self._to_visit and left_count > 0:
             left_count -= 1 + self._visit(batch, *self._to_visit.pop())
-        if (
-            not self._to_visit and target.replaces and "/" not in target.path
-        ):  # last, so that another try still replaces
+        # The origin is set last, so that another try still replaces.
+        if not self._to_visit and target.replaces and "/" not in target.path:
             batch.set_origin(target.path, target.origin)
         return not self._to_visit
 
