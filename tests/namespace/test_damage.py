@@ -47,7 +47,7 @@ class Pool:
     away: NamespaceStore
     rows: set[Row]
     view: tuple[Any, ...]
-    news: dict[bool, tuple[Any, ...]] = field(default_factory=dict)
+    deltas: dict[bool, tuple[Any, ...]] = field(default_factory=dict)
     met: set[Any] = field(default_factory=set)
     """The states after a start that have met the peers already: most damage leads to the same few."""
 
@@ -78,7 +78,7 @@ def pool(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pool]:
         yield Pool(stopped, killed, current, away, *found)
 
 
-def harm(rng: Random, path: Path, kind: str) -> None:
+def corrupt(rng: Random, path: Path, kind: str) -> None:
     data = bytearray(path.read_bytes())
     at = rng.randrange(len(data))
     if kind == "bit":
@@ -94,37 +94,37 @@ def harm(rng: Random, path: Path, kind: str) -> None:
         file.truncate()
 
 
-def tell_while_damaged(rng: Random, pool: Pool, folder: Path, kind: str) -> None:
+def check_delta_of_damaged(rng: Random, pool: Pool, folder: Path, kind: str) -> None:
     """Damage the file under a node's reader. What it then tells a new peer, or one that was away, must be right."""
-    seen = rng.choice([{}, pool.away.version_vector()])
+    vector = rng.choice([{}, pool.away.version_vector()])
 
-    def tell() -> tuple[Any, ...]:
+    def read_sent() -> tuple[Any, ...]:
         with closing(Table(folder / FILE, is_reader=True)) as reader:
-            news = read_delta(delta_for(reader, seen), NOW)
+            delta = read_delta(delta_for(reader, vector), NOW)
         return (
-            news.expired,
-            news.writers,
-            news.remaining,
-            news.digest,
-            {row for row, _ in news.rows()},
-            set(news.entries),
+            delta.expired,
+            delta.writers,
+            delta.remaining,
+            delta.digest,
+            {row for row, _ in delta.rows()},
+            set(delta.entries),
         )
 
-    if bool(seen) not in pool.news:
-        pool.news[bool(seen)] = tell()
-    right = pool.news[bool(seen)]
-    harm(rng, folder / FILE, kind)
+    if bool(vector) not in pool.deltas:
+        pool.deltas[bool(vector)] = read_sent()
+    right = pool.deltas[bool(vector)]
+    corrupt(rng, folder / FILE, kind)
     try:
-        told = tell()
+        sent = read_sent()
     except (DamagedError, PeerError):
         return
     except (sqlite3.Error, UnicodeDecodeError) as error:
         assert damage_in(error) or "no such" in str(error), error
         return
-    assert (told[:3], told[5]) == (right[:3], right[5]), "damage was told"
-    assert told[4] <= pool.rows, "a damaged row was told"
-    unheard = {row for row in right[4] - told[4] if row.id.number > seen.get(row.id.writer, 0)}
-    assert not unheard, "a row was left out"  # an end that is left out shows in the digests
+    assert (sent[:3], sent[5]) == (right[:3], right[5]), "damage was told"
+    assert sent[4] <= pool.rows, "a damaged row was told"
+    missed = {row for row in right[4] - sent[4] if row.id.number > vector.get(row.id.writer, 0)}
+    assert not missed, "a row was left out"  # an end that is left out shows in the digests
 
 
 def state(names: NamespaceStore) -> tuple[Any, ...]:
@@ -141,13 +141,13 @@ def run_case(seed: int, pool: Pool, folder: Path) -> str:
     kind = rng.choice(["bit"] * 5 + ["page"] * 2 + ["running bit", "running page", "wal"])
     shutil.copytree(pool.killed if kind == "wal" else pool.stopped, folder)
     if kind.startswith("running"):
-        tell_while_damaged(rng, pool, folder, kind.split()[1])
+        check_delta_of_damaged(rng, pool, folder, kind.split()[1])
     elif kind != "wal":
-        harm(rng, folder / FILE, kind)
+        corrupt(rng, folder / FILE, kind)
     elif (how := rng.choice(["gone", "bit", "cut"])) == "gone":
         (folder / f"{FILE}-wal").unlink()
     else:
-        harm(rng, folder / f"{FILE}-wal", how)
+        corrupt(rng, folder / f"{FILE}-wal", how)
     with closing(start(folder)) as names:
         was_salvaged, first = any(folder.glob("names-damaged-*")), rng.choice(["current", "away", "new"])
         is_whole = not any(names.table.values("lost", *repair_state.FLAGS))

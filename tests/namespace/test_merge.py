@@ -49,8 +49,8 @@ CLOCKS: Final = st.lists(st.sampled_from((0, 0, 0, -1, 1, -50 * 24)), min_size=2
 
 
 @pytest.fixture(autouse=True)
-def _late_news(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Nodes whose clocks differ by so much refuse each other's news; here all are to meet."""
+def _allow_late_deltas(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Nodes whose clocks differ by so much refuse each other's deltas; here all are to meet."""
     monkeypatch.setattr(merge, "CLOCK_AHEAD_MS_MAX", 1 << 50)
     monkeypatch.setattr(merge, "AHEAD_MS_MAX", 1 << 50)
 
@@ -69,7 +69,7 @@ class Node:
 
 
 @dataclass(frozen=True)
-class Made:
+class Write:
     number: int
     path: str
     content: bytes
@@ -98,7 +98,7 @@ def plain(path: str) -> str:
 class World:
     clocks: list[int]
     now: int = 1000 * DAY_MS
-    made: list[Made] = field(default_factory=list)
+    writes: list[Write] = field(default_factory=list)
     removed: list[Removed] = field(default_factory=list)
     nodes: list[Node] = field(default_factory=list)
     erased: set[bytes] = field(default_factory=set)
@@ -185,8 +185,8 @@ class World:
         if old in shown:
             self.removed.append(Removed(node.past, plain(old), shown[old], is_last=len(twins) == 1))
         if new is not None:
-            self.made.append(Made(len(self.made), plain(new), content))
-            node.past |= {len(self.made) - 1}
+            self.writes.append(Write(len(self.writes), plain(new), content))
+            node.past |= {len(self.writes) - 1}
 
     def sync(self, node: Node, peer: Node) -> None:
         """`node` hears all that `peer` knows."""
@@ -218,11 +218,11 @@ class World:
                 for peer in self.nodes:
                     self.sync(node, peer)
 
-    def is_gone(self, made: Made, *, wholly: bool) -> bool:
+    def is_gone(self, write: Write, *, wholly: bool) -> bool:
         """Whether somebody who had seen it replaced or removed it, going by what was shown to people."""
         return any(
-            made.number in removed.past
-            and (made.path, made.content) == (removed.path, removed.content)
+            write.number in removed.past
+            and (write.path, write.content) == (removed.path, removed.content)
             and removed.is_last >= wholly
             for removed in self.removed
         )
@@ -252,16 +252,16 @@ def check_meeting(world: World) -> None:
     for node in world.nodes:
         check_all(node.names.table.db)
     live = {(plain(path), row.content.root) for path, row in world.nodes[0].tree().items()}
-    for made in world.made:
-        if not world.is_gone(made, wholly=False):
-            assert (made.path, made.content) in live, f"{made} is lost"
-    standing = {(made.path, made.content) for made in world.made if not world.is_gone(made, wholly=True)}
-    standing |= {(folder, b"") for made in world.made for folder in folders_above(made.path)}  # emptied ones stay
+    for write in world.writes:
+        if not world.is_gone(write, wholly=False):
+            assert (write.path, write.content) in live, f"{write} is lost"
+    standing = {(write.path, write.content) for write in world.writes if not world.is_gone(write, wholly=True)}
+    standing |= {(folder, b"") for write in world.writes for folder in folders_above(write.path)}  # emptied ones stay
     assert live <= standing, f"{live - standing} came back"
 
 
 def check_order(world: World) -> None:
-    """Everybody's news, in one order and in the other."""
+    """All deltas, in one order and in the other."""
     results = []
     for order in (world.nodes, world.nodes[::-1]):
         names = NamespaceStore(":memory:", b"x" * 32, "x", b"0000")

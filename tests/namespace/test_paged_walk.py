@@ -48,11 +48,11 @@ def test_a_pattern_is_words_or_matches_the_whole_name(text: str, name: str, matc
 
 @settings(max_examples=40, deadline=None)
 @given(STEPS, st.sampled_from((1, 2, 50)), st.sampled_from((1, 2, 50)), st.sampled_from(("", "a")))
-def test_steps_of_any_size_find_and_count_every_name_once(steps, stretch: int, limit: int, top: str) -> None:
+def test_steps_of_any_size_find_and_count_every_name_once(steps, range_size: int, limit: int, top: str) -> None:
     with (
         closing(Tables(2, 2)) as pool,
-        patch.object(View, "RANGE_NAMES_MAX", stretch),
-        patch.object(PastView, "RANGE_NAMES_MAX", stretch),
+        patch.object(View, "RANGE_NAMES_MAX", range_size),
+        patch.object(PastView, "RANGE_NAMES_MAX", range_size),
         patch.object(paged_walk, "STEP_NAMES_MAX", limit * 10),
     ):
         times = []

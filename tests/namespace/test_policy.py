@@ -159,7 +159,7 @@ def test_the_log_reports_no_deletion_where_versions_have_left_the_trash(pool, no
     assert log == ["added", "changed", "changed", "deleted", "added"]
 
 
-def test_a_file_that_stood_beside_another_keeps_their_settings_when_it_is_renamed(pool, node):
+def test_a_conflict_copy_keeps_the_settings_of_its_path_when_it_is_renamed(pool, node):
     add_file(node, "a/plan", 1, copies=5)
     add_file(pool.nodes[1], "a/plan", 2)
     pool.meet()

@@ -66,7 +66,7 @@ def test_a_salvage_that_meets_a_passing_error_leaves_the_table_in_place(tmp_path
     assert not list(tmp_path.glob("*damaged*"))
 
 
-def test_a_witness_that_cannot_be_opened_for_now_does_not_count_as_missing(tmp_path, monkeypatch):
+def test_a_high_water_mark_that_cannot_be_opened_for_now_does_not_count_as_missing(tmp_path, monkeypatch):
     def refuse(_path):
         raise OSError(errno.EMFILE, "Too many open files")
 

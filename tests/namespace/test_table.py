@@ -65,7 +65,7 @@ class Machine:
             path, _, text = file.partition("=")
             self.do("put", path, content(text or path))
 
-    def hear(self, other: Machine) -> None:
+    def pull_from(self, other: Machine) -> None:
         self.now = max(self.now, other.now)
         self.names.merge(other.names.delta_for(self.names.version_vector()), self.now)
 
@@ -98,8 +98,8 @@ def barn() -> Iterator[Machine]:
 
 
 def meet(one: Machine, other: Machine) -> None:
-    one.hear(other)
-    other.hear(one)
+    one.pull_from(other)
+    other.pull_from(one)
     assert one.tree() == other.tree()
     assert one.names.vector_digest() == other.names.vector_digest()
 
@@ -136,7 +136,7 @@ def test_the_clock_of_the_trash_never_goes_back(attic: Machine, barn: Machine) -
     attic.names.expire_trash(NOON + DAY_MS, NOON)
     attic.names.expire_trash(NOON, NOON)
     assert attic.names.everything().expired_ms == NOON + DAY_MS
-    barn.hear(attic)
+    barn.pull_from(attic)
     assert barn.names.everything().expired_ms == NOON + DAY_MS
 
 
@@ -181,7 +181,7 @@ def test_rows_that_a_wrong_clock_put_into_the_future_are_dated_again(attic: Mach
 def test_a_machine_whose_clock_is_wrong_dates_nothing_by_hearing_of_it(attic: Machine, barn: Machine) -> None:
     barn.put("plan")
     attic.now += 300 * DAY_MS
-    attic.hear(barn)
+    attic.pull_from(barn)
     assert attic.names.everything().latest_ms == barn.now
 
 
@@ -198,19 +198,19 @@ def test_a_name_that_is_free_again_is_free_everywhere(attic: Machine, barn: Mach
     cellar.put("plan=a")
     for _ in range(2):
         for one, two in ((attic, barn), (barn, cellar), (attic, cellar)):
-            one.hear(two)
-            two.hear(one)
+            one.pull_from(two)
+            two.pull_from(one)
     attic.do("delete", "plan")
     for _ in range(2):
         for one, two in ((attic, barn), (barn, cellar), (attic, cellar)):
-            one.hear(two)
-            two.hear(one)
+            one.pull_from(two)
+            two.pull_from(one)
     assert "plan" not in attic.tree()
     assert attic.tree() == barn.tree() == cellar.tree()
     cellar.names.close()
 
 
-def test_of_two_who_write_one_file_the_later_has_the_name_and_the_other_stands_beside_it(
+def test_of_two_who_write_one_file_the_later_has_the_name_and_the_other_is_a_conflict_copy(
     attic: Machine, barn: Machine
 ) -> None:
     attic.put("plan.odt=from attic")
@@ -244,14 +244,14 @@ def test_a_folder_keeps_its_name_against_a_file(attic: Machine, barn: Machine) -
 
 def test_a_change_outlives_a_removal_made_elsewhere(attic: Machine, barn: Machine) -> None:
     attic.put("plan=old")
-    barn.hear(attic)
+    barn.pull_from(attic)
     attic.put("plan=new")
     barn.do("delete", "plan")
     meet(attic, barn)
     assert attic.tree() == {"plan": "new"}
 
 
-def test_deleting_for_good_leaves_what_stands_beside_alone(attic: Machine, barn: Machine) -> None:
+def test_deleting_for_good_leaves_conflict_copies_alone(attic: Machine, barn: Machine) -> None:
     attic.put("plan=first", "plan=from attic")
     barn.now += HOUR_MS
     barn.put("plan=from barn")
@@ -319,7 +319,7 @@ def test_a_disk_that_was_set_back_uses_no_number_twice(attic: Machine, barn: Mac
     older = Table(MEMORY)
     attic.names.table.db.backup(older.db)
     attic.put("two", "three")
-    barn.hear(attic)
+    barn.pull_from(attic)
     attic.names.close()
     restored = Machine("a", older)
     restored.put("four", "five", "six")
@@ -335,7 +335,7 @@ def test_after_a_start_a_disk_that_was_set_back_writes_under_a_new_name(attic: M
     older = Table(MEMORY)
     attic.names.table.db.backup(older.db)
     attic.put("two", "three")
-    barn.hear(attic)
+    barn.pull_from(attic)
     other = Machine("c")
     restored = Machine("a", older, b"0001")
     restored.put("four")
@@ -350,7 +350,7 @@ def test_after_a_start_a_disk_that_was_set_back_writes_under_a_new_name(attic: M
     again.names.close()
 
 
-def test_what_is_told_while_a_change_is_refused_stays_told(barn: Machine, tmp_path: Path) -> None:
+def test_what_is_sent_while_a_change_is_refused_stays_sent(barn: Machine, tmp_path: Path) -> None:
     """Or the node would think that its disk was set back, and what it deletes next would come back."""
     attic = Machine("a", Table(tmp_path / FILE))
     with closing(attic.names), closing(Table(tmp_path / FILE, is_reader=True)) as second:
@@ -387,12 +387,12 @@ def test_a_failed_merge_leaves_no_trace(attic: Machine, barn: Machine, monkeypat
     older = Table(MEMORY)
     attic.names.table.db.backup(older.db)
     attic.put("two", "three")
-    barn.hear(attic)
+    barn.pull_from(attic)
     restored = Machine("a", older)
     restored.put("four")
     with monkeypatch.context() as patch, pytest.raises(OSError, match="full"):
         patch.setattr(store, "merge", lambda *_: (_ for _ in ()).throw(OSError("full")))
-        restored.hear(barn)
+        restored.pull_from(barn)
     for _ in range(2):
         meet(barn, restored)
     assert sorted(barn.tree()) == ["four", "one", "three", "two"]
@@ -579,7 +579,7 @@ def framed(*values: Any) -> bytes:
     return b"".join(len(each).to_bytes(4, "big") + each for each in encoded)
 
 
-def news_of(machine: Machine) -> tuple[list[Any], list[Any]]:
+def delta_of(machine: Machine) -> tuple[list[Any], list[Any]]:
     """The head and the rows."""
     data, found = machine.names.delta_for({}), []
     while data:
@@ -590,9 +590,9 @@ def news_of(machine: Machine) -> tuple[list[Any], list[Any]]:
     return head, rows
 
 
-def test_malformed_and_absurd_news_are_refused_whole(attic: Machine, barn: Machine) -> None:
+def test_malformed_and_absurd_deltas_are_refused_whole(attic: Machine, barn: Machine) -> None:
     attic.put("one", "two")
-    head, rows = news_of(attic)
+    head, rows = delta_of(attic)
     good = framed(head, rows)
     read_delta(good, NOON + HOUR_MS)
     ahead = NOON + HOUR_MS
@@ -617,7 +617,7 @@ def test_malformed_and_absurd_news_are_refused_whole(attic: Machine, barn: Machi
     assert barn.names.version_vector() == {}
 
 
-def test_what_is_said_of_a_file_survives_and_has_a_limit() -> None:
+def test_the_facts_of_a_file_survive_and_have_a_limit() -> None:
     facts = Facts(1234, True, "", "text/plain", "x-1", {"owner": "ann"})
     assert decode_facts(encode_facts(facts)) == facts
     assert decode_facts(encode_facts(Facts())) == Facts()

@@ -70,7 +70,7 @@ def test_a_flipped_bit_in_the_definition_of_the_digests_costs_no_row(
 
 
 @pytest.mark.parametrize("field", ["root = x'01'", "name = 'x'", "shown = 'x'", "born = 5", "number = 77"])
-def test_a_row_that_goes_bad_under_a_node_is_not_read_copied_changed_or_told(
+def test_a_row_that_goes_bad_under_a_node_is_not_read_copied_changed_or_sent(
     tmp_path: Path, barn: NamespaceStore, keep: Keep, field: str
 ) -> None:
     attic = keep(start(tmp_path))
@@ -85,7 +85,7 @@ def test_a_row_that_goes_bad_under_a_node_is_not_read_copied_changed_or_told(
             use()
 
 
-def test_a_row_that_vanishes_under_a_node_is_not_told_as_a_removal(
+def test_a_row_that_vanishes_under_a_node_is_not_sent_as_a_removal(
     tmp_path: Path, barn: NamespaceStore, keep: Keep
 ) -> None:
     attic = keep(start(tmp_path))
@@ -154,7 +154,9 @@ def test_what_a_lone_node_lacks_is_no_removal_and_what_it_removed_stays_removed(
         assert not warns(names)
 
 
-def test_news_that_were_asked_for_before_a_repair_are_refused(tmp_path: Path, barn: NamespaceStore, keep: Keep) -> None:
+def test_a_delta_that_was_requested_before_a_repair_is_refused(
+    tmp_path: Path, barn: NamespaceStore, keep: Keep
+) -> None:
     asked = barn.version_vector()
     edit(tmp_path, "DELETE FROM rows WHERE name = '3'")
     pull(attic := keep(start(tmp_path)), keep(peer("c")))

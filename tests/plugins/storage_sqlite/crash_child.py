@@ -38,15 +38,15 @@ def make_store(folder: Path) -> SqliteStorage:
     return SqliteStorage(context, SqliteOptions(segment_bytes=4 << 20, group_bytes=1 << 20))
 
 
-def say(*words: object) -> None:
+def report(*words: object) -> None:
     os.write(1, (" ".join(map(str, words)) + "\n").encode())
 
 
 async def work(folder: Path, seed: int) -> None:
     """Four at once change the store for ever, each its own numbers (so that the order of acknowledgements is plain)."""
     store = make_store(folder)
-    await store.open(lambda keys: say("lost", len(keys)))
-    say("ready")
+    await store.open(lambda keys: report("lost", len(keys)))
+    report("ready")
     await asyncio.gather(*(_worker(store, random.Random(seed * 4 + lane), lane) for lane in range(4)))
 
 
@@ -60,7 +60,7 @@ async def _worker(store: SqliteStorage, dice: random.Random, lane: int) -> None:
             numbers = sorted(dice.sample(sorted(known), min(len(known), 3 * PUT_BLOCKS_MAX)))
         counter += 1
         words = (lane, counter) if what == "save" else numbers
-        say("?", what, *words)
+        report("?", what, *words)
         if what in ("put", "stage"):
             try:
                 await store.put([make_block(number) for number in numbers], staged=what == "stage")
@@ -71,7 +71,7 @@ async def _worker(store: SqliteStorage, dice: random.Random, lane: int) -> None:
             await getattr(store, what)([make_block(number).key for number in numbers])
         else:
             await store.save_state({b"lane/%d" % lane: b"%d" % counter})
-        say("!", what, *words)
+        report("!", what, *words)
 
 
 def main() -> None:
@@ -80,9 +80,9 @@ def main() -> None:
         child = os.fork()
         if child == 0:
             asyncio.run(work(Path(folder), int(seed)))
-        say("child", child)
+        report("child", child)
         os.waitpid(child, 0)
-        say("END")
+        report("END")
 
 
 if __name__ == "__main__":

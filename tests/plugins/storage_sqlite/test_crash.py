@@ -133,7 +133,7 @@ def victims() -> Iterator[Victims]:
     these.close()
 
 
-async def check(folder: Path, truth: Truth, say: Callable[[str], str]) -> None:
+async def check(folder: Path, truth: Truth, explain: Callable[[str], str]) -> None:
     """Opens the store as the next start would and compares it with what was acknowledged."""
     lost: list[bytes] = []
     store = child.make_store(folder)
@@ -144,17 +144,17 @@ async def check(folder: Path, truth: Truth, say: Callable[[str], str]) -> None:
         kinds = await store.held([block.key for block in blocks])
         found = await store.get_many([block.key for block in blocks])
         for number, block, data, kind in zip(numbers, blocks, found, kinds, strict=True):
-            assert data == (None if kind is Held.NO else block.data), say(f"block {number} is {kind} and wrong")
+            assert data == (None if kind is Held.NO else block.data), explain(f"block {number} is {kind} and wrong")
             try:
                 truth.model.see(number, kind)
             except AssertionError as error:
-                raise AssertionError(say(str(error))) from None
+                raise AssertionError(explain(str(error))) from None
         truth.model.end("wait a day", numbers)  # as every start does
         for lane, saved in truth.saved.items():
             value = int((await store.load_state(b"lane/%d" % lane)).get(b"lane/%d" % lane, b"0"))
-            assert value in (saved, truth.begun[lane]), say(f"state {lane} is {value}, was {saved}")
-        assert not lost, say("blocks were lost")
-        assert store.usage().block_count == len(kinds) - kinds.count(Held.NO), say("the count is wrong")
+            assert value in (saved, truth.begun[lane]), explain(f"state {lane} is {value}, was {saved}")
+        assert not lost, explain("blocks were lost")
+        assert store.usage().block_count == len(kinds) - kinds.count(Held.NO), explain("the count is wrong")
     finally:
         await store.close()
 

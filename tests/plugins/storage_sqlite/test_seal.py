@@ -55,7 +55,7 @@ async def test_an_index_that_was_touched_is_checked_before_the_start(folder, ope
     assert await (await open_store()).held(keys_of(BLOCKS)) == [Held.COPY] * 3
 
 
-async def test_an_index_that_rotted_under_its_seal_claims_and_deletes_nothing(folder, open_store):
+async def test_an_index_that_rotted_after_a_clean_shutdown_claims_and_deletes_nothing(folder, open_store):
     forget_a_block(folder)
     clean_shutdown.mark_clean_shutdown(StoreDir(folder, bytes(32), None))
     store = await open_store()
@@ -81,7 +81,7 @@ async def test_blocks_are_listed_by_an_sqlite_that_cannot_join_zero_bytes(open_s
     assert (await store.copies()).tolist() == sorted(cid.short_keys(keys_of(blocks)).tolist())
 
 
-async def test_a_page_that_no_sum_covers_is_checked_under_the_seal_too(folder, open_store):
+async def test_a_page_that_no_sum_covers_is_checked_after_a_clean_shutdown_too(folder, open_store):
     with closing(sqlite3.connect(folder / "index.db")) as index:
         ((page,),) = index.execute("SELECT rootpage FROM sqlite_master WHERE name = 'quarantine'")
         ((page_bytes,),) = index.execute("PRAGMA page_size")
