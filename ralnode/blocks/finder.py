@@ -176,7 +176,7 @@ class BlockFinder:
             held = await self.storage.held(keys)
         except StorageError:
             return [False] * len(keys)
-        can_rebuild = self.folders.can_make(cids.short_keys(keys))
+        can_rebuild = self.folders.can_rebuild(cids.short_keys(keys))
         return [each is not Held.NO or bool(can) for each, can in zip(held, can_rebuild, strict=True)]
 
     async def holders(self, key: BlockKey) -> list[NodeId]:

@@ -314,7 +314,7 @@ class Peers:
                 raise UnavailableError("this node is still starting; try again in a moment")
             return await self._node.namespace_sync.answer(peer, body)
         answered = await self._node.exchanges.answer(peer, seen_at, body)
-        return self._node.folders.vouch(body, answered) if have.is_request(body) else answered
+        return self._node.folders.extend_have_response(body, answered) if have.is_request(body) else answered
 
     async def answer_command(self, peer: NodeId, body: bytes) -> bytes:
         if not self._node.is_open:

@@ -61,13 +61,13 @@ class FolderDags:
     def __init__(self, storage: Storage, namespace_db: NamespaceDb) -> None:
         self._storage = storage
         self._namespace_db = namespace_db
-        self._made: Keys = _NONE
+        self._rebuildable: Keys = _NONE
         """The sorted short keys of the blocks that can be rebuilt."""
         self._lock = asyncio.Lock()
 
     async def load(self) -> None:
         """Read from the table which blocks can be rebuilt."""
-        self._made = await self._namespace_db.read(_remembered)
+        self._rebuildable = await self._namespace_db.read(_remembered)
 
     async def cid_of(self, path: str, *, stores: bool = True) -> Root:
         """Build a folder's DAG and return its root. The path "" is the whole pool. 100,000 files take two seconds in a
@@ -81,7 +81,7 @@ class FolderDags:
             await self._store(blocks)
         keys = distinct(cids.short_keys(block.key for block in blocks))
         await self._namespace_db.change(partial(_remember, path=path, time_ms=time_ms, root=root, keys=keys))
-        self._made = union(self._made, keys)
+        self._rebuildable = union(self._rebuildable, keys)
         return root
 
     async def roots(self) -> Sequence[Root]:
@@ -91,23 +91,23 @@ class FolderDags:
 
     # --- requests for blocks ------------------------------------------------------------------------------------------
 
-    def can_make(self, keys: Keys) -> npt.NDArray[np.bool_]:
+    def can_rebuild(self, keys: Keys) -> npt.NDArray[np.bool_]:
         """Return a mask of the keys whose blocks can be rebuilt. The keys need not be sorted."""
-        return within(keys, self._made)
+        return within(keys, self._rebuildable)
 
-    def vouch(self, request: bytes, response: bytes) -> bytes:
+    def extend_have_response(self, request: bytes, response: bytes) -> bytes:
         """Extend the engine's answer to a have request with the blocks that can be rebuilt."""
         keys = decode_request(request).keys
-        if not self.can_make(keys).any():
+        if not self.can_rebuild(keys).any():
             return response
         found = decode_response(response, len(keys))
-        return encode_response(replace(found, there=found.there | self.can_make(keys)))
+        return encode_response(replace(found, there=found.there | self.can_rebuild(keys)))
 
     async def restore(self, keys: Keys) -> bool:
         """Rebuild the evicted blocks among these keys, which need not be sorted. Return False if no key belongs to a
         folder built here.
         """
-        if not self.can_make(keys).any():
+        if not self.can_rebuild(keys).any():
             return False
         async with self._lock:
             evicted = await self._evicted(keys)
@@ -116,11 +116,11 @@ class FolderDags:
             lost = await self._evicted(evicted)
             if len(lost):  # a file of that time has been erased
                 await self._namespace_db.change(partial(_forget, keys=lost))
-                self._made = self._made[~within(self._made, lost)]
+                self._rebuildable = self._rebuildable[~within(self._rebuildable, lost)]
         return True
 
     async def _evicted(self, keys: Keys) -> Keys:
-        ours = distinct(keys[within(keys, self._made)])
+        ours = distinct(keys[within(keys, self._rebuildable)])
         return ours[~within(ours, distinct(cids.short_keys(await self._storage.find(ours))))]
 
     async def _rebuild(self, path: str, time_ms: int, evicted: Keys) -> None:

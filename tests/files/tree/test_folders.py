@@ -41,7 +41,7 @@ class Pool:
         await self.namespace_db.change(work)
 
     async def evict(self) -> None:
-        keys = list(await self.storage.find(self.folders._made))
+        keys = list(await self.storage.find(self.folders._rebuildable))
         await self.storage.release(keys)
         assert await self.storage.delete(keys) == len(keys)
 
@@ -126,7 +126,7 @@ async def test_what_was_deleted_for_good_is_in_no_folder_that_comes_back(pool) -
     await pool.evict()
     await pool.folders.restore(key_of(root))
     assert await pool.names_in(root) is None
-    assert not pool.folders.can_make(key_of(root))
+    assert not pool.folders.can_rebuild(key_of(root))
 
 
 async def test_a_folder_is_forgotten_with_the_versions_it_was_made_of(pool, storage, tmp_path) -> None:
@@ -136,7 +136,7 @@ async def test_a_folder_is_forgotten_with_the_versions_it_was_made_of(pool, stor
     await pool.namespace_db.change(lambda batch: batch.rows.expire(NOW_MS + KEEP_MS + DAY_MS))
     await pool.namespace_db.close()
     async with opened(tmp_path, storage) as again:
-        assert [again.folders.can_make(key_of(root)) for root in (gone, kept)] == [False, True]
+        assert [again.folders.can_rebuild(key_of(root)) for root in (gone, kept)] == [False, True]
 
 
 async def test_peers_learn_of_folders_that_can_be_rebuilt(pool) -> None:
@@ -144,7 +144,7 @@ async def test_peers_learn_of_folders_that_can_be_rebuilt(pool) -> None:
     root = await pool.folders.cid_of("photos")
     keys = np.sort(np.concatenate([key_of(root), np.array([1, 2], np.uint64)]))
     nothing = encode_response(HaveResponse(np.zeros(3, bool), np.zeros(3, bool)))
-    answer = decode_response(pool.folders.vouch(encode_request(HaveRequest(keys)), nothing), 3)
+    answer = decode_response(pool.folders.extend_have_response(encode_request(HaveRequest(keys)), nothing), 3)
     assert keys[answer.there].tolist() == key_of(root).tolist()
     assert not answer.copies.any(), "nobody may let go of a copy for it"
 
