@@ -34,7 +34,7 @@ from ralnode.localfs.walk import ENTRY_BYTES, text_of
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import NEVER, Content, Dot, Kind, folders_above, split
 from ralnode.namespace.query.queries import ReadTransaction
-from ralnode.namespace.write.add_rules import is_other_machine, machine_mark
+from ralnode.namespace.write.add_rules import is_other_machine, origin_prefix
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.keep_both import has_content
 from ralnode_watch.files import FolderFiles
@@ -145,7 +145,7 @@ class Publisher:
 
     def _reconcile(self, files: Sequence[LocalFile], batch: WriteBatch) -> list[Dot | RalnodeError]:
         me = self.node.engine.me
-        origin = AddOptions(origin=machine_mark(me) + text_of(str(self.folder.path))).target.origin
+        origin = AddOptions(origin=origin_prefix(me) + text_of(str(self.folder.path))).target.origin
         return Reconciler(batch, me.name, origin, self.folder.to, is_adopting=self.saved.is_adopting).apply(files)
 
     def _describe(

@@ -171,7 +171,7 @@ class Reconciler:
         if new == old:
             return self._put(new, file)
         self._batch.check_name(new)
-        self._batch.take_options_along(old, new)
+        self._batch.carry_options(old, new)
         self._batch.put(new, row.content, row.facts, keeps=True)  # may be refused, so before the old name ends
         self._batch.move(old, new)
         self._copy_settings(move, file.path)

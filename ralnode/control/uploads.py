@@ -34,7 +34,7 @@ from ralnode.internal.extension import NodeAccess
 from ralnode.localfs.measurement import MEASURED_BLOCKS_MAX, Measurement
 from ralnode.localfs.model import DIRECTORY
 from ralnode.localfs.walk import brief_reason
-from ralnode.namespace.write.add_rules import AddOutcome, machine_mark
+from ralnode.namespace.write.add_rules import AddOutcome, origin_prefix
 
 PROGRESS_SECONDS: Final = 0.2
 """The interval between two lines of progress."""
@@ -195,7 +195,7 @@ class Uploads:
 
 async def resolve_options(node: NodeAccess, params: AddQuery) -> AddOptions:
     """Convert a query to ingest options, with the destination path as the namespace resolves it."""
-    options = params.options(machine_mark(node.engine.me))
+    options = params.options(origin_prefix(node.engine.me))
     return options.at(await node.namespace.reader.resolve_new(options.target.path, replaces=params.replace))
 
 

@@ -24,7 +24,7 @@ from ralnode.localfs.model import DIRECTORY
 from ralnode.localfs.walk import pool_name, scan, text_of
 from ralnode.namespace.model.rows import Kind
 from ralnode.namespace.query.queries import ReadTransaction
-from ralnode.namespace.write.add_rules import machine_mark
+from ralnode.namespace.write.add_rules import origin_prefix
 
 PREFIX: Final = b"node/seed/"
 
@@ -98,7 +98,7 @@ def renamed_tops(seeds: Mapping[str, Seeded]) -> dict[str, str]:
 
 def origin_of(node: NodeInfo, folder: Path, name: str) -> str:
     """Return the origin of a watched entry. The same path on another machine is another origin."""
-    return AddOptions(origin=f"{machine_mark(node)}{folder}/{text_of(name)}").target.origin
+    return AddOptions(origin=f"{origin_prefix(node)}{folder}/{text_of(name)}").target.origin
 
 
 def signature_of(path: Path) -> str:

@@ -84,7 +84,7 @@ def _open(batch: WriteBatch, folder: str, root: Root, files: Sequence[NewFile]) 
     found = batch.table.shown_at(folder)
     if found is None or found.content.root != root:
         return  # somebody else has changed it meanwhile
-    batch.take_options_along(folder, folder)
+    batch.carry_options(folder, folder)
     batch.unlink(folder)
     with batch.restoring():
         for file in files:

@@ -423,7 +423,7 @@ def _copy_folder(batch: WriteBatch, old: str, new: str, *, is_deep: bool) -> Non
     if new == old or new.startswith(old + "/"):
         raise RefusedError(f"{old} cannot be copied into itself. Nothing was changed")
     require_item(batch, old)
-    top, below = batch.table.shown_at(old), batch.seen_below(old) if is_deep else []
+    top, below = batch.table.shown_at(old), batch.shown_below(old) if is_deep else []
     is_whole = top is not None and (is_deep or top.content.kind is Kind.FOLDER)
     batch.put(new, top.content if top is not None and is_whole else _FOLDER, top.facts if top is not None else b"")
     for path, row in below:

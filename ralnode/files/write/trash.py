@@ -49,7 +49,7 @@ class Trash:
     def __post_init__(self) -> None:
         self._expiry = TrashExpiry()
         self._expiry_lock = asyncio.Lock()
-        self.namespace_db.judge_ages_by(lambda now_ms: self.engine.clocks.ages(self.clock(), now_ms))
+        self.namespace_db.set_age_source(lambda now_ms: self.engine.clocks.ages(self.clock(), now_ms))
         self._lock = asyncio.Lock()
         self._freed_bytes = 0
         """The total that `make_room` has freed."""

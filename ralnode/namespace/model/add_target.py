@@ -17,7 +17,7 @@ class AddTarget:
 
     path: str
     origin: str = ""
-    """The source of the files: a `machine_mark` followed by a local path such as `/home/ann/photos`."""
+    """The source of the files: a `origin_prefix` followed by a local path such as `/home/ann/photos`."""
     copies: int = 0
     priority: int = 0
     """The default priority of a new top-level name. `copies` is its default copy count, or 0 for the node's. Neither

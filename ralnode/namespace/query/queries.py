@@ -29,7 +29,7 @@ from ralnode.namespace.model.rows import (
     split,
 )
 from ralnode.namespace.model.table import BELOW, COLUMNS, EVERYWHERE, Table, within
-from ralnode.namespace.query.trash_summary import TOGETHER_MS, Deleted, list_deleted, trash_bytes
+from ralnode.namespace.query.trash_summary import SAME_DELETION_MS, Deleted, list_deleted, trash_bytes
 
 
 @dataclass(frozen=True, slots=True)
@@ -366,6 +366,6 @@ def _group_deletions(rows: Sequence[Row]) -> Iterator[list[Row]]:
         if row.path not in seen:
             seen.add(row.path)
             group.append(row)
-        if group and (earlier is None or earlier.ended < row.ended - TOGETHER_MS):
+        if group and (earlier is None or earlier.ended < row.ended - SAME_DELETION_MS):
             yield sorted(group, key=lambda row: row.path)
             group = []

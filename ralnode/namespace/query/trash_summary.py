@@ -18,7 +18,7 @@ from ralnode.namespace.model.retention import ENDED, TRASH_ONLY
 from ralnode.namespace.model.rows import NEVER, folders_above, joined
 from ralnode.namespace.model.table import BELOW, EVERYWHERE, Table, within
 
-TOGETHER_MS: Final = 60_000
+SAME_DELETION_MS: Final = 60_000
 """Removals within this time of each other count as one deletion, because file managers delete a folder file by file."""
 _SHOWN: Final = "SELECT 1 FROM rows s WHERE s.shown IS NOT NULL AND"
 _LAST_ROWS: Final = f"""
@@ -93,7 +93,7 @@ def _latest_first(table: Table, lines: dict[str, dict[int, _Sum]]) -> Iterator[D
     for path in sorted(lines, key=lambda path: max(lines[path]), reverse=True):
         times, sums = sorted(lines[path], reverse=True), list[_Sum]()
         for later, time in zip([times[0], *times], times, strict=False):
-            if time < later - TOGETHER_MS:
+            if time < later - SAME_DELETION_MS:
                 break
             sums.append(lines[path][time])
         is_folder = any(each.is_below for each in sums)

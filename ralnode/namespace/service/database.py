@@ -114,9 +114,9 @@ class NamespaceDb:
             self._delta_table = on_failure.enter_context(closing(Table(self._folder / FILE, is_reader=True)))
             self._txn, self._descriptor = ReadTransaction(reader), os.open(self._folder / FILE, os.O_RDONLY)
             on_failure.pop_all()
-        self.judge_ages_by(self._ages)
+        self.set_age_source(self._ages)
 
-    def judge_ages_by(self, ages: Callable[[int], Ages]) -> None:
+    def set_age_source(self, ages: Callable[[int], Ages]) -> None:
         """Set `Table.ages` for the writing and the querying connection, also after a repair. `ages` is called in their
         threads.
         """

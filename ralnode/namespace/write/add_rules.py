@@ -39,7 +39,7 @@ from ralnode.namespace.write.keep_both import free_path, has_content, move_aside
 _NODE_ID_END: Final = " "
 
 
-def machine_mark(node: NodeInfo) -> str:
+def origin_prefix(node: NodeInfo) -> str:
     """Return the prefix of an origin, such as `0123456789ab attic:`. It includes the node's id, since two machines may
     have one name.
     """
@@ -97,7 +97,7 @@ class _Add:
         self._is_single = len(files) == 1 and not files[0].path and files[0].content.kind is not Kind.FOLDER
         self._path = next(filter(self._is_free, numbered_paths(target.path))) if target.keeps_both else target.path
         self._named = [(joined(self._path, file.path) if file.path else self._path, file) for file in files]
-        self._rows = dict(batch.seen_below(self._path))
+        self._rows = dict(batch.shown_below(self._path))
         if (top := self._table.shown_at(self._path)) is not None:
             self._rows[self._path] = top
         self._before = {name: row for name, row in self._rows.items() if not folders.is_implied(row)}

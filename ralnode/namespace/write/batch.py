@@ -325,7 +325,7 @@ class WriteBatch:
         if self.policies.along(new):
             top_bytes = name_bytes(new, top.facts) if top else 0
             self._charge(new, Content(Kind.FOLDER), top_bytes + bulk_move.listed_name_bytes(self.table, old, new))
-        self.take_options_along(old, new, may_shorten=may_shorten)
+        self.carry_options(old, new, may_shorten=may_shorten)
         self.unlink(old)  # holds stay, since the file is not deleted
         is_plain = has_below and bulk_move.is_plain(self.table, self.policies, old, new)
         if top is not None:
@@ -363,7 +363,7 @@ class WriteBatch:
             )
         self._write_settings(target, settings)
 
-    def seen_below(self, folder: str) -> list[tuple[str, Row]]:
+    def shown_below(self, folder: str) -> list[tuple[str, Row]]:
         """List the rows below a folder, at any depth, with their shown paths."""
         return list(ReadTransaction(self.table).everything(folder))
 
@@ -510,7 +510,7 @@ class WriteBatch:
         if found[:2] != (copies, priority):
             self.rows.touch_where("r.entry = :entry", {"entry": entry})
 
-    def take_options_along(self, old: str, new: str, *, may_shorten: bool = True) -> None:
+    def carry_options(self, old: str, new: str, *, may_shorten: bool = True) -> None:
         """Give a new top-level name the default copies and priority of the path that its files come from.
 
         A conflict copy has the settings of its original path, and takes those along too.

@@ -215,7 +215,7 @@ def _delete_empty_folders(batch: WriteBatch, path: str, wanted: set[str]) -> Non
     """Delete the folders below a path that are not wanted and hold no file."""
     present: set[str] = set()
     needed = set(wanted)
-    for name, row in batch.seen_below(path):
+    for name, row in batch.shown_below(path):
         (present if row.content.kind is Kind.FOLDER else needed).update((name, *folders_above(name)))
     for folder in sorted(present - needed):
         if split(folder)[0] in needed:

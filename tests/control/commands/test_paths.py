@@ -27,7 +27,7 @@ from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.engine.events import BlocksGone
 from ralnode.files.ingest import AddOptions
 from ralnode.files.ingest.publish import added_by_root
-from ralnode.namespace.write.add_rules import machine_mark
+from ralnode.namespace.write.add_rules import origin_prefix
 from ralnode.node.node import Node
 
 SIZE_BYTES = 3_000_000
@@ -66,7 +66,7 @@ async def tree(node: Node) -> dict[str, bytes]:
 
 
 async def publish(node: Node, path: Path, **options: Any) -> Any:
-    from_here = {"origin": f"{machine_mark(node.engine.me)}{path}", **options}
+    from_here = {"origin": f"{origin_prefix(node.engine.me)}{path}", **options}
     return await node.publish(await node.ingest.add_path(path, AddOptions(**from_here)))
 
 

@@ -7,7 +7,7 @@ import pytest
 from ralnode.api import OccupiedError, RefusedError, UsageError
 from ralnode.namespace.model.conflicts import resolve_one
 from ralnode.namespace.model.rows import DAY_MS, KEEP_MS
-from ralnode.namespace.query.trash_summary import TOGETHER_MS
+from ralnode.namespace.query.trash_summary import SAME_DELETION_MS
 
 FILES = {"d/a": b"a", "d/b": b"b", "d/sub/c": b"c"}
 
@@ -127,7 +127,7 @@ async def test_of_a_deleted_file_and_folder_of_one_name_the_later_comes_back(lab
 async def test_a_deletion_that_cannot_be_undone_does_not_hide_the_one_before(lab, then):
     def delete_apart(batch):
         batch.delete("d/b")
-        batch.rows.clock += 2 * TOGETHER_MS
+        batch.rows.clock += 2 * SAME_DELETION_MS
         batch.delete("d/sub")
 
     await lab.node.namespace_db.change(delete_apart)
