@@ -247,7 +247,7 @@ class NamespaceStore:
         return self.change(lambda batch: loss_wait.count_down(batch.table, running_ms), now_ms)[1]
 
     def _new_batch(self, now_ms: int) -> WriteBatch:
-        self.table.number_of(self._writer, self.machine)
+        self.table.local_id_of(self._writer, self.machine)
         loss_wait.follow_clock(self.table, now_ms)
         return WriteBatch(self.table, self._writer, now_ms, self.rules)
 
@@ -495,11 +495,11 @@ class NamespaceStore:
         peer_counter = vector.get(self._writer, 0)
         if peer_counter <= max(self._number_at_start, self._sent_number):
             return
-        old, db = self.table.number_of(self._writer), self.table.db
+        old, db = self.table.local_id_of(self._writer), self.table.db
         token = hashlib.blake2b(self._writer + peer_counter.to_bytes(8, "big"), digest_size=4).digest()
         since, last = self._number_at_start, self.table.version_vector().get(self._writer, 0)
         self._writer = self._writer[:32] + token
-        new = self.table.number_of(self._writer, self.machine)
+        new = self.table.local_id_of(self._writer, self.machine)
         values = {"old": old, "new": new, "since": since}
         for name, prefix in (("changes", "row_"), ("changes", ""), ("entries", ""), ("rows", "")):
             writer, number = f"{prefix}writer", f"{prefix}number"

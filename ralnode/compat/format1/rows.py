@@ -53,14 +53,14 @@ def as_delta(catalogue: OldCatalogue, me: NodeInfo, origins: Mapping[Root, str],
     live = [record for record in catalogue.live() if is_hash(record.content.root)]
     writer = me.id + blake2b(repr((live, sorted(origins.items()))).encode(), digest_size=4).digest()
     with closing(Table(MEMORY)) as table:
-        own = table.number_of(writer, me.name)
+        own = table.local_id_of(writer, me.name)
         batch = WriteBatch(table, writer, 0)
         for author, number in catalogue.known.items():
             info = catalogue.nodes.get(author)
-            place = table.number_of(author + _TOKEN, info.name if info else author.hex()[:12])
+            place = table.local_id_of(author + _TOKEN, info.name if info else author.hex()[:12])
             table.db.execute("UPDATE writers SET seen = ?, gone = ? WHERE id = ?", (number, number, place))
         for count, record in enumerate(live, 1):
-            row = (table.number_of(record.author + _TOKEN), record.number) if catalogue.known else (own, count)
+            row = (table.local_id_of(record.author + _TOKEN), record.number) if catalogue.known else (own, count)
             times = (unix_ms_of(record.clock), NEVER, NEVER, 0)
             batch.rows.insert(row, path_for(record.name), record.content, b"", times, None)
         table.db.execute("UPDATE writers SET seen = ? WHERE id = ?", (len(live), own))

@@ -116,7 +116,7 @@ def _lower_counter(batch: WriteBatch, writer: Writer, counter: int) -> list[Row]
     If the originals come back from a peer, equal versions of a file count as one.
     """
     table, rows = batch.table, batch.rows
-    values = {"writer": table.number_of(writer), "seen": counter}
+    values = {"writer": table.local_id_of(writer), "seen": counter}
     later = list(table.rows("r.writer = :writer AND r.number > :seen", **values))
     rows.drop([rows.key(row) for row in later])
     rows.changed.difference_update(map(rows.key, later))
@@ -143,7 +143,7 @@ def end_resurrected(batch: WriteBatch) -> None:
         row
         for writer, runs in ended.runs.items()
         for first, last in runs
-        for row in table.rows(where, writer=table.number_of(writer), first=first, last=last)
+        for row in table.rows(where, writer=table.local_id_of(writer), first=first, last=last)
     ]
     batch.end(found)
     batch.touched.add_roots(resolve(table, {row.path for row in found}))

@@ -261,7 +261,7 @@ class _IntactRecords:
                 (row, changed if row.ended != NEVER or row.is_conflict_copy else []) for row in self.rows.values()
             ),
         )
-        table.number_of(own_writer, machine)
+        table.local_id_of(own_writer, machine)
         merge(WriteBatch(table, own_writer, 0), delta)
         for key in ("lost", repair_state.ENDED, *repair_state.FLAGS):
             table.set_value(key, self._meta.get(key, 0))

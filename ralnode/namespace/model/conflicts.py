@@ -71,6 +71,6 @@ def resolve_one(table: Table, path: str) -> set[Root]:
     under = {each[0].id: name for name, each in names.items()}
     table.db.executemany(
         "UPDATE rows SET shown = ? WHERE writer = ? AND number = ?",
-        [(under.get(row.id), table.number_of(row.id.writer), row.id.number) for row in rows],
+        [(under.get(row.id), table.local_id_of(row.id.writer), row.id.number) for row in rows],
     )
     return {row.content.root for row in rows if row.content.root and not parent}

@@ -191,7 +191,7 @@ class Table:
 
     # --- writers ----------------------------------------------------------------------------------------------------
 
-    def number_of(self, writer: Writer, machine: str = "") -> int:
+    def local_id_of(self, writer: Writer, machine: str = "") -> int:
         """Return the local integer id of a writer in this file, registering the writer if it is new."""
         if writer not in self._writers:
             self.db.execute("INSERT OR IGNORE INTO writers VALUES(NULL, ?, ?, 0, 0)", (writer, machine))
@@ -244,12 +244,12 @@ class Table:
 
     def by_id(self, row: Dot) -> Row | None:
         where = "r.writer = :writer AND r.number = :number"
-        return next(self.rows(where, writer=self.number_of(row.writer), number=row.number), None)
+        return next(self.rows(where, writer=self.local_id_of(row.writer), number=row.number), None)
 
     def by_numbers(self, writer: Writer, numbers: Sequence[int]) -> Iterator[Row]:
         """Return the existing rows of a writer among these numbers. Pass at most 500 numbers."""
         query = f"SELECT {COLUMNS} FROM rows r WHERE r.writer = ? AND r.number IN ({','.join('?' * len(numbers))})"
-        return map(self.row, self.db.execute(query, (self.number_of(writer), *numbers)).fetchall())
+        return map(self.row, self.db.execute(query, (self.local_id_of(writer), *numbers)).fetchall())
 
     def live_at(self, path: str) -> list[Row]:
         """Return the live rows of exactly this path, whatever names they are shown under."""

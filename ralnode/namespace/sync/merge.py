@@ -384,7 +384,7 @@ class _Merge:
         self._now_ms = max(self._latest, batch.rows.expired)
         """The current date according to the pool's changes."""
         self._vector = self._table.version_vector()
-        self._writer_ids = [self._table.number_of(writer, machine) for writer, machine, _, _ in delta.writers]
+        self._writer_ids = [self._table.local_id_of(writer, machine) for writer, machine, _, _ in delta.writers]
         self._lost: list[Row] = []
         """The files that were live here, and that the sender removed long ago. They get a new stay in the trash."""
         self._add_wins = AddWinsResolver(

@@ -62,5 +62,5 @@ def choose_rows_before_moves(table: Table) -> None:
 def _add(table: Table, rows: Sequence[Row]) -> None:
     table.db.executemany(
         "INSERT OR IGNORE INTO chosen VALUES(?, ?, ?, ?, 0)",
-        [(table.number_of(row.id.writer), row.id.number, row.content.root, row.born) for row in rows],
+        [(table.local_id_of(row.id.writer), row.id.number, row.content.root, row.born) for row in rows],
     )

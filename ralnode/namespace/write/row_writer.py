@@ -62,7 +62,7 @@ class RowWriter:
         """A hook that is called between the parts of a large change. It may move `touched.roots` out of memory."""
         clock, self.expired = table.values("clock", "expired")
         self.clock: int = max(clock + 1, now_ms)
-        self._writer, self._me = me, table.number_of(me)
+        self._writer, self._me = me, table.local_id_of(me)
         (self._before,) = table.db.execute("SELECT seen FROM writers WHERE id = ?", (self._me,)).fetchone()
         self._number = self._before
         self.changed: set[RowKey] = set()
@@ -205,7 +205,7 @@ class RowWriter:
         return entry
 
     def key(self, row: Row) -> RowKey:
-        return self.table.number_of(row.id.writer), row.id.number
+        return self.table.local_id_of(row.id.writer), row.id.number
 
     def expire(self, until: int) -> None:
         """Advance the trash date to `until`, and delete the rows that expire by then. All nodes adopt that date when
