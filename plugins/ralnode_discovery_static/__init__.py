@@ -1,5 +1,5 @@
 """The discovery plugin `static`, which reports the peers named in `[node] known_peers` and `[discovery.static] peers`.
-It needs no multicast.
+It needs no multicast. `StaticOptions` holds and validates the settings of `[discovery.static]`.
 
 The list is reported at intervals, since a peer that was off may have come on. Host names are resolved by the transport
 when it dials.
@@ -9,13 +9,40 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Final
 
-from ralnode.api import Context, Discovery, Hint, Provider, hookimpl
-from ralnode.api.peer_text import likely_transport
-from ralnode_discovery_static.options import StaticOptions
+from ralnode.api import Address, ConfigError, Context, Discovery, Hint, Provider, hookimpl
+from ralnode.api.peer_text import is_ip, likely_transport, parse_peer, split_peers
 
 ORIGIN: Final = "static"
+
+
+@dataclass(frozen=True, slots=True)
+class StaticOptions:
+    peers: tuple[str, ...] = ()
+    """`host`, `host:port` or `[v6]:port` of other nodes' transport, beside `[node] known_peers`."""
+    interval_seconds: float = 30.0
+    """The interval at which the whole list is tried again, since a peer may have been switched on."""
+    jitter_share: float = 0.2
+    """The interval varies by this share either way, so that nodes started together do not dial together."""
+
+    def __post_init__(self) -> None:
+        if self.interval_seconds <= 0 or not 0 <= self.jitter_share < 1:
+            raise ConfigError("[discovery.static] interval_seconds must be above 0 and jitter_share from 0 to below 1")
+        self.addresses()
+
+    def addresses(self) -> tuple[Address, ...]:
+        """Parse `peers`, or raise a ConfigError that names the entry that is not an address."""
+        return tuple(_parse(each) for text in self.peers for each in split_peers(text))
+
+
+def _parse(text: str) -> Address:
+    try:
+        # Here the last group of an IPv6 address without brackets is its port.
+        return Address.parse(text) if is_ip(text.rpartition(":")[0]) else parse_peer(text)
+    except ValueError as error:
+        raise ConfigError(f"[discovery.static] peers: {error}; write it as 192.168.1.5:10090") from error
 
 
 class StaticDiscovery:

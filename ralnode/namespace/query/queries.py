@@ -16,6 +16,7 @@ from itertools import islice, zip_longest
 
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.folders import IMPLIED, is_implied
+from ralnode.namespace.model.retention import TRASH_ONLY
 from ralnode.namespace.model.rows import (
     NEVER,
     Kind,
@@ -29,7 +30,7 @@ from ralnode.namespace.model.rows import (
     split,
 )
 from ralnode.namespace.model.table import BELOW, COLUMNS, EVERYWHERE, Table, within
-from ralnode.namespace.query.trash_summary import SAME_DELETION_MS, Deleted, list_deleted, trash_bytes
+from ralnode.namespace.query.trash_summary import SAME_DELETION_MS, Deleted, list_deleted
 
 
 @dataclass(frozen=True, slots=True)
@@ -309,7 +310,7 @@ class ReadTransaction:
 
     def trash_bytes(self) -> int:
         """Return the size of the contents that only old versions and deleted files have."""
-        return trash_bytes(self.table)
+        return self.table.number(f"SELECT total(size) FROM {TRASH_ONLY}")
 
 
 class LinkMoves:

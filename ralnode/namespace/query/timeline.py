@@ -50,7 +50,8 @@ def timeline(table: Table, path: str) -> list[Step]:
         return []
     rows, shown = [row for row in table.ever_at(path) if row.content.kind is Kind.FILE], table.shown_at(path)
     present = [shown] if shown and shown.content.kind is Kind.FILE else []
-    present += [row for row in rows if present and _is_twin(row, present[0])]
+    if present:
+        present += [row for row in rows if row.ended == NEVER and row != shown and row.twin_key == present[0].twin_key]
     past = [row for row in rows if row.ended != NEVER]
     steps = [Step(row, False) for row in visible(table, [*present, *past])]
     steps += [Step(row, True) for row in _deleted([*past, *present]) if END not in hidden_parts(table, row)]
@@ -84,11 +85,6 @@ def visible(table: Table, rows: Iterable[Row]) -> list[Row]:
         if row.content.root and (row.ended == NEVER or VERSION not in hidden_parts(table, row)):
             found[original_of(row).id] = row
     return sorted(found.values(), key=lambda row: original_of(row).born, reverse=True)
-
-
-def _is_twin(row: Row, shown: Row) -> bool:
-    """Tell whether a row is a concurrent live duplicate of the shown row."""
-    return row.ended == NEVER and row != shown and row.twin_key == shown.twin_key
 
 
 def _deleted(rows: Sequence[Row]) -> Iterator[Row]:

@@ -1,4 +1,4 @@
-"""Summarises the trash: the listing of deleted files, the trash's size, and the space that emptying it frees.
+"""Summarises the trash: the listing of deleted files, and the space that emptying it frees.
 
 The listing takes one query over the ended rows, and builds no `Row` for each, since there may be millions.
 `ReadTransaction` and the removal commands call this module.
@@ -14,7 +14,7 @@ from typing import Final
 
 from ralnode.namespace.model.encodings import HIDDEN, HOLD_OFFSET
 from ralnode.namespace.model.folders import is_vacant
-from ralnode.namespace.model.retention import ENDED, TRASH_ONLY
+from ralnode.namespace.model.retention import ENDED
 from ralnode.namespace.model.rows import NEVER, folders_above, joined
 from ralnode.namespace.model.table import BELOW, EVERYWHERE, Table, within
 
@@ -116,8 +116,3 @@ def freed_bytes(table: Table) -> int:
     """Return the size of the contents that `note_trash` remembered and that no row refers to any more."""
     is_named = "EXISTS (SELECT 1 FROM rows r WHERE r.root = s.root AND r.root != x'')"
     return table.number(f"SELECT total(size) FROM sizes s WHERE NOT {is_named}")
-
-
-def trash_bytes(table: Table) -> int:
-    """Return the size of the contents that only old versions and deleted files have."""
-    return table.number(f"SELECT total(size) FROM {TRASH_ONLY}")

@@ -11,8 +11,7 @@ import pytest
 from ralnode.api import Address, Hint
 from ralnode.testing.fake_identity import FakeIdentity
 from ralnode.testing.gossip_lab import make_context
-from ralnode_discovery_static import StaticDiscovery, provide_discovery
-from ralnode_discovery_static.options import StaticOptions
+from ralnode_discovery_static import StaticDiscovery, StaticOptions, provide_discovery
 
 
 def build(known=(), seed=1, **options):
