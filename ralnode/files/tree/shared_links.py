@@ -62,7 +62,7 @@ class SharedLinks:
             raise UsageError(f"{path} is a symbolic link; share what it points to. Nothing was changed")
         secret, now_ms = base64.b32encode(secrets.token_bytes(_SECRET_BYTES)).decode().lower(), self._now().unix_ms
         link = SharedLink(self._digest(secret), self._pool(), path, now_ms, now_ms + round(seconds * 1000))
-        return await self._namespace.change(partial(rows.add_link, asked=link)), secret
+        return await self._namespace.change(partial(rows.add_link, requested=link)), secret
 
     async def all(self) -> list[tuple[SharedLink, bool]]:
         """List the links that have not ended, each with whether its file or folder is still there."""
