@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from home_nodes import Home
-from made_dags import SMALL, file_of, folder_of
+from memory_dags import SMALL, file_of, folder_of
 from pulled_disks import Disks, Run, code, recover
 
 from ralnode.api import Block, Facts

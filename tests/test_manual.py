@@ -14,7 +14,7 @@ from itertools import dropwhile, groupby
 
 import pytest
 import typer
-from interop_doors import is_open
+from interop_gateways import is_open
 from interop_recipes import DOCS, filled, recipe
 from releases import ROOT, Pool, write_tree
 from waits import wait_for

@@ -12,7 +12,7 @@ import pytest
 from chaos.auditor import Auditor, Complaint
 from chaos.folders import DataFolder, assemble
 from chaos.ledger import ABSENT, Change, Ledger, digest_of
-from made_dags import file_of
+from memory_dags import file_of
 
 from ralnode.dag.profile import V0_2015, V1_2025
 
@@ -22,7 +22,7 @@ WRITE = Change("docs/letter", ABSENT, digest_of(CONTENT), "a", "cli")
 DETECTION_SECONDS = 5
 
 
-class MadeNode:
+class FakeNode:
     """Has the letter, and says that all is well."""
 
     is_available = is_judged = True
@@ -51,7 +51,7 @@ class MadeNode:
 
 class Scene:
     def __init__(self, folder):
-        self.a, self.b = MadeNode(folder / "a"), MadeNode(folder / "b")
+        self.a, self.b = FakeNode(folder / "a"), FakeNode(folder / "b")
         self.ledger, self.seconds = Ledger(), 0
         self.auditor = Auditor([self.a, self.b], self.ledger, lambda: self.seconds)
         self.ledger.begin(WRITE)
@@ -60,7 +60,7 @@ class Scene:
     def watch(self, seconds):
         for _ in range(seconds):
             self.seconds += 1
-            self.auditor.look(DETECTION_SECONDS)
+            self.auditor.check(DETECTION_SECONDS)
 
 
 @pytest.fixture

@@ -20,7 +20,7 @@ from pairs import IS_SMALL, Figure, options, report, sized
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
-from interop_doors import is_open
+from interop_gateways import is_open
 from releases import FORMAT_2, Pool, release, write_tree
 from s3_load import Endpoint
 from spawned_node import SOURCE

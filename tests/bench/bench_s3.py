@@ -27,7 +27,7 @@ sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
 import private_network
 from garage import garage_cluster
-from interop_doors import Doors
+from interop_gateways import GatewayPool
 from interop_tools import TOOLS, run
 from s3_load import Endpoint, Taken
 from waits import wait_for
@@ -99,16 +99,16 @@ class Servers:
         return put, self.measure(partial(reader.get, files, load.clients), count, writes=False)
 
 
-def our_servers(doors: Doors) -> Servers:
+def our_servers(pool: GatewayPool) -> Servers:
     def has_copies() -> bool:
-        states = [doors.status(at) for at in range(NODE_COUNT)]
+        states = [pool.status(at) for at in range(NODE_COUNT)]
         entries = [[(entry["name"], entry["size_bytes"]) for entry in state["entries"]] for state in states]
         return states[0]["health"] == "healthy" and entries.count(entries[0]) == NODE_COUNT
 
-    endpoints = [Endpoint(int(url.rpartition(":")[2]), "all", doors.secret) for url in doors.urls]
+    endpoints = [Endpoint(int(url.rpartition(":")[2]), "all", pool.secret) for url in pool.urls]
     endpoints[0].put([("plain", b""), ("synced", b"")], 1)
-    doors.set_sync("synced")
-    return Servers(endpoints, [node.process.pid for node in doors.nodes], has_copies)
+    pool.set_sync("synced")
+    return Servers(endpoints, [node.process.pid for node in pool.nodes], has_copies)
 
 
 def figure(what: str, ours: Sequence[Cost], theirs: Sequence[Cost], bar: float) -> Figure:
@@ -162,7 +162,10 @@ def main() -> int:
     if program is None:
         leave_out("the comparison with Garage, which needs root; `sh packaging/bench s3` fetches it")
     with tempfile.TemporaryDirectory(prefix="s3-") as name, ExitStack() as stack:
-        ours, theirs = our_servers(stack.enter_context(Doors(Path(name) / "ours", NODE_COUNT, 4_000_000_000))), None
+        ours, theirs = (
+            our_servers(stack.enter_context(GatewayPool(Path(name) / "ours", NODE_COUNT, 4_000_000_000))),
+            None,
+        )
         if program is not None:
             theirs = Servers(*stack.enter_context(garage_cluster(Path(program), Path(name), NODE_COUNT, "plain")))
         idle = [memory_mib(pid, "VmRSS") for pid in ours.pids]

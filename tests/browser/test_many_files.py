@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from page_contrast import SCRIPT_FINDS_FAINT_TEXT
-from page_status import NOW_MS, ServedPage, ToldNode, node, status
+from page_status import NOW_MS, ScriptedNode, ServedPage, node, status
 
 from ralnode.api import ClusterStatus, EventLine, Health, Liveness
 
@@ -17,7 +17,7 @@ MANY = 10_000
 
 @pytest.fixture(scope="module")
 def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServedPage]:
-    with ServedPage(ToldNode(status(MANY)), tmp_path_factory.mktemp("page")) as made:
+    with ServedPage(ScriptedNode(status(MANY)), tmp_path_factory.mktemp("page")) as made:
         yield made
 
 
@@ -65,11 +65,11 @@ def test_pages_go_on_and_back_and_keep_their_order(desk: Any) -> None:
 
 
 def test_a_change_is_seen_without_loading(desk: Any, served: ServedPage) -> None:
-    before = served.told.status()
+    before = served.node.status()
     lost = replace(before.entries[4], health=Health.UNAVAILABLE)
-    served.told.tell(replace(before, entries=(*before.entries[:4], lost, *before.entries[5:])))
+    served.node.set_status(replace(before, entries=(*before.entries[:4], lost, *before.entries[5:])))
     desk.locator(".file", has_text="file-00004.bin").locator("text=cannot be opened").wait_for()
-    served.told.tell(before)
+    served.node.set_status(before)
     desk.locator("text=cannot be opened").wait_for(state="detached")
 
 
@@ -101,16 +101,16 @@ def test_every_trouble_has_contrast_and_fits_a_phone(
     size = {"width": 320, "height": 700}
     context = watch.follow(chromium.new_context(color_scheme=scheme, viewport=size, is_mobile=True))
     page = context.new_page()
-    before = served.told.status()
+    before = served.node.status()
     try:
         for health in Health:
-            served.told.tell(replace(troubled(), health=health, sentence=f"It is {health.value}."))
+            served.node.set_status(replace(troubled(), health=health, sentence=f"It is {health.value}."))
             for tab in ("files", "machines", "details"):
                 page.goto(f"{served.address}/{tab}")
                 assert page.evaluate(SCRIPT_FINDS_FAINT_TEXT) == [], (tab, health)
                 assert page.evaluate("document.documentElement.scrollWidth") <= 320
     finally:
-        served.told.tell(before)
+        served.node.set_status(before)
         context.close()
 
 

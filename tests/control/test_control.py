@@ -12,7 +12,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import pytest
-from made_dags import file_of
+from memory_dags import file_of
 from waits import until
 
 from ralnode.api import (

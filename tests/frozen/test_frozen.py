@@ -144,7 +144,7 @@ def test_a_node_lives_beside_a_broken_drop_in(run_node: Start, tmp_path: Path) -
     assert node.end() == 0
 
 
-def test_of_two_drop_ins_that_clash_the_first_is_kept_and_the_other_told(frozen: Frozen) -> None:
+def test_of_two_drop_ins_that_clash_the_first_is_kept_and_the_other_refused(frozen: Frozen) -> None:
     folder = dropins.drop(frozen.home / "plugins", "ralnode_one", dropins.planner("twin"))
     dropins.drop(folder, "ralnode_two", dropins.planner("twin"))
     answer = listed(frozen, folder)

@@ -52,7 +52,7 @@ def test_the_folder_that_one_file_makes_runs_a_node(one_file: Path, tree: Path) 
     assert (tree / "etc/ralnode/ralnode.toml").exists()
 
 
-def test_without_root_nothing_is_installed_and_the_remedy_is_told(executable: Path) -> None:
+def test_without_root_nothing_is_installed_and_the_remedy_is_printed(executable: Path) -> None:
     """As nobody, if we are root."""
     with tempfile.TemporaryDirectory(prefix="ral-", dir="/tmp") as folder:
         Path(folder).chmod(0o777)
@@ -65,7 +65,7 @@ def test_without_root_nothing_is_installed_and_the_remedy_is_told(executable: Pa
         assert list(Path(folder).iterdir()) == []
 
 
-def test_a_dry_run_tells_everything_to_anybody(executable: Path, tree: Path) -> None:
+def test_a_dry_run_prints_every_step_for_any_user(executable: Path, tree: Path) -> None:
     done = run(executable, "install", "--dry-run", "--root", tree)
     assert done.returncode == 0, done
     assert re.search(r"would copy ralnode \S+ \S+ to .*/opt/ralnode", done.stdout)

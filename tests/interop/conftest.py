@@ -15,14 +15,14 @@ from interop_pool import Pool
 
 
 @pytest.fixture(scope="session")
-def made(tmp_path_factory: pytest.TempPathFactory) -> interop_content.Content:
+def content(tmp_path_factory: pytest.TempPathFactory) -> interop_content.Content:
     """The files, before any cluster has seen them."""
     return interop_content.make(tmp_path_factory.mktemp("made"))
 
 
 @pytest.fixture(scope="session")
-def pool(made: interop_content.Content) -> Iterator[Pool]:
-    """Four nodes that hold all of `made` in two copies, none of them the whole film. Whoever brought it is gone."""
+def pool(content: interop_content.Content) -> Iterator[Pool]:
+    """Four nodes that hold all of `content` in two copies, none of them the whole film. Whoever brought it is gone."""
     with tempfile.TemporaryDirectory(prefix="ral-", dir="/tmp") as folder, Pool(Path(folder)) as cluster:
-        cluster.take_over(made)
+        cluster.take_over(content)
         yield cluster

@@ -17,18 +17,18 @@ def curl() -> Path:
 
 
 @pytest.mark.needs_plugin("watch")
-def test_an_ipfs_address_is_read_through_our_gateway(curl: Path, pool: Pool, made: Content, tmp_path: Path) -> None:
+def test_an_ipfs_address_is_read_through_our_gateway(curl: Path, pool: Pool, content: Content, tmp_path: Path) -> None:
     version = run([curl, "--version"]).stdout
     if b"ipfs" not in version:
         pytest.skip(f"this curl is too old for ipfs:// (needs 8.4): {version.split()[1].decode()}")
     (line,) = recipe("curl-ipfs")
     run(["sh", "-c", filled(line, NAS__8080=host(pool), CID=pool.roots["tone.wav"], FILE=tmp_path / "tone")])
-    assert (tmp_path / "tone").read_bytes() == (made.folder / "tone.wav").read_bytes()
+    assert (tmp_path / "tone").read_bytes() == (content.folder / "tone.wav").read_bytes()
 
 
 @pytest.mark.needs_plugin("watch")
-def test_the_lines_of_the_page(curl: Path, pool: Pool, made: Content, tmp_path: Path) -> None:
-    tone = (made.folder / "tone.wav").read_bytes()
+def test_the_lines_of_the_page(curl: Path, pool: Pool, content: Content, tmp_path: Path) -> None:
+    tone = (content.folder / "tone.wav").read_bytes()
     whole, first, resumed = recipe("curl")
     words = {"NAS__8080": host(pool), "CID": pool.roots["tone.wav"], "FILE": tmp_path / "a", "FIRST": tmp_path / "b"}
     run(["sh", "-c", filled(whole, **words)])
@@ -44,8 +44,8 @@ def host(pool: Pool) -> str:
 
 
 @pytest.mark.needs_plugin("watch")
-def test_ranges(curl: Path, pool: Pool, made: Content) -> None:
-    url, film = f"{pool.gateways[2]}/ipfs/{pool.roots['film.bin']}", made.film.read_bytes()
+def test_ranges(curl: Path, pool: Pool, content: Content) -> None:
+    url, film = f"{pool.gateways[2]}/ipfs/{pool.roots['film.bin']}", content.film.read_bytes()
     assert run([curl, "-sSf", "-r", "70000000-70999999", url]).stdout == film[70_000_000:71_000_000]
     assert run([curl, "-sSf", "-r", "-1000", url]).stdout == film[-1000:]
     several = run([curl, "-sSf", "-r", "0-9,99999990-100000009", url]).stdout
@@ -53,8 +53,8 @@ def test_ranges(curl: Path, pool: Pool, made: Content) -> None:
 
 
 @pytest.mark.needs_plugin("watch")
-def test_a_download_is_resumed(curl: Path, pool: Pool, made: Content, tmp_path: Path) -> None:
-    film, part = made.film.read_bytes(), tmp_path / "film.bin"
+def test_a_download_is_resumed(curl: Path, pool: Pool, content: Content, tmp_path: Path) -> None:
+    film, part = content.film.read_bytes(), tmp_path / "film.bin"
     part.write_bytes(film[:33_333_333])
     run([curl, "-sSf", "-C", "-", "-o", part, f"{pool.gateways[1]}/ipfs/{pool.roots['film.bin']}"])
     assert part.read_bytes() == film

@@ -35,16 +35,16 @@ def test_the_page_shows_what_is_run() -> None:
 
 
 @pytest.mark.needs_plugin("watch")
-def test_a_file_that_no_single_node_holds_is_read_whole(read: Callable[..., bytes], made: Content) -> None:
-    assert read("film.bin") == made.film.read_bytes()
+def test_a_file_that_no_single_node_holds_is_read_whole(read: Callable[..., bytes], content: Content) -> None:
+    assert read("film.bin") == content.film.read_bytes()
 
 
 @pytest.mark.needs_plugin("watch")
-def test_a_range_is_read(read: Callable[..., bytes], made: Content) -> None:
-    assert read("film.bin", offset=41_234_567, length=3_000_001) == made.film.read_bytes()[41_234_567:44_234_568]
+def test_a_range_is_read(read: Callable[..., bytes], content: Content) -> None:
+    assert read("film.bin", offset=41_234_567, length=3_000_001) == content.film.read_bytes()[41_234_567:44_234_568]
 
 
 @pytest.mark.needs_plugin("watch")
-def test_a_file_in_a_sharded_folder_is_read(read: Callable[..., bytes], made: Content) -> None:
+def test_a_file_in_a_sharded_folder_is_read(read: Callable[..., bytes], content: Content) -> None:
     name = many_name(4321)
-    assert read("many", path=name) == (made.folder / "many" / name).read_bytes()
+    assert read("many", path=name) == (content.folder / "many" / name).read_bytes()

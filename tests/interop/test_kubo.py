@@ -40,24 +40,24 @@ def sha256(data: bytes) -> str:
 
 
 @pytest.mark.needs_plugin("watch")
-def test_a_file_that_no_single_node_holds_is_read_whole(kubo: Kubo, pool: Pool, made: Content) -> None:
-    assert sha256(kubo.bytes("cat", pool.roots["film.bin"])) == sha256(made.film.read_bytes())
+def test_a_file_that_no_single_node_holds_is_read_whole(kubo: Kubo, pool: Pool, content: Content) -> None:
+    assert sha256(kubo.bytes("cat", pool.roots["film.bin"])) == sha256(content.film.read_bytes())
 
 
 @pytest.mark.needs_plugin("watch")
-def test_a_range_is_read(kubo: Kubo, pool: Pool, made: Content) -> None:
+def test_a_range_is_read(kubo: Kubo, pool: Pool, content: Content) -> None:
     found = kubo.bytes("cat", "--offset", "41234567", "--length", "3000001", pool.roots["film.bin"])
-    assert found == made.film.read_bytes()[41_234_567 : 41_234_567 + 3_000_001]
+    assert found == content.film.read_bytes()[41_234_567 : 41_234_567 + 3_000_001]
 
 
 @pytest.mark.needs_plugin("watch")
-def test_a_sharded_folder_of_5000_files_is_listed_and_read(kubo: Kubo, pool: Pool, made: Content) -> None:
+def test_a_sharded_folder_of_5000_files_is_listed_and_read(kubo: Kubo, pool: Pool, content: Content) -> None:
     root = pool.roots["many"]
     listed = kubo("ls", "--size=false", "--resolve-type=false", root).splitlines()
     assert len(listed) == interop_content.MANY
     for number in (0, 77, 4999):
         name = interop_content.many_name(number)
-        assert kubo.bytes("cat", f"{root}/{name}") == (made.folder / "many" / name).read_bytes()
+        assert kubo.bytes("cat", f"{root}/{name}") == (content.folder / "many" / name).read_bytes()
 
 
 @pytest.mark.needs_plugin("watch")
@@ -115,12 +115,12 @@ def test_ipfs_add_gives_our_cids(ipfs: Path, tmp_path: Path, profile: str) -> No
 
 
 @pytest.mark.needs_plugin("watch", "import")
-def test_what_we_export_kubo_imports(kubo: Kubo, pool: Pool, made: Content, tmp_path: Path) -> None:
+def test_what_we_export_kubo_imports(kubo: Kubo, pool: Pool, content: Content, tmp_path: Path) -> None:
     ours, theirs = car_recipe(0, NAME="tree", FILE=tmp_path / "tree")
     pool.run(*ours[1:])
     assert pool.roots["tree"] in kubo(*theirs[1:])
     kubo("get", "-o", tmp_path / "got", pool.roots["tree"])
-    assert files_of(tmp_path / "got") == files_of(made.folder / "tree")
+    assert files_of(tmp_path / "got") == files_of(content.folder / "tree")
 
 
 @pytest.mark.needs_plugin("watch", "import")

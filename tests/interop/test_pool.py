@@ -10,14 +10,14 @@ from interop_pool import Pool
 
 
 @pytest.mark.needs_plugin("watch")
-def test_no_single_node_holds_the_whole_film(pool: Pool, made: Content) -> None:
+def test_no_single_node_holds_the_whole_film(pool: Pool, content: Content) -> None:
     """Yet any node's gateway gives all of it."""
     holders = pool.client().command("show", {"path": "film.bin"})["holders"]
     assert len(holders) == len(pool.nodes)
     for holder in holders:
         assert set(holder["there"]) != {"9"}
     for node in pool.status()["nodes"]:
-        assert node["used_bytes"] < made.film.stat().st_size
+        assert node["used_bytes"] < content.film.stat().st_size
     for gateway in pool.gateways:
         with urllib.request.urlopen(f"{gateway}/ipfs/{pool.roots['film.bin']}") as answer:
-            assert answer.read() == made.film.read_bytes()
+            assert answer.read() == content.film.read_bytes()

@@ -19,11 +19,13 @@ def rclone(tmp_path: Path) -> list[str]:
 
 
 @pytest.mark.needs_plugin("watch")
-def test_a_tree_is_listed_copied_and_equal(rclone: list[str], pool: Pool, made: Content, tmp_path: Path) -> None:
+def test_a_tree_is_listed_copied_and_equal(rclone: list[str], pool: Pool, content: Content, tmp_path: Path) -> None:
     remote = f":http,url='{pool.gateways[0]}/ipfs/{pool.roots['tree']}/':"
     listed = run([*rclone, "lsf", "-R", "--files-only", remote]).stdout.decode().splitlines()
     there = {
-        str(path.relative_to(made.folder / "tree")) for path in (made.folder / "tree").rglob("*") if path.is_file()
+        str(path.relative_to(content.folder / "tree"))
+        for path in (content.folder / "tree").rglob("*")
+        if path.is_file()
     }
     assert len(there) == TREE_FILES
     assert set(listed) == there
@@ -39,4 +41,4 @@ def test_a_tree_is_listed_copied_and_equal(rclone: list[str], pool: Pool, made: 
         for path in (tmp_path / "copy").rglob("*")
         if path.is_file()
     }
-    assert copied == {name: (made.folder / "tree" / name).read_bytes() for name in there}
+    assert copied == {name: (content.folder / "tree" / name).read_bytes() for name in there}

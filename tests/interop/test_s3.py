@@ -19,7 +19,7 @@ import pytest
 from boto3.s3.transfer import TransferConfig
 from botocore.config import Config
 from certificates import make_certificate
-from interop_doors import Doors
+from interop_gateways import GatewayPool
 from interop_tools import run, tool
 from waits import wait_for
 
@@ -27,12 +27,12 @@ BACKUP_BYTES = 500_000_000
 
 
 @pytest.fixture
-def home(tmp_path: Path) -> Iterator[Doors]:
-    with Doors(tmp_path / "home", 3, 1_500_000_000, make_certificate(tmp_path / "tls")) as made:
+def home(tmp_path: Path) -> Iterator[GatewayPool]:
+    with GatewayPool(tmp_path / "home", 3, 1_500_000_000, make_certificate(tmp_path / "tls")) as made:
         yield made
 
 
-def environment(home: Doors, tmp_path: Path) -> Mapping[str, str]:
+def environment(home: GatewayPool, tmp_path: Path) -> Mapping[str, str]:
     """What the recipes in docs/s3.md set."""
     kept = {name: value for name, value in os.environ.items() if not name.startswith("AWS_")}
     return {
@@ -43,7 +43,7 @@ def environment(home: Doors, tmp_path: Path) -> Mapping[str, str]:
     }  # fmt: skip
 
 
-def client(home: Doors, url: str, tmp_path: Path) -> Any:
+def client(home: GatewayPool, url: str, tmp_path: Path) -> Any:
     return boto3.client(
         "s3", endpoint_url=url, aws_access_key_id="all", aws_secret_access_key=home.secret, region_name="ralnode",
         verify=str(tmp_path / "tls/certificate.pem"), config=Config(retries={"max_attempts": 0}),
@@ -66,7 +66,7 @@ def assert_same(one: Path, other: Path) -> None:
     assert filecmp.cmpfiles(one, other, names, shallow=False) == (names, [], [])
 
 
-def test_restic_keeps_a_backup_while_another_machine_dies(home: Doors, tmp_path: Path) -> None:
+def test_restic_keeps_a_backup_while_another_machine_dies(home: GatewayPool, tmp_path: Path) -> None:
     restic, given = tool("restic", "apt-get install restic"), {"env": environment(home, tmp_path), "seconds": 300.0}
     files = make_tree(tmp_path / "files", 25, BACKUP_BYTES // 25)
     run([restic, "init"], **given)
@@ -83,7 +83,7 @@ def test_restic_keeps_a_backup_while_another_machine_dies(home: Doors, tmp_path:
     assert_same(files, tmp_path / "restored/files")
 
 
-def _kill_in_the_middle(home: Doors, size_bytes: int) -> None:
+def _kill_in_the_middle(home: GatewayPool, size_bytes: int) -> None:
     def stored_bytes() -> int:
         return sum(int(entry["size_bytes"]) for entry in home.status()["entries"])
 
@@ -92,7 +92,7 @@ def _kill_in_the_middle(home: Doors, size_bytes: int) -> None:
 
 
 def test_rclone_copies_2000_files_both_ways_with_their_dates_while_another_machine_dies(
-    home: Doors, tmp_path: Path
+    home: GatewayPool, tmp_path: Path
 ) -> None:
     rclone, given = tool("rclone", "apt-get install rclone"), {"env": environment(home, tmp_path), "seconds": 300.0}
     files = make_tree(tmp_path / "files", 2000, 3000)
@@ -117,7 +117,7 @@ def test_rclone_copies_2000_files_both_ways_with_their_dates_while_another_machi
 
 
 @pytest.mark.parametrize("scheme", ["http", "https"])
-def test_boto3_with_large_files_and_many_keys(home: Doors, tmp_path: Path, scheme: str) -> None:
+def test_boto3_with_large_files_and_many_keys(home: GatewayPool, tmp_path: Path, scheme: str) -> None:
     data = random.Random(1).randbytes(100_000_000)
     s3, other = [client(home, (home.urls if scheme == "http" else home.tls_urls)[at], tmp_path) for at in (0, 1)]
     s3.create_bucket(Bucket="b")
@@ -136,7 +136,7 @@ def test_boto3_with_large_files_and_many_keys(home: Doors, tmp_path: Path, schem
 
 
 def test_what_two_programs_write_to_machines_that_are_parted_is_all_there_afterwards(tmp_path: Path) -> None:
-    with Doors(tmp_path / "home", 2, 100_000_000) as home:
+    with GatewayPool(tmp_path / "home", 2, 100_000_000) as home:
         clients = [client(home, url, tmp_path) for url in home.urls]
         pids = [node.process.pid for node in home.nodes]
         try:

@@ -13,7 +13,7 @@ import boto3
 import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
-from interop_doors import Doors
+from interop_gateways import GatewayPool
 
 MIB = 1 << 20
 
@@ -21,20 +21,20 @@ MIB = 1 << 20
 class Pool:
     """Three machines and two copies. Changes go through the first."""
 
-    def __init__(self, doors: Doors) -> None:
-        self.doors = doors
+    def __init__(self, gateways: GatewayPool) -> None:
+        self.gateways = gateways
         self.clients = [
             boto3.client(
-                "s3", endpoint_url=url, aws_access_key_id="all", aws_secret_access_key=doors.secret,
+                "s3", endpoint_url=url, aws_access_key_id="all", aws_secret_access_key=gateways.secret,
                 region_name="ralnode", config=Config(retries={"max_attempts": 0}),
             )
-            for url in doors.urls
+            for url in gateways.urls
         ]  # fmt: skip
         self.s3: Any = self.clients[0]
 
     def dav(self, method: str, path: str, body: bytes = b"", *, at: int = 0, **headers: str) -> tuple[int, bytes]:
-        headers["Authorization"] = "Basic " + b64encode(f"all:{self.doors.secret}".encode()).decode()
-        with closing(http.client.HTTPConnection(self.doors.webdav_urls[at].removeprefix("http://"))) as connection:
+        headers["Authorization"] = "Basic " + b64encode(f"all:{self.gateways.secret}".encode()).decode()
+        with closing(http.client.HTTPConnection(self.gateways.webdav_urls[at].removeprefix("http://"))) as connection:
             connection.request(method, f"/{path}", body, headers)
             answer = connection.getresponse()
             return answer.status, answer.read()
@@ -62,10 +62,10 @@ class Pool:
 
 @pytest.fixture(scope="module")
 def pool(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pool]:
-    with Doors(tmp_path_factory.mktemp("sync") / "pool", 3, 500_000_000) as doors:
-        made = Pool(doors)
+    with GatewayPool(tmp_path_factory.mktemp("sync") / "pool", 3, 500_000_000) as gateways:
+        made = Pool(gateways)
         made.s3.create_bucket(Bucket="box")
-        doors.set_sync("box")
+        gateways.set_sync("box")
         yield made
         for client in made.clients:
             client.close()
@@ -130,7 +130,7 @@ def test_a_bucket_with_sync_goes_and_comes_at_once(pool: Pool) -> None:
         return [pool.dav("HEAD", "crate", at=at)[0] == 200 for at in (1, 2)]
 
     pool.s3.create_bucket(Bucket="crate")
-    pool.doors.set_sync("crate")
+    pool.gateways.set_sync("crate")
     assert have_it() == [True, True]
     pool.s3.delete_bucket(Bucket="crate")
     assert have_it() == [False, False]
@@ -140,7 +140,7 @@ def test_a_bucket_with_sync_goes_and_comes_at_once(pool: Pool) -> None:
 
 def test_what_commands_remove_and_restore_is_seen_at_once(pool: Pool) -> None:
     pool.change("PUT", "box/note", b"words")
-    pool.doors.nodes[0].client.command("rm", {"path": "box/note"})
+    pool.gateways.nodes[0].client.command("rm", {"path": "box/note"})
     pool.assert_seen({"note": None})
-    pool.doors.nodes[0].client.command("undelete", {"path": "box/note"})
+    pool.gateways.nodes[0].client.command("undelete", {"path": "box/note"})
     pool.assert_seen({"note": b"words"})

@@ -17,7 +17,7 @@ from ralnode.testing.gossip_lab import make_context
 from ralnode_discovery_mdns import MdnsDiscovery, MdnsOptions
 
 
-def say(**fields: object) -> None:
+def print_line(**fields: object) -> None:
     print(json.dumps(fields), flush=True)
 
 
@@ -27,20 +27,20 @@ async def main(name: str, secret: str, port: str, announce_seconds: str) -> None
     stopping = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stopping.set)
     await discovery.start(
-        lambda hint: say(host=hint.address.host, port=hint.address.port, origin=hint.origin), int(port)
+        lambda hint: print_line(host=hint.address.host, port=hint.address.port, origin=hint.origin), int(port)
     )
     service = asyncio.create_task(discovery.wait())
     began, spent = time.monotonic(), time.process_time()
     stopped = asyncio.create_task(stopping.wait())
     await asyncio.wait([service, stopped], return_when=asyncio.FIRST_COMPLETED)
     if service.done() and (error := service.exception()) is not None:
-        say(failed=str(error))
+        print_line(failed=str(error))
     cost = {"seconds": time.monotonic() - began, "cpu_seconds": time.process_time() - spent}
     service.cancel()
     stopped.cancel()
     await asyncio.wait([service, stopped])
     await discovery.stop()
-    say(closed=True, tasks=len(asyncio.all_tasks()), **cost)
+    print_line(closed=True, tasks=len(asyncio.all_tasks()), **cost)
 
 
 if __name__ == "__main__":

@@ -64,7 +64,7 @@ def found(report: dict[str, Any], about: str) -> dict[str, str]:
 
 
 @pytest.mark.needs_plugin("doctor")
-def test_a_wrong_secret_is_told_from_a_machine_that_does_not_answer(machines: Machines) -> None:
+def test_a_wrong_secret_is_distinguished_from_a_machine_that_does_not_answer(machines: Machines) -> None:
     machines.start(2, RIGHT)
     there = f"{Lan.address(2)}:10090"
     right = machines.doctor(1, RALNODE_JOIN_CODE=RIGHT, RALNODE_KNOWN_PEERS=there)

@@ -104,7 +104,7 @@ def test_cut_hits_the_pair_only(echoes):
     assert echoes.lan.stats()["cut"] >= before + 3
 
 
-def test_faults_are_told_and_mended_machine_by_machine(make_lan):
+def test_faults_are_reported_and_mended_machine_by_machine(make_lan):
     lan = make_lan(3)
     lan.split([1], [2, 3])
     lan.link(2, up=False)
@@ -140,7 +140,7 @@ def test_streams_arrive_whole(make_lan, tmp_path):
     assert out.read_text().split()[1] == expected.decode()
 
 
-def test_processes_get_their_environment_and_tell_how_they_ended(make_lan, tmp_path):
+def test_processes_get_their_environment_and_report_their_exit_codes(make_lan, tmp_path):
     lan = make_lan(1)
     out = tmp_path / "out"
     pid = lan.spawn(
@@ -155,7 +155,7 @@ def test_processes_get_their_environment_and_tell_how_they_ended(make_lan, tmp_p
     assert lan.wait(pid) == -signal.SIGTERM
 
 
-def test_wrong_commands_are_told_and_do_not_end_the_lan(make_lan):
+def test_wrong_commands_are_refused_and_do_not_end_the_lan(make_lan):
     lan = make_lan(1)
     with pytest.raises(RuntimeError, match="FileNotFoundError"):
         lan.spawn(1, ["sleep", "1"], {}, Path("/no/such/folder/log"))

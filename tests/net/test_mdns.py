@@ -114,7 +114,7 @@ def test_machines_appear_late_die_and_come_back(machines):
         assert four.stop(number)["closed"]
 
 
-def test_new_address_is_announced_and_a_lost_network_is_told(machines):
+def test_new_address_is_announced_and_a_lost_network_is_reported(machines):
     two = machines(2)
     two.start(1)
     two.start(2)

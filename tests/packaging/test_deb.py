@@ -24,7 +24,7 @@ ROOT = Path(__file__).parents[2]
 BUILT = sorted((ROOT / "dist").glob("ralnode_*.deb"))
 
 
-def made(what: str) -> str:
+def generate(what: str) -> str:
     done = subprocess.run(
         [sys.executable, ROOT / "packaging/make_docs.py", what], capture_output=True, text=True, check=True
     )
@@ -33,7 +33,7 @@ def made(what: str) -> str:
 
 @pytest.fixture(scope="module")
 def config() -> str:
-    return made("config")
+    return generate("config")
 
 
 def uncommented(text: str) -> dict[str, object]:
@@ -74,7 +74,7 @@ def test_every_option_of_every_built_in_plugin_stands_in_the_configuration(confi
 
 
 def test_the_man_page_has_every_command() -> None:
-    page = made("man").replace(r"\-", "-")
+    page = generate("man").replace(r"\-", "-")
     for word, command in CORE_COMMANDS.items():
         assert f".SS ralnode {word}\n" in page
         assert command.summary in page

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 from lan import Lan, LanUnavailableError
-from lan_console import Console, WordError, seen_words, words_of
+from lan_console import CommandError, Console, command_names, describe_peers
 from lan_nodes import LanNodes, Recipe
 from waits import wait_for
 
@@ -170,7 +170,7 @@ def test_interrupt_and_end_of_input_end_everything(permitted: None, place: str, 
     assert left_in(place) == []
 
 
-def test_where_namespaces_are_not_permitted_the_reason_is_told(place: str) -> None:
+def test_where_namespaces_are_not_permitted_the_reason_is_printed(place: str) -> None:
     fake = Path(place) / "unshare"
     fake.write_text("#!/bin/sh\necho unshare: Operation not permitted >&2\nexit 1\n")
     fake.chmod(0o755)
@@ -191,8 +191,8 @@ def test_where_namespaces_are_not_permitted_the_reason_is_told(place: str) -> No
         ("abcde", "abcdefg", "all but f, g"), ("abcde", "abcdefghijklm", "a, b, c, d, e"),
     ],
 )  # fmt: skip
-def test_whom_a_node_sees_is_said_in_few_words(others: str, everybody: str, text: str) -> None:
-    assert seen_words(set(others), set(everybody)) == text
+def test_the_peers_of_a_node_are_described_briefly(others: str, everybody: str, text: str) -> None:
+    assert describe_peers(set(others), set(everybody)) == text
 
 
 @pytest.fixture(scope="module")
@@ -229,15 +229,15 @@ def test_a_line_that_cannot_be_carried_out_says_why(console: tuple[Console, list
     if not says:
         assert console[0].do(line) is False
         return
-    with pytest.raises(WordError) as refused:
+    with pytest.raises(CommandError) as refused:
         console[0].do(line)
     assert says in str(refused.value)
 
 
-def test_help_lists_every_word_with_its_meaning(console: tuple[Console, list[str]]) -> None:
+def test_help_lists_every_command_with_its_meaning(console: tuple[Console, list[str]]) -> None:
     console[1].clear()
     assert console[0].do("help")
-    for word in (*words_of(Console), "quit"):
+    for word in (*command_names(Console), "quit"):
         assert any(re.match(rf"  {word}\b.{{5,}}", line) for line in console[1]), word
 
 

@@ -12,8 +12,8 @@ from datetime import UTC, datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qsl, urlsplit
 
-from interop_doors import is_open
-from made_dags import file_of
+from interop_gateways import is_open
+from memory_dags import file_of
 from waits import wait_for
 from webdav_drive import sign_in
 

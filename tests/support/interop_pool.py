@@ -54,7 +54,7 @@ class Pool:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.nodes: list[SpawnedNode] = []
-        self._bringer: SpawnedNode | None = None
+        self._donor: SpawnedNode | None = None
         self.gateways: list[str] = []
         self.roots: dict[str, str] = {}
         """Name -> CID."""
@@ -79,37 +79,37 @@ class Pool:
     def status(self, place: int = 0) -> Any:
         return self.client(place).command("status")
 
-    def take_over(self, made: Content) -> None:
-        """A fifth node offers `made` by reference; the four copy it; then it is killed and its files are as good as gone."""
+    def take_over(self, content: Content) -> None:
+        """A fifth node offers `content` by reference; the four copy it; then it is killed and its files are as good as gone."""
         assert CAPACITY_BYTES < FILM_BYTES
         shelf = self.folder / "shelf"
         shelf.mkdir()
-        bringer = self._bringer = SpawnedNode(SOURCE, self.folder / "bringer", "run")
+        donor = self._donor = SpawnedNode(SOURCE, self.folder / "donor", "run")
         self.nodes = [SpawnedNode(SOURCE, self.folder / name, "run") for name in NAMES]
         first_ports = Ports()
-        for node in [bringer, *self.nodes]:
-            port, ports = free_port(), first_ports if node is bringer else Ports()
-            if node is not bringer:
+        for node in [donor, *self.nodes]:
+            port, ports = free_port(), first_ports if node is donor else Ports()
+            if node is not donor:
                 self.gateways.append(f"http://127.0.0.1:{port}")
             node.configure(
                 CONFIG.format(
                     name=node.name, group=self._group, data=node.folder / "data", ports=ports, code=self._code,
-                    capacity=60_000_000 if node is bringer else CAPACITY_BYTES,
-                    sources=f'sources_dir = "{shelf}"\n' if node is bringer else "",
-                    peers="" if node is bringer else f'"127.0.0.1:{first_ports.transport}"',
-                    gateway="gateway = []" if node is bringer else GATEWAY.format(port=port),
+                    capacity=60_000_000 if node is donor else CAPACITY_BYTES,
+                    sources=f'sources_dir = "{shelf}"\n' if node is donor else "",
+                    peers="" if node is donor else f'"127.0.0.1:{first_ports.transport}"',
+                    gateway="gateway = []" if node is donor else GATEWAY.format(port=port),
                 )
             )  # fmt: skip
             node.launch()
         try:
             self._wait(lambda: len(self.status()["nodes"]) == len(NAMES) + 1, 30, "the nodes find each other")
-            for path in made.folder.iterdir():  # its own are links: nothing is there twice
+            for path in content.folder.iterdir():  # its own are links: nothing is there twice
                 (shutil.copytree if path.is_dir() else shutil.copy)(path, shelf / path.name)
             count = len(list(shelf.iterdir()))
             self._wait(lambda: self._has_copies(count), 150, "two copies of everything")
         finally:
-            bringer.kill()
-        self._wait(lambda: self._has_lost_one() and self._has_copies(count), 60, "two copies without the bringer's")
+            donor.kill()
+        self._wait(lambda: self._has_lost_one() and self._has_copies(count), 60, "two copies without the donor's")
         shutil.rmtree(shelf)
         names = [entry["name"] for entry in self.status()["entries"]]
         self.roots = {name: self.client().command("cid", {"path": name})["cid"] for name in names}
@@ -118,7 +118,7 @@ class Pool:
         return sum(node["liveness"] == "alive" for node in self.status()["nodes"]) == len(self.nodes)
 
     def _has_copies(self, count: int) -> bool:
-        """Whether live nodes own two copies of every block (what the bringer links to does not count)."""
+        """Whether live nodes own two copies of every block (what the donor links to does not count)."""
         entries = self.status()["entries"]
         return len(entries) == count and all(entry["health"] in ("healthy", "full") for entry in entries)
 
@@ -126,7 +126,7 @@ class Pool:
         wait_for(condition, seconds, what, explain=self._log_tails, tolerated=(OSError, RalnodeError))
 
     def _log_tails(self) -> str:
-        everybody = [self._bringer, *self.nodes] if self._bringer else self.nodes
+        everybody = [self._donor, *self.nodes] if self._donor else self.nodes
         return "\n".join(node.log_tail() for node in everybody)
 
 

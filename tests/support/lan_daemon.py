@@ -91,12 +91,12 @@ async def serve(count: int, seed: int) -> None:
     daemon = Daemon(switch)
     commands = asyncio.StreamReader()
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(commands), sys.stdin)
-    say({"ok": True, "result": None})
+    print_line({"ok": True, "result": None})
     while line := await commands.readline():
-        say(daemon.answer(line.decode()))
+        print_line(daemon.answer(line.decode()))
 
 
-def say(answer: dict[str, Any]) -> None:
+def print_line(answer: dict[str, Any]) -> None:
     sys.stdout.write(json.dumps(answer) + "\n")
     sys.stdout.flush()
 
@@ -119,7 +119,7 @@ def main(count: str, seed: str, folder: str = "") -> None:
     except BrokenPipeError:
         pass
     except OSError as failure:
-        say({"ok": False, "error": str(failure)})
+        print_line({"ok": False, "error": str(failure)})
     finally:
         if folder:
             sweep(folder)

@@ -14,7 +14,7 @@ import tempfile
 from pathlib import Path
 
 from lan import MACHINES_MAX, Lan, LanUnavailableError
-from lan_console import Console, WordError
+from lan_console import CommandError, Console
 from lan_nodes import LanNodes, Recipe
 
 from ralnode.api.quantities import parse_size
@@ -97,7 +97,7 @@ def run(nodes: LanNodes, count: int, *, is_tty: bool) -> int:
         try:
             if not console.do(line):
                 break
-        except WordError as error:
+        except CommandError as error:
             print(error, file=sys.stderr, flush=True)
             if not is_tty:
                 return FAILED

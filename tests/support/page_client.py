@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
-from page_status import ToldNode, ToldTree, status
+from page_status import ScriptedNode, ScriptedTree, status
 
 from ralnode.api import (
     ClusterStatus,
@@ -140,18 +140,18 @@ class FakeFolder:
 
 
 @dataclass
-class Told:
+class Call:
     name: str
     params: Mapping[str, Any]
     node: str | None
 
 
-class RecordingTree(ToldTree):
+class RecordingTree(ScriptedTree):
     """Records the page's actions under the names of the commands that do the same."""
 
     async def rename(self, old: str, new: str, *, into_folder: bool = False) -> MovedAnswer:
         if into_folder:
-            self.node.told.append(Told("mv", {"old": old, "new": new}, None))
+            self.node.calls.append(Call("mv", {"old": old, "new": new}, None))
         else:
             await self.move(old, new, Condition(is_absent=True))
         return MovedAnswer(old, new)
@@ -161,11 +161,11 @@ class RecordingTree(ToldTree):
         return RemovedAnswer(path, 1, 1)
 
     async def restore(self, path: str, *, trash_later: bool = False) -> BroughtBackAnswer:
-        self.node.told.append(Told("undelete", {"path": path} | ({"trash_later": True} if trash_later else {}), None))
+        self.node.calls.append(Call("undelete", {"path": path} | ({"trash_later": True} if trash_later else {}), None))
         return BroughtBackAnswer(path, 1, 1)
 
     async def empty_trash(self, path: str) -> RemovedAnswer:
-        self.node.told.append(Told("empty_trash", {"path": path} if path else {}, None))
+        self.node.calls.append(Call("empty_trash", {"path": path} if path else {}, None))
         return RemovedAnswer(path, 1, 1)
 
     async def damaged(self, path: str, start: str, limit: int) -> DamagedPage:
@@ -182,7 +182,7 @@ class RecordingTree(ToldTree):
 
 
 @dataclass
-class RecordingNode(ToldNode):
+class RecordingNode(ScriptedNode):
     """Answers commands as the real one would in the simplest case."""
 
     now: ClusterStatus | None = field(default_factory=lambda: status(3, 2))
@@ -190,7 +190,7 @@ class RecordingNode(ToldNode):
 
     def __post_init__(self) -> None:
         super().__init__(self.now)
-        self.told: list[Told] = []
+        self.calls: list[Call] = []
         self.notes: list[str] = []
         self.added: list[tuple[Content, bytes]] = []
         self.things: dict[str, FakeFile | FakeFolder] = {}
@@ -207,15 +207,15 @@ class RecordingNode(ToldNode):
         self.cached[owner, name] = data
 
     @property
-    def changes_told(self) -> list[Told]:
-        return [t for t in self.told if t.name not in ("preview", "plan", "plan_why", "list") and t.params]
+    def changing_calls(self) -> list[Call]:
+        return [t for t in self.calls if t.name not in ("preview", "plan", "plan_why", "list") and t.params]
 
     async def command(self, name: str, params: Mapping[str, Any], node: str | None = None) -> Mapping[str, Any]:
         if name in ("metrics", "sources_page"):
             return await super().command(name, params)
         if name in ("foresee", "left_out"):
             raise NotFoundError(f"there is no command {name!r}")  # as a node of 636bb0d answers
-        self.told.append(Told(name, dict(params), node))
+        self.calls.append(Call(name, dict(params), node))
         assert self.now is not None
         who = next((n.name for n in self.now.nodes if n.id == (node or params.get("node"))), "attic")
         match name:

@@ -75,7 +75,7 @@ def status(entry_count: int, node_count: int = 6) -> ClusterStatus:
     )  # fmt: skip
 
 
-class ToldTree(MemoryTree):
+class ScriptedTree(MemoryTree):
     """Lists and searches the top of the pool as the node's status has it."""
 
     def __init__(self, node: Any) -> None:
@@ -98,17 +98,17 @@ class ToldTree(MemoryTree):
         return FolderAnswer(folder, is_folder=True, entries=tuple(lines), next="more" if len(found) > limit else "")
 
 
-class ToldNode:
-    """A `NodeApi` for looking; `tell` may be called from any thread."""
+class ScriptedNode:
+    """A `NodeApi` whose status a test sets. `set_status` may be called from any thread."""
 
     def __init__(self, now: ClusterStatus | None) -> None:
         self.now = now
-        self.tree = ToldTree(self)
+        self.tree = ScriptedTree(self)
         self._loop: asyncio.AbstractEventLoop | None = None
         self._changed = asyncio.Event()
         self.settings: dict[str, str] = {}
 
-    def tell(self, now: ClusterStatus) -> None:
+    def set_status(self, now: ClusterStatus) -> None:
         self.now = now
         if self._loop is not None:
             self._loop.call_soon_threadsafe(self._changed.set)
@@ -145,18 +145,18 @@ class ToldNode:
         return
 
 
-def page_of(told: ToldNode, folder: Path, **options: Any) -> WebUi:
+def page_of(scripted: ScriptedNode, folder: Path, **options: Any) -> WebUi:
     """Not started; on any free port, open to look at."""
     settings = Settings("attic", "home", "", folder, "127.0.0.1", 0, 0, 0, 0, 0, ())
-    context = Context(settings, FakeIdentity("attic"), told, logging.getLogger("test"), random.Random(1), 1)  # type: ignore[arg-type]
+    context = Context(settings, FakeIdentity("attic"), scripted, logging.getLogger("test"), random.Random(1), 1)  # type: ignore[arg-type]
     return WebUi(context, WebOptions(view_without_sign_in="always", **options))
 
 
 class ServedPage:
     """The page in a thread of its own, for a browser that needs this one. A context manager."""
 
-    def __init__(self, told: ToldNode, folder: Path) -> None:
-        self.told = told
+    def __init__(self, scripted: ScriptedNode, folder: Path) -> None:
+        self.node = scripted
         self.address = ""
         self._folder = folder
         self._ready = threading.Event()
@@ -180,7 +180,7 @@ class ServedPage:
 
     async def _run(self) -> None:
         self._end = asyncio.Event()
-        page = page_of(self.told, self._folder)
+        page = page_of(self.node, self._folder)
         await page.start()
         self.address = page.url.removesuffix("/")
         self._ready.set()

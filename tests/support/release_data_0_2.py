@@ -12,7 +12,7 @@ from contextlib import closing
 from datetime import UTC, datetime
 from urllib.parse import parse_qsl, urlsplit
 
-from interop_doors import is_open
+from interop_gateways import is_open
 from releases import write_tree
 from waits import wait_for
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from home_nodes import Home, add, know_each_other, whole
-from made_dags import Made, MemorySource, folder_of
+from memory_dags import MemoryDag, MemorySource, folder_of
 from waits import until
 
 from ralnode.api import NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError
@@ -191,7 +191,7 @@ async def test_dates_and_permissions_that_kubo_keeps_come_along(attic: Node) -> 
     from ralnode_import.pull import Puller  # noqa: PLC0415 - the plugin may be absent
 
     script = pb.encode([], unixfs.encode_leaf(b"hello") + b"\x38\xed\x03\x42\x02\x08\x07")
-    run_me = Made(cid.make(cid.DAG_PB, script), {cid.make(cid.DAG_PB, script): script}, b"hello")
+    run_me = MemoryDag(cid.make(cid.DAG_PB, script), {cid.make(cid.DAG_PB, script): script}, b"hello")
     trip = folder_of({"run-me": run_me})
     puller = Puller(attic.writes, [MemorySource(trip.blocks)])
     for root, name in ((run_me.root, "run-me"), (trip.root, "trip")):

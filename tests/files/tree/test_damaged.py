@@ -18,7 +18,7 @@ from pathlib import Path
 
 import pytest
 from home_nodes import Home, whole
-from made_dags import file_of, folder_of
+from memory_dags import file_of, folder_of
 from name_tables import content
 from page_client import Client, signed_in
 from waits import until

@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from interop_doors import is_open
+from interop_gateways import is_open
 from releases import ROOT, Pool, write_tree
 from waits import wait_for
 

@@ -49,7 +49,7 @@ def problems(node: Node) -> set[str]:
     return {problem.kind for each in node.status().nodes for problem in each.problems}
 
 
-def beside(node: Node) -> dict[str, str]:
+def with_peer(node: Node) -> dict[str, str]:
     return {"node.known_peers": f"127.0.0.1:{node.transport.port}"}
 
 
@@ -80,7 +80,7 @@ async def test_a_flipped_number_removes_nothing_on_a_node_that_returns(home: Hom
     edit(home.path / "a", "UPDATE rows SET number = number + 256 WHERE name = 'photo-036'")
     async with home.node("a") as a:
         assert photos(a) == COUNT - 1 and problems(a) == {NAMES_MISSING}
-        async with home.node("b", **beside(a)) as b:
+        async with home.node("b", **with_peer(a)) as b:
             await until(lambda: "note" in b.engine.content_set.entries and not problems(a) and not problems(b))
             assert photos(a) == photos(b) == COUNT
             assert await whole(a, "album/photo-036") == b"photo 36"
@@ -114,14 +114,16 @@ async def test_the_monthly_scrub_checks_the_names(home: Home, album: Path) -> No
         assert photos(a) == COUNT
 
 
-async def test_tables_that_differ_at_equal_counters_are_found_and_every_status_tells(home: Home, album: Path) -> None:
+async def test_tables_that_differ_at_equal_version_vectors_are_reported_in_every_status(
+    home: Home, album: Path
+) -> None:
     async with home.node("a") as a:
         async with home.node("b") as b:
             await add(a, album)
             await until(lambda: photos(b) == COUNT)
         old_start = "INSERT INTO writers VALUES(NULL, randomblob(36), 'b', 0, 0)"  # so it passes for 636bb0d's
         edit(home.path / "b", old_start, "DELETE FROM rows WHERE name = 'photo-036'")
-        async with home.node("b", **beside(a)) as b:
+        async with home.node("b", **with_peer(a)) as b:
             await until(lambda: problems(a) == problems(b) == {NAMES_DIFFERED})
             assert b.status().health is Health.AT_RISK
             await a.api.command("undelete", {"path": "album/photo-036"})

@@ -4,7 +4,7 @@ import asyncio
 import errno
 
 import pytest
-from ailing_disk import AilingDisk, zero_root_page
+from failing_disk import FailingDisk, zero_root_page
 from home_nodes import Home, add, know_each_other, whole
 from waits import until
 
@@ -17,15 +17,15 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(autouse=True)
-def ailing_disks(monkeypatch):
-    monkeypatch.setattr(store, "Disk", AilingDisk)
+def failing_disks(monkeypatch):
+    monkeypatch.setattr(store, "Disk", FailingDisk)
 
 
 def are_healthy(*nodes):
     return all(node.status().health is Health.HEALTHY for node in nodes)
 
 
-def all_say(text, *nodes):
+def all_report(text, *nodes):
     return all(text in node.status().sentence and node.status().health is not Health.HEALTHY for node in nodes)
 
 
@@ -38,7 +38,7 @@ async def test_the_others_take_the_share_of_a_disk_that_hangs_until_it_recovers(
         with c.store._disk.hanging("sync", "read"):
             await add(a, tmp_path / "new", 6 << 20)
             assert await whole(c, "old") == (tmp_path / "old").read_bytes()
-            await until(lambda: all_say("hangs", a, b, c))
+            await until(lambda: all_report("hangs", a, b, c))
             await until(lambda: all(node.engine.table.figures().copy_bytes >= 12 << 20 for node in (a, b)))
             assert any("hangs" in line.text for line in c.engine.events)
         await until(lambda: are_healthy(a, b, c) and c.engine.me.room_bytes)
@@ -57,12 +57,12 @@ async def test_a_read_that_fails_here_goes_to_a_peer_and_a_corrupt_index_is_rebu
         await until(lambda: know_each_other(a, b) and are_healthy(a, b))
         with a.store._disk.failing("open_to_read", errno.EMFILE):
             await read_all()
-            await until(lambda: all_say("Too many open files", a, b))
+            await until(lambda: all_report("Too many open files", a, b))
         await until(lambda: are_healthy(a, b))
         with a.store._disk.hanging("sync"):  # holds up the rebuild
             await asyncio.to_thread(zero_root_page, tmp_path / "a/index.db")
             await read_all()
-            await until(lambda: all_say("being rebuilt", a, b))
+            await until(lambda: all_report("being rebuilt", a, b))
             await read_all()
         await until(lambda: are_healthy(a, b))
         assert (tmp_path / "a/index.broken").exists()

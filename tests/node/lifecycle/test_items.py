@@ -59,7 +59,7 @@ class TestItems(VersionedTreeContract):
         return node.api.tree
 
 
-async def test_of_two_that_create_the_same_file_one_is_told_that_it_is_there(node: Node) -> None:
+async def test_of_two_that_create_the_same_file_one_is_refused(node: Node) -> None:
     absent = Condition(is_absent=True)
     writing = [write(node.api.tree, "home/lock", bytes([each]), only_if=absent) for each in range(8)]
     outcomes = await asyncio.gather(*writing, return_exceptions=True)

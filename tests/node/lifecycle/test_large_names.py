@@ -34,7 +34,7 @@ def problems(node: Node) -> set[str]:
     return {problem.kind for each in node.status().nodes for problem in each.problems}
 
 
-def beside(node: Node) -> dict[str, str]:
+def with_peer(node: Node) -> dict[str, str]:
     return {"node.known_peers": f"127.0.0.1:{node.transport.port}"}
 
 
@@ -63,7 +63,7 @@ async def test_past_the_limit_of_rows_only_own_writes_are_refused(home: Home, tm
         ):
             with pytest.raises(RefusedError, match="at most 10 files"):
                 await write()
-    async with home.node("a") as a, home.node("b", **beside(a)) as b:
+    async with home.node("a") as a, home.node("b", **with_peer(a)) as b:
         await until(lambda: files(b, "many") == 20)
         await b.tree.remove("many/1")
         await b.tree.remove("many/2", for_good=True)
@@ -74,7 +74,7 @@ async def test_a_node_too_small_for_the_names_says_so_until_it_is_larger(home: H
     monkeypatch.setattr(quota, "_STORE_BYTES", 19_500_000)
     async with home.node("a") as a:
         await fill(a, "many", 2000)
-        async with home.node("b", "20 MB", **beside(a)) as b:
+        async with home.node("b", "20 MB", **with_peer(a)) as b:
             with pytest.raises(RefusedError, match="ralnode capacity"):
                 await fill(b, "own", 2000)
             await until(lambda: NAMES_TOO_LARGE in problems(a) & problems(b))

@@ -60,23 +60,23 @@ class Lab:
 
     def until(self, message: str) -> list[str]:
         """Return the messages that systemd receives, up to and including this one."""
-        heard: list[str] = []
+        messages: list[str] = []
 
         def has_arrived() -> bool:
             has_ended = self.processes[-1].poll() is not None
             if select.select([self.systemd], [], [], 0.05)[0]:
-                heard.append(self.systemd.recv(4096).decode())
+                messages.append(self.systemd.recv(4096).decode())
             else:
                 assert not has_ended, f"the node ended before {message}: {explain()}"
-            return message in heard
+            return message in messages
 
         def explain() -> str:
-            return f"only {heard[-5:]}; {self.close()}"
+            return f"only {messages[-5:]}; {self.close()}"
 
         wait_for(has_arrived, START_SECONDS, message, explain=explain, pause_seconds=0)
-        return heard
+        return messages
 
-    def heard(self) -> list[str]:
+    def pending_messages(self) -> list[str]:
         found = []
         while select.select([self.systemd], [], [], 0)[0]:
             found.append(self.systemd.recv(4096).decode())
@@ -161,7 +161,7 @@ def test_a_stop_while_the_node_starts_ends_the_start(lab: Lab) -> None:
     assert (code, TOO_SLOW in output) == (0, False), output
     assert seconds < STOP_SECONDS + SLACK_SECONDS
     assert "storage closes" in output
-    assert "READY=1" not in lab.heard()
+    assert "READY=1" not in lab.pending_messages()
 
 
 def test_the_same_node_comes_back_with_its_facts(lab: Lab) -> None:
@@ -253,7 +253,7 @@ def test_with_no_plugin_at_all_it_starts_says_what_it_cannot_do_and_stops_cleanl
     assert code == 0, output
     for words in ("it cannot store or serve blocks", "it cannot talk to peers", "it has no status page"):
         assert words in output
-    assert lab.heard() == ["READY=1", "STOPPING=1"]
+    assert lab.pending_messages() == ["READY=1", "STOPPING=1"]
     assert not lab.data.exists(), "nothing was changed"
 
 
@@ -262,14 +262,14 @@ def test_with_no_plugin_at_all_it_starts_says_what_it_cannot_do_and_stops_cleanl
 
 def test_the_watchdog_is_pinged_until_the_store_no_longer_answers(lab: Lab) -> None:
     process = lab.start(WATCHDOG_USEC="200000")
-    heard = lab.until("READY=1")
-    while heard.count("WATCHDOG=1") < 3:
-        heard += lab.until("WATCHDOG=1")
+    messages = lab.until("READY=1")
+    while messages.count("WATCHDOG=1") < 3:
+        messages += lab.until("WATCHDOG=1")
     assert stop(process)[0] == 0
-    lab.heard()
+    lab.pending_messages()
     lab.config = {"storage.fake": {"hang": "answer"}}
     lab.start(WATCHDOG_USEC="200000")
     lab.until("READY=1")
     lab.until("STATUS=the block store does not answer")
     time.sleep(0.3)  # three pings would be due
-    assert "WATCHDOG=1" not in lab.heard()
+    assert "WATCHDOG=1" not in lab.pending_messages()

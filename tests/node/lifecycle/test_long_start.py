@@ -100,7 +100,7 @@ async def test_progress_keeps_systemd_waiting_beyond_the_hour(
     assert any("so far" in line for line in manager.messages if line.startswith("STATUS=upgrading index.db"))
 
 
-async def test_without_progress_it_waits_as_long_as_the_node_asks_for_patience(
+async def test_without_progress_systemd_waits_as_long_as_the_node_extends_the_timeout(
     manager: Manager, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The event loop must be free for it while the store is upgraded."""
@@ -110,7 +110,7 @@ async def test_without_progress_it_waits_as_long_as_the_node_asks_for_patience(
     assert not manager.killed
 
 
-async def test_a_start_that_says_nothing_is_given_up(
+async def test_a_start_that_reports_no_progress_times_out(
     manager: Manager, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """These tests can fail."""

@@ -41,7 +41,7 @@ def may_check(monkeypatch: pytest.MonkeyPatch) -> Iterator[threading.Event]:
     event.set()
 
 
-async def test_an_unchecked_table_is_read_but_sends_no_news_and_frees_no_block(home: Home, may_check) -> None:
+async def test_an_unchecked_table_is_read_but_sends_no_delta_and_frees_no_block(home: Home, may_check) -> None:
     async with home.node("a") as a, home.node("b", **{"node.known_peers": f"127.0.0.1:{a.transport.port}"}) as b:
         assert await whole(a, "album/one") == b"one"
         assert a.engine.content_set.is_lost and not a.problems.current()

@@ -161,7 +161,7 @@ async def test_an_open_node_answers_what_it_is_asked(lab: Lab) -> None:
             await node.api.open("nothing")
 
 
-async def test_every_documented_metric_is_told(lab: Lab) -> None:
+async def test_every_documented_metric_is_exported(lab: Lab) -> None:
     async with lab.running() as node:
         told = {each["name"].removesuffix("_count") for each in (await node.api.command("metrics", {}))["metrics"]}
     assert set(SPECS) - told == {"ralnode_gossip_state"}, "the fake membership has no gauges"
@@ -175,7 +175,7 @@ async def test_the_control_socket_may_set_the_capacity_and_it_is_kept(lab: Lab) 
         assert node.engine.me.capacity_bytes == 5 * 10**8
 
 
-async def test_changes_are_told_at_most_twice_a_second(lab: Lab) -> None:
+async def test_changes_are_announced_at_most_twice_a_second(lab: Lab) -> None:
     async with lab.running() as node:
         loop, times = asyncio.get_running_loop(), []
         async for _ in node.api.changes():
@@ -209,13 +209,13 @@ async def test_what_is_asked_too_early_is_refused_politely(lab: Lab) -> None:
         node.api.status()
 
 
-async def test_a_refused_change_is_told_to_whoever_waits(lab: Lab) -> None:
+async def test_a_refused_change_raises_in_its_caller(lab: Lab) -> None:
     async with lab.running() as node:
         with pytest.raises(NotFoundError, match=r"there is no file or folder 'plan'\. Nothing was changed"):
             await node.namespace.change(lambda writing: writing.delete("plan"))
 
 
-async def test_a_lacking_role_ends_the_start(lab: Lab) -> None:
+async def test_a_role_without_a_provider_ends_the_start(lab: Lab) -> None:
     path = lab.plugins / FAKES.name
     path.write_text(path.read_text().replace("@hookimpl\ndef provide_planner", "def provide_planner"))
     with pytest.raises(PluginError, match="there is no such planner; there are none"):

@@ -10,7 +10,7 @@ from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
-from made_dags import Made, file_of, folder_of
+from memory_dags import MemoryDag, file_of, folder_of
 
 from ralnode.dag import cid as cids
 from ralnode.dag import pb
@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.needs_plugin("import")]
 class FakeKubo:
     """Answers as Kubo 0.43 does, for what it has."""
 
-    def __init__(self, files: dict[str, Made], pins: dict[str, Made | bytes]) -> None:
+    def __init__(self, files: dict[str, MemoryDag], pins: dict[str, MemoryDag | bytes]) -> None:
         """`files`: at the top of its MFS. `pins` by name; bytes are a CID that is no UnixFS."""
         self.top = folder_of(files)
         self.pins = {
@@ -30,7 +30,7 @@ class FakeKubo:
         }
         self.blocks = dict(self.top.blocks)
         for random_file in pins.values():
-            self.blocks |= random_file.blocks if isinstance(random_file, Made) else {}
+            self.blocks |= random_file.blocks if isinstance(random_file, MemoryDag) else {}
         self.asked: list[str] = []
         """CIDs of blocks."""
         self.cuts: dict[str, int] = {}
@@ -110,7 +110,7 @@ def serve() -> Iterator[Any]:
         server.server_close()
 
 
-def random_file(seed: int, size: int) -> Made:
+def random_file(seed: int, size: int) -> MemoryDag:
     return file_of(random.Random(seed).randbytes(size))
 
 

@@ -15,7 +15,7 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from cli_process import cli, new_node, node, program  # noqa: F401
 from lone_writes import lone_writes
-from made_dags import Made, MemoryClient, depth_first, file_of, folder_of
+from memory_dags import MemoryClient, MemoryDag, depth_first, file_of, folder_of
 
 from ralnode.api import BlockClient
 from ralnode.api.httpaddress import GatewayAddress
@@ -48,7 +48,7 @@ class Origin:
     at_once_max: int = 0
     lock: threading.Lock = field(default_factory=threading.Lock)
 
-    def serve(self, made: Made) -> Made:
+    def serve(self, made: MemoryDag) -> MemoryDag:
         self.blocks.update(made.blocks)
         return made
 
@@ -94,7 +94,7 @@ class _Handler(BaseHTTPRequestHandler):
             self.answer(404, b"not here")
             return
         found = depth_first(key, self.origin.blocks)
-        body = Made(key, {k: self.origin.twist(k, v) for k, v in found.items()}).car()
+        body = MemoryDag(key, {k: self.origin.twist(k, v) for k, v in found.items()}).car()
         cut = self.origin.cut_cars_after
         self.send_response(200)
         self.send_header("Content-Type", "application/vnd.ipld.car; version=1")
@@ -178,7 +178,7 @@ class Store:
         finally:
             await client.close()
 
-    async def holds(self, made: Made) -> bool:
+    async def holds(self, made: MemoryDag) -> bool:
         return None not in await self.storage.get_many(list(made.blocks))
 
 
@@ -197,7 +197,7 @@ def store(make_store: Callable[..., Store]) -> Store:
 
 
 @pytest.fixture
-def film() -> Made:
+def film() -> MemoryDag:
     """30 leaves on three levels."""
     return file_of(random.Random(3).randbytes(30 * 4096 - 7))
 
@@ -209,7 +209,7 @@ def tools() -> Any:
     class Tools:
         file = staticmethod(file_of)
         folder = staticmethod(folder_of)
-        made = Made
+        made = MemoryDag
 
     return Tools
 

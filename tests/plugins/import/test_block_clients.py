@@ -5,7 +5,7 @@ import random
 
 import pytest
 from lone_writes import lone_writes
-from made_dags import MemorySource
+from memory_dags import MemorySource
 from waits import until
 
 from ralnode.api import RefusedError, UnavailableError, UsageError

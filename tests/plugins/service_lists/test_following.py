@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from home_nodes import Home, add, whole
-from made_dags import Made, MemorySource, file_of, folder_of
+from memory_dags import MemoryDag, MemorySource, file_of, folder_of
 from waits import until
 
 from ralnode.api import NotFoundError, UsageError
@@ -35,11 +35,11 @@ def quick(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(puller, "SILENT_SECONDS", 0.3)
 
 
-def random_file(seed: int) -> Made:
+def random_file(seed: int) -> MemoryDag:
     return file_of(random.Random(seed).randbytes(30_000 + seed))
 
 
-def line(name: str, content: Made, size_bytes: int | None = None) -> Listed:
+def line(name: str, content: MemoryDag, size_bytes: int | None = None) -> Listed:
     return Listed(name, cids.to_text(content.root), len(content.content) if size_bytes is None else size_bytes)
 
 
@@ -51,7 +51,7 @@ class World:
         self.others = MemorySource({})
         self.file = path / "films.json"
 
-    def serve(self, *contents: Made) -> None:
+    def serve(self, *contents: MemoryDag) -> None:
         for content in contents:
             self.others.blocks.update(content.blocks)
 

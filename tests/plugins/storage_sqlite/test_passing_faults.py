@@ -8,7 +8,7 @@ from contextlib import closing
 from itertools import product
 
 import pytest
-from ailing_disk import AilingDisk, zero_root_page
+from failing_disk import FailingDisk, zero_root_page
 from waits import until
 
 from ralnode.api import Held, StorageError, StorageFullError
@@ -27,7 +27,7 @@ def short_pauses(monkeypatch):
 
 @pytest.fixture
 def disk():
-    return AilingDisk()
+    return FailingDisk()
 
 
 def works(store):

@@ -4,7 +4,7 @@ import errno
 import os
 
 import pytest
-from ailing_disk import AilingDisk
+from failing_disk import FailingDisk
 from waits import until
 
 from ralnode.api import Held, StorageError
@@ -15,7 +15,7 @@ BLOCKS = make_blocks(4, 20_000)
 KEYS = keys_of(BLOCKS)
 
 
-class DeadDisk(AilingDisk):
+class DeadDisk(FailingDisk):
     """Once it has died, only the first byte of a file is still in the page cache, until that is dropped."""
 
     is_dead = False
@@ -40,7 +40,7 @@ async def test_verify_quarantines_the_blocks_of_an_unreadable_segment_and_goes_o
     open_store, monkeypatch, call, segment_count
 ):
     monkeypatch.setattr(quarantine, "RETRY_SECONDS_MIN", 0.02)
-    store = await open_store(disk=(disk := AilingDisk()), lost=(lost := []), segment_bytes=30_000)
+    store = await open_store(disk=(disk := FailingDisk()), lost=(lost := []), segment_bytes=30_000)
     await store.put(BLOCKS[:segment_count])
     with disk.failing(call, errno.EIO, "000001"):
         reports = [report async for report in store.verify()]

@@ -44,7 +44,7 @@ def performed(web: Web) -> list[tuple[str, dict[str, Any], str | None]]:
     """Commands that change something; what asks what is or would be is left out."""
     return [
         (t.name, dict(t.params), t.node)
-        for t in web.node.told
+        for t in web.node.calls
         if t.name != "preview" and (t.params or t.name in ("stop", "empty_trash"))
     ]
 
@@ -52,7 +52,7 @@ def performed(web: Web) -> list[tuple[str, dict[str, Any], str | None]]:
 async def test_every_action_shows_first_what_it_would_do_and_needs_no_script(web: Web) -> None:
     admin = await web.admin()
     for action, fields, typed, command in cases():
-        web.node.told.clear()
+        web.node.calls.clear()
         page = await admin.post(f"/actions/{action}", fields)
         assert page.status == 200 and not performed(web), action
         assert (f"would {action}" in page.text) or action in ("undrain", "scrub", "undelete", "empty", "share")
@@ -107,7 +107,7 @@ async def test_fewer_copies_have_to_be_accepted(web: Web) -> None:
 async def test_programs_do_the_same_with_json_and_can_only_look(web: Web) -> None:
     token = await web.token("admin")
     for action, fields, typed, command in cases():
-        web.node.told.clear()
+        web.node.calls.clear()
         look = await token.send(f"/api/v1/actions/{action}", {**fields, "dry_run": True})
         assert look.status == 200 and look.json["typed_name"] == typed and not performed(web)
         if typed:

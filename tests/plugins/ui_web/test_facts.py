@@ -46,7 +46,7 @@ async def test_pages_that_cannot_be_are_refused(web: Web, query: str) -> None:
 async def test_why_a_block_is_where_it_is_comes_from_the_planner(web: Web) -> None:
     found = await web.client().get("/api/v1/why/photos/a%20b%3F.jpg?index=7")
     assert (found.json["index"], found.json["lines"]) == (7, ["because"])
-    told = web.node.told[-1]
+    told = web.node.calls[-1]
     assert (told.name, told.params) == ("plan_why", {"path": "photos/a b?.jpg", "index": 7})
     for index in ("", "-1", "x", "9" * 20):
         assert (await web.client().get(f"/api/v1/why/photos/a%20b%3F.jpg?index={index}")).status == 400

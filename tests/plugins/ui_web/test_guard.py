@@ -102,10 +102,10 @@ async def test_a_change_needs_an_origin_of_ours(web: Web) -> None:
         {"Sec_Fetch_Site": "same-site"},
     ):
         assert (await change(admin, **headers)).status == 403, headers
-    assert not web.node.changes_told
+    assert not web.node.changing_calls
     assert (await change(admin, Sec_Fetch_Site="same-origin")).status == 303
     assert (await change(admin, Origin="", Referer=f"{admin.origin}/machines")).status == 303
-    assert len(web.node.changes_told) == 2
+    assert len(web.node.changing_calls) == 2
 
 
 async def test_whoever_is_not_signed_in_may_look_on_loopback_but_change_nothing(web: Web) -> None:
@@ -116,7 +116,7 @@ async def test_whoever_is_not_signed_in_may_look_on_loopback_but_change_nothing(
         assert (await nobody.post(path, {"node": "attic", "confirmed": "yes", "typed": "attic"})).status == 401, path
     assert (await nobody.get("/actions/stop?node=attic")).headers["location"].startswith("/sign-in?next=")
     assert (await nobody.get("/account")).status == 303
-    assert not web.node.told
+    assert not web.node.calls
 
 
 async def test_only_an_admin_sees_and_changes_keys(web: Web) -> None:
@@ -124,7 +124,7 @@ async def test_only_an_admin_sees_and_changes_keys(web: Web) -> None:
         assert (await client.get("/account/keys")).status == 403
         for path in ("/account/keys", "/account/keys/remove"):
             assert (await client.post(path, {"name": "mac", "scope": "write"})).status == 403
-    assert not web.node.told
+    assert not web.node.calls
 
 
 async def test_a_viewer_may_look_and_change_nothing(web: Web) -> None:
@@ -137,7 +137,7 @@ async def test_a_viewer_may_look_and_change_nothing(web: Web) -> None:
         assert (await viewer.post(path, {"node": "attic", "confirmed": "yes", "typed": "attic"})).status == 403, path
     put = await viewer.ask("PUT", "/actions/upload?name=x", b"x", Origin=viewer.origin)
     assert put.status in (401, 403)
-    assert not web.node.told and not web.node.added
+    assert not web.node.calls and not web.node.added
 
 
 @pytest.fixture
@@ -157,7 +157,7 @@ async def test_every_route_that_is_not_named_public_is_shut(shut: Web) -> None:
         asked = asked.replace("{action:str}", "stop").replace("{form}", "json")
         found = await nobody.get(asked)
         assert found.status in (303, 401) and "/sign-in" in found.headers.get("location", "/sign-in"), path
-    assert not shut.node.told
+    assert not shut.node.calls
     assert needed_scope("GET", "/a/route/of/tomorrow") == "view"
     assert needed_scope("POST", "/a/route/of/tomorrow") == "admin"
 
@@ -183,7 +183,7 @@ async def test_a_body_that_is_too_large_or_no_form_is_refused(web: Web) -> None:
     many = "&".join(f"f{n}=1" for n in range(FIELDS_MAX + 1)).encode()
     form = "application/x-www-form-urlencoded"
     assert (await admin.ask("POST", "/actions/stop", many, Content_Type=form, **odd)).status == 400
-    assert not web.node.told
+    assert not web.node.calls
 
 
 async def _raw(port: int, data: bytes) -> bytes:

@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from page_status import ToldNode, page_of, status
+from page_status import ScriptedNode, page_of, status
 
 from ralnode.api import ClusterStatus, EventLine, Liveness
 from ralnode_ui_web.bounds import STREAMS_PER_VISITOR_MAX
@@ -69,8 +69,8 @@ def events(sent: str) -> list[str]:
 
 
 @pytest.fixture
-async def told(tmp_path: Path) -> AsyncIterator[tuple[ToldNode, Client]]:
-    node = ToldNode(status(MANY))
+async def told(tmp_path: Path) -> AsyncIterator[tuple[ScriptedNode, Client]]:
+    node = ScriptedNode(status(MANY))
     ui = page_of(node, tmp_path)
     await ui.start()
     client = Client(int(ui.url.split(":")[2].split("/")[0]))
@@ -79,11 +79,11 @@ async def told(tmp_path: Path) -> AsyncIterator[tuple[ToldNode, Client]]:
     await ui.stop()
 
 
-def now(node: ToldNode) -> ClusterStatus:
+def now(node: ScriptedNode) -> ClusterStatus:
     return node.status()
 
 
-async def test_the_page_of_ten_thousand_files_is_small(told: tuple[ToldNode, Client]) -> None:
+async def test_the_page_of_ten_thousand_files_is_small(told: tuple[ScriptedNode, Client]) -> None:
     _node, client = told
     page = await client.page("/files")
     assert len(page.encode()) < 300_000
@@ -91,25 +91,25 @@ async def test_the_page_of_ten_thousand_files_is_small(told: tuple[ToldNode, Cli
     assert "1–200 of 2,000 and more" in page
 
 
-async def test_only_what_has_changed_since_the_page_was_made_is_sent(told: tuple[ToldNode, Client]) -> None:
+async def test_only_what_has_changed_since_the_page_was_made_is_sent(told: tuple[ScriptedNode, Client]) -> None:
     node, client = told
     reader = await client.stream(await client.page())
     await until(reader, "retry:")
     before = now(node)
-    node.tell(replace(before, nodes=(replace(before.nodes[0], activity="downloading"), *before.nodes[1:])))
+    node.set_status(replace(before, nodes=(replace(before.nodes[0], activity="downloading"), *before.nodes[1:])))
     sent = await until(reader, "downloading")
     assert events(sent) == ["nodes"], "a machine has changed, and nothing else"
     assert len(sent) < 8_000
 
 
-async def test_a_stream_without_news_gives_signs_of_life(told: tuple[ToldNode, Client]) -> None:
+async def test_a_stream_without_news_gives_signs_of_life(told: tuple[ScriptedNode, Client]) -> None:
     """By them the page knows that its node still answers."""
     _node, client = told
     reader = await client.stream(await client.page())
     assert events(await until(reader, "data: beat")) == []
 
 
-async def test_a_change_of_files_sends_a_mark_to_those_who_look_at_them(told: tuple[ToldNode, Client]) -> None:
+async def test_a_change_of_files_sends_a_mark_to_those_who_look_at_them(told: tuple[ScriptedNode, Client]) -> None:
     node, client = told
     files, details = [await client.stream(await client.page(path)) for path in ("/files", "/details")]
     for each in (files, details):
@@ -117,7 +117,7 @@ async def test_a_change_of_files_sends_a_mark_to_those_who_look_at_them(told: tu
     before = now(node)
     changed = replace(before.entries[9_000], size_bytes=3)
     after = replace(before, entries=(*before.entries[:9_000], changed, *before.entries[9_001:]))
-    node.tell(replace(after, events=(*before.events[1:], EventLine(before.unix_ms, "info", "news"))))
+    node.set_status(replace(after, events=(*before.events[1:], EventLine(before.unix_ms, "info", "news"))))
     assert events(await until(files, "data: mark")) == ["mark"]
     assert events(await until(details, "news")) == ["events"]
 
@@ -132,19 +132,19 @@ def test_the_mark_of_a_folder_changes_only_with_what_is_in_it() -> None:
     assert [old == new for old, new in marks] == [False, False, True]
 
 
-async def test_a_dead_node_changes_the_list_of_nodes(told: tuple[ToldNode, Client]) -> None:
+async def test_a_dead_node_changes_the_list_of_nodes(told: tuple[ScriptedNode, Client]) -> None:
     node, client = told
     reader = await client.stream(await client.page())
     await until(reader, "retry:")
     before = now(node)
     dead = replace(before.nodes[1], liveness=Liveness.DEAD, last_seen_seconds=30.0, repair_in_seconds=570.0)
-    node.tell(replace(before, nodes=(before.nodes[0], dead, *before.nodes[2:])))
+    node.set_status(replace(before, nodes=(before.nodes[0], dead, *before.nodes[2:])))
     sent = await until(reader, "other machines start replacing its copies in 10 min")
     assert "nodes" in events(sent)
     assert 'class="node down"' in sent
 
 
-async def test_who_comes_back_is_sent_everything(told: tuple[ToldNode, Client]) -> None:
+async def test_who_comes_back_is_sent_everything(told: tuple[ScriptedNode, Client]) -> None:
     _node, client = told
     page = await client.page()
     await until(await client.stream(page), "retry:")
@@ -153,7 +153,7 @@ async def test_who_comes_back_is_sent_everything(told: tuple[ToldNode, Client]) 
 
 
 async def test_viewers_are_bounded(tmp_path: Path) -> None:
-    ui = page_of(ToldNode(status(3)), tmp_path, viewers_max=2)
+    ui = page_of(ScriptedNode(status(3)), tmp_path, viewers_max=2)
     await ui.start()
     client = Client(int(ui.url.split(":")[2].split("/")[0]))
     page = await client.page()
@@ -167,7 +167,7 @@ async def test_viewers_are_bounded(tmp_path: Path) -> None:
 
 
 async def test_one_visitor_cannot_take_all_streams(tmp_path: Path) -> None:
-    ui = page_of(ToldNode(status(3)), tmp_path)
+    ui = page_of(ScriptedNode(status(3)), tmp_path)
     await ui.start()
     client = Client(int(ui.url.split(":")[2].split("/")[0]))
     page = await client.page()
@@ -190,7 +190,7 @@ async def test_one_visitor_cannot_take_all_streams(tmp_path: Path) -> None:
     ],
 )
 async def test_what_cannot_be_looked_at_is_refused_in_words(tmp_path: Path, path: str, code: int, said: str) -> None:
-    ui = page_of(ToldNode(status(3)), tmp_path)
+    ui = page_of(ScriptedNode(status(3)), tmp_path)
     await ui.start()
     client = Client(int(ui.url.split(":")[2].split("/")[0]))
     reader, _writer = await client._ask(path)
@@ -202,7 +202,7 @@ async def test_what_cannot_be_looked_at_is_refused_in_words(tmp_path: Path, path
 
 
 async def test_a_node_that_starts_says_so(tmp_path: Path) -> None:
-    ui = page_of(ToldNode(None), tmp_path)
+    ui = page_of(ScriptedNode(None), tmp_path)
     await ui.start()
     client = Client(int(ui.url.split(":")[2].split("/")[0]))
     answer = await client.page()

@@ -151,7 +151,7 @@ async def test_a_session_ends_when_it_is_idle_or_old(web: Web) -> None:
         assert (await admin.get("/account")).status == 303, name
         answer = await admin.post("/actions/undrain", {"node": "attic", "confirmed": "yes"})
         assert answer.status in (401, 403)
-    assert not web.node.told
+    assert not web.node.calls
 
 
 def test_there_are_at_most_16_sessions_and_the_one_unused_longest_goes() -> None:
@@ -193,7 +193,7 @@ async def test_tokens_may_do_what_their_scopes_say(web: Web) -> None:
     asked = "/api/v1/actions/undrain", {"node": "attic"}
     assert [(await each.get("/api/v1/status")).status for each in (view, add, metrics, admin)] == [200, 403, 403, 200]
     assert [(await each.send(*asked)).status for each in (view, add, metrics, admin)] == [403, 403, 403, 200]
-    assert [t.name for t in web.node.changes_told] == ["drain"]
+    assert [t.name for t in web.node.changing_calls] == ["drain"]
     put = "/api/v1/upload?name=film"
     assert [(await each.ask("PUT", put, b"data")).status for each in (view, add, metrics)] == [403, 201, 403]
 
@@ -342,7 +342,7 @@ async def test_a_live_page_ends_with_its_session(tmp_path: Path) -> None:
         assert (await admin.post("/sign-out")).status == 303
         assert web.node.now is not None
         for number in range(200):
-            web.node.tell(replace(web.node.now, sentence=f"sentence {number}"))
+            web.node.set_status(replace(web.node.now, sentence=f"sentence {number}"))
             try:
                 rest = await asyncio.wait_for(reader.readuntil(b"0\r\n\r\n"), 0.3)
                 break

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from page_status import ToldNode, entry, node, status
+from page_status import ScriptedNode, entry, node, status
 
 from ralnode.api import ClusterStatus, Context, EventLine, Health, Liveness, LocalError, Metric, Settings
 from ralnode.testing.fake_identity import FakeIdentity
@@ -28,7 +28,7 @@ def cluster(**changes: Any) -> ClusterStatus:
     return replace(made, **changes)
 
 
-class FakeNode(ToldNode):
+class FakeNode(ScriptedNode):
     def __init__(self) -> None:
         super().__init__(cluster())
 
@@ -125,7 +125,7 @@ async def test_the_live_stream_sends_the_fragment_at_once_and_on_every_change(pa
     reader, writer = await asyncio.open_connection("127.0.0.1", browser.port)
     writer.write(b"GET /live HTTP/1.1\r\nHost: localhost\r\n\r\n")
     await reader.readuntil(b"All 2 files are stored on 2 machines.")
-    fake.tell(cluster(sentence="1 of 2 files has too few copies."))
+    fake.set_status(cluster(sentence="1 of 2 files has too few copies."))
     await reader.readuntil(b"1 of 2 files has too few copies.")
     writer.close()
 

@@ -44,7 +44,7 @@ class Auditor:
         """The digest and the CIDs of the blocks, by root."""
         self._wrong_seconds = {}
         """For how long each (node, shortfall) has been so, whether or not the node was green."""
-        self._looked_at = clock()
+        self._checked_at = clock()
         self._waited = []
         self.statuses = {}
         self.false_green_seconds = 0.0
@@ -60,14 +60,14 @@ class Auditor:
         """Give the nodes the whole detection time again, since there is a new fault to detect."""
         self._wrong_seconds = dict.fromkeys(self._wrong_seconds, 0.0)
 
-    def look(self, detection_seconds):
+    def check(self, detection_seconds):
         """Ask every node for its status, and check the green ones. Raises Complaint."""
         waited = [self._waited.pop() for _ in range(len(self._waited))]
         changes = self._ledger.changes()  # first, so that each status is younger than the answers
         self.statuses = {node.name: node.poll() for node in self._nodes}
         green = {name for name, status in self.statuses.items() if is_green(status)}
         now = self._clock()
-        step_seconds, self._looked_at = min(now - self._looked_at, _STEP_SECONDS_MAX), now
+        step_seconds, self._checked_at = min(now - self._checked_at, _STEP_SECONDS_MAX), now
         self.false_green_seconds, self.is_all_well = 0.0, False
         if not (green or waited or self._wrong_seconds):
             return

@@ -42,7 +42,10 @@ class Node(Machine):
         self.host, self.disk, self.shim = self.name[0], DataFolder(self.data), Shim(folder / "shim")
         self.program = release(layout.release) if self.name in layout.old else CURRENT
         transport, gossip, page, s3, webdav = _ports(layout.names.index(self.name))
-        self.peer_ports, self.door_ports = {"tcp": transport, "udp": gossip}, {"page": page, "s3": s3, "webdav": webdav}
+        self.peer_ports, self.gateway_ports = (
+            {"tcp": transport, "udp": gossip},
+            {"page": page, "s3": s3, "webdav": webdav},
+        )
         self.is_frozen = False
         self.is_index_suspect = False
         """The index was damaged, and the node has not verified its blocks since."""

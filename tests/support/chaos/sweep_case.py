@@ -27,7 +27,7 @@ from chaos.sweep_workload import REFUSALS, Workload, write_sources
 from ralnode.api import Health
 from ralnode.api.problems import DISK_KINDS
 
-_PATIENCE_SECONDS = float(os.environ.get("SWEEP_PATIENCE_SECONDS", "30"))
+_TIMEOUT_SECONDS = float(os.environ.get("SWEEP_PATIENCE_SECONDS", "30"))
 _COLD_SECONDS = 120
 _QUIET_SECONDS = 0.03
 """After each step, so that what it began in the background counts as part of it."""
@@ -50,7 +50,7 @@ class Runner:
         self._stopped_folder, self._stopped_workload = folder / "stopped", None
         """The state before the step "restart", which later cases begin with."""
         self._workload = self._request = None
-        self._errors, self._patience_seconds = [], _COLD_SECONDS
+        self._errors, self._timeout_seconds = [], _COLD_SECONDS
 
     def warm_up(self):
         self._begin()
@@ -59,7 +59,7 @@ class Runner:
         shutil.copytree(self._node.data, self._stopped_folder)
         self._stopped_workload = self._workload
         self._node.warm_up()
-        self._patience_seconds = _PATIENCE_SECONDS
+        self._timeout_seconds = _TIMEOUT_SECONDS
 
     def trace(self):
         """Run the workload without a fault, and return the lines of the shim's trace for each step."""
@@ -139,17 +139,17 @@ class Runner:
     def _start_under_fault(self, case):
         node = self._node
 
-        def says_why():
+        def has_logged_reason():
             return self._shim.has_struck and _REASONS.search(node.new_log())
 
         node.launch()
         self._until(
-            lambda: not node.is_running or (case.error == "hang" and says_why()) or node.status(),
+            lambda: not node.is_running or (case.error == "hang" and has_logged_reason()) or node.status(),
             "it neither starts nor says why",
         )
         if not node.is_running:
-            assert node.exit_code > 1 and says_why(), f"it exits with {node.exit_code}, and does not say why"
-        elif not (case.error == "hang" and says_why()) and self._has_struck():
+            assert node.exit_code > 1 and has_logged_reason(), f"it exits with {node.exit_code}, and does not say why"
+        elif not (case.error == "hang" and has_logged_reason()) and self._has_struck():
             self._await_status(case)
         return self._shim.has_struck
 
@@ -211,7 +211,7 @@ class Runner:
         for step in again if self._errors else ():
             self._try(step)
         self._workload.last()
-        self._check_words(case)
+        self._check_messages(case)
         assert not self._disk_problems(), f"after a restart the status still says {self._disk_problems()}"
         self._node.kill()
         self._shim.record()
@@ -221,7 +221,7 @@ class Runner:
             self._start()
             self._workload.read()
 
-    def _check_words(self, case):
+    def _check_messages(self, case):
         for error in self._errors:
             assert not isinstance(error, AssertionError), error
         told = "\n".join([self._node.read_log(), *map(str, self._errors)])
@@ -239,7 +239,7 @@ class Runner:
         def explain():
             return f"{otherwise} {list(map(str, self._errors)) or ''}".strip()
 
-        wait_for(condition, self._patience_seconds, explain=explain, tolerated=(), pause_seconds=pause_seconds)
+        wait_for(condition, self._timeout_seconds, explain=explain, tolerated=(), pause_seconds=pause_seconds)
 
 
 def _is_damaged_segment(case):

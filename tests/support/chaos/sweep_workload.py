@@ -6,7 +6,7 @@ from dataclasses import asdict
 from http.client import HTTPConnection, HTTPException
 from itertools import count
 
-from interop_doors import is_open
+from interop_gateways import is_open
 from releases import write_tree
 from waits import wait_for
 from webdav_drive import sign_in

@@ -30,7 +30,7 @@ from chaos.shim import Shim
 from chaos.workload import REFUSALS, Workload
 from ralnode.identity.join_code import JoinCode
 
-_LOOK_SECONDS = 0.7
+_POLL_SECONDS = 0.7
 _RECOVERY_SECONDS = 240
 """The longest pause between two attempts of a node is a minute, and several may follow each other."""
 _FAULTS_IN_A_ROUND = (5, 12)
@@ -69,7 +69,7 @@ class Trial:
         self._disk_faults_seen = {}
         """Nodes that may exit or be read-only, since their disk has failed in this round or just before, and when last."""
         self._next_request_at = float("inf")
-        self._told = {}
+        self._last_statuses = {}
         self._faults, self._false_green_seconds = Counter(), Counter()
 
     @property
@@ -183,7 +183,7 @@ class Trial:
     def _settle(self):
         self._until(lambda: not self._active, "a node does not come back")
         self._next_request_at = float("inf")
-        self._look()
+        self._check_pool()
         self._until(self._is_settled, "the pool does not become green again")
         since = time.monotonic() - DISK_SECONDS  # a round can end before a node has met the failure
         self._disk_faults_seen = {name: at for name, at in self._disk_faults_seen.items() if at > since}
@@ -202,18 +202,18 @@ class Trial:
         deadline = time.monotonic() + _RECOVERY_SECONDS
         while not (self.auditor.statuses and condition()):
             if time.monotonic() > deadline:
-                raise Complaint(f"stuck for {_RECOVERY_SECONDS} s: {otherwise}. The nodes say {self._told}")
-            time.sleep(_LOOK_SECONDS)
-            self._look()
+                raise Complaint(f"stuck for {_RECOVERY_SECONDS} s: {otherwise}. The nodes say {self._last_statuses}")
+            time.sleep(_POLL_SECONDS)
+            self._check_pool()
 
-    def _look(self):
+    def _check_pool(self):
         """Audit once, and do what is due."""
         now = time.monotonic()
         self._recent |= {each.fault: now + each.fault.detection_seconds for each in self._active}
         self._recent = {fault: until for fault, until in self._recent.items() if until > now}
         slowest = max(self._recent, key=lambda fault: fault.detection_seconds, default=None)
         try:
-            self.auditor.look(slowest.detection_seconds if slowest else SILENCE_SECONDS)
+            self.auditor.check(slowest.detection_seconds if slowest else SILENCE_SECONDS)
         finally:
             self._note_statuses()
             for each in self._active:
@@ -263,8 +263,8 @@ class Trial:
     def _note_statuses(self):
         for name, status in self.auditor.statuses.items():
             told = f"[{status['health']}] {status['sentence']}" if status else "nothing"
-            if self._told.get(name) != told:
-                self._told[name] = told
+            if self._last_statuses.get(name) != told:
+                self._last_statuses[name] = told
                 self.note(f"    {name} says {told}")
 
 

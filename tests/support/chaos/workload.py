@@ -9,7 +9,7 @@ from itertools import count
 from random import Random
 
 from entrances import ENTRANCES, Entrances
-from made_dags import file_of
+from memory_dags import file_of
 from waits import wait_for
 from webdav_drive import sign_in
 
@@ -29,11 +29,11 @@ _WAIT_SECONDS = 5
 _WATCHER_SECONDS = 20
 
 
-class Doors(Entrances):
+class NodeEntrances(Entrances):
     """The entrances of one node. The key for S3 and WebDAV belongs to the pool, the page's token to the node."""
 
     def __init__(self, node, secret):
-        self.client, self._ports, self._folder, self._secret = node.client, node.door_ports, node.folder, secret
+        self.client, self._ports, self._folder, self._secret = node.client, node.gateway_ports, node.folder, secret
         self._token = self.client.command("token", {"action": "add", "name": "page", "scopes": ["admin"]})["secret"]
         self.await_open()
 
@@ -65,7 +65,7 @@ class Workload:
     def __init__(self, trial, seed):
         self._trial, self._dice, self._numbers = trial, Random(f"{seed}/workload"), count()
         secret = trial.nodes[0].client.command("token", {"action": "add", "name": "write", "scopes": ["write"]})
-        self._doors = {node.name: Doors(node, secret["secret"]) for node in trial.nodes}
+        self._clients = {node.name: NodeEntrances(node, secret["secret"]) for node in trial.nodes}
         self._threads = {}
         """By node and entrance."""
         self._entrances = []
@@ -102,10 +102,10 @@ class Workload:
 
     def read(self, node, path):
         """Return the digest of a file as this node serves it."""
-        return digest_of(self._doors[node.name].read(path))
+        return digest_of(self._clients[node.name].read(path))
 
     def _request(self, node, change, content, waits):
-        trial, doors = self._trial, self._doors[node.name]
+        trial, client = self._trial, self._clients[node.name]
         try:
             if change.before != ABSENT and self.read(node, change.path) != change.before:
                 return  # this node is behind, and the result would be a conflict
@@ -115,9 +115,9 @@ class Workload:
                 for each in trial.nodes:
                     (each.watched / change.path).unlink(missing_ok=True)
             if content is None:
-                doors.delete(change.entrance, change.path)
+                client.delete(change.entrance, change.path)
             else:
-                doors.write(change.entrance, change.path, content)
+                client.write(change.entrance, change.path, content)
         except REFUSALS as error:
             self.counts[change.entrance, "failed"] += 1
             trial.note(f"failed: {change}: {str(error)[:200]!r}")

@@ -40,7 +40,7 @@ tls_port = {tls_port}
 """
 
 
-class Doors:
+class GatewayPool:
     """A context manager. `urls` are those of S3, `tls_urls` with the certificate, if there is one."""
 
     def __init__(
@@ -55,7 +55,7 @@ class Doors:
         """Of the key `all`."""
         self._certificate = certificate
 
-    def __enter__(self) -> Doors:
+    def __enter__(self) -> GatewayPool:
         code, group = JoinCode(secrets.token_bytes(32)).encode(), f"doors-{secrets.token_hex(4)}"
         tls = 'tls_certificate = "{}"\ntls_key = "{}"'.format(*self._certificate) if self._certificate else ""
         ports = [Ports() for _ in self.nodes]

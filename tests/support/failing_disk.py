@@ -10,7 +10,7 @@ from contextlib import closing, contextmanager
 from ralnode_storage_sqlite.disk import Disk
 
 
-class AilingDisk(Disk):
+class FailingDisk(Disk):
     def __init__(self):
         self._faults = {}
 

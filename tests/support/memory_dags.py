@@ -19,7 +19,7 @@ SMALL = choose("unixfs-v1-2025", chunk_size="4096", max_links=4)
 
 
 @dataclass
-class Made:
+class MemoryDag:
     """A DAG: its blocks depth first, and the file contents below the root."""
 
     root: bytes
@@ -30,7 +30,7 @@ class Made:
         return car.encode_header([self.root]) + b"".join(car.encode_section(k, v) for k, v in self.blocks.items())
 
 
-def file_of(data: bytes, profile: Profile = SMALL) -> Made:
+def file_of(data: bytes, profile: Profile = SMALL) -> MemoryDag:
     builder, blocks = FileBuilder(profile), dict[bytes, bytes]()
 
     def keep(made: list[Block]) -> None:
@@ -42,15 +42,15 @@ def file_of(data: bytes, profile: Profile = SMALL) -> Made:
         keep(builder.add(leaf))
     built, rest = builder.finish()
     keep(rest)
-    return Made(built.cid, depth_first(built.cid, blocks), data)
+    return MemoryDag(built.cid, depth_first(built.cid, blocks), data)
 
 
-def folder_of(files: dict[str, Made]) -> Made:
+def folder_of(files: dict[str, MemoryDag]) -> MemoryDag:
     blocks = {key: data for made in files.values() for key, data in made.blocks.items()}
     links = [Link(made.root, name.encode(), sum(map(len, made.blocks.values()))) for name, made in files.items()]
     built, own = build_directory(SMALL, links, sum(len(made.content) for made in files.values()))
     blocks.update({cids.to_key(block.key): block.data for block in own})
-    return Made(built.cid, depth_first(built.cid, blocks))
+    return MemoryDag(built.cid, depth_first(built.cid, blocks))
 
 
 def depth_first(root: bytes, blocks: dict[bytes, bytes]) -> dict[bytes, bytes]:
