@@ -308,38 +308,35 @@ def open_cluster(node: Node, names: NamespaceStore) -> None:
 
 def open_files(node: Node, stack: AsyncExitStack) -> None:
     """Build the read and write paths on top of the store, the namespace and the engine."""
-    node.folders = folders = FolderDags(node.storage, node.namespace_db)
-    node.names_guard = names_guard = IntegrityGuard(
-        node.namespace_db, node.namespace_sync, folders, node.engine, node.log_event
-    )
-    node.problems.sources.append(names_guard.problems)
+    engine, database, default_copies = node.engine, node.namespace_db, node.config.node.copies
+    node.folders = FolderDags(node.storage, database)
+    node.names_guard = IntegrityGuard(database, node.namespace_sync, node.folders, engine, node.log_event)
+    node.problems.sources.append(node.names_guard.problems)
     node.problems.sources.append(node.services.problems)
-    node.finder = finder = BlockFinder(node.storage, node.transport, node.engine, folders)
-    node.namespace = namespace = NamespaceAccess(node.namespace_db, node.engine, finder, clock, node.check_clock)
-    node.program_keys = ProgramKeys(node.identity, node.engine, namespace)
-    node.trash = trash = Trash(node.namespace_db, node.engine, clock, lambda wanted: writes.copies.confirmed(wanted))  # noqa: PLW0108 - `writes` is built below
-    node.policies = policies = PathPolicies(
-        namespace, node.engine, clock, node.config.node.copies, node.admin.require_feature
-    )
-    node.writes = writes = WritePath(
-        storage=node.storage, index=node.dag, engine=node.engine, names=node.namespace_db, finder=finder,
-        guard=node.gc_guard, trash=trash,
-        destinations=Destinations(node.namespace_db, node.config.node.copies, policies.prepare),
+    node.finder = BlockFinder(node.storage, node.transport, engine, node.folders)
+    node.namespace = NamespaceAccess(database, engine, node.finder, clock, node.check_clock)
+    node.program_keys = ProgramKeys(node.identity, engine, node.namespace)
+    node.trash = Trash(database, engine, clock, lambda wanted: node.writes.copies.confirmed(wanted))  # noqa: PLW0108 - `writes` is built below
+    node.policies = PathPolicies(node.namespace, engine, clock, default_copies, node.admin.require_feature)
+    node.writes = WritePath(
+        storage=node.storage, index=node.dag, engine=engine, names=database, finder=node.finder,
+        guard=node.gc_guard, trash=node.trash,
+        destinations=Destinations(database, default_copies, node.policies.prepare),
         log_event=partial(node.log_event, "info"),
     )  # fmt: skip
-    node.file_index = file_index = FileIndex(node.data.path, node.data.monitor)
-    previous_adds = partial(PreviousAdds, file_index, node.namespace_db, namespace.copies.whole)
-    node.ingest = ingest = Ingest(writes, previous_adds)
-    node.staging = staging = Staging(writes, namespace.reader, namespace.check_write)
-    browser = Browser(namespace, policies, node.engine, finder, node.status)
-    node.tree = NodeTree(namespace, staging, writes, browser, policies, clock)
-    node.verify_job = verify_job = VerifyJob(
-        lambda: node.storage, check_names=names_guard.check, missed=partial(missed_blocks, node.engine)
+    node.file_index = FileIndex(node.data.path, node.data.monitor)
+    previous_adds = partial(PreviousAdds, node.file_index, database, node.namespace.copies.whole)
+    node.ingest = Ingest(node.writes, previous_adds)
+    node.staging = Staging(node.writes, node.namespace.reader, node.namespace.check_write)
+    browser = Browser(node.namespace, node.policies, engine, node.finder, node.status)
+    node.tree = NodeTree(node.namespace, node.staging, node.writes, browser, node.policies, clock)
+    node.verify_job = VerifyJob(
+        lambda: node.storage, check_names=node.names_guard.check, missed=partial(missed_blocks, engine)
     )
-    stack.callback(file_index.close)
-    stack.callback(ingest.close)
-    stack.callback(staging.close)
-    _on_close(stack, "the verification", verify_job.close, limits.TASKS_STOP_SECONDS)
+    stack.callback(node.file_index.close)
+    stack.callback(node.ingest.close)
+    stack.callback(node.staging.close)
+    _on_close(stack, "the verification", node.verify_job.close, limits.TASKS_STOP_SECONDS)
 
 
 async def _start_engine(node: Node, names: NamespaceStore, repairs: Sequence[str]) -> bool:
