@@ -214,9 +214,8 @@ class BlockFinder:
         """
         peers = _rotated(self._live_peers(), next(self._turn))
         peers = peers[:_HAVE_PEERS_MAX] if version_vector is None else peers  # a count of replicas needs every answer
-        answers = await asyncio.gather(
-            *(self.ask_about(peer, keys, version_vector, is_urgent=is_urgent) for peer in peers)
-        )
+        requests = (self.ask_about(peer, keys, version_vector, is_urgent=is_urgent) for peer in peers)
+        answers = await asyncio.gather(*requests)
         return {peer.id: found for peer, found in zip(peers, answers, strict=True) if peer.id and found is not None}
 
     async def ask_about(
@@ -230,9 +229,8 @@ class BlockFinder:
             return None
         try:
             async with asyncio.timeout(_HAVE_SECONDS_MAX):
-                _, _, body = await self.transport.sync(
-                    peer, encode_request(HaveRequest(keys, version_vector, is_urgent))
-                )
+                request = encode_request(HaveRequest(keys, version_vector, is_urgent))
+                _, _, body = await self.transport.sync(peer, request)
             answer = decode_response(body, len(keys))
         except (PeerError, UnavailableError, LocalError, TimeoutError, ValueError):
             breaker.failed(peer.id, "have", asked_at, _now())

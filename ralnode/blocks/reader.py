@@ -224,16 +224,14 @@ class Reader:
             raise NotFoundError(f"{reference!r}: {error}") from error
         except DagError as error:
             raise NotFoundError(f"{reference!r} is not a file or folder that ralnode can read: {error}") from error
-        return DagReading(
-            found, path[-1].decode("utf-8", "surrogateescape") if path else cids.to_text(root), get, self._ahead
-        )
+        name = path[-1].decode("utf-8", "surrogateescape") if path else cids.to_text(root)
+        return DagReading(found, name, get, self._ahead)
 
     def _source_of(self, root: Root) -> Source | None:
         """Return the pool's content with this root, whichever CID version it was added or requested with."""
         forms = (root, cids.to_key(root), cids.to_v0(cids.to_key(root)))
-        return next(
-            (found for form in forms if form and (found := self._engine.content_set.get(form)) is not None), None
-        )
+        sources = (self._engine.content_set.get(form) for form in forms if form)
+        return next((source for source in sources if source is not None), None)
 
 
 class CurrentTree:

@@ -58,9 +58,8 @@ class Recoveries:
             await asyncio.sleep(2 * LOST_SECONDS if keys else 0)  # the engine must hear of the loss first
             await listed()
             for start in range(0, len(keys), RANGE_BLOCKS):
-                await retry_while_disk_fails(
-                    storage, partial(_emit_held, storage, inbox, keys[start : start + RANGE_BLOCKS])
-                )
+                some = keys[start : start + RANGE_BLOCKS]
+                await retry_while_disk_fails(storage, partial(_emit_held, storage, inbox, some))
             if is_rebuilt:
                 await retry_while_disk_fails(storage, partial(_compare_all, storage, table, inbox))
 

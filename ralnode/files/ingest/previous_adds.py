@@ -143,9 +143,8 @@ class PreviousAdds:
         edits of the old ones.
         """
         if self._refilled:
-            self._index.update(
-                self._key, (), [entry.path for entry in self._entries() if self._is_refilled(entry.path)]
-            )
+            refilled = [entry.path for entry in self._entries() if self._is_refilled(entry.path)]
+            self._index.update(self._key, removed=refilled)
 
     def newcomers(self, files: Sequence[IngestedFile]) -> dict[str, int]:
         """Return the value of `AddTarget.newcomers` for some files. Call this after `compare`. It blocks."""
@@ -251,9 +250,8 @@ def _entries_of(files: Sequence[IngestedFile], target: AddTarget, outcome: AddOu
                 outcome.stored_as and f"{outcome.path}/{item.pool_path}" in outcome.stored_as
             )
             root = ingested.unchanged.root if ingested.unchanged else ingested.built.cid if ingested.built else b""
-            yield IndexEntry(
-                b"/".join(item.path), item.kind, item.stamp, -item.lineage if is_renamed else item.lineage, root
-            )
+            lineage = -item.lineage if is_renamed else item.lineage
+            yield IndexEntry(b"/".join(item.path), item.kind, item.stamp, lineage, root)
 
 
 def _live_contents(txn: ReadTransaction, roots: Iterable[Root]) -> dict[Root, Content]:

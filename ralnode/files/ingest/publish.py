@@ -43,9 +43,8 @@ def added_by_root(root: Root, dag: Dag, options: AddOptions, top: FsNode | None 
     built = Built(root, dag.leaves.total_bytes + dag.interior_bytes, dag.content_bytes)
     target = replace(options, name=options.name or cids.to_text(root)).target
     stamp = Stamp(dag.content_bytes, top.mtime_ms * 1_000_000 if top else 0)
-    return Added(
-        [IngestedFile(Item((), kind, stamp, is_executable=bool(top and top.is_executable)), built, dag)], target
-    )
+    item = Item((), kind, stamp, is_executable=bool(top and top.is_executable))
+    return Added([IngestedFile(item, built, dag)], target)
 
 
 def new_files(files: Sequence[IngestedFile]) -> list[NewFile]:

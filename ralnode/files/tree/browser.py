@@ -91,9 +91,8 @@ class Browser:
             if not position:
                 break
         lines = (replace(line_of(dir_entry), path=dir_entry.path[len(folder) :].lstrip("/")) for dir_entry in found)
-        return await self._with_damage_counts(
-            FolderAnswer(folder, is_folder=True, entries=tuple(lines), next=make_cursor(None, position))
-        )
+        answer = FolderAnswer(folder, is_folder=True, entries=tuple(lines), next=make_cursor(None, position))
+        return await self._with_damage_counts(answer)
 
     async def describe(self, path: str) -> FileAnswer:
         dir_entry = await self.namespace.stat(path)

@@ -142,9 +142,8 @@ def _find(
     view, pattern, unopened = view_of(txn, time_ms), Pattern(search.pattern), list[str]()
 
     def note_unopened(name_range: NameRange) -> None:
-        unopened.extend(
-            path for path, kind, _ in view.folder_rows(name_range) if kind == Kind.DAG and walk.is_read(path)
-        )
+        rows = view.folder_rows(name_range)
+        unopened.extend(path for path, kind, _ in rows if kind == Kind.DAG and walk.is_read(path))
 
     if top.row is None or top.row.content.kind is Kind.FOLDER:
         found, position = paged_walk.find_step(view, walk, pattern, limit, note_unopened)
@@ -174,6 +173,5 @@ def line_of(dir_entry: DirEntry) -> ListingLine:
     content, facts = dir_entry.row.content, decode_facts(dir_entry.row.facts)
     kind = "directory" if dir_entry.is_folder else "symlink" if content.kind is Kind.LINK else "file"
     root = cid.to_text(content.root) if content.root else ""
-    return ListingLine(
-        dir_entry.name, root, content.size_bytes, kind, facts.target, facts.mtime_ms or dir_entry.row.born
-    )
+    mtime_ms = facts.mtime_ms or dir_entry.row.born
+    return ListingLine(dir_entry.name, root, content.size_bytes, kind, facts.target, mtime_ms)

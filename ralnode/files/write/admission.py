@@ -457,9 +457,8 @@ class Admission:
                     request.is_withdrawn = True
                     self._refused[spill.name] = time.monotonic() + _FREEING_SECONDS
                 rest_bytes = max(needed_bytes, spill.unseen_bytes)
-                missing_bytes = self._shortfall_for(spill, rest_bytes) or self._local_shortfall(
-                    max(size_bytes, rest_bytes)
-                )
+                local_bytes = max(size_bytes, rest_bytes)
+                missing_bytes = self._shortfall_for(spill, rest_bytes) or self._local_shortfall(local_bytes)
                 raise await self.refusal(
                     request.destination,
                     missing_bytes,

@@ -56,13 +56,9 @@ class CopyCheck(ReplicaCounter):
         """Tell whether all nodes have computed the same plan. If so, they all have the interior nodes of the same
         files.
         """
-        engine = self._engine
-        reports = (
-            engine.node(node)
-            for node in (engine.active_plan.holders if engine.active_plan else ())
-            if node != engine.me.id
-        )
-        digest = engine.active_plan.digest if engine.active_plan else None
+        engine, plan = self._engine, self._engine.active_plan
+        reports = (engine.node(node) for node in (plan.holders if plan else ()) if node != engine.me.id)
+        digest = plan.digest if plan else None
         return engine.table.is_planned and all(each and each.report.digest == digest for each in reports)
 
     async def _have_interiors(self, wanted: Mapping[Root, int]) -> bool:

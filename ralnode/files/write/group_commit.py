@@ -104,9 +104,8 @@ class GroupCommit:
         ascending = np.sort(keys)
         async with self._guard.protecting(ascending):
             await self._storage.put(blocks)
-            return await self._namespace_db.change(
-                partial(_name_all, [file.name for file in group]), _listed(blocks, keys)
-            )
+            change = partial(_name_all, [file.name for file in group])
+            return await self._namespace_db.change(change, _listed(blocks, keys))
 
 
 def _name_all(names: Sequence[Callable[[WriteBatch], Any]], batch: WriteBatch) -> list[Any]:

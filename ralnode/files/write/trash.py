@@ -186,9 +186,8 @@ class Trash:
         plan, copies = engine.active_plan, engine.copies()
         lacks_room = bool(copies.unplaced_bytes) and not copies.disagreeing and engine.table.is_planned
         # Do not evict trash for a shortage that the planner causes, or a disk that may be back in a minute.
-        lacks_room &= not copies.is_crowded and not any(
-            map(has_disk_problem, filter(None, map(engine.node, engine.live())))
-        )
+        nodes = filter(None, map(engine.node, engine.live()))
+        lacks_room &= not copies.is_crowded and not any(map(has_disk_problem, nodes))
         is_lasting, self._was_short_of_room = lacks_room and self._was_short_of_room, lacks_room
         if is_lasting and plan is not None and plan.demand.block_count:
             self._was_short_of_room = False
