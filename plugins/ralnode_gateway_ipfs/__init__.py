@@ -6,15 +6,11 @@ stored web pages do not share an origin with the status page. Start reading at `
 
 from __future__ import annotations
 
-from ralnode.api import Context, Gateway, Provider, hookimpl
+from ralnode.api import Gateway, Provider, hookimpl
 from ralnode_gateway_ipfs.options import IpfsOptions
 from ralnode_gateway_ipfs.server import IpfsGateway
 
 
 @hookimpl
 def provide_gateway() -> Provider[Gateway]:
-    return Provider("ipfs", _build, IpfsOptions, "IPFS gateway for browsers, Kubo, Helia, curl and rclone")
-
-
-def _build(context: Context, options: IpfsOptions) -> Gateway:
-    return IpfsGateway(context, options)
+    return Provider("ipfs", IpfsGateway, IpfsOptions, "IPFS gateway for browsers, Kubo, Helia, curl and rclone")

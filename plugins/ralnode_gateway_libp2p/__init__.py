@@ -8,15 +8,13 @@ It has its own small libp2p stack. From the bottom up, that is TCP (`tcp.py`), e
 
 from __future__ import annotations
 
-from ralnode.api import Context, Gateway, Provider, hookimpl
+from ralnode.api import Gateway, Provider, hookimpl
 from ralnode_gateway_libp2p.gateway import Libp2pGateway
 from ralnode_gateway_libp2p.options import Libp2pOptions
 
 
 @hookimpl
 def provide_gateway() -> Provider[Gateway]:
-    return Provider("libp2p", _build, Libp2pOptions, "IPFS nodes on this network, found by themselves: Kubo, Helia")
-
-
-def _build(context: Context, options: Libp2pOptions) -> Gateway:
-    return Libp2pGateway(context, options)
+    return Provider(
+        "libp2p", Libp2pGateway, Libp2pOptions, "IPFS nodes on this network, found by themselves: Kubo, Helia"
+    )

@@ -7,15 +7,11 @@ Buckets are the top-level folders and objects are ordinary files, so every gatew
 
 from __future__ import annotations
 
-from ralnode.api import Context, Gateway, Provider, hookimpl
+from ralnode.api import Gateway, Provider, hookimpl
 from ralnode_gateway_s3.options import S3Options
 from ralnode_gateway_s3.server import S3Gateway
 
 
 @hookimpl
 def provide_gateway() -> Provider[Gateway]:
-    return Provider("s3", _build, S3Options, "S3 for restic, rclone, boto3, JuiceFS and other programs")
-
-
-def _build(context: Context, options: S3Options) -> Gateway:
-    return S3Gateway(context, options)
+    return Provider("s3", S3Gateway, S3Options, "S3 for restic, rclone, boto3, JuiceFS and other programs")

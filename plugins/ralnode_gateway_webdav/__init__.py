@@ -6,7 +6,7 @@ Start reading at `app.py`, which passes each request to `reading.py` or `writing
 
 from __future__ import annotations
 
-from ralnode.api import Context, Gateway, Provider, hookimpl
+from ralnode.api import Gateway, Provider, hookimpl
 from ralnode_gateway_webdav.options import WebdavOptions
 from ralnode_gateway_webdav.server import WebdavGateway
 
@@ -14,9 +14,5 @@ from ralnode_gateway_webdav.server import WebdavGateway
 @hookimpl
 def provide_gateway() -> Provider[Gateway]:
     return Provider(
-        "webdav", _build, WebdavOptions, "network drive (WebDAV) for file managers, phones, Kodi and rclone"
+        "webdav", WebdavGateway, WebdavOptions, "network drive (WebDAV) for file managers, phones, Kodi and rclone"
     )
-
-
-def _build(context: Context, options: WebdavOptions) -> Gateway:
-    return WebdavGateway(context, options)

@@ -6,15 +6,11 @@ the JSON API under /api/v1. Start reading at `server.py` for the lifecycle and a
 
 from __future__ import annotations
 
-from ralnode.api import Context, Provider, Ui, hookimpl
+from ralnode.api import Provider, Ui, hookimpl
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.server import WebUi
 
 
 @hookimpl
 def provide_ui() -> Provider[Ui]:
-    return Provider("web", _build, WebOptions, "status page, metrics and health checks over HTTP")
-
-
-def _build(context: Context, options: WebOptions) -> Ui:
-    return WebUi(context, options)
+    return Provider("web", WebUi, WebOptions, "status page, metrics and health checks over HTTP")
