@@ -15,15 +15,9 @@ from typing import Final, TypeAlias
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
 from ralnode.api import Identity, RalnodeError, UnavailableError
-from ralnode_gateway_libp2p import multistream, noise, peerid, yamux
+from ralnode_gateway_libp2p import limits, multistream, noise, peerid, yamux
 from ralnode_gateway_libp2p.fields import Buffer, WireError
 from ralnode_gateway_libp2p.inbox import EndedError, Inbox
-from ralnode_gateway_libp2p.limits import (
-    HANDSHAKE_SECONDS_MAX,
-    NEGOTIATE_SECONDS_MAX,
-    PING_SECONDS,
-    PONG_SECONDS_MAX,
-)
 from ralnode_gateway_libp2p.multiaddr import Place
 from ralnode_gateway_libp2p.peerid import PeerId
 from ralnode_gateway_libp2p.tcp import Wire, now
@@ -103,7 +97,7 @@ class Connection:
         identified = asyncio.ensure_future(self.identified.wait())
         try:
             await asyncio.wait(
-                (identified, self.closed), timeout=NEGOTIATE_SECONDS_MAX, return_when=asyncio.FIRST_COMPLETED
+                (identified, self.closed), timeout=limits.NEGOTIATE_SECONDS_MAX, return_when=asyncio.FIRST_COMPLETED
             )
         finally:
             identified.cancel()
@@ -117,9 +111,9 @@ class Connection:
     def look_after(self) -> None:
         """Ping a silent peer, and close the connection if it stays silent. Call this every second."""
         silent_seconds = now() - self._heard_at
-        if silent_seconds > PING_SECONDS + PONG_SECONDS_MAX:
+        if silent_seconds > limits.PING_SECONDS + limits.PONG_SECONDS_MAX:
             self.close("the peer does not answer any more")
-        elif silent_seconds > PING_SECONDS:
+        elif silent_seconds > limits.PING_SECONDS:
             self._mux.ping()
 
     # --- the handshake
@@ -199,7 +193,7 @@ class Connection:
     async def _serve(self, stream: Stream) -> None:
         try:
             try:
-                async with asyncio.timeout(NEGOTIATE_SECONDS_MAX):
+                async with asyncio.timeout(limits.NEGOTIATE_SECONDS_MAX):
                     protocol = await multistream.answer(stream, self._around.handlers)
             except WireError as error:  # some send their first message before they know that we speak the protocol
                 raise EndedError(str(error)) from None
@@ -230,7 +224,7 @@ async def shake_hands(wire: Wire, around: Surroundings, place: Place, *, is_dial
     """Run the Noise handshake on a new socket, and return the connection. If `place` has a peer id, the peer must prove
     that id. Raises WireError, EndedError or TimeoutError if the handshake fails.
     """
-    async with asyncio.timeout(HANDSHAKE_SECONDS_MAX):
+    async with asyncio.timeout(limits.HANDSHAKE_SECONDS_MAX):
         if is_dialer:
             await wire.send(multistream.proposal(noise.PROTOCOL))
             await multistream.confirm(wire, noise.PROTOCOL)

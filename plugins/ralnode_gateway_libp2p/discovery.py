@@ -22,21 +22,8 @@ from zeroconf.asyncio import AsyncServiceBrowser, AsyncServiceInfo, AsyncZerocon
 
 from ralnode.api import UnavailableError
 from ralnode.api.lan import is_neighbour, usable
-from ralnode_gateway_libp2p import multiaddr
+from ralnode_gateway_libp2p import limits, multiaddr
 from ralnode_gateway_libp2p.host import Host
-from ralnode_gateway_libp2p.limits import (
-    ADDRESSES_MAX,
-    ASK_SECONDS,
-    DIALS_MAX,
-    FAILURES_MAX,
-    FAILURES_UNMET_MAX,
-    KNOWN_PEERS_MAX,
-    LOOKUP_SECONDS,
-    LOOKUPS_MAX,
-    REDIAL_SECONDS,
-    REDIAL_SECONDS_MAX,
-    RENAME_SECONDS_MIN,
-)
 from ralnode_gateway_libp2p.multiaddr import Place
 from ralnode_gateway_libp2p.peerid import PeerId
 from ralnode_gateway_libp2p.tcp import now
@@ -141,7 +128,7 @@ class Neighbours:
         """
         if self._zeroconf is None or state_change is ServiceStateChange.Removed:
             return
-        if name not in self._lookups and len(self._lookups) < LOOKUPS_MAX:
+        if name not in self._lookups and len(self._lookups) < limits.LOOKUPS_MAX:
             self._lookups[name] = asyncio.create_task(self._look_up(name), name="libp2p mdns look-up")
 
     async def _look_up(self, name: str) -> None:
@@ -151,7 +138,7 @@ class Neighbours:
         info = AsyncServiceInfo(SERVICE_TYPE, name)
         try:
             if self._zeroconf is not None and not self._cached(name):
-                await info.async_request(self._zeroconf.zeroconf, LOOKUP_SECONDS * 1000)
+                await info.async_request(self._zeroconf.zeroconf, limits.LOOKUP_SECONDS * 1000)
             self.learn(self._cached(name))
         except (OSError, ZeroconfError) as error:
             self._log.debug("libp2p: mDNS look-up failed: %s", error)
@@ -162,7 +149,9 @@ class Neighbours:
         if self._zeroconf is None:
             return []
         records = self._zeroconf.zeroconf.cache.get_all_by_details(name, _TXT, _IN)
-        return [place for record in records[:ADDRESSES_MAX] for place in places_of(getattr(record, "text", b""))]
+        return [
+            place for record in records[: limits.ADDRESSES_MAX] for place in places_of(getattr(record, "text", b""))
+        ]
 
     def _ask_around(self) -> None:
         """Send an mDNS query. js-libp2p announces itself only when asked, and zeroconf asks often only just after its
@@ -187,7 +176,7 @@ class Neighbours:
             if known is not None:
                 known.places = of_peer
                 known.dial_at = min(known.dial_at, self._first_dial_at())
-            elif len(self._known) < KNOWN_PEERS_MAX:
+            elif len(self._known) < limits.KNOWN_PEERS_MAX:
                 self._known[peer] = _Known(of_peer, self._first_dial_at())
 
     def _first_dial_at(self) -> float:
@@ -202,16 +191,16 @@ class Neighbours:
         """Send a query if one is due, dial the peers that are due, and forget those that have failed too often."""
         moment = now()
         if self._zeroconf is not None and moment >= self._ask_at:
-            self._ask_at = moment + ASK_SECONDS
+            self._ask_at = moment + limits.ASK_SECONDS
             self._ask_around()
         for peer, known in list(self._known.items()):
-            if known.failure_count > (FAILURES_MAX if known.was_met else FAILURES_UNMET_MAX):
+            if known.failure_count > (limits.FAILURES_MAX if known.was_met else limits.FAILURES_UNMET_MAX):
                 del self._known[peer]
             elif self._host.connection(peer) is not None or self._is_member(peer):
-                known.was_met, known.failure_count, known.dial_at = True, 0, moment + REDIAL_SECONDS
-            elif moment >= known.dial_at and len(self._dials) < DIALS_MAX:
+                known.was_met, known.failure_count, known.dial_at = True, 0, moment + limits.REDIAL_SECONDS
+            elif moment >= known.dial_at and len(self._dials) < limits.DIALS_MAX:
                 known.failure_count += 1
-                known.dial_at = moment + min(REDIAL_SECONDS * known.failure_count, REDIAL_SECONDS_MAX)
+                known.dial_at = moment + min(limits.REDIAL_SECONDS * known.failure_count, limits.REDIAL_SECONDS_MAX)
                 task = asyncio.create_task(self._dial(known), name="libp2p dial")
                 self._dials.add(task)
                 task.add_done_callback(self._dials.discard)
@@ -223,7 +212,7 @@ class Neighbours:
                 return
             except UnavailableError as error:
                 self._log.debug("libp2p: %s", error)
-        if self._mine is not None and now() - self._named_at > RENAME_SECONDS_MIN:
+        if self._mine is not None and now() - self._named_at > limits.RENAME_SECONDS_MIN:
             # The peer may be behind a firewall. A new announcement prompts it to dial this node instead.
             await self.announce(places_of(self._mine.text or b""))
 
@@ -231,7 +220,7 @@ class Neighbours:
 def places_of(text: bytes) -> list[Place]:
     """Return the addresses in a TXT record, skipping any that cannot be dialled."""
     places, at = list[Place](), 0
-    while at < len(text) and len(places) < ADDRESSES_MAX:
+    while at < len(text) and len(places) < limits.ADDRESSES_MAX:
         end = at + 1 + text[at]
         line, at = text[at + 1 : end], end
         if line.startswith(_PREFIX):

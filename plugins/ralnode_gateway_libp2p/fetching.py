@@ -13,17 +13,10 @@ from collections.abc import Awaitable, Callable, Sequence
 from ralnode.api import BlockKey, UnavailableError
 from ralnode.dag import cid as cids
 from ralnode.dag.errors import DagError
+from ralnode_gateway_libp2p import limits
 from ralnode_gateway_libp2p.connection import Connection
 from ralnode_gateway_libp2p.fields import WireError, with_length
 from ralnode_gateway_libp2p.inbox import EndedError
-from ralnode_gateway_libp2p.limits import (
-    BLOCKS_AT_ONCE,
-    LATE_SECONDS_MAX,
-    LOOKING_SECONDS_MAX,
-    QUESTIONS_MAX,
-    QUICK_BYTES,
-    SILENT_SECONDS_MAX,
-)
 from ralnode_gateway_libp2p.message import PROTOCOL, Message, Want, encode_wants
 from ralnode_gateway_libp2p.tcp import now
 from ralnode_gateway_libp2p.yamux import Stream
@@ -96,7 +89,7 @@ class Fetching:
 async def _key_of(prefix: bytes, block: bytes) -> BlockKey:
     """Hash a block as its CID prefix says, and return its key. Raises WireError for an unsupported hash function."""
     try:
-        if len(block) < QUICK_BYTES:
+        if len(block) < limits.QUICK_BYTES:
             return cids.make_like(prefix, block)
         return await asyncio.to_thread(cids.make_like, prefix, block)
     except DagError as error:
@@ -216,19 +209,19 @@ class _Wanted:
 
     async def get(self, peers: dict[Connection, _Peer], givers: Givers) -> bytes:
         """Ask peers until the block arrives, and return it. Raises UnavailableError if no peer offers it in time."""
-        ends_at = now() + LOOKING_SECONDS_MAX
+        ends_at = now() + limits.LOOKING_SECONDS_MAX
         while self._data is None:
             self._news.clear()
             if not self._is_promised:
                 self._ask_next(peers, givers)
             try:
-                async with asyncio.timeout(SILENT_SECONDS_MAX if self._is_promised else ends_at - now()):
+                async with asyncio.timeout(limits.SILENT_SECONDS_MAX if self._is_promised else ends_at - now()):
                     await self._news.wait()
             except TimeoutError:
                 if not self._is_promised:
                     raise UnavailableError(self._nowhere(peers)) from None
                 self._give_up_on_the_silent(givers)
-                ends_at = now() + LOOKING_SECONDS_MAX
+                ends_at = now() + limits.LOOKING_SECONDS_MAX
         givers.peers |= self._having
         return self._data
 
@@ -245,7 +238,7 @@ class _Wanted:
         likely = [peer for peer in probable if peer not in self._lacking and peer.connection in peers]
         if likely:
             self._ask(min(likely, key=lambda peer: (peer in givers.late, peer not in self._having, peer.asked_count)))
-        if not likely or givers.question_count < QUESTIONS_MAX:
+        if not likely or givers.question_count < limits.QUESTIONS_MAX:
             givers.question_count += 1
             for peer in peers.values():
                 self.ask_whether(peer)
@@ -255,7 +248,7 @@ class _Wanted:
         and a late peer is asked again if no other has the block.
         """
         for peer, asked_at in list(self._asked.items()):
-            is_busy = now() - peer.gave_at < SILENT_SECONDS_MAX and now() - asked_at < LATE_SECONDS_MAX
+            is_busy = now() - peer.gave_at < limits.SILENT_SECONDS_MAX and now() - asked_at < limits.LATE_SECONDS_MAX
             if asked_at and not is_busy:
                 givers.late.add(peer)
                 self._forget(peer)
@@ -272,7 +265,7 @@ class _Wanted:
 class BitswapClient:
     """The source of one DAG's blocks during a pull. It implements `BlockClient` of `ralnode.api`."""
 
-    at_once = BLOCKS_AT_ONCE
+    at_once = limits.BLOCKS_AT_ONCE
 
     def __init__(self, fetching: Fetching, begin: Callable[[], Awaitable[None]], end: Callable[[], None]) -> None:
         """Create a client. `begin` connects to peers before the first block, and `end` is called once when the client

@@ -19,7 +19,7 @@ from ralnode.api import Context, LocalError, UnavailableError
 from ralnode.api.lan import is_lan, usable
 from ralnode.api.serve import bind_port
 from ralnode.dag import cid as cids
-from ralnode_gateway_libp2p import multiaddr, peerid
+from ralnode_gateway_libp2p import limits, multiaddr, peerid
 from ralnode_gateway_libp2p.connection import Connection, Handler
 from ralnode_gateway_libp2p.discovery import Neighbours
 from ralnode_gateway_libp2p.fetching import BitswapClient, Fetching
@@ -28,15 +28,6 @@ from ralnode_gateway_libp2p.inbox import read_message
 from ralnode_gateway_libp2p.kad import LAN as LAN_DHT
 from ralnode_gateway_libp2p.kad_client import PublicDht
 from ralnode_gateway_libp2p.kad_server import LanDht
-from ralnode_gateway_libp2p.limits import (
-    ADDRESS_SECONDS,
-    FETCH_WINDOW_BYTES,
-    IDLE_SECONDS_MAX,
-    MESSAGE_BYTES_MAX,
-    NEWS_SECONDS,
-    QUICK_BYTES,
-    RECONNECT_SECONDS,
-)
 from ralnode_gateway_libp2p.message import PROTOCOL as BITSWAP
 from ralnode_gateway_libp2p.message import decode
 from ralnode_gateway_libp2p.multiaddr import Place, is_public
@@ -132,7 +123,7 @@ class Libp2pGateway:
                 await (self._open() if is_wanted else self._close())
             if not self._is_open and not self._client_count and self._is_idle():
                 await self._leave()
-            if self._is_looking and now() - self._looked_at > ADDRESS_SECONDS:
+            if self._is_looking and now() - self._looked_at > limits.ADDRESS_SECONDS:
                 await self._look_at_addresses()
             self._host.look_after()
             if self._is_looking:
@@ -214,7 +205,7 @@ class Libp2pGateway:
             await self._neighbours.close()
 
     def _is_idle(self) -> bool:
-        return now() - self._idle_since > IDLE_SECONDS_MAX
+        return now() - self._idle_since > limits.IDLE_SECONDS_MAX
 
     async def _look_for_news(self) -> None:
         """Recheck the peers' unmet wants whenever the node changes, because the blocks may have arrived."""
@@ -222,8 +213,8 @@ class Libp2pGateway:
             with contextlib.suppress(UnavailableError):  # the node is still starting
                 async for _ in self._node.changes():
                     self.serving.look_again()
-                    await asyncio.sleep(NEWS_SECONDS)
-            await asyncio.sleep(NEWS_SECONDS)
+                    await asyncio.sleep(limits.NEWS_SECONDS)
+            await asyncio.sleep(limits.NEWS_SECONDS)
 
     # --- who is there
 
@@ -265,9 +256,9 @@ class Libp2pGateway:
     async def _exchange(self, connection: Connection, stream: Stream) -> None:
         """Handle an incoming Bitswap stream by passing each message to both the client and the server."""
         if self._client_count:
-            stream.widen(FETCH_WINDOW_BYTES)
-        while (message := await read_message(stream, MESSAGE_BYTES_MAX)) is not None:
-            decoded = decode(message) if len(message) < QUICK_BYTES else await asyncio.to_thread(decode, message)
+            stream.widen(limits.FETCH_WINDOW_BYTES)
+        while (message := await read_message(stream, limits.MESSAGE_BYTES_MAX)) is not None:
+            decoded = decode(message) if len(message) < limits.QUICK_BYTES else await asyncio.to_thread(decode, message)
             await self.fetching.take(connection, decoded)
             self.serving.take(connection, decoded)
             await self._pace.wait(connection.peer, len(message) - sum(len(data) for _, data in decoded.blocks))
@@ -335,7 +326,7 @@ class Libp2pGateway:
         while True:
             if connection is not None:
                 await asyncio.shield(connection.closed)
-            await asyncio.sleep(RECONNECT_SECONDS)
+            await asyncio.sleep(limits.RECONNECT_SECONDS)
             with contextlib.suppress(UnavailableError):  # the fetch has its own timeout and reports the failure
                 connection = await self._connect_to(text)
 

@@ -14,18 +14,10 @@ from typing import Final
 
 from ralnode.api import Identity, UnavailableError
 from ralnode.api.buckets import Buckets
+from ralnode_gateway_libp2p import limits
 from ralnode_gateway_libp2p.connection import Connection, Handler, Me, Surroundings, shake_hands
 from ralnode_gateway_libp2p.fields import WireError
 from ralnode_gateway_libp2p.inbox import EndedError
-from ralnode_gateway_libp2p.limits import (
-    ACCEPTED_PER_HOST_BURST,
-    ACCEPTED_PER_HOST_SECONDS,
-    CONNECTIONS_MAX,
-    CONNECTIONS_PER_HOST_MAX,
-    CONNECTIONS_PER_PEER_MAX,
-    DIAL_SECONDS_MAX,
-    RECEIVE_BUFFER_BYTES,
-)
 from ralnode_gateway_libp2p.multiaddr import Place
 from ralnode_gateway_libp2p.peerid import PeerId
 from ralnode_gateway_libp2p.tcp import Wire, now
@@ -61,13 +53,13 @@ class Host:
         self._may_connect = may_connect
         self._log = log
         self._around = Surroundings(self.me, handlers, Unread(), may_speak, self._count_fault)
-        self._shared = memoryview(bytearray(RECEIVE_BUFFER_BYTES))
+        self._shared = memoryview(bytearray(limits.RECEIVE_BUFFER_BYTES))
         self._connections: dict[PeerId, list[Connection]] = {}
         self._wires: dict[Wire, str] = {}
         """All sockets, each with the IP address of its other end."""
         self._unknown: dict[Wire, None] = {}
         """The sockets whose handshake has not finished, oldest first."""
-        self._accepted = Buckets(1 / ACCEPTED_PER_HOST_SECONDS, ACCEPTED_PER_HOST_BURST)
+        self._accepted = Buckets(1 / limits.ACCEPTED_PER_HOST_SECONDS, limits.ACCEPTED_PER_HOST_BURST)
         self._dials: dict[Place, asyncio.Task[Connection]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._server: asyncio.Server | None = None
@@ -108,11 +100,11 @@ class Host:
         task.add_done_callback(self._tasks.discard)
 
     def _has_room(self, host: str) -> bool:
-        if len(self._wires) >= CONNECTIONS_MAX and not self._make_room():
+        if len(self._wires) >= limits.CONNECTIONS_MAX and not self._make_room():
             return False
         if host in _LOOPBACK:
             return True
-        is_few = sum(each == host for each in self._wires.values()) < CONNECTIONS_PER_HOST_MAX
+        is_few = sum(each == host for each in self._wires.values()) < limits.CONNECTIONS_PER_HOST_MAX
         return is_few and self._accepted.take(host, now())
 
     def _make_room(self) -> bool:
@@ -164,11 +156,11 @@ class Host:
         """Dial a connection without adding it to the table, as for a single DHT query. The caller must close it. Raises
         UnavailableError if dialling fails.
         """
-        if len(self._wires) >= CONNECTIONS_MAX and not self._make_room():
-            raise UnavailableError(f"cannot connect to {place}: there are {CONNECTIONS_MAX} connections already")
+        if len(self._wires) >= limits.CONNECTIONS_MAX and not self._make_room():
+            raise UnavailableError(f"cannot connect to {place}: there are {limits.CONNECTIONS_MAX} connections already")
         loop = asyncio.get_running_loop()
         try:
-            async with asyncio.timeout(DIAL_SECONDS_MAX):
+            async with asyncio.timeout(limits.DIAL_SECONDS_MAX):
                 _, wire = await loop.create_connection(
                     lambda: Wire(self._shared, lambda _wire: None), place.host, place.port
                 )
@@ -197,7 +189,7 @@ class Host:
     def _enter(self, connection: Connection) -> None:
         """Add a connection to the table. If the peer has too many, close its least recently used connection."""
         same = self._connections.setdefault(connection.peer, [])
-        if len(same) >= CONNECTIONS_PER_PEER_MAX:
+        if len(same) >= limits.CONNECTIONS_PER_PEER_MAX:
             min(same, key=lambda each: each.used_at).close("the peer has connected again")
         same.append(connection)
         connection.closed.add_done_callback(lambda _closed: self._remove(connection))

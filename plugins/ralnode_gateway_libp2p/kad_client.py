@@ -11,20 +11,13 @@ from collections import OrderedDict
 from collections.abc import Callable, Sequence
 
 from ralnode.api import UnavailableError
-from ralnode_gateway_libp2p import kad, multistream
+from ralnode_gateway_libp2p import kad, limits, multistream
 from ralnode_gateway_libp2p.connection import Connection
 from ralnode_gateway_libp2p.fields import WireError, with_length
 from ralnode_gateway_libp2p.host import Host
 from ralnode_gateway_libp2p.inbox import EndedError, read_message
 from ralnode_gateway_libp2p.kad import Kind, Message, Peer
 from ralnode_gateway_libp2p.kad_lookup import Lookup
-from ralnode_gateway_libp2p.limits import (
-    DHT_DIALS_PER_PEER,
-    DHT_MESSAGE_BYTES_MAX,
-    DHT_PROVIDERS_ENOUGH,
-    DHT_SECONDS_MAX,
-    DHT_SEEDS_MAX,
-)
 from ralnode_gateway_libp2p.multiaddr import Place, is_public
 from ralnode_gateway_libp2p.peerid import PeerId
 
@@ -41,7 +34,7 @@ class PublicDht:
 
     async def find(self, multihash: bytes) -> list[Peer]:
         """Return some peers that claim to have this block. Raises UnavailableError if no server can be reached."""
-        _, providers = await self._walk(multihash, lambda found: len(found) >= DHT_PROVIDERS_ENOUGH)
+        _, providers = await self._walk(multihash, lambda found: len(found) >= limits.DHT_PROVIDERS_ENOUGH)
         return providers
 
     async def provide(self, multihash: bytes, own: Peer, is_member: Callable[[PeerId], bool]) -> bool:
@@ -91,7 +84,7 @@ class PublicDht:
     def _remember(self, peer: Peer) -> None:
         self._seeds[peer.id] = peer
         self._seeds.move_to_end(peer.id)
-        if len(self._seeds) > DHT_SEEDS_MAX:
+        if len(self._seeds) > limits.DHT_SEEDS_MAX:
             self._seeds.popitem(last=False)
 
     async def _ask(self, peer: Peer, message: Message) -> Message:
@@ -100,12 +93,12 @@ class PublicDht:
         """
         connection = await self._connect(peer)
         try:
-            async with asyncio.timeout(DHT_SECONDS_MAX):
+            async with asyncio.timeout(limits.DHT_SECONDS_MAX):
                 stream = await connection.open(kad.PUBLIC)
                 await stream.send(with_length(kad.encode(message)))
                 await multistream.confirm(stream, kad.PUBLIC)
                 stream.end()
-                answer = await read_message(stream, DHT_MESSAGE_BYTES_MAX)
+                answer = await read_message(stream, limits.DHT_MESSAGE_BYTES_MAX)
                 stream.close()
             if answer is None and message.kind != Kind.ADD_PROVIDER:
                 raise UnavailableError("a server of the DHT has closed the stream")
@@ -118,7 +111,7 @@ class PublicDht:
     def places_of(self, peer: Peer) -> list[Place]:
         """Return the first few addresses of a peer that may be dialled."""
         places = [place for place in peer.places if self._is_own_network or is_public(place.host)]
-        return [place._replace(peer=peer.id) for place in places[:DHT_DIALS_PER_PEER]]
+        return [place._replace(peer=peer.id) for place in places[: limits.DHT_DIALS_PER_PEER]]
 
     async def _connect(self, peer: Peer) -> Connection:
         error = UnavailableError("a peer without an address that can be dialled")

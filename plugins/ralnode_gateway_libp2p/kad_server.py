@@ -12,18 +12,12 @@ from typing import Final, NamedTuple
 
 from ralnode.api import NodeApi
 from ralnode.dag import cid as cids
-from ralnode_gateway_libp2p import kad
+from ralnode_gateway_libp2p import kad, limits
 from ralnode_gateway_libp2p.connection import Connection
 from ralnode_gateway_libp2p.fields import with_length
 from ralnode_gateway_libp2p.host import Host
 from ralnode_gateway_libp2p.inbox import read_message
 from ralnode_gateway_libp2p.kad import Kind, Message, Peer
-from ralnode_gateway_libp2p.limits import (
-    DHT_MESSAGE_BYTES_MAX,
-    PROVIDED_MAX,
-    PROVIDERS_PER_KEY_MAX,
-    PROVIDERS_SECONDS_MAX,
-)
 from ralnode_gateway_libp2p.multiaddr import Place
 from ralnode_gateway_libp2p.pace import Pace
 from ralnode_gateway_libp2p.peerid import PeerId
@@ -55,12 +49,12 @@ class Providers:
         found = self._of.pop(key, {})
         self._count -= len(found)
         found.pop(peer.id, None)
-        found[peer.id] = _Provider(peer.places, now + PROVIDERS_SECONDS_MAX)
-        if len(found) > PROVIDERS_PER_KEY_MAX:
+        found[peer.id] = _Provider(peer.places, now + limits.PROVIDERS_SECONDS_MAX)
+        if len(found) > limits.PROVIDERS_PER_KEY_MAX:
             del found[next(iter(found))]
         self._of[key] = found
         self._count += len(found)
-        while self._count > PROVIDED_MAX:
+        while self._count > limits.PROVIDED_MAX:
             self._count -= len(self._of.popitem(last=False)[1])
 
     def of(self, key: bytes, now: float) -> list[Peer]:
@@ -87,7 +81,10 @@ class LanDht:
 
     async def handle(self, connection: Connection, stream: Stream) -> None:
         """Serve the requests on a stream in order. Kubo sends several on one stream."""
-        while self._may_read(connection) and (data := await read_message(stream, DHT_MESSAGE_BYTES_MAX)) is not None:
+        while (
+            self._may_read(connection)
+            and (data := await read_message(stream, limits.DHT_MESSAGE_BYTES_MAX)) is not None
+        ):
             await self._pace.wait(connection.peer, len(data))
             asked = kad.decode(data)
             if asked.kind == Kind.ADD_PROVIDER:

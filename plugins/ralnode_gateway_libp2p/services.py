@@ -12,17 +12,10 @@ from collections.abc import Callable, Collection, Sequence
 from typing import Final
 
 from ralnode import __version__
-from ralnode_gateway_libp2p import multiaddr, multistream
+from ralnode_gateway_libp2p import limits, multiaddr, multistream
 from ralnode_gateway_libp2p.connection import Connection, Handler, Me
 from ralnode_gateway_libp2p.fields import Fields, put_part, with_length
 from ralnode_gateway_libp2p.inbox import EndedError, read_message
-from ralnode_gateway_libp2p.limits import (
-    ADDRESSES_MAX,
-    IDENTIFY_BYTES_MAX,
-    IDENTIFY_MESSAGES_MAX,
-    NEGOTIATE_SECONDS_MAX,
-    PROTOCOLS_MAX,
-)
 from ralnode_gateway_libp2p.multiaddr import Place
 from ralnode_gateway_libp2p.yamux import Stream
 
@@ -62,7 +55,7 @@ class Identify:
         """
         stream = await connection.open(IDENTIFY)
         try:
-            async with asyncio.timeout(NEGOTIATE_SECONDS_MAX):
+            async with asyncio.timeout(limits.NEGOTIATE_SECONDS_MAX):
                 await multistream.confirm(stream, IDENTIFY)
                 await self._take(connection, stream)
         finally:
@@ -86,14 +79,16 @@ class Identify:
     async def _take(self, connection: Connection, stream: Stream) -> None:
         """Read a peer's addresses and protocols, which Kubo may spread over several messages."""
         protocols, places = set[str](), list[Place]()
-        for _ in range(IDENTIFY_MESSAGES_MAX):
-            message = await read_message(stream, IDENTIFY_BYTES_MAX)
+        for _ in range(limits.IDENTIFY_MESSAGES_MAX):
+            message = await read_message(stream, limits.IDENTIFY_BYTES_MAX)
             if message is None:
                 break
             fields = Fields(message)
-            places += [place for part in fields.parts(2)[:ADDRESSES_MAX] if (place := multiaddr.decode(bytes(part)))]
-            protocols |= {bytes(part).decode("utf-8", "replace") for part in fields.parts(3)[:PROTOCOLS_MAX]}
-        connection.listens_at = tuple(places[:ADDRESSES_MAX])
+            places += [
+                place for part in fields.parts(2)[: limits.ADDRESSES_MAX] if (place := multiaddr.decode(bytes(part)))
+            ]
+            protocols |= {bytes(part).decode("utf-8", "replace") for part in fields.parts(3)[: limits.PROTOCOLS_MAX]}
+        connection.listens_at = tuple(places[: limits.ADDRESSES_MAX])
         connection.protocols = frozenset(protocols) or connection.protocols
         connection.identified.set()
         self._told(connection)

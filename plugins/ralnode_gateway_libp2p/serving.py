@@ -13,20 +13,10 @@ from functools import partial
 from ralnode.api import NodeApi, UnavailableError
 from ralnode.dag import cid as cids
 from ralnode.dag import varint
+from ralnode_gateway_libp2p import limits
 from ralnode_gateway_libp2p.connection import Connection
 from ralnode_gateway_libp2p.inbox import EndedError
 from ralnode_gateway_libp2p.ledger import Ledger
-from ralnode_gateway_libp2p.limits import (
-    ANSWER_BYTES,
-    BLOCKS_PER_TURN,
-    MEMBER_DELAY_SECONDS,
-    MEMBER_READS_MAX,
-    MEMBER_SECONDS_MAX,
-    PEERS_READING_MANY,
-    RETRY_SECONDS,
-    STUCK_SECONDS_MAX,
-    WANTS_PER_PEER_MAX,
-)
 from ralnode_gateway_libp2p.message import PROTOCOL, Message, Want, block_head, encode_presence
 from ralnode_gateway_libp2p.yamux import Stream
 
@@ -71,7 +61,7 @@ class _Client:
         self._sending = asyncio.Lock()
         self._stream: Stream | None = None
         """The outgoing stream. It stays open while there is more to send, because its window grows with use."""
-        self._members = asyncio.Semaphore(MEMBER_READS_MAX)
+        self._members = asyncio.Semaphore(limits.MEMBER_READS_MAX)
         self._from_members: dict[bytes, asyncio.Task[None]] = {}
 
     def take(self, message: Message) -> None:
@@ -105,7 +95,7 @@ class _Client:
 
     @property
     def _turn_blocks(self) -> int:
-        return BLOCKS_PER_TURN if self._serving.reading_count < PEERS_READING_MANY else 1
+        return limits.BLOCKS_PER_TURN if self._serving.reading_count < limits.PEERS_READING_MANY else 1
 
     async def _look_up(self, wants: Sequence[Want]) -> None:
         keys = [cids.to_key(want.cid) for want in wants]
@@ -118,7 +108,7 @@ class _Client:
                 (at_once if is_here else later).append(encode_presence(want.cid, is_there=True))
             elif is_here:
                 self._ledger.ready(want)
-            elif is_pooled and len(self._from_members) < WANTS_PER_PEER_MAX:
+            elif is_pooled and len(self._from_members) < limits.WANTS_PER_PEER_MAX:
                 self._ask_members(want)
             else:
                 at_once += self._refuse(want)
@@ -150,7 +140,7 @@ class _Client:
         """Offer blocks that only other members hold, after a delay. If the peer is connected to those members too, they
         answer first.
         """
-        await asyncio.sleep(MEMBER_DELAY_SECONDS)
+        await asyncio.sleep(limits.MEMBER_DELAY_SECONDS)
         await self._send(presences)
 
     def _ask_members(self, want: Want) -> None:
@@ -162,11 +152,11 @@ class _Client:
         block: bytes | None
         async with self._members:
             try:
-                async with asyncio.timeout(MEMBER_SECONDS_MAX):
+                async with asyncio.timeout(limits.MEMBER_SECONDS_MAX):
                     (block,) = await self._node.blocks([cids.to_key(want.cid)])
             except (UnavailableError, TimeoutError):  # perhaps only for a moment
                 block = None
-                asyncio.get_running_loop().call_later(RETRY_SECONDS, self.look_again)
+                asyncio.get_running_loop().call_later(limits.RETRY_SECONDS, self.look_again)
             finally:
                 if self._from_members.get(want.cid) is asyncio.current_task():
                     del self._from_members[want.cid]  # a block that is being sent can no longer be cancelled
@@ -177,7 +167,7 @@ class _Client:
         """Send blocks, or a refusal for each that is None. Small blocks share a message."""
         parts, size = list[bytes](), 0
         for want, block in found:
-            if size + len(block or b"") > ANSWER_BYTES:
+            if size + len(block or b"") > limits.ANSWER_BYTES:
                 await self._send(parts)
                 parts, size = [], 0
             parts += self._refuse(want) if block is None else (block_head(want.cid, len(block)), block)
@@ -191,7 +181,7 @@ class _Client:
         async with self._sending:
             former, self._stream = self._stream, None
             try:
-                async with asyncio.timeout(STUCK_SECONDS_MAX):
+                async with asyncio.timeout(limits.STUCK_SECONDS_MAX):
                     try:
                         self._stream = await self._send_on(former, parts)
                     except EndedError:
@@ -221,4 +211,4 @@ def _joined(parts: Sequence[bytes]) -> Iterable[bytes]:
     """Return a message with its length prefix, as pieces to send. A large last part is not copied."""
     size = sum(map(len, parts))
     length = varint.encode(size)
-    return [b"".join((length, *parts))] if size < ANSWER_BYTES else [b"".join((length, *parts[:-1])), parts[-1]]
+    return [b"".join((length, *parts))] if size < limits.ANSWER_BYTES else [b"".join((length, *parts[:-1])), parts[-1]]

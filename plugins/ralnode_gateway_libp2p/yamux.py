@@ -12,17 +12,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 
+from ralnode_gateway_libp2p import limits
 from ralnode_gateway_libp2p.fields import Buffer, WireError
 from ralnode_gateway_libp2p.inbox import EndedError, Inbox
-from ralnode_gateway_libp2p.limits import (
-    FRAME_BYTES_MAX,
-    PIECE_BYTES_MIN,
-    SEND_WINDOW_BYTES_MAX,
-    STREAMS_PER_PEER_MAX,
-    UNREAD_BYTES_MAX,
-    UNREAD_SHARE_BYTES,
-    WINDOW_BYTES,
-)
 
 PROTOCOL: Final = "/yamux/1.0.0"
 BODY_BYTES_MAX: Final = 65_507
@@ -73,12 +65,12 @@ class Stream:
         self._flags = flags
         """The flags to send with the next frame."""
         self._inbox = Inbox(self._taken)
-        self._window_bytes = self._granted_bytes = WINDOW_BYTES
+        self._window_bytes = self._granted_bytes = limits.WINDOW_BYTES
         self._taken_bytes = 0
         """The bytes read since the last window update."""
         self._joining_bytes = 0
         """The bytes consumed by a read that has not finished yet."""
-        self._may_send_bytes = WINDOW_BYTES
+        self._may_send_bytes = limits.WINDOW_BYTES
         self._room = asyncio.Event()
         self._room.set()
         self._end: str | None = None
@@ -159,11 +151,11 @@ class Stream:
             raise WireError("a stream has more than its window")
         if not self._inbox.is_ended:
             self._mux.count_unread(len(body))
-            self._inbox.put(bytes(body) if len(body) < PIECE_BYTES_MIN else body)
+            self._inbox.put(bytes(body) if len(body) < limits.PIECE_BYTES_MIN else body)
 
     def grant(self, count: int) -> None:
         self._may_send_bytes += count
-        if self._may_send_bytes > SEND_WINDOW_BYTES_MAX:
+        if self._may_send_bytes > limits.SEND_WINDOW_BYTES_MAX:
             raise WireError("a window that is too large")
         if self._may_send_bytes:
             self._room.set()
@@ -243,7 +235,11 @@ class Mux:
         """
         self._unread_bytes += count
         self._unread.total_bytes += count
-        if count > 0 and self._unread.total_bytes > UNREAD_BYTES_MAX and self._unread_bytes > UNREAD_SHARE_BYTES:
+        if (
+            count > 0
+            and self._unread.total_bytes > limits.UNREAD_BYTES_MAX
+            and self._unread_bytes > limits.UNREAD_SHARE_BYTES
+        ):
             raise WireError("it sends much that it does not complete, and there is no more room for it")
 
     # --- reading
@@ -289,7 +285,7 @@ class Mux:
         stream = self._opened(header.stream) if header.flags & SYN else self.streams.get(header.stream)
         ending = header.flags & (FIN | RST)
         if header.kind == DATA and header.length:
-            if header.length > FRAME_BYTES_MAX:
+            if header.length > limits.FRAME_BYTES_MAX:
                 raise WireError(f"a frame of {header.length} bytes")
             self._body_bytes, self._reading, self._at_end = header.length, stream, ending
         elif stream is not None:
@@ -309,7 +305,7 @@ class Mux:
         """
         if number % 2 == self._next % 2 or number in self.streams:
             raise WireError("a stream with a number that it cannot have")
-        if sum(each % 2 == number % 2 for each in self.streams) >= STREAMS_PER_PEER_MAX:
+        if sum(each % 2 == number % 2 for each in self.streams) >= limits.STREAMS_PER_PEER_MAX:
             self._reply(WINDOW, RST, number)
             return None
         stream = self.streams[number] = Stream(self, number, ACK)

@@ -15,15 +15,9 @@ from starlette.types import Send
 from ralnode.api import Item, NodeApi, NotFoundError
 from ralnode.api.httpconditions import http_date
 from ralnode.api.httprange import Span, wanted_spans
+from ralnode_gateway_webdav import documents
 from ralnode_gateway_webdav.call import Call, href_of
-from ralnode_gateway_webdav.documents import (
-    MULTISTATUS,
-    MULTISTATUS_END,
-    DavError,
-    Wanted,
-    read_propfind,
-    response,
-)
+from ralnode_gateway_webdav.documents import DavError, Wanted
 from ralnode_gateway_webdav.locks import Locks
 from ralnode_gateway_webdav.preconditions import check_if, status_for, unchanged
 from ralnode_gateway_webdav.properties import QUOTA, content_type, described
@@ -103,7 +97,7 @@ class Reading:
     async def propfind(self, call: Call) -> Response:
         if call.depth == "infinity":
             raise DavError(403, "ask for one folder at a time", "propfind-finite-depth")
-        wanted = read_propfind(await call.document())
+        wanted = documents.read_propfind(await call.document())
         try:
             item = await self._node.tree.stat(call.path)
             page = await self._node.tree.list(call.path, "", PAGE) if item.is_folder and call.depth == "1" else []
@@ -139,11 +133,13 @@ class Reading:
                 lock.described(href_of(lock.path, is_folder=lock.path != item.path or item.is_folder))
                 for lock in self._locks.covering(item.path)
             )
-            return response(href_of(item.path, is_folder=item.is_folder), described(item, wanted, locks, room))
+            return documents.response(
+                href_of(item.path, is_folder=item.is_folder), described(item, wanted, locks, room)
+            )
 
-        yield MULTISTATUS + one(item)
+        yield documents.MULTISTATUS + one(item)
         while page:
             yield "".join(one(each) for each in page if call.key.sees(each.path))
             last = page[-1].name + ("/" if page[-1].is_folder else "")
             page = await self._node.tree.list(item.path, last + "\0", PAGE) if len(page) == PAGE else []
-        yield MULTISTATUS_END
+        yield documents.MULTISTATUS_END

@@ -14,18 +14,10 @@ from typing import Final
 from starlette.responses import Response
 
 from ralnode.api import Condition, Facts, Item, NodeApi, UsageError
+from ralnode_gateway_webdav import documents
 from ralnode_gateway_webdav.call import Call, href_of
 from ralnode_gateway_webdav.checksums import Checksums
-from ralnode_gateway_webdav.documents import (
-    HEAD,
-    MULTISTATUS,
-    MULTISTATUS_END,
-    DavError,
-    element,
-    read_lockinfo,
-    read_proppatch,
-    response,
-)
+from ralnode_gateway_webdav.documents import DavError
 from ralnode_gateway_webdav.locks import Locks
 from ralnode_gateway_webdav.preconditions import check_if, find, unchanged
 from ralnode_gateway_webdav.properties import OTHERS, read_time, updated
@@ -87,7 +79,7 @@ class Writing:
         item = await self._node.tree.stat(call.path)
         unchanged(call, item)
         await self._check(call, call.path)
-        facts, statuses = updated(item, read_proppatch(body))
+        facts, statuses = updated(item, documents.read_proppatch(body))
         if all(status == 200 for status in statuses.values()):
             try:
                 await self._node.tree.set_facts(call.path, facts)
@@ -97,9 +89,9 @@ class Writing:
             statuses = {name: 424 if status == 200 else status for name, status in statuses.items()}
         found: dict[int, list[str]] = {}
         for name, status in statuses.items():
-            found.setdefault(status, []).append(element(name))
-        text = response(href_of(call.path, is_folder=item.is_folder), found)
-        return Response(MULTISTATUS + text + MULTISTATUS_END, 207, media_type=XML)
+            found.setdefault(status, []).append(documents.element(name))
+        text = documents.response(href_of(call.path, is_folder=item.is_folder), found)
+        return Response(documents.MULTISTATUS + text + documents.MULTISTATUS_END, 207, media_type=XML)
 
     async def mkcol(self, call: Call) -> Response:
         if not call.body.is_read:
@@ -160,7 +152,7 @@ class Writing:
             lock = self._locks.refresh(call.path, call.tokens, call.key.name, call.lock_seconds)
         else:
             _check_depth(call, there, "0", "infinity")
-            wish, is_deep = read_lockinfo(body), call.depth != "0"
+            wish, is_deep = documents.read_lockinfo(body), call.depth != "0"
             if there is None:
                 await self._check_parent(call, call.path)
                 self._locks.check(call.path, call.tokens, call.key.name, with_all=True)
@@ -175,7 +167,7 @@ class Writing:
                     self._locks.drop(call.path)
                     raise
         described = lock.described(href_of(lock.path, is_folder=there is not None and there.is_folder))
-        text = f'{HEAD}<D:prop xmlns:D="DAV:"><D:lockdiscovery>{described}</D:lockdiscovery></D:prop>\n'
+        text = f'{documents.HEAD}<D:prop xmlns:D="DAV:"><D:lockdiscovery>{described}</D:lockdiscovery></D:prop>\n'
         headers = {"lock-token": f"<{lock.token}>"} if body else {}
         return Response(text, 200 if there else 201, headers, media_type=XML)
 

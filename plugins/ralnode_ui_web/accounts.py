@@ -20,15 +20,7 @@ from typing import Any, Final
 
 from ralnode.api import ConfigError, LocalError, NodeApi, NotFoundError, RefusedError, UsageError
 from ralnode.api.files import atomic_write, read_private
-from ralnode_ui_web import hashing
-from ralnode_ui_web.bounds import (
-    LINK_SECONDS,
-    LINKS_MAX,
-    PASSWORD_BYTES_MAX,
-    PASSWORD_CHARS_MIN,
-    TOKEN_DAYS_MAX,
-    TOKENS_MAX,
-)
+from ralnode_ui_web import bounds, hashing
 
 ROLES: Final = ("admin", "viewer")
 SCOPES: Final = ("view", "add", "admin", "metrics")
@@ -121,9 +113,12 @@ class Accounts:
         short or too long.
         """
         _check_role(role)
-        if len(password) < PASSWORD_CHARS_MIN or len(password.encode("utf-8", "replace")) > PASSWORD_BYTES_MAX:
+        if (
+            len(password) < bounds.PASSWORD_CHARS_MIN
+            or len(password.encode("utf-8", "replace")) > bounds.PASSWORD_BYTES_MAX
+        ):
             raise UsageError(
-                f"a password needs at least {PASSWORD_CHARS_MIN} characters (at most {PASSWORD_BYTES_MAX} bytes). "
+                f"a password needs at least {bounds.PASSWORD_CHARS_MIN} characters (at most {bounds.PASSWORD_BYTES_MAX} bytes). "
                 "Nothing was changed"
             )
         await self._change_password(role, await self._in_turn(hashing.password_hash, password))
@@ -161,7 +156,7 @@ class Accounts:
     async def is_password(self, role: str, password: str) -> bool:
         """Tell whether `password` is the role's password. The check takes just as long if the role has none."""
         known = self._passwords.get(role, hashing.NOBODY)
-        right = await self._in_turn(hashing.is_password, password[:PASSWORD_BYTES_MAX], known)
+        right = await self._in_turn(hashing.is_password, password[: bounds.PASSWORD_BYTES_MAX], known)
         return bool(right) and role in self._passwords
 
     @property
@@ -177,10 +172,10 @@ class Accounts:
             raise UsageError(f"a key needs one or more of the scopes {', '.join(SCOPES)}. Nothing was changed")
         if not name or len(name) > 64 or not name.isprintable() or any(token.name == name for token in self._tokens):
             raise UsageError("a key needs a name of its own, of at most 64 printable characters. Nothing was changed")
-        if not 0 < days <= TOKEN_DAYS_MAX:
-            raise UsageError(f"a key lasts from 1 to {TOKEN_DAYS_MAX} days. Nothing was changed")
-        if len(self._tokens) >= TOKENS_MAX:
-            raise RefusedError(f"there are {TOKENS_MAX} keys already; remove one first. Nothing was changed")
+        if not 0 < days <= bounds.TOKEN_DAYS_MAX:
+            raise UsageError(f"a key lasts from 1 to {bounds.TOKEN_DAYS_MAX} days. Nothing was changed")
+        if len(self._tokens) >= bounds.TOKENS_MAX:
+            raise RefusedError(f"there are {bounds.TOKENS_MAX} keys already; remove one first. Nothing was changed")
         secret, now = hashing.new_secret(TOKEN_PREFIX), self._now_ms()
         scopes = tuple(scope for scope in SCOPES if scope in scopes)
         made = Token(
@@ -210,9 +205,9 @@ class Accounts:
     async def new_link(self) -> str:
         """Create a one-time sign-in link and return its code."""
         code = hashing.new_secret()
-        made = Link(hashing.digest(code), self._now_ms() + LINK_SECONDS * 1000)
+        made = Link(hashing.digest(code), self._now_ms() + bounds.LINK_SECONDS * 1000)
         async with self._changing:
-            await self._save(links=[*self._fresh_links(), made][-LINKS_MAX:])
+            await self._save(links=[*self._fresh_links(), made][-bounds.LINKS_MAX :])
         return code
 
     async def use_link(self, code: str) -> bool:

@@ -15,15 +15,8 @@ from starlette.routing import Route
 from ralnode.api import NodeApi, RalnodeError
 from ralnode.api.buckets import Buckets
 from ralnode.api.serve import group_of
+from ralnode_ui_web import bounds
 from ralnode_ui_web.accounts import ROLES, wall_ms
-from ralnode_ui_web.bounds import (
-    PASSWORD_CHARS_MIN,
-    SESSIONS_MAX,
-    SIGN_INS_PER_MINUTE,
-    SIGN_INS_PER_MINUTE_ALL,
-    TOKEN_DAYS,
-    WARN_SECONDS,
-)
 from ralnode_ui_web.guard import Form
 from ralnode_ui_web.replies import Replies, go_to, safe_path, status_of
 from ralnode_ui_web.visitors import Authenticator, Visitor
@@ -42,8 +35,8 @@ class AuthViews:
         self._auth = auth
         self._replies = replies
         self._password_changed = password_changed
-        self._tries = Buckets(SIGN_INS_PER_MINUTE / 60, SIGN_INS_PER_MINUTE)
-        self._all_tries = Buckets(SIGN_INS_PER_MINUTE_ALL / 60, SIGN_INS_PER_MINUTE_ALL)
+        self._tries = Buckets(bounds.SIGN_INS_PER_MINUTE / 60, bounds.SIGN_INS_PER_MINUTE)
+        self._all_tries = Buckets(bounds.SIGN_INS_PER_MINUTE_ALL / 60, bounds.SIGN_INS_PER_MINUTE_ALL)
         self._known: set[str] = set()
         """The address groups from which somebody has signed in. They are exempt from the overall rate limit, so that
         strangers' guesses cannot lock them out.
@@ -117,7 +110,7 @@ class AuthViews:
 
     async def add_token(self, request: Request) -> Response:
         form, who = _asked(request)
-        days = form.text("days", str(TOKEN_DAYS))
+        days = form.text("days", str(bounds.TOKEN_DAYS))
         try:
             secret = await self._auth.accounts.add_token(
                 form.text("name").strip(), form.texts("scope"), int(days) if days.isascii() and days.isdigit() else 0
@@ -137,7 +130,7 @@ class AuthViews:
     def _warn_once(self, text: str) -> None:
         """Log a warning at most once every few seconds, so that failed sign-ins cannot fill the event log."""
         now = time.monotonic()
-        if now - self._warned_at >= WARN_SECONDS:
+        if now - self._warned_at >= bounds.WARN_SECONDS:
             self._warned_at = now
             self._node.note("warning", text)
 
@@ -159,8 +152,8 @@ class AuthViews:
         accounts = self._auth.accounts
         return self._replies.page(
             request, "account.html", status, accounts=accounts.roles, tokens=accounts.tokens, now_ms=wall_ms(), new_token=new_token,
-            problem=problem, session_count=len(self._auth.sessions), sessions_max=SESSIONS_MAX,
-            password_chars_min=PASSWORD_CHARS_MIN, token_days=TOKEN_DAYS,
+            problem=problem, session_count=len(self._auth.sessions), sessions_max=bounds.SESSIONS_MAX,
+            password_chars_min=bounds.PASSWORD_CHARS_MIN, token_days=bounds.TOKEN_DAYS,
         )  # fmt: skip
 
 

@@ -16,8 +16,7 @@ from waits import until
 
 from ralnode.api import StorageError, UnavailableError
 from ralnode.dag import cid as cids
-from ralnode_gateway_libp2p import connection as connections
-from ralnode_gateway_libp2p import fetching, gateway, message, multistream, noise, serving, tcp
+from ralnode_gateway_libp2p import limits, message, multistream, noise, tcp
 from ralnode_gateway_libp2p.connection import Connection
 from ralnode_gateway_libp2p.fields import WireError, put_head, put_number, put_part, with_length
 from ralnode_gateway_libp2p.host import Host
@@ -60,7 +59,7 @@ BEGINNINGS = {
 async def test_who_falls_silent_in_the_handshake_is_closed(
     lab: Lab, beginning: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(connections, "HANDSHAKE_SECONDS_MAX", 0.5)
+    monkeypatch.setattr(limits, "HANDSHAKE_SECONDS_MAX", 0.5)
     victim = await lab.start("victim")
     silent = [await asyncio.open_connection("127.0.0.1", victim.place.port) for _ in range(20)]
     for _, writer in silent:
@@ -157,7 +156,7 @@ async def test_blocks_that_nobody_asked_for_are_dropped(lab: Lab) -> None:
 
 
 async def test_a_reader_that_stops_is_cut_off(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(serving, "STUCK_SECONDS_MAX", 0.5)
+    monkeypatch.setattr(limits, "STUCK_SECONDS_MAX", 0.5)
     monkeypatch.setattr(tcp, "STUCK_SECONDS_MAX", 0.5)
     victim = await lab.start("victim")
     keys = victim.node.put(*(DICE.randbytes(1_000_000) for _ in range(30)))
@@ -241,7 +240,7 @@ async def test_who_pings_and_never_reads_gets_no_more_than_fits_the_buffer(
 
 
 async def test_whoever_we_dial_reads_only_if_it_is_near(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(fetching, "LOOKING_SECONDS_MAX", 0.5)
+    monkeypatch.setattr(limits, "LOOKING_SECONDS_MAX", 0.5)
     far, attic = await lab.start("far"), await lab.start("attic")
     (key,) = attic.node.put(b"private")
     monkeypatch.setattr(attic, "_may_connect", lambda _host: False)
@@ -263,7 +262,7 @@ async def test_nobody_makes_us_knock_at_machines_that_it_names(lab: Lab) -> None
 async def test_a_disk_that_fails_for_a_moment_makes_nobody_wait_for_ever(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(gateway, "RECONNECT_SECONDS", 0.05)
+    monkeypatch.setattr(limits, "RECONNECT_SECONDS", 0.05)
     victim, reader = await lab.start("victim"), await lab.start("reader", "members")
     (key,) = victim.node.put(b"hello")
     held, failures = victim.node.held, list[Sequence[bytes]]()
@@ -288,7 +287,7 @@ def test_millions_of_fields_are_not_read_however_deep_they_are_nested() -> None:
 async def test_who_promises_everything_and_sends_nothing_is_asked_last(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(fetching, "SILENT_SECONDS_MAX", 0.5)
+    monkeypatch.setattr(limits, "SILENT_SECONDS_MAX", 0.5)
     liar, honest, reader = await lab.start("liar"), await lab.start("honest"), await lab.start("reader", "members")
     keys = honest.node.put(*(DICE.randbytes(1000) for _ in range(60)))
     liar.node.here |= honest.node.here

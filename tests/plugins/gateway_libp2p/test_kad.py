@@ -14,7 +14,7 @@ from waits import free_port, until
 from ralnode.api import ConfigError
 from ralnode.api.serve import bind_port
 from ralnode.dag import cid as cids
-from ralnode_gateway_libp2p import gateway, kad, multistream, providing, services
+from ralnode_gateway_libp2p import kad, limits, multistream, providing, services
 from ralnode_gateway_libp2p.connection import Connection
 from ralnode_gateway_libp2p.fields import with_length
 from ralnode_gateway_libp2p.host import Host
@@ -157,7 +157,7 @@ async def test_a_block_is_provided_and_found_through_the_public_dht(lab: Lab, mo
     assert holding == set(closest(servers.peers, multihash))
     reader = await lab.start("reader", "members", Libp2pOptions(port=0, dht="public", bootstrap=entry))
     monkeypatch.setattr(reader._neighbours, "learn", lambda _places: None)  # a provider is far away
-    monkeypatch.setattr(gateway, "RECONNECT_SECONDS", 0.02)
+    monkeypatch.setattr(limits, "RECONNECT_SECONDS", 0.02)
     client = reader.client(key, [])
     assert await client.block(key) == b"hello, world"
     reader.host.drop(reader.host.connections, "the cable was pulled")

@@ -13,7 +13,7 @@ from waits import until
 
 from ralnode.api import UnavailableError
 from ralnode.dag import cid as cids
-from ralnode_gateway_libp2p import fetching, gateway, host, multistream, services, serving
+from ralnode_gateway_libp2p import fetching, limits, multistream, services, serving
 from ralnode_gateway_libp2p.fields import with_length
 from ralnode_gateway_libp2p.options import Libp2pOptions
 
@@ -49,7 +49,7 @@ async def test_a_block_that_moves_to_another_member_is_still_served(lab: Lab) ->
 
 
 async def test_a_member_that_is_busy_for_a_moment_is_asked_again(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(serving, "RETRY_SECONDS", 0.1)
+    monkeypatch.setattr(limits, "RETRY_SECONDS", 0.1)
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     key = cids.make(cids.RAW, b"in the cellar")
     attic.node.elsewhere[key] = b"in the cellar"
@@ -106,7 +106,7 @@ async def test_each_has_another_half_and_one_is_lost_on_the_way(lab: Lab) -> Non
 
 
 async def test_a_block_that_got_lost_is_asked_for_again(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(fetching, "SILENT_SECONDS_MAX", 0.3)
+    monkeypatch.setattr(limits, "SILENT_SECONDS_MAX", 0.3)
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     (key,) = attic.node.put(b"hello")
     send, lost = serving._Client._send_found, list[object]()
@@ -114,7 +114,7 @@ async def test_a_block_that_got_lost_is_asked_for_again(lab: Lab, monkeypatch: p
     async def send_but_once(client: serving._Client, found: Any) -> None:
         if lost:
             await send(client, found)
-        monkeypatch.setattr(fetching, "SILENT_SECONDS_MAX", 60)  # for the second answer, which is not lost
+        monkeypatch.setattr(limits, "SILENT_SECONDS_MAX", 60)  # for the second answer, which is not lost
         lost.append(found)
 
     monkeypatch.setattr(serving._Client, "_send_found", send_but_once)
@@ -156,7 +156,7 @@ async def test_hundreds_of_streams_at_once_are_all_answered(lab: Lab) -> None:
 
 
 async def test_what_nobody_has_ends_with_a_word_that_says_so(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(fetching, "LOOKING_SECONDS_MAX", 0.3)
+    monkeypatch.setattr(limits, "LOOKING_SECONDS_MAX", 0.3)
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     with pytest.raises(UnavailableError, match="none of the 1 IPFS nodes"):
         await reader.fetch(cids.make(cids.RAW, b"?"), attic.place)
@@ -178,7 +178,7 @@ async def test_a_block_that_comes_later_is_sent_without_another_question(lab: La
 async def test_a_named_peer_is_dialled_again_until_the_fetch_ends(
     lab: Lab, with_id: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(gateway, "RECONNECT_SECONDS", 0.02)
+    monkeypatch.setattr(limits, "RECONNECT_SECONDS", 0.02)
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     first, *others = attic.node.put(b"1", b"2", b"3")
     client = reader.client(first, [str(attic.place) if with_id else f"/ip4/127.0.0.1/tcp/{attic.place.port}"])
@@ -196,7 +196,7 @@ async def test_a_named_peer_is_dialled_again_until_the_fetch_ends(
 async def test_a_named_peer_that_is_off_at_first_is_asked_when_it_is_back(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(gateway, "RECONNECT_SECONDS", 0.02)
+    monkeypatch.setattr(limits, "RECONNECT_SECONDS", 0.02)
     attic, cellar, reader = await lab.start("attic"), await lab.start("cellar"), await lab.start("reader", "members")
     (here,), (there,) = attic.node.put(b"here"), cellar.node.put(b"there")
     cellar.host._may_connect = lambda _host: False
@@ -236,7 +236,7 @@ async def test_who_stops_waiting_for_a_peer_to_say_who_it_is_leaves_no_task(lab:
 
 async def test_a_peer_that_does_not_answer_is_said_to(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
-    monkeypatch.setattr(host, "DIAL_SECONDS_MAX", 0)
+    monkeypatch.setattr(limits, "DIAL_SECONDS_MAX", 0)
     with pytest.raises(UnavailableError, match="no answer in time"):
         await reader.fetch(b"", attic.place)
 
@@ -252,7 +252,7 @@ async def test_nobody_reads_from_a_node_that_shares_with_members_alone(
     assert await client.block(other) == b"open"
     assert private.host.port == 0
     await until(lambda: stranger.fetching.peers, pause_seconds=0.01)
-    monkeypatch.setattr(fetching, "LOOKING_SECONDS_MAX", 0.5)
+    monkeypatch.setattr(limits, "LOOKING_SECONDS_MAX", 0.5)
     with pytest.raises(UnavailableError):
         await stranger.fetch(key)
     await client.close()
