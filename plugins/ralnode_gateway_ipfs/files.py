@@ -101,9 +101,8 @@ async def _type(view: View, found: Resolved, name: str) -> str:
     known, encoding = _TYPES.guess_type(f"x/{name}", strict=False)
     if known is not None and encoding is None:
         return f"{known}; charset=utf-8" if known.startswith("text/") else known
-    start = b""
-    async for content in view.read(found, Span(0, min(_SNIFF_BYTES, found.node.size_bytes))):
-        start += content
+    span = Span(0, min(_SNIFF_BYTES, found.node.size_bytes))
+    start = b"".join([piece async for piece in view.read(found, span)])
     return sniff(start, is_whole=found.node.size_bytes <= _SNIFF_BYTES)
 
 

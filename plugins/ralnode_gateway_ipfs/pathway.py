@@ -35,7 +35,8 @@ async def answer_path(node: NodeApi, asked: ContentRequest, *, local_only: bool,
     """
     view = View(node, asked.root, local_only=local_only)
     roots = await resolve_path(view, asked.root, asked.names)
-    headers = _headers(asked, roots)
+    headers = {"etag": f'"{cids.to_text(roots[-1])}"', "cache-control": IMMUTABLE, "vary": "Accept"}
+    headers |= asked.path_headers(roots)
     codec = cids.codec_of(roots[-1])
     if converts and is_conversion(asked, codec):
         return await answer_converted(view, asked, roots[-1], headers)
@@ -54,20 +55,6 @@ async def answer_path(node: NodeApi, asked: ContentRequest, *, local_only: bool,
     if found.node.kind == Kind.SYMLINK:
         return Answer(200, {**headers, "content-type": "inode/symlink"}, found.node.data)
     return await _file(view, asked, found, headers, name)
-
-
-def _headers(asked: ContentRequest, roots: list[bytes]) -> dict[str, str]:
-    """Return the common headers. The two that echo the path are left out if they are long, to keep all headers under 2
-    KiB.
-    """
-    headers = {"etag": f'"{cids.to_text(roots[-1])}"', "cache-control": IMMUTABLE, "vary": "Accept"}
-    path = escape_path(asked.path)
-    shown = ",".join(cids.to_text(cid) for cid in roots)
-    if len(path) <= HEADER_CHARS_MAX:
-        headers["x-ipfs-path"] = path
-    if len(shown) <= HEADER_CHARS_MAX:
-        headers["x-ipfs-roots"] = shown
-    return headers
 
 
 async def _open(view: View, cid: bytes) -> Resolved:

@@ -20,6 +20,7 @@ from ralnode.dag import cid as cids
 from ralnode.dag.errors import PathError
 from ralnode.dag.path import split_path
 from ralnode.dag.trustless import GatewayError
+from ralnode_gateway_ipfs.answer import HEADER_CHARS_MAX
 
 _QUERY_FIELDS_MAX: Final = 16
 _LOCATION_CHARS_MAX: Final = 200
@@ -95,6 +96,13 @@ class ContentRequest:
         """Tell whether `If-None-Match` lists this ETag, so that the answer is 304 (RFC 9110, section 13.1.2)."""
         tags = {tag.strip().removeprefix("W/") for tag in self.headers.get("if-none-match", "").split(",")}
         return etag.removeprefix("W/") in tags
+
+    def path_headers(self, roots: list[bytes]) -> dict[str, str]:
+        """Return X-Ipfs-Path and X-Ipfs-Roots, where `roots` are the CIDs along the path. A long value is left out, to
+        keep all headers under 2 KiB.
+        """
+        headers = {"x-ipfs-path": escape_path(self.path), "x-ipfs-roots": ",".join(map(cids.to_text, roots))}
+        return {name: value for name, value in headers.items() if len(value) <= HEADER_CHARS_MAX}
 
     def location(self, chosen: Mapping[str, str] = MappingProxyType({})) -> dict[str, str]:
         """Return the Content-Location header: a URL that gives this response whatever a client accepts.
@@ -198,4 +206,4 @@ def _accepted(accept: str) -> list[str]:
 
 def escape_path(path: str) -> str:
     """Percent-encode a path, so that it is safe in a URL, a header and HTML."""
-    return quote(path.encode("utf-8", "surrogateescape"), safe="/!$&'()*+,;=:@-._~".replace("'", "").replace("&", ""))
+    return quote(path.encode("utf-8", "surrogateescape"), safe="/!$()*+,;=:@-._~")

@@ -55,9 +55,8 @@ class Routing:
         except ValueError as error:
             raise GatewayError(400, str(error)) from None
         holders = await self._node.holders(cid)
-        if (
-            holders is None
-        ):  # not a file's root, but perhaps a block or folder: clients ask for each block that they lack
+        if holders is None:
+            # This is not a file's root, but perhaps a block or folder: clients ask for each block that they lack.
             holders = await self._block_holders(cids.to_key(cid))
             if not holders:
                 return []
@@ -116,9 +115,7 @@ def _filtered(record: Record, query: Mapping[str, str]) -> Record | None:
     matching addresses, and `unknown` keeps a record without addresses or protocols.
     """
     protocols = _words(query.get("filter-protocols", ""))
-    if protocols and not (
-        set(protocols) & {p.lower() for p in record["Protocols"]} or _keeps_silent(record, protocols)
-    ):
+    if protocols and not set(protocols) & {p.lower() for p in record["Protocols"]}:
         return None
     words = _words(query.get("filter-addrs", ""))
     if not words:
@@ -129,10 +126,6 @@ def _filtered(record: Record, query: Mapping[str, str]) -> Record | None:
     wanted = {word for word in words if not word.startswith("!")}
     kept = [a for a in record["Addrs"] if not refused & _parts(a) and (not wanted or wanted & _parts(a))]
     return {**record, "Addrs": kept} if kept else None
-
-
-def _keeps_silent(record: Record, words: list[str]) -> bool:
-    return not record["Protocols"] and "unknown" in words
 
 
 def _parts(address: str) -> set[str]:

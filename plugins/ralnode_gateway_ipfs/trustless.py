@@ -7,21 +7,21 @@ includes.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 from itertools import chain
 from typing import Final
 
 from ralnode.api import NodeApi, UnavailableError
 from ralnode.dag import car
-from ralnode.dag import cid as cids
 from ralnode.dag.carplan import Emit, plan_car
 from ralnode.dag.drive import stream
 from ralnode.dag.errors import DagError
 from ralnode.dag.trustless import Format, GatewayError, GatewayRequest, parse_request
-from ralnode_gateway_ipfs.answer import HEADER_CHARS_MAX, Answer, Body, CutShortError, begin, disposition
+from ralnode_gateway_ipfs.answer import Answer, Body, CutShortError, begin, disposition
 from ralnode_gateway_ipfs.blocks import View, local_block, resolve_path
 from ralnode_gateway_ipfs.files import answer_bytes
-from ralnode_gateway_ipfs.request import ContentRequest, Form, escape_path
+from ralnode_gateway_ipfs.request import ContentRequest, Form
 
 _WRITE_BYTES: Final = 256 * 1024
 
@@ -40,10 +40,9 @@ async def answer_trustless(node: NodeApi, asked: ContentRequest, *, local_only: 
     headers = _headers(wanted, asked, roots)
     if asked.has_tag(headers["etag"]):
         return Answer(304, headers)
-    if wanted.format is Format.CAR:
-        await _root_block(node, view, wanted, local_only=local_only)
-        return await begin(headers, _car(view, wanted))
     block = await _root_block(node, view, wanted, local_only=local_only)
+    if wanted.format is Format.CAR:
+        return await begin(headers, _car(view, wanted))
     return answer_bytes(asked, headers, block)
 
 
@@ -55,13 +54,7 @@ def _parse(asked: ContentRequest) -> GatewayRequest:
 
 
 def _headers(wanted: GatewayRequest, asked: ContentRequest, roots: list[bytes]) -> Mapping[str, str]:
-    headers = wanted.headers()
-    path = escape_path(asked.path)
-    if len(path) <= HEADER_CHARS_MAX:
-        headers["x-ipfs-path"] = path
-    shown = ",".join(cids.to_text(cid) for cid in roots)
-    if len(shown) <= HEADER_CHARS_MAX:
-        headers["x-ipfs-roots"] = shown
+    headers = wanted.headers() | asked.path_headers(roots)
     if wanted.format is Format.RAW:
         headers["accept-ranges"] = "bytes"
     headers.update(asked.location({"car-dups": "y"} if wanted.allows_duplicates else {}))
@@ -74,10 +67,8 @@ async def _root_block(node: NodeApi, view: View, wanted: GatewayRequest, *, loca
     """Return the block that the request names. Raises GatewayError with 404 if it is unavailable."""
     block = await local_block(node, wanted.key)
     if block is None and not local_only:
-        try:
+        with suppress(UnavailableError):
             block = await view.one(wanted.key)
-        except UnavailableError:
-            block = None
     if block is None:
         raise GatewayError(404, "this block is not here")
     return block
