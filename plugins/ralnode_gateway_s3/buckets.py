@@ -93,8 +93,7 @@ class Buckets:
         return found
 
     async def head(self, call: Call) -> Response:
-        call.asked.takes_only()
-        await self.check(call)
+        await self.check_plain_request(call)
         return Response()
 
     async def create(self, call: Call) -> Response:
@@ -111,23 +110,15 @@ class Buckets:
             if wish.tag != "LocationConstraint" and (len(wish) or (wish.text or "").strip()):
                 raise S3Error("NotImplemented", f"{wish.tag} of a bucket is not supported. Nothing was changed")
         try:
-            if await self._is_taken(bucket):
+            if await stat_or_none(self._tree, bucket):
                 raise S3Error("BucketAlreadyOwnedByYou", f"There is a file or folder {bucket} already")
             await self._tree.make_folder(bucket)
         except BadNameError as error:
             raise S3Error("InvalidBucketName", str(error)) from None
         return Response(headers={"location": f"/{quote(bucket)}"})
 
-    async def _is_taken(self, name: str) -> bool:
-        try:
-            await self._tree.stat(name)
-        except NotFoundError:
-            return False
-        return True
-
     async def delete(self, call: Call) -> Response:
-        call.asked.takes_only()
-        await self.check(call)
+        await self.check_plain_request(call)
         try:
             await self._delete_if_only_folders(call.path(writes=True))
             await self._tree.delete(call.asked.bucket, with_content=False)
@@ -155,8 +146,7 @@ class Buckets:
 
     async def setting(self, call: Call) -> Response:
         """Answer a request for one of the `SETTINGS`."""
-        call.asked.takes_only()
-        await self.check(call)
+        await self.check_plain_request(call)
         name = call.asked.part
         if name in _ABSENT:
             raise S3Error(_ABSENT[name], f"The bucket has no {name} setting")
@@ -164,8 +154,7 @@ class Buckets:
 
     async def set_versioning(self, call: Call) -> Response:
         """Answer PutBucketVersioning. Versioning is always enabled, so only that state is accepted."""
-        call.asked.takes_only()
-        await self.check(call)
+        await self.check_plain_request(call)
         if call.program.scope != "write":
             raise S3Error("AccessDenied", f"The key {call.program.name} may not change {call.asked.bucket}")
         for wish in xml.read(await call.body.read(_XML_BYTES_MAX), "VersioningConfiguration"):
@@ -195,8 +184,7 @@ class Buckets:
         """Replace a bucket's facts with `changed(facts)`. Raises S3Error unless the access key may write the whole
         bucket and the new facts fit.
         """
-        call.asked.takes_only()
-        await self.check(call)
+        await self.check_plain_request(call)
         bucket = call.path(writes=True)
         call.check_key()
         async with self._changing:
@@ -204,6 +192,11 @@ class Buckets:
             if (facts := changed(before)) != before:
                 check_room(facts)
                 await self._tree.mark_folder(bucket, facts=facts)
+
+    async def check_plain_request(self, call: Call) -> None:
+        """Refuse any query parameter, and then check the bucket with `check`."""
+        call.asked.takes_only()
+        await self.check(call)
 
     async def check(self, call: Call) -> None:
         """Raise S3Error if the bucket does not exist or the access key may not see it."""
@@ -214,3 +207,11 @@ class Buckets:
             return  # the bucket of a key's own folder exists even before its first file
         if not await self._tree.is_folder(bucket):
             raise S3Error("NoSuchBucket", f"There is no folder {bucket!r} at the top of the pool")
+
+
+async def stat_or_none(tree: VersionedTree, path: str) -> Item | None:
+    """Return the file or folder at a path, or None if there is none."""
+    try:
+        return await tree.stat(path)
+    except NotFoundError:
+        return None

@@ -84,10 +84,8 @@ def with_type(checksums: Mapping[str, str]) -> dict[str, str]:
 
 def as_xml(checksums: Mapping[str, str]) -> list[xml.Node]:
     """Convert checksum headers into the XML elements that S3 uses for them."""
-    names = {header: header.removeprefix(PREFIX) for header in checksums}
-    return [
-        (f"Checksum{'Type' if name == 'type' else name.upper()}", checksums[header]) for header, name in names.items()
-    ]
+    names = {header.removeprefix(PREFIX): value for header, value in checksums.items()}
+    return [(f"Checksum{'Type' if name == 'type' else name.upper()}", value) for name, value in names.items()]
 
 
 class Checksums:

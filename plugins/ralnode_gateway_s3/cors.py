@@ -42,8 +42,7 @@ class Cors:
         self._buckets = buckets
 
     async def get(self, call: Call) -> Response:
-        call.asked.takes_only()
-        await self._buckets.check(call)
+        await self._buckets.check_plain_request(call)
         if not (rules := _rules_of(await self._buckets.facts(call.asked.bucket))):
             raise S3Error("NoSuchCORSConfiguration", "The bucket has no CORS rules")
         told = [("CORSRule", [(name, text) for name, texts in rule.items() for text in texts]) for rule in rules]

@@ -20,55 +20,26 @@ from ralnode.api import (
     UsageError,
 )
 
-_STATUS: Final[Mapping[str, int]] = {
-    "AccessDenied": 403,
-    "AccessForbidden": 403,
-    "AuthorizationHeaderMalformed": 400,
-    "BadDigest": 400,
-    "BadRequest": 400,
-    "BucketAlreadyOwnedByYou": 409,
-    "BucketNotEmpty": 409,
-    "EntityTooLarge": 400,
-    "IncompleteBody": 400,
-    "InternalError": 500,
-    "InvalidAccessKeyId": 403,
-    "InvalidArgument": 400,
-    "InvalidBucketName": 400,
-    "InvalidObjectName": 400,
-    "InvalidPart": 400,
-    "InvalidPartOrder": 400,
-    "InvalidRange": 416,
-    "InvalidRequest": 400,
-    "InvalidTag": 400,
-    "MalformedXML": 400,
-    "MetadataTooLarge": 400,
-    "MethodNotAllowed": 405,
-    "MissingContentLength": 411,
-    "NameConflict": 409,
-    "NoSuchBucket": 404,
-    "NoSuchBucketPolicy": 404,
-    "NoSuchCORSConfiguration": 404,
-    "NoSuchKey": 404,
-    "NoSuchLifecycleConfiguration": 404,
-    "NoSuchPublicAccessBlockConfiguration": 404,
-    "NoSuchTagSet": 404,
-    "NoSuchUpload": 404,
-    "NoSuchVersion": 404,
-    "NoSuchWebsiteConfiguration": 404,
-    "NotImplemented": 501,
-    "ObjectLockConfigurationNotFoundError": 404,
-    "OperationAborted": 409,
-    "OwnershipControlsNotFoundError": 404,
-    "PreconditionFailed": 412,
-    "ReplicationConfigurationNotFoundError": 404,
-    "RequestTimeTooSkewed": 403,
-    "ServerSideEncryptionConfigurationNotFoundError": 404,
-    "ServiceUnavailable": 503,
-    "SignatureDoesNotMatch": 403,
-    "SlowDown": 503,
-    "XAmzContentSHA256Mismatch": 400,
-    "XMinioStorageFull": 507,
+_CODES_BY_STATUS: Final = {
+    400: "AuthorizationHeaderMalformed BadDigest BadRequest EntityTooLarge IncompleteBody InvalidArgument "
+    "InvalidBucketName InvalidObjectName InvalidPart InvalidPartOrder InvalidRequest InvalidTag MalformedXML "
+    "MetadataTooLarge XAmzContentSHA256Mismatch",
+    403: "AccessDenied AccessForbidden InvalidAccessKeyId RequestTimeTooSkewed SignatureDoesNotMatch",
+    404: "NoSuchBucket NoSuchBucketPolicy NoSuchCORSConfiguration NoSuchKey NoSuchLifecycleConfiguration "
+    "NoSuchPublicAccessBlockConfiguration NoSuchTagSet NoSuchUpload NoSuchVersion NoSuchWebsiteConfiguration "
+    "ObjectLockConfigurationNotFoundError OwnershipControlsNotFoundError ReplicationConfigurationNotFoundError "
+    "ServerSideEncryptionConfigurationNotFoundError",
+    405: "MethodNotAllowed",
+    409: "BucketAlreadyOwnedByYou BucketNotEmpty NameConflict OperationAborted",
+    411: "MissingContentLength",
+    412: "PreconditionFailed",
+    416: "InvalidRange",
+    500: "InternalError",
+    501: "NotImplemented",
+    503: "ServiceUnavailable SlowDown",
+    507: "XMinioStorageFull",
 }
+_STATUS: Final = {code: status for status, codes in _CODES_BY_STATUS.items() for code in codes.split()}
 
 _CODES: Final[Mapping[type[RalnodeError], str]] = {
     BadNameError: "InvalidObjectName",
@@ -97,6 +68,5 @@ class S3Error(Exception):
 
 def translated(error: RalnodeError) -> S3Error:
     """Return the S3 error for an error of the node, keeping its message."""
-    return S3Error(
-        next((code for kind, code in _CODES.items() if isinstance(error, kind)), "InternalError"), str(error)
-    )
+    code = next((code for kind, code in _CODES.items() if isinstance(error, kind)), "InternalError")
+    return S3Error(code, str(error))

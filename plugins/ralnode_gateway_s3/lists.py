@@ -36,7 +36,7 @@ class Lists:
 
     async def objects(self, call: Call) -> Response:
         form, marker = await self._form(call, "marker"), call.asked.query.get("marker", "")
-        page = await self._page(form, marker)
+        page = await self._page(form, marker, form.limit)
         about: list[Node] = [("Marker", form.text(marker))]
         if page.is_truncated:
             about.append(("NextMarker", form.text(page.entries[-1].key)))
@@ -47,7 +47,8 @@ class Lists:
         form = await self._form(call, "continuation-token", "start-after", "fetch-owner")
         call.asked.choice("list-type", "2")
         owner = [OWNER] if call.asked.choice("fetch-owner", "true", "false") == "true" else []
-        page = await self._page(form, unquote(query.get("continuation-token", "")) or query.get("start-after", ""))
+        after = unquote(query.get("continuation-token", "")) or query.get("start-after", "")
+        page = await self._page(form, after, form.limit)
         about: list[Node] = [("KeyCount", len(page.entries))]
         if "start-after" in query:
             about.append(("StartAfter", form.text(query["start-after"])))
@@ -87,15 +88,7 @@ class Lists:
             if version in ids:  # if the marker has expired, repeating versions is safer than omitting some
                 del found[: ids.index(version) + 1]
         while len(found) <= form.limit:  # again only if files have left the trash meanwhile
-            page = await keys(
-                self._tree,
-                form.bucket,
-                form.prefix,
-                marker,
-                form.limit + 1,
-                delimiter=form.delimiter,
-                with_deleted=True,
-            )
+            page = await self._page(form, marker, form.limit + 1, with_deleted=True)
             for entry in page.entries:
                 if len(found) > form.limit:
                     break
@@ -121,10 +114,12 @@ class Lists:
             raise S3Error("AccessDenied", f"The key {call.program.name} may only list what is in {folder}/")
         return form
 
-    async def _page(self, form: _Form, after: str) -> Page:
-        if not form.limit:
+    async def _page(self, form: _Form, after: str, limit: int, *, with_deleted: bool = False) -> Page:
+        if not limit:
             return Page((), False)
-        return await keys(self._tree, form.bucket, form.prefix, after, form.limit, delimiter=form.delimiter)
+        return await keys(
+            self._tree, form.bucket, form.prefix, after, limit, delimiter=form.delimiter, with_deleted=with_deleted
+        )
 
 
 class _Form:
@@ -154,12 +149,8 @@ class _Form:
         return [("CommonPrefixes", [("Prefix", self.text(key))]) for key, item in page.entries if not item]
 
     def facts(self, key: str, item: Item) -> list[Node]:
-        content: list[Node] = [
-            ("ETag", f'"{item.facts.etag}"'),
-            ("Size", item.size_bytes),
-            ("StorageClass", "STANDARD"),
-        ]
-        return self.key_and_time(key, item) + content
+        etag = f'"{item.facts.etag}"'
+        return [*self.key_and_time(key, item), ("ETag", etag), ("Size", item.size_bytes), ("StorageClass", "STANDARD")]
 
     def key_and_time(self, key: str, item: Item) -> list[Node]:
         return [("Key", self.text(key)), ("LastModified", iso_date(modified_ms(item)))]

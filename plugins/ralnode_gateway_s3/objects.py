@@ -36,7 +36,7 @@ from ralnode.api.filenames import wants_exact_names
 from ralnode.api.httpconditions import condition_of, status_of
 from ralnode.api.httprange import Span, UnsatisfiableError, wanted_spans
 from ralnode_gateway_s3 import xml
-from ralnode_gateway_s3.buckets import Buckets
+from ralnode_gateway_s3.buckets import Buckets, stat_or_none
 from ralnode_gateway_s3.call import Call, Streamed, answer
 from ralnode_gateway_s3.checksums import PREFIX, Checksums, algorithm_of, as_xml, check_md5, with_type
 from ralnode_gateway_s3.errors import S3Error, translated
@@ -204,13 +204,9 @@ class Objects:
     async def stage(self, call: Call, *, is_part: bool = False, earlier_bytes: int = 0, upload_id: str = "") -> Staged:
         """Store the request's body as staged content, which has no path yet. Raises S3Error if it fails a check."""
         path, size_bytes = call.path(writes=True), call.body.size_bytes
+        pieces = call.body.pieces()
         staged = await self._tree.stage(
-            call.body.pieces(),
-            is_part=is_part,
-            path=path,
-            size_bytes=size_bytes,
-            earlier_bytes=earlier_bytes,
-            upload_id=upload_id,
+            pieces, is_part=is_part, path=path, size_bytes=size_bytes, earlier_bytes=earlier_bytes, upload_id=upload_id
         )
         try:
             check_md5(call.asked.headers, staged.md5)
@@ -236,10 +232,7 @@ class Objects:
         """
         if CONDITIONS.isdisjoint(headers):
             return condition_of(headers)
-        try:
-            there = await self._tree.stat(path)
-        except NotFoundError:
-            there = None
+        there = await stat_or_none(self._tree, path)
         there = None if there and there.is_vacant else there
         if there is None and "if-match" in headers:
             raise S3Error("NoSuchKey", f"There is no file {path} that If-Match could name. Nothing was changed")

@@ -104,12 +104,9 @@ def read_request(scope: Mapping[str, Any]) -> tuple[Signed, S3Request]:
         found = name.decode("latin-1")
         headers[found] = f"{headers[found]},{text}" if found in headers else text
     pairs = []
-    for part in scope["query_string"].replace(b"+", b" ").split(b"&"):
-        if part:
-            name, _, value = (
-                unquote_to_bytes(piece).decode("utf-8", "surrogateescape") for piece in part.partition(b"=")
-            )
-            pairs.append((name, value))
+    for part in filter(None, scope["query_string"].replace(b"+", b" ").split(b"&")):
+        name, _, value = (unquote_to_bytes(piece).decode("utf-8", "surrogateescape") for piece in part.partition(b"="))
+        pairs.append((name, value))
     signed = Signed(scope["method"], scope["raw_path"], tuple(pairs), headers)
     path = unquote_to_bytes(scope["raw_path"])
     try:

@@ -25,19 +25,11 @@ class S3Gateway:
     """The S3 gateway as a plugin. It implements `Gateway` and `Door` of `ralnode.api`."""
 
     def __init__(self, context: Context, options: S3Options) -> None:
-        node = context.node
+        self._context = context
         self._options = options
-        self._server = LanServer(
-            "s3",
-            options,
-            AsgiServer(
-                App(node, context.log),
-                Limits(options.connections_max, _CLOSE_SECONDS, _IDLE_SECONDS),
-                BoundedBodyProtocol,
-            ),
-            lambda: context.settings.listen_host if node.program_keys() else "",
-            context.log,
-        )
+        limits = Limits(options.connections_max, _CLOSE_SECONDS, _IDLE_SECONDS)
+        server = AsgiServer(App(context.node, context.log), limits, BoundedBodyProtocol)
+        self._server = LanServer("s3", options, server, self._host, context.log)
         self.start, self.wait, self.stop = self._server.start, self._server.wait, self._server.stop
 
     @property
@@ -61,3 +53,7 @@ class S3Gateway:
             fields["Bucket"], _, prefix = key.folder.partition("/")
             fields |= {"Prefix": f"{prefix}/"} if prefix else {}
         return SignIn("S3, for restic, rclone, JuiceFS and others", fields)
+
+    def _host(self) -> str:
+        """Return the address to listen at, or "" while the pool has no access key."""
+        return self._context.settings.listen_host if self._context.node.program_keys() else ""

@@ -148,16 +148,8 @@ def canonical_request(asked: Signed, claim: Claim) -> str:
     )
     headers = "".join(f"{name}:{' '.join(asked.headers.get(name, '').split())}\n" for name in claim.signed_headers)
     payload = asked.headers.get("x-amz-content-sha256", UNSIGNED)
-    return "\n".join(
-        (
-            asked.method,
-            path,
-            "&".join(f"{name}={value}" for name, value in query),
-            headers,
-            ";".join(claim.signed_headers),
-            payload,
-        )
-    )
+    query_text = "&".join(f"{name}={value}" for name, value in query)
+    return "\n".join((asked.method, path, query_text, headers, ";".join(claim.signed_headers), payload))
 
 
 def _presigned(query: Mapping[str, str], now_seconds: float) -> Claim:

@@ -31,8 +31,7 @@ class Tagging:
         self._objects = objects
 
     async def get_of_bucket(self, call: Call) -> Response:
-        call.asked.takes_only()
-        await self._buckets.check(call)
+        await self._buckets.check_plain_request(call)
         if not (tags := tags_of(await self._buckets.facts(call.asked.bucket))):
             raise S3Error("NoSuchTagSet", "The bucket has no tags")
         return _listed(tags)

@@ -82,10 +82,8 @@ class Uploads:
             if self._has_ended(each) and name in self._uploads:
                 del self._uploads[name]
                 await self._forget(each)
-        if (
-            sum(each.done is None and each.program == call.program.name for each in self._uploads.values())
-            >= UPLOADS_MAX
-        ):
+        open_count = sum(each.done is None and each.program == call.program.name for each in self._uploads.values())
+        if open_count >= UPLOADS_MAX:
             raise S3Error("SlowDown", f"{UPLOADS_MAX} uploads have begun and not ended; abort some, or wait a day")
         name = f"{time.time_ns():016x}{secrets.token_urlsafe(24)}"  # listings sort by id, oldest first
         headers = call.asked.headers
@@ -143,12 +141,9 @@ class Uploads:
                         await asyncio.to_thread(sums.update, piece)
                     yield piece
 
+        path, upload_id = call.path(writes=True), call.asked.query["uploadId"]
         staged = await self._tree.stage(
-            summed(),
-            is_part=True,
-            path=call.path(writes=True),
-            earlier_bytes=earlier_bytes,
-            upload_id=call.asked.query["uploadId"],
+            summed(), is_part=True, path=path, earlier_bytes=earlier_bytes, upload_id=upload_id
         )
         return Part(staged, sums.finish({}))
 
@@ -222,14 +217,10 @@ class Uploads:
             ("Bucket", asked.bucket), ("MaxUploads", limit), ("IsTruncated", "true" if is_truncated else "false"),
             *((name, value) for name, value in given.items() if value),
         ]  # fmt: skip
-        about += [
-            (
-                "Upload",
-                [("Key", text(key)), ("UploadId", name), ("Initiated", xml.iso_date(self._uploads[name].begun_ms))],
-            )
-            for key, name in found[:limit]
-            if name
-        ]
+        for key, name in found[:limit]:
+            if name:
+                begun = xml.iso_date(self._uploads[name].begun_ms)
+                about.append(("Upload", [("Key", text(key)), ("UploadId", name), ("Initiated", begun)]))
         about += [("CommonPrefixes", [("Prefix", text(key))]) for key, name in found[:limit] if not name]
         return answer("ListMultipartUploadsResult", about)
 
@@ -239,13 +230,8 @@ class Uploads:
         prefix, marker, marked_id = (query.get(name, "") for name in ("prefix", "key-marker", "upload-id-marker"))
         for name, upload in self._uploads.items():
             bucket, _, key = upload.path.partition("/")
-            if (
-                not upload.done
-                and not self._has_ended(upload)
-                and bucket == call.asked.bucket
-                and key.startswith(prefix)
-                and call.program.allows(upload.path)
-            ):
+            is_open = not upload.done and not self._has_ended(upload)
+            if is_open and bucket == call.asked.bucket and key.startswith(prefix) and call.program.allows(upload.path):
                 common = common_prefix(key, prefix, query.get("delimiter", ""))
                 found.add((common, "") if common else (key, name))
         return sorted(each for each in found if (each > (marker, marked_id) if marked_id else each[0] > marker))
