@@ -35,7 +35,6 @@ from ralnode.api import (
 from ralnode.api.httpbody import Body, BrokenOffError
 from ralnode.api.httprange import UnsatisfiableError
 from ralnode_gateway_webdav.call import Call, path_of
-from ralnode_gateway_webdav.destination import destination_of
 from ralnode_gateway_webdav.documents import DavError, error
 from ralnode_gateway_webdav.locks import Locks
 from ralnode_gateway_webdav.reading import XML, Reading
@@ -63,13 +62,12 @@ class WebdavApp:
     def __init__(self, node: NodeApi, log: logging.Logger, clock: Callable[[], float]) -> None:
         self._node = node
         self._log = log
-        locks = self._locks = Locks(clock)
-        reading, self._writing = Reading(node, locks), Writing(node, locks)
-        writing = self._writing
+        self._locks = Locks(clock)
+        reading, writing = Reading(node, self._locks), Writing(node, self._locks)
         self._methods: Final[dict[str, _Method]] = {
             "GET": reading.get, "HEAD": reading.get, "PROPFIND": reading.propfind, "PUT": writing.put,
-            "PROPPATCH": writing.proppatch, "MKCOL": writing.mkcol, "DELETE": writing.delete, "COPY": self._to_new_name,
-            "MOVE": self._to_new_name, "LOCK": writing.lock, "UNLOCK": writing.unlock,
+            "PROPPATCH": writing.proppatch, "MKCOL": writing.mkcol, "DELETE": writing.delete, "COPY": writing.copy_or_move,
+            "MOVE": writing.copy_or_move, "LOCK": writing.lock, "UNLOCK": writing.unlock,
         }  # fmt: skip
         self._allow = ", ".join(["OPTIONS", *self._methods])
 
@@ -133,11 +131,6 @@ class WebdavApp:
             return None
         key = self._node.program_keys().get(name) if scheme.lower() == "basic" else None
         return key if key and hmac.compare_digest(password.encode(), key.secret.encode()) else None
-
-    async def _to_new_name(self, call: Call) -> Response:
-        """Resolve the destination of a COPY or MOVE, and carry it out."""
-        new = await path_to_write(self._node.tree, self._locks, call, destination_of(call))
-        return await self._writing.copy_or_move(call, new)
 
     async def _stored_path(self, call: Call) -> str:
         if call.method in ("PUT", "MKCOL"):

@@ -74,10 +74,8 @@ def _said(headers: Headers) -> Iterator[tuple[str, bytes]]:
     for member in _members(headers, "content-digest", "repr-digest", "digest"):
         name, _, value = member.partition(";")[0].partition("=")
         is_hex = name.lower() == "adler32"  # in RFC 3230 only
-        yield (
-            _kind(name),
-            bytes.fromhex(value.zfill(8)) if is_hex else base64.b64decode(value.strip(":"), validate=True),
-        )
+        kind = _kind(name)
+        yield kind, bytes.fromhex(value.zfill(8)) if is_hex else base64.b64decode(value.strip(":"), validate=True)
 
 
 def _members(headers: Headers, *names: str) -> list[str]:

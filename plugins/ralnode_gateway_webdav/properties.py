@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import mimetypes
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
@@ -137,11 +138,8 @@ def with_own(facts: Facts, others: Mapping[str, str]) -> Facts:
 
 def read_time(text: str) -> int:
     """Parse Unix seconds or an HTTP date into milliseconds. Return 0 if the text is neither."""
-    try:
+    with suppress(ValueError, OverflowError):
         return int(float(text) * 1000)
-    except (ValueError, OverflowError):
-        pass
-    try:
+    with suppress(ValueError, OverflowError):
         return int(parsedate_to_datetime(text).timestamp() * 1000)
-    except (ValueError, OverflowError):
-        return 0
+    return 0

@@ -19,7 +19,7 @@ from ralnode_gateway_webdav import documents
 from ralnode_gateway_webdav.call import Call, href_of
 from ralnode_gateway_webdav.documents import DavError, Wanted
 from ralnode_gateway_webdav.locks import Locks
-from ralnode_gateway_webdav.preconditions import check_if, status_for, unchanged
+from ralnode_gateway_webdav.preconditions import check_if, find, status_for, unchanged
 from ralnode_gateway_webdav.properties import QUOTA, content_type, described
 
 PAGE: Final = 250
@@ -71,11 +71,11 @@ class Reading:
         if status != 200:
             return Response(status_code=status, headers=headers)
         spans = wanted_spans(call.headers, size, etag)
-        span = spans[0] if len(spans) == 1 else Span(0, size)
-        headers["content-length"] = str(span.stop - span.start)
-        if len(spans) == 1:
-            headers["content-range"] = span.text(size)
         is_part = len(spans) == 1
+        span = spans[0] if is_part else Span(0, size)
+        headers["content-length"] = str(span.stop - span.start)
+        if is_part:
+            headers["content-range"] = span.text(size)
         if call.method == "HEAD":
             return Response(status_code=206 if is_part else 200, headers=headers)
         return Streamed(await self._node.tree.open(item, span.start, span.stop), 206 if is_part else 200, headers)
@@ -117,10 +117,7 @@ class Reading:
         """
         depth = len(call.path.split("/")) if call.path else 0
         path = "/".join(call.key.folder.split("/")[: depth + 1])
-        try:
-            return await self._node.tree.stat(path)
-        except NotFoundError:
-            return Item(path, is_folder=True)
+        return await find(self._node.tree, path) or Item(path, is_folder=True)
 
     async def _described(
         self, call: Call, item: Item, page: Sequence[Item], wanted: Wanted

@@ -17,11 +17,13 @@ from ralnode.api import Condition, Facts, Item, NodeApi, UsageError
 from ralnode_gateway_webdav import documents
 from ralnode_gateway_webdav.call import Call, href_of
 from ralnode_gateway_webdav.checksums import Checksums
+from ralnode_gateway_webdav.destination import destination_of
 from ralnode_gateway_webdav.documents import DavError
 from ralnode_gateway_webdav.locks import Locks
 from ralnode_gateway_webdav.preconditions import check_if, find, unchanged
 from ralnode_gateway_webdav.properties import OTHERS, read_time, updated
 from ralnode_gateway_webdav.reading import XML
+from ralnode_gateway_webdav.spelling import path_to_write
 
 _LENGTH: Final = re.compile(r"[0-9]{1,19}")
 
@@ -67,7 +69,7 @@ class Writing:
         """Return the file that a PUT would replace, if any, and the condition for the commit. Raises DavError if the
         PUT is not allowed now.
         """
-        there = await self._find(call.path)
+        there = await find(self._node.tree, call.path)
         if there is not None and there.is_folder:
             raise DavError(405, "there is a folder with this name")
         await self._check_parent(call, call.path)
@@ -96,7 +98,7 @@ class Writing:
     async def mkcol(self, call: Call) -> Response:
         if not call.body.is_read:
             raise DavError(415, "a folder is made without a body")
-        if await self._find(call.path):
+        if await find(self._node.tree, call.path):
             raise DavError(405, "there is something with this name already")
         await self._check_parent(call, call.path)
         unchanged(call, None)
@@ -114,10 +116,11 @@ class Writing:
         self._locks.drop(call.path)
         return Response(status_code=204)
 
-    async def copy_or_move(self, call: Call, new: str) -> Response:
+    async def copy_or_move(self, call: Call) -> Response:
         """Copy or move the request's target to `new`. An item that is already there goes to the trash, if the Overwrite
         header allows that.
         """
+        new = await path_to_write(self._node.tree, self._locks, call, destination_of(call))
         old, is_move = call.path, call.method == "MOVE"
         if not (old and call.key.allows(old, writes=is_move) and new and call.key.allows(new, writes=True)):
             raise DavError(403, f"{call.key.name} may not do that there")
@@ -127,7 +130,7 @@ class Writing:
         _check_depth(call, source, *(["infinity"] if is_move else ["0", "infinity"]))
         unchanged(call, source)
         await self._check_parent(call, new)
-        there = await self._find(new)
+        there = await find(self._node.tree, new)
         if not call.overwrites and there is not None:
             raise DavError(412, "there is something with the new name already")
         await self._check(call, new, with_all=True)
@@ -145,7 +148,7 @@ class Writing:
 
     async def lock(self, call: Call) -> Response:
         """Grant a lock, or refresh one if the request has no body. Locking an unused name creates an empty file."""
-        body, there = await call.document(), await self._find(call.path)
+        body, there = await call.document(), await find(self._node.tree, call.path)
         unchanged(call, there)
         await check_if(self._node.tree, self._locks, call)
         if not body:
@@ -172,21 +175,18 @@ class Writing:
         return Response(text, 200 if there else 201, headers, media_type=XML)
 
     async def unlock(self, call: Call) -> Response:
-        unchanged(call, await self._find(call.path))
+        unchanged(call, await find(self._node.tree, call.path))
         await check_if(self._node.tree, self._locks, call)
         self._locks.remove(call.path, call.headers.get("lock-token", "").strip().strip("<>"), call.key.name)
         return Response(status_code=204)
 
     # --- what they share --------------------------------------------------------------------------------------------
 
-    async def _find(self, path: str) -> Item | None:
-        return await find(self._node.tree, path)
-
     async def _check_parent(self, call: Call, path: str) -> None:
         parent = path.rpartition("/")[0]
         if parent == call.key.folder:
             return  # the key's own folder is created with its first file
-        there = await self._find(parent)
+        there = await find(self._node.tree, parent)
         if there is None or not there.is_folder:
             raise DavError(409, "the folder for it does not exist")
 
