@@ -27,7 +27,7 @@ from ralnode.api.database import remedy_for
 from ralnode.api.files import atomic_write
 from ralnode.dag import cid as cids
 from ralnode_gateway_pinning.book import Book
-from ralnode_gateway_pinning.model import Pin, RefusedRequestError, State, read_wish
+from ralnode_gateway_pinning.model import Pin, RefusedRequestError, State, bad_request, read_wish
 from ralnode_gateway_pinning.options import PinningOptions
 from ralnode_gateway_pinning.query import Query
 from ralnode_gateway_pinning.worker import Worker
@@ -187,9 +187,9 @@ async def _body(request: Request) -> bytes:
             async for piece in request.stream():
                 data += piece
                 if len(data) > BODY_BYTES_MAX:
-                    raise RefusedRequestError(400, "BAD_REQUEST", f"the body may have {BODY_BYTES_MAX} bytes")
+                    raise bad_request(f"the body may have {BODY_BYTES_MAX} bytes")
     except TimeoutError:
-        raise RefusedRequestError(400, "BAD_REQUEST", f"the body took more than {BODY_SECONDS_MAX:.0f} s") from None
+        raise bad_request(f"the body took more than {BODY_SECONDS_MAX:.0f} s") from None
     return bytes(data)
 
 

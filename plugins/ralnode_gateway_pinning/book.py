@@ -52,14 +52,11 @@ class Book:
         wish = pin.wish
         if instead_of is not None:
             await self._db.execute("DELETE FROM pins WHERE request_id = ?", (instead_of,))
-        await self._db.execute(
+        await self._write(
             "INSERT INTO pins VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
-            (
-                pin.request_id, wish.cid, cids.to_key(wish.root), wish.name, wish.name.casefold(), json.dumps(wish.origins),
-                json.dumps(wish.meta), pin.state.value, pin.created_ms, pin.client, pin.details,
-            ),
+            pin.request_id, wish.cid, cids.to_key(wish.root), wish.name, wish.name.casefold(), json.dumps(wish.origins),
+            json.dumps(wish.meta), pin.state.value, pin.created_ms, pin.client, pin.details,
         )  # fmt: skip
-        await self._db.commit()
 
     async def get(self, request_id: str) -> Pin | None:
         found = await self._rows(f"SELECT {_COLUMNS} FROM pins WHERE request_id = ?", request_id)  # noqa: S608 - constants
@@ -93,18 +90,18 @@ class Book:
         return str(rows[0][0]) if rows else ""
 
     async def forget_former_path(self, pin: Pin) -> None:
-        await self._db.execute("DELETE FROM former_paths WHERE key = ?", (cids.to_key(pin.wish.root),))
-        await self._db.commit()
+        await self._write("DELETE FROM former_paths WHERE key = ?", cids.to_key(pin.wish.root))
 
     async def note(self, request_id: str, state: State, details: str) -> None:
         """Update a pin's state and the text that explains it."""
-        await self._db.execute(
-            "UPDATE pins SET state = ?, details = ? WHERE request_id = ?", (state.value, details[:1000], request_id)
-        )
-        await self._db.commit()
+        sql = "UPDATE pins SET state = ?, details = ? WHERE request_id = ?"
+        await self._write(sql, state.value, details[:1000], request_id)
 
     async def remove(self, request_id: str) -> None:
-        await self._db.execute("DELETE FROM pins WHERE request_id = ?", (request_id,))
+        await self._write("DELETE FROM pins WHERE request_id = ?", request_id)
+
+    async def _write(self, sql: str, *values: Any) -> None:
+        await self._db.execute(sql, values)
         await self._db.commit()
 
     async def _rows(self, sql: str, *values: Any) -> Sequence[Any]:

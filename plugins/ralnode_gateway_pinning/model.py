@@ -91,12 +91,12 @@ def read_wish(body: bytes) -> Wish:
     try:
         found = json.loads(body)
     except (ValueError, RecursionError):
-        raise _bad("the body is not JSON") from None
+        raise bad_request("the body is not JSON") from None
     if not isinstance(found, dict):
-        raise _bad("the body is not a JSON object")
+        raise bad_request("the body is not a JSON object")
     text = found.get("cid")
     if not isinstance(text, str):
-        raise _bad("`cid` is missing")
+        raise bad_request("`cid` is missing")
     return Wish(
         text, read_cid(text), _name(found.get("name")), _origins(found.get("origins")), read_meta(found.get("meta"))
     )
@@ -107,9 +107,9 @@ def read_cid(text: str) -> bytes:
     try:
         root = cids.parse(text)
     except ValueError as error:
-        raise _bad(f"`cid` {text[:80]!r}: {error}") from None
+        raise bad_request(f"`cid` {text[:80]!r}: {error}") from None
     if cids.codec_of(root) not in (cids.RAW, cids.DAG_PB):
-        raise _bad("only files and folders (UnixFS: raw or dag-pb) can be pinned here")
+        raise bad_request("only files and folders (UnixFS: raw or dag-pb) can be pinned here")
     return root
 
 
@@ -120,17 +120,17 @@ def read_meta(found: Any) -> Mapping[str, str]:
     if found is None:
         return {}
     if not isinstance(found, dict) or not all(isinstance(value, str) for value in found.values()):
-        raise _bad("`meta` must be an object whose values are strings")
+        raise bad_request("`meta` must be an object whose values are strings")
     if len(found) > META_MAX or len(json.dumps(found)) > META_BYTES_MAX:
-        raise _bad(f"`meta` may have {META_MAX} entries and {META_BYTES_MAX} bytes")
+        raise bad_request(f"`meta` may have {META_MAX} entries and {META_BYTES_MAX} bytes")
     return found
 
 
 def _name(found: Any) -> str:
     if found is None:
         return ""
-    if not isinstance(found, str) or len(found) > NAME_CHARS_MAX or not (found.isprintable() or not found):
-        raise _bad(f"`name` must be printable text of at most {NAME_CHARS_MAX} characters")
+    if not isinstance(found, str) or len(found) > NAME_CHARS_MAX or not found.isprintable():
+        raise bad_request(f"`name` must be printable text of at most {NAME_CHARS_MAX} characters")
     return found
 
 
@@ -139,7 +139,7 @@ def _origins(found: Any) -> tuple[str, ...]:
         return ()
     is_list = isinstance(found, list) and all(isinstance(each, str) for each in found)
     if not is_list or len(found) > ORIGINS_MAX or any(len(each) > ORIGIN_CHARS_MAX for each in found):
-        raise _bad(f"`origins` must be a list of at most {ORIGINS_MAX} multiaddrs")
+        raise bad_request(f"`origins` must be a list of at most {ORIGINS_MAX} multiaddrs")
     return tuple(dict.fromkeys(found))
 
 
@@ -155,10 +155,10 @@ def read_timestamp(text: str, name: str) -> float:
     try:
         found = datetime.fromisoformat(text.replace(" ", "+"))  # a plus that was not escaped in the query
     except ValueError:
-        raise _bad(f"`{name}` is no RFC 3339 time: {text[:40]!r}") from None
+        raise bad_request(f"`{name}` is no RFC 3339 time: {text[:40]!r}") from None
     since_epoch = (found if found.tzinfo else found.replace(tzinfo=UTC)) - datetime.fromtimestamp(0, UTC)
     return since_epoch / timedelta(milliseconds=1)
 
 
-def _bad(details: str) -> RefusedRequestError:
+def bad_request(details: str) -> RefusedRequestError:
     return RefusedRequestError(400, "BAD_REQUEST", details)

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from ralnode.dag import cid as cids
-from ralnode_gateway_pinning.model import RefusedRequestError, State, read_cid, read_meta, read_timestamp
+from ralnode_gateway_pinning.model import State, bad_request, read_cid, read_meta, read_timestamp
 
 LIMIT: Final = 10
 LIMIT_MAX: Final = 1000
@@ -56,33 +56,28 @@ class Query:
         try:
             self._among("state", list({State(word).value for word in text.split(",")}))
         except ValueError:
-            raise _bad(f"`status` may be {', '.join(State)}, not {text[:80]!r}") from None
+            raise bad_request(f"`status` may be {', '.join(State)}, not {text[:80]!r}") from None
 
     def _cids(self, text: str) -> None:
         words = text.split(",")
         if len(words) > CIDS_MAX:
-            raise _bad(f"`cid` may name {CIDS_MAX} CIDs")
+            raise bad_request(f"`cid` may name {CIDS_MAX} CIDs")
         self._among("key", list({cids.to_key(read_cid(word)) for word in words}))
 
     def _name(self, name: str, match: str) -> None:
         if match not in _MATCHES:
-            raise _bad(f"`match` may be {', '.join(_MATCHES)}, not {match[:20]!r}")
-        part = _MATCHES[match]
-        self._add(part, name.casefold() if match.startswith("i") else name)
+            raise bad_request(f"`match` may be {', '.join(_MATCHES)}, not {match[:20]!r}")
+        self._add(_MATCHES[match], name.casefold() if match.startswith("i") else name)
 
     def _meta(self, text: str) -> None:
         try:
             found = read_meta(json.loads(text))
         except (ValueError, RecursionError):
-            raise _bad("`meta` is not JSON") from None
+            raise bad_request("`meta` is not JSON") from None
         for key, value in found.items():
             self._add("EXISTS (SELECT 1 FROM json_each(meta) WHERE key = ? AND value = ?)", key, value)
 
     def _limit(self, text: str) -> int:
         if not text.isascii() or not text.isdigit() or not 1 <= int(text[:5]) <= LIMIT_MAX or len(text) > 4:
-            raise _bad(f"`limit` must be a number from 1 to {LIMIT_MAX}")
+            raise bad_request(f"`limit` must be a number from 1 to {LIMIT_MAX}")
         return int(text)
-
-
-def _bad(details: str) -> RefusedRequestError:
-    return RefusedRequestError(400, "BAD_REQUEST", details)

@@ -61,8 +61,6 @@ class Worker:
             await self._until_it_is_here(pin)
         except RalnodeError as error:
             await self._fail(pin, str(error))
-        except asyncio.CancelledError:
-            raise
         except Exception as error:
             self._log.exception("pin %s", pin.wish.cid)
             await self._note(pin, State.FAILED, f"a bug in ralnode: {type(error).__name__}")
