@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from ralnode.api import ClusterStatus, Health
 from ralnode.api.quantities import format_duration, format_size
-from ralnode_ui_web.history import History, Spark
+from ralnode_ui_web.history import History
 from ralnode_ui_web.nodecards import FULL, UP, WELL, missing
 from ralnode_ui_web.words import listed, percent
 
@@ -25,33 +25,23 @@ class Queue:
     """The percentage of its planned blocks that the machine already holds."""
 
 
-@dataclass(frozen=True, slots=True)
 class Copies:
     """The content of the panel: a summary sentence, the backlogs, and two sparklines of the last hour."""
 
-    sentence: str
-    is_well: bool
-    queues: tuple[Queue, ...]
-    """The backlogs of the online machines that lack blocks, largest first."""
-    deficit_spark: Spark | None
-    traffic_spark: Spark | None
-
-
-def copies(status: ClusterStatus, history: History) -> Copies:
-    lacking = sorted(
-        (node for node in status.nodes if node.missing_bytes and node.liveness in UP),
-        key=lambda node: (-node.missing_bytes, node.name),
-    )
-    return Copies(
-        sentence=_sentence(status),
-        is_well=status.stored_health in WELL,
-        queues=tuple(
+    def __init__(self, status: ClusterStatus, history: History) -> None:
+        lacking = sorted(
+            (node for node in status.nodes if node.missing_bytes and node.liveness in UP),
+            key=lambda node: (-node.missing_bytes, node.name),
+        )
+        self.sentence = _sentence(status)
+        self.is_well = status.stored_health in WELL
+        self.queues = tuple(
             Queue(node.name, missing(node), percent(node.planned_count - node.missing_count, node.planned_count))
             for node in lacking
-        ),
-        deficit_spark=history.deficit(status.unix_ms),
-        traffic_spark=history.traffic(status.unix_ms),
-    )
+        )
+        """The backlogs of the online machines that lack blocks, largest first."""
+        self.deficit_spark = history.deficit(status.unix_ms)
+        self.traffic_spark = history.traffic(status.unix_ms)
 
 
 def left_bytes(status: ClusterStatus) -> int:

@@ -35,25 +35,25 @@ class Bar:
     free: int
 
 
-@dataclass(frozen=True, slots=True)
 class NodeCard:
     """A node's status, together with the texts and figures that its card shows."""
 
-    status: NodeStatus
-    is_up: bool
-    state: str
-    tone: str
-    """The colour of the card: "good", "busy", "warn" or "down"."""
-    bar: Bar
-    missing: str
-    absence: str
-    countdown_percent: int | None
-    """For an offline node, the percentage of the wait that has passed before other nodes replace its replicas."""
-    facts: tuple[tuple[str, str], ...]
-    """Pairs of label and value, such as the zone, version, address and uptime."""
-    page_url: str
-    machine: Machine | None = None
-    """The host, if the node shares it with other nodes. Their cards are adjacent."""
+    def __init__(self, node: NodeStatus, machine: Machine, status: ClusterStatus, largest_bytes: int) -> None:
+        self.status = node
+        self.is_up = node.liveness in UP
+        self.state = _state(node)
+        self.tone = _tone(node)
+        """The colour of the card: "good", "busy", "warn" or "down"."""
+        self.bar = _bar(node, largest_bytes)
+        self.missing = missing(node)
+        self.absence = _absence(node, status)
+        self.countdown_percent = _countdown(node) if not self.is_up else None
+        """For an offline node, the percentage of the wait that has passed before other nodes replace its replicas."""
+        self.facts = _facts(node, status)
+        """Pairs of label and value, such as the zone, version, address and uptime."""
+        self.page_url = _page_url(node, status)
+        self.machine = machine if len(machine.nodes) > 1 else None
+        """The host, if the node shares it with other nodes. Their cards are adjacent."""
 
 
 def cards(status: ClusterStatus) -> tuple[NodeCard, ...]:
@@ -62,7 +62,7 @@ def cards(status: ClusterStatus) -> tuple[NodeCard, ...]:
     """
     ordered = sorted(status.nodes, key=lambda node: (not node.is_me, node.liveness not in UP, node.name, node.id))
     largest_bytes = max((node.capacity_bytes for node in ordered), default=0) or 1
-    return tuple(_card(node, each, status, largest_bytes) for each in listed(ordered) for node in each.nodes)
+    return tuple(NodeCard(node, each, status, largest_bytes) for each in listed(ordered) for node in each.nodes)
 
 
 def online_summary(status: ClusterStatus) -> str:
@@ -75,23 +75,6 @@ def online_summary(status: ClusterStatus) -> str:
     said = f"{len(online)} of {counted(len(machines), 'machine', 'machines')} online"
     missing_count = sum(len(each.nodes) - each.online_count for each in online)
     return f"{said}, {counted(missing_count, 'disk', 'disks')} offline" if missing_count else said
-
-
-def _card(node: NodeStatus, machine: Machine, status: ClusterStatus, largest_bytes: int) -> NodeCard:
-    is_up = node.liveness in UP
-    return NodeCard(
-        status=node,
-        is_up=is_up,
-        state=_state(node),
-        tone=_tone(node),
-        bar=_bar(node, largest_bytes),
-        missing=missing(node),
-        absence=_absence(node, status),
-        countdown_percent=_countdown(node) if not is_up else None,
-        facts=_facts(node, status),
-        page_url=_page_url(node, status),
-        machine=machine if len(machine.nodes) > 1 else None,
-    )
 
 
 def _page_url(node: NodeStatus, status: ClusterStatus) -> str:

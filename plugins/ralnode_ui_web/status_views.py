@@ -26,7 +26,7 @@ from ralnode_ui_web.fragments import Fragments, Seen, View, fragments_of
 from ralnode_ui_web.live import Live
 from ralnode_ui_web.nodecards import cards
 from ralnode_ui_web.options import WebOptions
-from ralnode_ui_web.pages import make_page
+from ralnode_ui_web.pages import Page
 from ralnode_ui_web.replies import NO_STORE, Replies
 
 _LOG: Final = logging.getLogger("ralnode.ui web")
@@ -92,7 +92,7 @@ class StatusViews:
     def tab(self, request: Request, template: str, view: View, **values: Any) -> Response:
         """Render a page that the stream keeps up to date, passing `values` to its template."""
         view = view._replace(may_change=request.state.who.may_change)
-        page = make_page(self._node.status(), self.live.history)
+        page = Page(self._node.status(), self.live.history)
         part = fragments_of(self._templates, page, view)
         return self._replies.page(
             request, template, page=page, part=part, tab=view.tab, live_url=self._live_url(view, part), **values
@@ -146,7 +146,7 @@ class StatusViews:
         cache = self._rendered[1]
         if view not in cache:
             assert self.live.status is not None, "there was a look"
-            cache[view] = fragments_of(self._templates, make_page(self.live.status, self.live.history), view)
+            cache[view] = fragments_of(self._templates, Page(self.live.status, self.live.history), view)
         return cache[view]
 
 

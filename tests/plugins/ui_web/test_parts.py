@@ -11,7 +11,7 @@ from page_status import NOW_MS, entry, node, status
 from ralnode.api import CheckStatus, EventLine, Health, Liveness, PlanChange
 from ralnode.api.tree_answers import HolderLine
 from ralnode_ui_web import blockmap, words
-from ralnode_ui_web.copies import copies
+from ralnode_ui_web.copies import Copies
 from ralnode_ui_web.filelist import Query, Row, page_of, short, state
 from ralnode_ui_web.history import SAMPLES_MAX, History
 from ralnode_ui_web.nodecards import Bar, cards, missing
@@ -140,7 +140,7 @@ def test_a_page_that_answers_only_its_own_machine_is_no_link_on_others(url: str,
 def test_the_machine_that_lacks_most_comes_first() -> None:
     late = {"planned_count": 120, "missing_count": 20, "missing_bytes": GB}
     nodes = (node("attic", **late), node("cellar", **late | {"missing_bytes": 2 * GB}), node("desk"))
-    shown = copies(replace(status(500), nodes=nodes), History())
+    shown = Copies(replace(status(500), nodes=nodes), History())
     assert shown.sentence == "3.0 GB to copy, about 3 min left."
     assert [(queue.node, queue.left, queue.percent) for queue in shown.queues] == [
         ("cellar", "2.0 GB to copy", 83),
@@ -159,7 +159,7 @@ def test_the_machine_that_lacks_most_comes_first() -> None:
     ],
 )
 def test_copies_are_complete_only_where_that_is_known(health: Health, awaited: tuple[str, ...], said: str) -> None:
-    shown = copies(replace(status(3), health=health, awaited=awaited), History())
+    shown = Copies(replace(status(3), health=health, awaited=awaited), History())
     assert (shown.sentence, shown.is_well) == (said, health is Health.HEALTHY)
 
 
