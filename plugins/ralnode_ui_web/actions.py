@@ -22,7 +22,7 @@ from ralnode.api.policy_text import SETTINGS, format_change, format_loss, parse_
 from ralnode.api.quantities import format_size, parse_size
 from ralnode_ui_web import compat, hashing
 from ralnode_ui_web.guard import Form
-from ralnode_ui_web.replies import Replies, Trouble, as_json, go_to, safe_path, wants_json
+from ralnode_ui_web.replies import Replies, Trouble, Views, as_json, go_to, safe_path, wants_json
 from ralnode_ui_web.words import address, sentence
 
 _SCRUB: Final = {
@@ -335,13 +335,12 @@ _DONE: Final[Mapping[str, Callable[[Mapping[str, Any]], str]]] = {
 """For each action, the function that turns its answer into a sentence for the user and the event log."""
 
 
-class Changing:
+class Changing(Views):
     """The routes under /actions and /api/v1/actions, which ask for confirmation and then perform an action."""
 
     def __init__(self, node: NodeApi, replies: Replies) -> None:
-        self._node = node
+        super().__init__(node, replies)
         self._actions = Actions(node)
-        self._replies = replies
 
     def routes(self) -> list[Route]:
         return [

@@ -91,12 +91,12 @@ class Site:
         self.app: ASGIApp = Guard(inner, auth, hosts, self._replies)
 
     async def start(self) -> None:
-        self._contents.thumbnails.start()
+        self._contents.thumbnails.decoders.start()
         await self._status_views.start()
 
     async def stop(self) -> None:
         await self._status_views.stop()
-        await self._contents.thumbnails.stop()
+        await self._contents.thumbnails.decoders.stop()
 
     async def root(self, _request: Request) -> Response:
         return RedirectResponse("/files", 302)

@@ -18,12 +18,12 @@ from ralnode.api.serve import group_of
 from ralnode_ui_web import bounds
 from ralnode_ui_web.accounts import ROLES, wall_ms
 from ralnode_ui_web.guard import Form
-from ralnode_ui_web.replies import Replies, go_to, safe_path, status_of
+from ralnode_ui_web.replies import Replies, Views, go_to, safe_path, status_of
 from ralnode_ui_web.visitors import Authenticator, Visitor
 from ralnode_ui_web.words import sentence
 
 
-class AuthViews:
+class AuthViews(Views):
     """The routes under /sign-in, /sign-out and /account. `password_changed` is called after a password is set, because
     the page may then have to listen on another address (see `server.py`).
     """
@@ -31,9 +31,8 @@ class AuthViews:
     def __init__(
         self, node: NodeApi, auth: Authenticator, replies: Replies, password_changed: Callable[[], None]
     ) -> None:
-        self._node = node
+        super().__init__(node, replies)
         self._auth = auth
-        self._replies = replies
         self._password_changed = password_changed
         self._tries = Buckets(bounds.SIGN_INS_PER_MINUTE / 60, bounds.SIGN_INS_PER_MINUTE)
         self._all_tries = Buckets(bounds.SIGN_INS_PER_MINUTE_ALL / 60, bounds.SIGN_INS_PER_MINUTE_ALL)

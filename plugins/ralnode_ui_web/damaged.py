@@ -16,17 +16,13 @@ from starlette.routing import Route
 from ralnode.api import Listed, NodeApi, Reading, RefusedError
 from ralnode.api.damaged import PAGE_FILES_MAX, DamagedFile, format_need
 from ralnode_ui_web.guard import parse_number
-from ralnode_ui_web.replies import Replies, as_json
+from ralnode_ui_web.replies import Views, as_json
 
 _FILES_SHOWN: Final = 200
 
 
-class DamagedList:
+class DamagedList(Views):
     """The routes under /damaged and /api/v1/damaged."""
-
-    def __init__(self, node: NodeApi, replies: Replies) -> None:
-        self._node = node
-        self._replies = replies
 
     def routes(self) -> list[Route]:
         return [

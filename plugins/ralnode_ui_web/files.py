@@ -25,19 +25,18 @@ from ralnode_ui_web.filelist import ORDER_NAMES, Query, is_listed, page_of, row_
 from ralnode_ui_web.fragments import View
 from ralnode_ui_web.media import TEXT, type_of
 from ralnode_ui_web.past import read_past, zone_name
-from ralnode_ui_web.replies import Replies, go_to, trouble_of
+from ralnode_ui_web.replies import Replies, Views, go_to, trouble_of
 from ralnode_ui_web.status_views import StatusViews
 from ralnode_ui_web.words import address, clock, listed, natural, sentence, version
 
 
-class Files:
+class Files(Views):
     """The routes under /files, /trash, /settings, /why and /damaged."""
 
     def __init__(self, node: NodeApi, status_views: StatusViews, replies: Replies, files_shown: int) -> None:
         self._files_shown = files_shown
-        self._node = node
+        super().__init__(node, replies)
         self._status_views = status_views
-        self._replies = replies
 
     def routes(self) -> list[Route]:
         return [

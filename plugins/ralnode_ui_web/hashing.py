@@ -14,7 +14,7 @@ from typing import Any, Final
 _N, _R, _P = 1 << 14, 8, 5
 """16 MiB and a third of a second; OWASP's low-memory equivalent of N = 2^17, p = 1."""
 
-_MEMORY_BYTES_MAX: Final = 64 * 1024 * 1024
+_MEMORY_BYTES_MAX: Final = 512 * 1024 * 1024
 _N_MAX, _R_MAX, _P_MAX = 1 << 18, 16, 16
 """Records with higher parameters are rejected."""
 
@@ -72,4 +72,4 @@ def same(one: str, other: str) -> bool:
 
 def _scrypt(password: str, salt: bytes, n: int, r: int, p: int) -> bytes:
     text = unicodedata.normalize("NFC", password).encode("utf-8", "surrogatepass")
-    return hashlib.scrypt(text, salt=salt, n=n, r=r, p=p, maxmem=_MEMORY_BYTES_MAX * 8, dklen=32)
+    return hashlib.scrypt(text, salt=salt, n=n, r=r, p=p, maxmem=_MEMORY_BYTES_MAX, dklen=32)

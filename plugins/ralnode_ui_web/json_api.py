@@ -63,11 +63,7 @@ class JsonApi:
         limit = parse_number(query.get("entries_limit", str(STATUS_ENTRIES)), "entries_limit", 0, STATUS_ENTRIES_MAX)
         found = [each for each in status.entries if _fits(each, query.get("q", ""), query.get("health", ""))]
         table = dataclasses.asdict(dataclasses.replace(status, entries=tuple(found[offset : offset + limit])))
-        table |= {
-            "entries_total": len(status.entries),
-            "entries_matching": len(found),
-            "entries_offset": offset,
-        }
+        table |= {"entries_total": len(status.entries), "entries_matching": len(found), "entries_offset": offset}
         return as_json({**table, **await self._old.keys(status, query)})
 
     async def me(self, request: Request) -> Response:
@@ -84,9 +80,8 @@ class JsonApi:
 
         A page has `limit` (200) entries; its `next` is the `start` of the following one.
         """
-        path, query = request.path_params.get("path", ""), request.query_params
+        path, query = request.path_params.get("path", "").strip("/"), request.query_params
         limit = parse_number(query.get("limit", str(FOLDER_PAGE)), "limit", 1, STATUS_ENTRIES_MAX)
-        path = path.strip("/")
         found = await self._node.tree.browse(path, query.get("start", ""), limit)
         if not found.is_folder:
             return as_json(dataclasses.asdict(await self._node.tree.describe(path)))

@@ -12,19 +12,15 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from ralnode.api import NodeApi, RalnodeError
-from ralnode_ui_web.replies import Replies, go_to, status_of
+from ralnode.api import RalnodeError
+from ralnode_ui_web.replies import Views, go_to, status_of
 from ralnode_ui_web.words import sentence
 
 _SCOPES: Final = {"write": "read and write", "read": "only read"}
 
 
-class KeyViews:
+class KeyViews(Views):
     """The routes under /account/keys. The guard admits only admins there."""
-
-    def __init__(self, node: NodeApi, replies: Replies) -> None:
-        self._node = node
-        self._replies = replies
 
     def routes(self) -> list[Route]:
         return [

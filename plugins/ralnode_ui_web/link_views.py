@@ -24,7 +24,7 @@ from ralnode_ui_web.content import send_file, send_tar
 from ralnode_ui_web.filelist import is_listed
 from ralnode_ui_web.guard import SHARED, parse_number
 from ralnode_ui_web.media import type_of
-from ralnode_ui_web.replies import Replies
+from ralnode_ui_web.replies import Replies, Views
 from ralnode_ui_web.words import quoted
 
 _PAGES_MAX: Final = 1_000_000
@@ -39,12 +39,11 @@ _PROBLEMS: Final = {
 _LOG: Final = logging.getLogger("ralnode.ui web")
 
 
-class LinkViews:
+class LinkViews(Views):
     """The route /s/SECRET/PATH, which the guard lets anybody read."""
 
     def __init__(self, node: NodeApi, replies: Replies, files_shown: int) -> None:
-        self._node = node
-        self._replies = replies
+        super().__init__(node, replies)
         self._files_shown = files_shown
         self._misses = Buckets(SIGN_INS_PER_MINUTE / 60, SIGN_INS_PER_MINUTE)
 

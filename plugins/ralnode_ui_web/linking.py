@@ -14,10 +14,10 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from ralnode.api import NodeApi, RalnodeError
+from ralnode.api import RalnodeError
 from ralnode.api.quantities import parse_duration
 from ralnode_ui_web.hosts import is_ip
-from ralnode_ui_web.replies import Replies, go_to, status_of
+from ralnode_ui_web.replies import Views, go_to, status_of
 from ralnode_ui_web.visitors import Visitor
 from ralnode_ui_web.words import sentence
 
@@ -25,12 +25,8 @@ _DURATIONS: Final = {"1h": "an hour", "1d": "a day", "7d": "a week", "30d": "30 
 _USUAL: Final = "7d"
 
 
-class Linking:
+class Linking(Views):
     """The routes under /account/links. The guard admits only admins there."""
-
-    def __init__(self, node: NodeApi, replies: Replies) -> None:
-        self._node = node
-        self._replies = replies
 
     def routes(self) -> list[Route]:
         return [

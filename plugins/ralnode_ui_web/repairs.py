@@ -58,13 +58,8 @@ def _unreadable(status: ClusterStatus) -> Iterator[Repair]:
         if is_any_away
         else "If you still have the file, add it again"
     )
-    yield Repair(
-        "error",
-        "Some files cannot be opened",
-        f"{listed([entry.name for entry in lost])}: parts are on no machine that is online. {hope}.",
-        "/damaged",
-        "Show them",
-    )
+    text = f"{listed([entry.name for entry in lost])}: parts are on no machine that is online. {hope}."
+    yield Repair("error", "Some files cannot be opened", text, "/damaged", "Show them")
 
 
 def _away(status: ClusterStatus) -> Iterator[Repair]:
@@ -93,14 +88,9 @@ def _away(status: ClusterStatus) -> Iterator[Repair]:
 def _drained(status: ClusterStatus) -> Iterator[Repair]:
     for node in _up(status):
         if node.activity == DRAINED:
-            yield Repair(
-                "info",
-                f"You can switch off {node.name}",
-                "Everything on it is safe on other machines.",
-                f"/actions/stop?node={quote(node.id)}",
-                "Stop it",
-                needs_admin=True,
-            )
+            text = "Everything on it is safe on other machines."
+            link = f"/actions/stop?node={quote(node.id)}"
+            yield Repair("info", f"You can switch off {node.name}", text, link, "Stop it", needs_admin=True)
 
 
 def _room(status: ClusterStatus) -> Iterator[Repair]:
@@ -120,10 +110,13 @@ def _room(status: ClusterStatus) -> Iterator[Repair]:
     if fit:
         node = max(fit, key=_spare_bytes)
         text = f"The disk of {node.name} has room: raise its capacity to at least {format_size(node.capacity_bytes + lacking)}."
-        link = f"/machines/{quote(node.id)}"
-        yield Repair("warning", title, text, link, "Change its capacity", needs_admin=True)
+        yield _capacity_repair(node, title, text)
     else:
         yield Repair("warning", title, "Add a machine, free up disk space, or remove files.")
+
+
+def _capacity_repair(node: NodeStatus, title: str, text: str) -> Repair:
+    return Repair("warning", title, text, f"/machines/{quote(node.id)}", "Change its capacity", needs_admin=True)
 
 
 def _spare_bytes(node: NodeStatus) -> int:
@@ -135,36 +128,23 @@ def _overpromised(status: ClusterStatus) -> Iterator[Repair]:
     for node in _up(status):
         left = node.capacity_bytes - node.used_bytes
         if node.disk_total_bytes and node.disk_free_bytes < left:
-            yield Repair(
-                "warning",
-                f"{node.name} shares more space than its disk has",
-                f"Its capacity allows another {format_size(left)}, but only {format_size(node.disk_free_bytes)} are free. Lower the capacity, or free up disk space.",
-                f"/machines/{quote(node.id)}",
-                "Change its capacity",
-                needs_admin=True,
-            )
+            title = f"{node.name} shares more space than its disk has"
+            text = f"Its capacity allows another {format_size(left)}, but only {format_size(node.disk_free_bytes)} are free. Lower the capacity, or free up disk space."
+            yield _capacity_repair(node, title, text)
 
 
 def _read_only(status: ClusterStatus) -> Iterator[Repair]:
     for node in _up(status):
         if node.read_only_reason:
-            yield Repair(
-                "error",
-                f"{node.name} cannot store anything",
-                f"{node.read_only_reason}. Files on it can still be read.",
-                command="ralnode doctor",
-            )
+            text = f"{node.read_only_reason}. Files on it can still be read."
+            yield Repair("error", f"{node.name} cannot store anything", text, command="ralnode doctor")
 
 
 def _warned(status: ClusterStatus) -> Iterator[Repair]:
     for node in status.nodes:
         if node.other_warning:
-            yield Repair(
-                "error",
-                f"{node.name} needs attention",
-                sentence(node.other_warning),
-                command="ralnode doctor",
-            )
+            text = sentence(node.other_warning)
+            yield Repair("error", f"{node.name} needs attention", text, command="ralnode doctor")
 
 
 def _reported(status: ClusterStatus) -> Iterator[Repair]:
@@ -179,14 +159,9 @@ def _reported(status: ClusterStatus) -> Iterator[Repair]:
 def _alone(status: ClusterStatus) -> Iterator[Repair]:
     live = sum(1 for _ in _up(status))
     if live < status.default_copies:
-        yield Repair(
-            "warning",
-            f"Only {counted(live, 'machine', 'machines')} online for {status.default_copies} copies",
-            "Each copy needs its own machine: then nothing is lost when a disk dies.",
-            "/machines/add",
-            "Add a machine",
-            needs_admin=True,
-        )
+        title = f"Only {counted(live, 'machine', 'machines')} online for {status.default_copies} copies"
+        text = "Each copy needs its own machine: then nothing is lost when a disk dies."
+        yield Repair("warning", title, text, "/machines/add", "Add a machine", needs_admin=True)
 
 
 def _different_plans(status: ClusterStatus) -> Iterator[Repair]:
@@ -196,12 +171,8 @@ def _different_plans(status: ClusterStatus) -> Iterator[Repair]:
             planners.setdefault(node.planner, []).append(node.name)
     if len(planners) > 1:
         used = "; ".join(f"{planner} on {listed(sorted(names))}" for planner, names in sorted(planners.items()))
-        yield Repair(
-            "warning",
-            "Machines use different planners",
-            f"{used}. Some blocks may get too many or too few copies. Use the same planner on all machines.",
-            command="ralnode plugins",
-        )
+        text = f"{used}. Some blocks may get too many or too few copies. Use the same planner on all machines."
+        yield Repair("warning", "Machines use different planners", text, command="ralnode plugins")
     versions = sorted({node.version for node in _up(status) if node.version})
     if len(versions) > 1:
         yield Repair(

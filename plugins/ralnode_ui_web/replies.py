@@ -15,6 +15,7 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 
 from ralnode.api import (
+    NodeApi,
     NotFoundError,
     RalnodeError,
     RefusedError,
@@ -137,3 +138,11 @@ class Replies:
             )
         asked = request.url.path + (f"?{request.url.query}" if request.url.query else "")
         return go_to(f"/sign-in?next={quote(asked, safe='')}")
+
+
+class Views:
+    """The base of a group of routes that query the node and render pages."""
+
+    def __init__(self, node: NodeApi, replies: Replies) -> None:
+        self._node = node
+        self._replies = replies

@@ -135,11 +135,8 @@ class WebUi:
         """
         found: dict[str, Any] = {}
         if action == "link":
-            base = self.url.removesuffix("/")
-            found |= {
-                "link": f"{base}/sign-in/link?code={await self._accounts.new_link()}",
-                "link_seconds": LINK_SECONDS,
-            }
+            found["link"] = f"{self.url}sign-in/link?code={await self._accounts.new_link()}"
+            found["link_seconds"] = LINK_SECONDS
         elif action == "password":
             await self._accounts.set_password(str(params["role"]), str(params["password"]))
             self._auth.sessions.end_role(str(params["role"]))
@@ -182,7 +179,7 @@ class WebUi:
         reach.
         """
         host = self._listener.host or self._wanted_host()
-        if not _is_any(host):
+        if not (is_ip(host) and ipaddress.ip_address(host).is_unspecified):
             return host
         try:
             status = self._context.node.status()
@@ -232,13 +229,6 @@ class WebUi:
 
 def _is_loopback(host: str) -> bool:
     return ipaddress.ip_address(host).is_loopback if is_ip(host) else host == "localhost"
-
-
-def _is_any(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_unspecified
-    except ValueError:
-        return False
 
 
 async def _tls(certificate: Certificate | None) -> ssl.SSLContext | None:

@@ -27,7 +27,7 @@ from ralnode_ui_web.live import Live
 from ralnode_ui_web.nodecards import cards
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.pages import Page
-from ralnode_ui_web.replies import NO_STORE, Replies
+from ralnode_ui_web.replies import NO_STORE, Replies, Views
 
 _LOG: Final = logging.getLogger("ralnode.ui web")
 _REMEMBERED_PAGES_MAX: Final = 128
@@ -35,17 +35,16 @@ _BEAT_SECONDS: Final = 2.0
 """The time between heartbeats in a stream. After two missed beats, page.js reports that the node does not answer."""
 
 
-class StatusViews:
+class StatusViews(Views):
     """The routes under /machines, /details and /live. It owns the sampling task, which runs between `start` and
     `stop`.
     """
 
     def __init__(self, node: NodeApi, options: WebOptions, templates: Environment, replies: Replies) -> None:
         self.live = Live(node, _LOG)
-        self._node = node
+        super().__init__(node, replies)
         self._options = options
         self._templates = templates
-        self._replies = replies
         self._shown: OrderedDict[str, Seen] = OrderedDict()
         self._rendered: tuple[int, dict[View, Fragments]] = (0, {})
         self._task: asyncio.Task[None] | None = None

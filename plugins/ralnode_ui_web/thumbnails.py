@@ -30,7 +30,7 @@ class Thumbnails:
 
     def __init__(self, node: NodeApi) -> None:
         self._node = node
-        self._decoders = Decoders()
+        self.decoders = Decoders()
         self._turns = asyncio.Semaphore(bounds.DECODERS_MAX)
         self._locks: WeakValueDictionary[bytes, asyncio.Lock] = WeakValueDictionary()
         self._waiting_count = 0
@@ -38,12 +38,6 @@ class Thumbnails:
         """The CIDs that could not be decoded, oldest first. They are not saved, because the cause may have been a busy
         machine.
         """
-
-    def start(self) -> None:
-        self._decoders.start()
-
-    async def stop(self) -> None:
-        await self._decoders.stop()
 
     async def get(self, file: Reading, is_abandoned: Callable[[], Awaitable[bool]]) -> bytes:
         """Return a file's thumbnail as WebP, or empty bytes if none can be made. `is_abandoned` tells whether the
@@ -75,6 +69,6 @@ class Thumbnails:
             async with self._turns:
                 if await is_abandoned():
                     raise UnavailableError("nobody waits for this picture any more")
-                return await self._decoders.thumbnail(file)
+                return await self.decoders.thumbnail(file)
         finally:
             self._waiting_count -= 1

@@ -33,7 +33,7 @@ from ralnode.api.limits import FORBIDDEN_IN_NAMES
 from ralnode.api.quantities import format_size
 from ralnode_ui_web.bounds import DRAIN_BYTES_MAX, DRAIN_SECONDS_MAX, UPLOAD_STALL_SECONDS, UPLOADS_MAX
 from ralnode_ui_web.multipart import MultipartReader, boundary_of
-from ralnode_ui_web.replies import ForbiddenError, Replies, Trouble, as_json, go_to, trouble_of, wants_json
+from ralnode_ui_web.replies import ForbiddenError, Replies, Trouble, Views, as_json, go_to, trouble_of, wants_json
 from ralnode_ui_web.visitors import Visitor
 
 _FOLDER: Final = "there is a folder called {}. Nothing was stored. Give the file another name"
@@ -42,12 +42,11 @@ _REFUSAL_SECONDS: Final = 120.0
 _BOTH: Final = "Another file is called {}, so this one is kept as {}."
 
 
-class Uploading:
+class Uploading(Views):
     """The routes /actions/upload and /api/v1/upload."""
 
     def __init__(self, node: NodeApi, replies: Replies) -> None:
-        self._node = node
-        self._replies = replies
+        super().__init__(node, replies)
         self._running = 0
         self._refusals: dict[tuple[str, int, int], tuple[float, str]] = {}
         """For each upload that was refused halfway, an expiry time and the reason. The key is its path, size and date."""
@@ -119,12 +118,8 @@ class Uploading:
             if not part.filename:
                 continue
             name = fields.get("name", "").strip() or _base_name(part.filename)
-            size = str(reader.rest_of(int(length)))
-            query = {
-                "name": name,
-                "size": size,
-                **{key: fields.get(key, "") for key in ("copies", "folder", "replace")},
-            }
+            query = {key: fields.get(key, "") for key in ("copies", "folder", "replace")}
+            query |= {"name": name, "size": str(reader.rest_of(int(length)))}
             added = await self._add(request.state.who, _content(query), _only_file(reader))
             if wants_json(request):
                 return as_json({"added": [added]}, 201)

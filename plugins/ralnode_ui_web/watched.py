@@ -14,20 +14,16 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from ralnode.api import Liveness, NodeApi, NodeStatus, NotFoundError, RalnodeError
+from ralnode.api import Liveness, NodeStatus, NotFoundError, RalnodeError
 from ralnode.api.left_out import explain_failure
-from ralnode_ui_web.replies import Replies
+from ralnode_ui_web.replies import Views
 
 _FILES_SHOWN: Final = 200
 _ANSWER_SECONDS: Final = 5.0
 
 
-class WatchedFolders:
+class WatchedFolders(Views):
     """The route /watched."""
-
-    def __init__(self, node: NodeApi, replies: Replies) -> None:
-        self._node = node
-        self._replies = replies
 
     def routes(self) -> list[Route]:
         return [Route("/watched", self.show)]
