@@ -17,11 +17,37 @@ import aiosqlite
 from ralnode.api.database import database_uri
 from ralnode.dag import cid as cids
 from ralnode_gateway_pinning import schema
-from ralnode_gateway_pinning.created import CreatedClock
 from ralnode_gateway_pinning.model import Pin, State, Wish
 from ralnode_gateway_pinning.query import Query
 
 _COLUMNS: Final = "request_id, cid, name, origins, meta, state, created_ms, client, details"
+
+
+class CreatedClock:
+    """A source of strictly increasing times in milliseconds, even if the machine's clock is set back."""
+
+    def __init__(self, last_ms: int) -> None:
+        self._last_ms = last_ms
+
+    @classmethod
+    async def load(cls, db: aiosqlite.Connection) -> CreatedClock:
+        """Return a clock that continues after the newest stored pin. Equal times in the database are first moved apart,
+        keeping the listing's order.
+        """
+        clock, moved = cls(0), []
+        oldest_first = "SELECT request_id, created_ms FROM pins ORDER BY created_ms, request_id DESC"
+        for request_id, stored_ms in await db.execute_fetchall(oldest_first):
+            if (unique_ms := clock.next_ms(stored_ms)) != stored_ms:
+                moved.append((unique_ms, request_id))
+        if moved:
+            await db.executemany("UPDATE pins SET created_ms = ? WHERE request_id = ?", moved)
+            await db.commit()
+        return clock
+
+    def next_ms(self, now_ms: int) -> int:
+        """Return `now_ms`, or one millisecond after the previous result if that is later."""
+        self._last_ms = max(now_ms, self._last_ms + 1)
+        return self._last_ms
 
 
 class Book:

@@ -1,6 +1,6 @@
 """The evaluation of a request's preconditions against the current files and locks.
 
-It covers HTTP's conditional headers (RFC 9110, section 13) and WebDAV's `If` header, which `conditions.py` parses.
+It covers HTTP's conditional headers (RFC 9110, section 13) and WebDAV's `If` header, which `call.py` parses.
 `reading.py` and `writing.py` call it before they act.
 """
 
@@ -10,8 +10,7 @@ from typing import Final
 
 from ralnode.api import ANY, Condition, Item, NotFoundError, Tree
 from ralnode.api.httpconditions import status_of
-from ralnode_gateway_webdav.call import Call, path_in
-from ralnode_gateway_webdav.conditions import StateList
+from ralnode_gateway_webdav.call import Call, StateList, path_in
 from ralnode_gateway_webdav.documents import DavError
 from ralnode_gateway_webdav.locks import Locks
 from ralnode_gateway_webdav.spelling import path_to_find

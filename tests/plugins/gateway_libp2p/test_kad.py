@@ -20,8 +20,7 @@ from ralnode_gateway_libp2p.fields import with_length
 from ralnode_gateway_libp2p.host import Host
 from ralnode_gateway_libp2p.inbox import EndedError, read_message
 from ralnode_gateway_libp2p.kad import CLOSEST_COUNT, Peer, closest
-from ralnode_gateway_libp2p.kad_client import PublicDht
-from ralnode_gateway_libp2p.kad_lookup import AT_ONCE, Lookup
+from ralnode_gateway_libp2p.kad_client import AT_ONCE, Lookup, PublicDht
 from ralnode_gateway_libp2p.kad_server import Providers
 from ralnode_gateway_libp2p.limits import PROVIDED_MAX, PROVIDERS_PER_KEY_MAX, PROVIDERS_SECONDS_MAX
 from ralnode_gateway_libp2p.multiaddr import Place

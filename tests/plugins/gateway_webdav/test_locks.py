@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from webdav_drive import Answer, Drive
 
 from ralnode_gateway_webdav import locks
-from ralnode_gateway_webdav.conditions import State, StateList, read_if
+from ralnode_gateway_webdav.call import State, StateList, read_if
 from ralnode_gateway_webdav.documents import DavError
 from ralnode_gateway_webdav.locks import Locks
 
