@@ -7,10 +7,11 @@ must be the one that the request was sent to, or a configured host.
 
 from __future__ import annotations
 
-import ipaddress
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 from urllib.parse import urlsplit
+
+from ralnode.api.peer_text import is_ip
 
 _PORTS: Final = {"http": 80, "https": 443}
 
@@ -87,11 +88,3 @@ def split_host(header: str) -> tuple[str, int]:
         return (parts.hostname or "").lower().rstrip("."), parts.port or 0
     except ValueError:
         return "", 0
-
-
-def is_ip(name: str) -> bool:
-    try:
-        ipaddress.ip_address(name)
-    except ValueError:
-        return False
-    return True

@@ -15,8 +15,8 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from ralnode.api import RalnodeError
+from ralnode.api.peer_text import is_ip
 from ralnode.api.quantities import parse_duration
-from ralnode_ui_web.hosts import is_ip
 from ralnode_ui_web.replies import Views, go_to, status_of
 from ralnode_ui_web.visitors import Visitor
 from ralnode_ui_web.words import sentence

@@ -16,11 +16,12 @@ from typing import Any
 
 from ralnode.api import ConfigError, Context, LocalError, RalnodeError, UnavailableError, UsageError
 from ralnode.api.certificate import Certificate
+from ralnode.api.peer_text import is_ip
 from ralnode.api.serve import AsgiServer, BoundedBodyProtocol, Limits, bind_port
 from ralnode_ui_web.accounts import ROLES, Accounts
 from ralnode_ui_web.app import Site
 from ralnode_ui_web.bounds import CLOSE_SECONDS, CONNECTIONS_MAX, LINK_SECONDS, TOKEN_DAYS
-from ralnode_ui_web.hosts import Hosts, is_ip
+from ralnode_ui_web.hosts import Hosts
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.visitors import Authenticator
 
