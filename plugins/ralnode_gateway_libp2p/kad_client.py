@@ -36,7 +36,9 @@ class _State(Enum):
 
 
 class Lookup:
-    """One lookup. It is over when the closest servers that have not failed have all answered."""
+    """The state of one iterative Kademlia lookup, without IO. It is over when the closest servers that have not failed
+    have all answered.
+    """
 
     def __init__(self, key: bytes, seeds: Iterable[Peer]) -> None:
         self._key = key

@@ -24,7 +24,9 @@ _COLUMNS: Final = "request_id, cid, name, origins, meta, state, created_ms, clie
 
 
 class CreatedClock:
-    """A source of strictly increasing times in milliseconds, even if the machine's clock is set back."""
+    """A source of strictly increasing times in milliseconds, even if the machine's clock is set back. Clients page
+    through pins by their `created` time, so one of two pins with equal times could be skipped.
+    """
 
     def __init__(self, last_ms: int) -> None:
         self._last_ms = last_ms

@@ -44,7 +44,9 @@ class StateList:
 
 
 def read_if(header: str) -> list[StateList]:
-    """Parse an `If` header. Raises DavError if it is malformed."""
+    """Parse an `If` header (RFC 4918, section 10.4). It holds lists of lock tokens and ETags, and is true if at least
+    one list holds; `preconditions.py` evaluates them. Raises DavError if the header is malformed.
+    """
     found: list[StateList] = []
     url, states, is_wanted = "", None, True
     for begins, ends, negates, link, etag in _parts(header):

@@ -117,8 +117,8 @@ class Writing:
         return Response(status_code=204)
 
     async def copy_or_move(self, call: Call) -> Response:
-        """Copy or move the request's target to `new`. An item that is already there goes to the trash, if the Overwrite
-        header allows that.
+        """Copy or move the request's target to its Destination. An item that is already there goes to the trash, if the
+        Overwrite header allows that.
         """
         new = await path_to_write(self._node.tree, self._locks, call, destination_of(call))
         old, is_move = call.path, call.method == "MOVE"
