@@ -1,6 +1,6 @@
 """The IPFS gateway's ASGI application, which `server.py` serves.
 
-It admits each request through `turns.py`, and passes it to `trustless.py` for blocks and CARs, `pathway.py` for other
+It admits each request through `request_limiter.py`, and passes it to `trustless.py` for blocks and CARs, `path_gateway.py` for other
 content, or `routing.py`. It turns their errors into HTTP statuses.
 """
 
@@ -19,11 +19,11 @@ from ralnode.dag.errors import DagError
 from ralnode.dag.trustless import GatewayError
 from ralnode_gateway_ipfs.answer import Answer, CutShortError, not_modified, refusal, send_answer
 from ralnode_gateway_ipfs.options import IpfsOptions
-from ralnode_gateway_ipfs.pathway import answer_path
+from ralnode_gateway_ipfs.path_gateway import answer_path
 from ralnode_gateway_ipfs.request import ContentRequest, Form, read_content_request
+from ralnode_gateway_ipfs.request_limiter import Turns
 from ralnode_gateway_ipfs.routing import PREFIX, Routing
 from ralnode_gateway_ipfs.trustless import answer_trustless
-from ralnode_gateway_ipfs.turns import Turns
 
 _METHODS: Final = ("GET", "HEAD", "OPTIONS")
 

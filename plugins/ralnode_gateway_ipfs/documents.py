@@ -1,6 +1,6 @@
 """The Path Gateway's responses for blocks that are IPLD documents, such as DAG-CBOR or DAG-JSON, instead of files.
 
-`pathway.py` calls this module to send a block unchanged, converted to another codec, or as an HTML page. The codecs are
+`path_gateway.py` calls this module to send a block unchanged, converted to another codec, or as an HTML page. The codecs are
 in `ralnode.dag`. A dag-pb block is converted through its logical format: https://ipld.io/specs/codecs/dag-pb/spec/
 """
 

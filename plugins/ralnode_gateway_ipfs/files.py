@@ -1,6 +1,6 @@
 """The Path Gateway's responses for UnixFS files: whole or in byte ranges, streamed with bounded memory.
 
-`pathway.py` calls `answer_file`. The media type comes from the file's name, or else from its first bytes.
+`path_gateway.py` calls `answer_file`. The media type comes from the file's name, or else from its first bytes.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The HTML listing of a UnixFS directory, which `pathway.py` streams while the directory is read.
+"""The HTML listing of a UnixFS directory, which `path_gateway.py` streams while the directory is read.
 
 Sizes come from the directory's links, so no child is opened for them. The first 5,000 dag-pb children are opened to see
 whether they are folders, because rclone needs a folder's link to end with a slash.

@@ -2,7 +2,7 @@
 with it.
 
 It has its own small libp2p stack. From the bottom up, that is TCP (`tcp.py`), encryption (`noise.py`), streams
-(`yamux.py`) and the host (`host.py`). Bitswap (`serving.py`, `fetching.py`), mDNS (`discovery.py`) and the DHT
+(`yamux.py`) and the host (`host.py`). Bitswap (`bitswap_server.py`, `bitswap_client.py`), mDNS (`discovery.py`) and the DHT
 (`kad*.py`) run on top. Start reading at `gateway.py`, which puts them together.
 """
 

@@ -20,24 +20,24 @@ from ralnode.api.lan import is_lan, usable
 from ralnode.api.serve import bind_port
 from ralnode.dag import cid as cids
 from ralnode_gateway_libp2p import limits, multiaddr, peerid
+from ralnode_gateway_libp2p.bitswap_client import BitswapClient, Fetching
+from ralnode_gateway_libp2p.bitswap_server import Serving
 from ralnode_gateway_libp2p.connection import Connection, Handler
 from ralnode_gateway_libp2p.discovery import Neighbours
-from ralnode_gateway_libp2p.fetching import BitswapClient, Fetching
 from ralnode_gateway_libp2p.host import Host
+from ralnode_gateway_libp2p.identify import Identify
 from ralnode_gateway_libp2p.inbox import read_message
 from ralnode_gateway_libp2p.kad import LAN as LAN_DHT
 from ralnode_gateway_libp2p.kad_client import PublicDht
 from ralnode_gateway_libp2p.kad_server import LanDht
+from ralnode_gateway_libp2p.lookup_limiter import Pace
 from ralnode_gateway_libp2p.message import PROTOCOL as BITSWAP
 from ralnode_gateway_libp2p.message import decode
 from ralnode_gateway_libp2p.multiaddr import Place, is_public
 from ralnode_gateway_libp2p.multistream import NotSpokenError
 from ralnode_gateway_libp2p.options import Libp2pOptions
-from ralnode_gateway_libp2p.pace import Pace
 from ralnode_gateway_libp2p.peerid import PeerId
-from ralnode_gateway_libp2p.providing import Provider
-from ralnode_gateway_libp2p.services import Identify
-from ralnode_gateway_libp2p.serving import Serving
+from ralnode_gateway_libp2p.reprovider import Provider
 from ralnode_gateway_libp2p.tcp import now
 from ralnode_gateway_libp2p.yamux import Stream
 

@@ -18,8 +18,8 @@ from ralnode_gateway_libp2p.fields import with_length
 from ralnode_gateway_libp2p.host import Host
 from ralnode_gateway_libp2p.inbox import read_message
 from ralnode_gateway_libp2p.kad import Kind, Message, Peer
+from ralnode_gateway_libp2p.lookup_limiter import Pace
 from ralnode_gateway_libp2p.multiaddr import Place
-from ralnode_gateway_libp2p.pace import Pace
 from ralnode_gateway_libp2p.peerid import PeerId
 from ralnode_gateway_libp2p.tcp import now
 from ralnode_gateway_libp2p.yamux import Stream

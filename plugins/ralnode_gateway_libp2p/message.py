@@ -1,6 +1,6 @@
 """The wire format of Bitswap 1.2, the protocol with which IPFS peers request and send blocks.
 
-`gateway.py` decodes incoming messages, and `fetching.py` and `serving.py` encode outgoing ones. See
+`gateway.py` decodes incoming messages, and `bitswap_client.py` and `bitswap_server.py` encode outgoing ones. See
 https://specs.ipfs.tech/bitswap-protocol/
 """
 

@@ -1,7 +1,7 @@
 """The plugin that implements the IPFS Pinning Service API, so that IPFS Desktop and `ipfs pin remote` can pin content
 to the pool.
 
-`app.py` accepts pins, `book.py` stores them, and `worker.py` pulls their content from IPFS nodes or HTTP gateways. See
+`app.py` accepts pins, `pin_store.py` stores them, and `worker.py` pulls their content from IPFS nodes or HTTP gateways. See
 https://ipfs.github.io/pinning-services-api-spec/ (version 1.0.0, frozen).
 """
 

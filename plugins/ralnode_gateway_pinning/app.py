@@ -26,9 +26,9 @@ from ralnode.api import ConfigError, NodeApi, NotFoundError, RalnodeError
 from ralnode.api.database import remedy_for
 from ralnode.api.files import atomic_write
 from ralnode.dag import cid as cids
-from ralnode_gateway_pinning.book import Book
 from ralnode_gateway_pinning.model import Pin, RefusedRequestError, State, bad_request, read_wish
 from ralnode_gateway_pinning.options import PinningOptions
+from ralnode_gateway_pinning.pin_store import Book
 from ralnode_gateway_pinning.query import Query
 from ralnode_gateway_pinning.worker import Worker
 

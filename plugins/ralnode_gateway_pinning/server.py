@@ -15,8 +15,8 @@ from ralnode.api import ConfigError, Context, LocalError
 from ralnode.api.certificate import Certificate
 from ralnode.api.serve import AsgiServer, BoundedBodyProtocol, Limits, bind_port
 from ralnode_gateway_pinning.app import PinningApp, load_token
-from ralnode_gateway_pinning.book import Book
 from ralnode_gateway_pinning.options import PinningOptions
+from ralnode_gateway_pinning.pin_store import Book
 from ralnode_gateway_pinning.worker import Worker
 
 TOKEN_FILE = "pinning.token"  # noqa: S105 - the name of a file

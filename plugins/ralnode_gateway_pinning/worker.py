@@ -1,6 +1,6 @@
 """The background work of the pinning service: pulling each pin's content into the pool.
 
-A few pins are pulled at a time, oldest first, from the sources that `places.py` lists. A failed pull is retried with
+A few pins are pulled at a time, oldest first, from the sources that `sources.py` lists. A failed pull is retried with
 growing pauses until `give_up_minutes` have passed. Unfinished pins resume after a restart.
 """
 
@@ -14,10 +14,10 @@ from typing import Final
 
 from ralnode.api import NodeApi, RalnodeError, RefusedError, StorageFullError, UnavailableError
 from ralnode.api.database import is_full
-from ralnode_gateway_pinning.book import Book
 from ralnode_gateway_pinning.model import Pin, State
 from ralnode_gateway_pinning.options import PinningOptions
-from ralnode_gateway_pinning.places import places
+from ralnode_gateway_pinning.pin_store import Book
+from ralnode_gateway_pinning.sources import places
 
 RETRY_SECONDS: Final = 5.0
 RETRY_SECONDS_MAX: Final = 300.0

@@ -1,7 +1,7 @@
 """The plugin that serves the pool as a network drive over WebDAV (RFC 4918), for Finder, GNOME, KDE, Windows, phones,
 Kodi and rclone.
 
-Start reading at `app.py`, which passes each request to `reading.py` or `writing.py`.
+Start reading at `app.py`, which passes each request to `read_methods.py` or `write_methods.py`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The WebDAV gateway's ASGI application, which `server.py` serves.
 
 It authenticates each request with HTTP Basic against the node's access keys, resolves the path, and checks the key's
-rights. It then calls the method's handler in `reading.py` or `writing.py`, and turns errors into HTTP statuses.
+rights. It then calls the method's handler in `read_methods.py` or `write_methods.py`, and turns errors into HTTP statuses.
 """
 
 from __future__ import annotations
@@ -37,9 +37,9 @@ from ralnode.api.httprange import UnsatisfiableError
 from ralnode_gateway_webdav.call import Call, path_of
 from ralnode_gateway_webdav.documents import DavError, error
 from ralnode_gateway_webdav.locks import Locks
-from ralnode_gateway_webdav.reading import XML, Reading
+from ralnode_gateway_webdav.read_methods import XML, Reading
 from ralnode_gateway_webdav.spelling import path_to_find, path_to_write
-from ralnode_gateway_webdav.writing import Writing
+from ralnode_gateway_webdav.write_methods import Writing
 
 READS: Final = ("GET", "HEAD", "PROPFIND")
 _STATUSES: Final[tuple[tuple[type[RalnodeError], int], ...]] = (

@@ -1,6 +1,6 @@
 """The verification of the checksums that a WebDAV client sends with a body.
 
-The headers are Content-MD5, ownCloud's OC-Checksum, and the digests of RFC 9530 and RFC 3230. `writing.py` checks an
+The headers are Content-MD5, ownCloud's OC-Checksum, and the digests of RFC 9530 and RFC 3230. `write_methods.py` checks an
 upload before committing it, and `call.py` checks XML bodies.
 """
 

@@ -1,4 +1,4 @@
-"""The table of WebDAV write locks on this node, which `writing.py` checks before each change.
+"""The table of WebDAV write locks on this node, which `write_methods.py` checks before each change.
 
 Locks are kept in memory and vanish on a restart. They bind only this gateway's clients; other nodes and other gateways
 do not see them.

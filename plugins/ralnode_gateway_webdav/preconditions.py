@@ -1,7 +1,7 @@
 """The evaluation of a request's preconditions against the current files and locks.
 
 It covers HTTP's conditional headers (RFC 9110, section 13) and WebDAV's `If` header, which `call.py` parses.
-`reading.py` and `writing.py` call it before they act.
+`read_methods.py` and `write_methods.py` call it before they act.
 """
 
 from __future__ import annotations

@@ -23,7 +23,7 @@ from ralnode.api.quantities import format_size, parse_size
 from ralnode_ui_web import compat, hashing
 from ralnode_ui_web.guard import Form
 from ralnode_ui_web.replies import Replies, Trouble, Views, as_json, go_to, safe_path, wants_json
-from ralnode_ui_web.words import address, sentence
+from ralnode_ui_web.text_format import address, sentence
 
 _SCRUB: Final = {
     "start": (

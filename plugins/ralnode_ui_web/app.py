@@ -31,13 +31,13 @@ from ralnode_ui_web.guard import Guard, log_failure
 from ralnode_ui_web.hosts import Hosts
 from ralnode_ui_web.json_api import JsonApi
 from ralnode_ui_web.key_views import KeyViews
+from ralnode_ui_web.link_admin_views import Linking
 from ralnode_ui_web.link_views import LinkViews
-from ralnode_ui_web.linking import Linking
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.pages import make_templates
 from ralnode_ui_web.replies import NO_STORE, Replies, Trouble, trouble_of
 from ralnode_ui_web.status_views import StatusViews
-from ralnode_ui_web.uploading import Uploading
+from ralnode_ui_web.upload_views import Uploading
 from ralnode_ui_web.visitors import Authenticator
 from ralnode_ui_web.watched import WatchedFolders
 

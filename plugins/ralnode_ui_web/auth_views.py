@@ -19,8 +19,8 @@ from ralnode_ui_web import bounds
 from ralnode_ui_web.accounts import ROLES, wall_ms
 from ralnode_ui_web.guard import Form
 from ralnode_ui_web.replies import Replies, Views, go_to, safe_path, status_of
+from ralnode_ui_web.text_format import sentence
 from ralnode_ui_web.visitors import Authenticator, Visitor
-from ralnode_ui_web.words import sentence
 
 
 class AuthViews(Views):

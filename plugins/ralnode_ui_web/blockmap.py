@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from ralnode.api.tree_answers import HolderLine
-from ralnode_ui_web.words import percent
+from ralnode_ui_web.text_format import percent
 
 _FULL: Final = 9
 """The digit of a complete part, which is also the height of a row in SVG units."""

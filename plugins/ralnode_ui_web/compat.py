@@ -22,7 +22,7 @@ from ralnode.api import ClusterStatus, NodeApi, NotFoundError
 from ralnode_ui_web.bounds import STATUS_ENTRIES, STATUS_ENTRIES_MAX
 from ralnode_ui_web.guard import Form, parse_number
 from ralnode_ui_web.replies import NO_STORE, as_json
-from ralnode_ui_web.words import address
+from ralnode_ui_web.text_format import address
 
 _FORMULA: Final = ("=", "+", "-", "@", "\t", "\r")
 """Spreadsheets evaluate a cell that starts with one of these, and names come from other people."""

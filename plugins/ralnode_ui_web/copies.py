@@ -12,7 +12,7 @@ from ralnode.api import ClusterStatus, Health
 from ralnode.api.quantities import format_duration, format_size
 from ralnode_ui_web.history import History
 from ralnode_ui_web.nodecards import FULL, UP, WELL, missing
-from ralnode_ui_web.words import listed, percent
+from ralnode_ui_web.text_format import listed, percent
 
 
 @dataclass(frozen=True, slots=True)

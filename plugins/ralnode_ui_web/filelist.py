@@ -15,7 +15,7 @@ from ralnode.api.damaged import format_unreadable
 from ralnode.api.tree_answers import DeletedLine, ListingLine
 from ralnode_ui_web.bounds import QUERY_CHARS_MAX
 from ralnode_ui_web.media import type_of
-from ralnode_ui_web.words import address, counted, natural
+from ralnode_ui_web.text_format import address, counted, natural
 
 _RANK: Final = {health: rank for rank, health in enumerate(reversed(Health))}
 _SHORT_MAX: Final = 100

@@ -28,7 +28,7 @@ from ralnode_ui_web.fragments import View
 from ralnode_ui_web.media import TEXT, type_of
 from ralnode_ui_web.replies import Replies, Views, go_to, trouble_of
 from ralnode_ui_web.status_views import StatusViews
-from ralnode_ui_web.words import address, clock, listed, natural, sentence, version
+from ralnode_ui_web.text_format import address, clock, listed, natural, sentence, version
 
 _CALENDAR_MS: Final = range(-62_135_510_400_000, 253_402_214_400_000)
 """The Unix times that can be shown as dates: the years 1 to 9999, less a day at each end for time zones."""

@@ -13,7 +13,7 @@ from jinja2 import Environment
 from markupsafe import Markup, escape
 
 from ralnode_ui_web.pages import Page
-from ralnode_ui_web.words import key
+from ralnode_ui_web.text_format import key
 
 Fragments: TypeAlias = Mapping[str, Markup]
 _PARTS: Final = {

@@ -209,7 +209,7 @@ class Guard:
                 return Trouble(403, "Only an admin can do that, and you are signed in as a viewer.")
             lacking = Trouble(403, "This key does not have permission for that.")
             return lacking if who.by_token else self._replies.sign_in_first(request)
-        if method in _SAFE or request.url.path in _UPLOADS:  # uploading.py takes those bodies
+        if method in _SAFE or request.url.path in _UPLOADS:  # upload_views.py takes those bodies
             return None
         return await _take_body(request, passage.receive)
 

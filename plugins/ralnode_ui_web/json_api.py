@@ -2,7 +2,7 @@
 and events.
 
 Each route returns what the node's API reports. The docstrings of the handlers are published in the API reference.
-Changes go through `actions.py` and `uploading.py`.
+Changes go through `actions.py` and `upload_views.py`.
 """
 
 from __future__ import annotations

@@ -14,7 +14,7 @@ from starlette.routing import Route
 
 from ralnode.api import RalnodeError
 from ralnode_ui_web.replies import Views, go_to, status_of
-from ralnode_ui_web.words import sentence
+from ralnode_ui_web.text_format import sentence
 
 _SCOPES: Final = {"write": "read and write", "read": "only read"}
 

@@ -1,7 +1,7 @@
 """The pages that a visitor of a shared link sees: a plain listing or preview, and downloads through `content.py`.
 
 Visitors have no session and learn nothing about the pool. The node decides what a link opens. Its errors name paths and
-machines, so their text is never passed on. Admins create links in `linking.py`.
+machines, so their text is never passed on. Admins create links in `link_admin_views.py`.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from ralnode_ui_web.filelist import is_listed
 from ralnode_ui_web.guard import SHARED, parse_number
 from ralnode_ui_web.media import type_of
 from ralnode_ui_web.replies import Replies, Views
-from ralnode_ui_web.words import quoted
+from ralnode_ui_web.text_format import quoted
 
 _PAGES_MAX: Final = 1_000_000
 _PROBLEMS: Final = {

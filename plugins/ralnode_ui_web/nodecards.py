@@ -11,7 +11,7 @@ from typing import Final
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
 from ralnode.api.machines import Machine, by_host, listed, unit_of_copies
 from ralnode.api.quantities import format_duration, format_size
-from ralnode_ui_web.words import counted, percent
+from ralnode_ui_web.text_format import counted, percent
 
 UP: Final = (Liveness.ALIVE, Liveness.SUSPECT)
 """The liveness states in which a node counts as online."""

@@ -19,7 +19,7 @@ from ralnode_ui_web.history import History
 from ralnode_ui_web.nodecards import cards, online_summary
 from ralnode_ui_web.repairs import repairs
 from ralnode_ui_web.room import room
-from ralnode_ui_web.words import address, clock, counted, day, iso, marked, quoted, version
+from ralnode_ui_web.text_format import address, clock, counted, day, iso, marked, quoted, version
 
 _ICONS: Final = {
     Health.MOVING: "repairing",

@@ -16,7 +16,7 @@ from ralnode.api.problems import WATCH_KINDS
 from ralnode.api.quantities import format_duration, format_size
 from ralnode_ui_web.copies import left_bytes
 from ralnode_ui_web.nodecards import DRAINED, UP, WELL
-from ralnode_ui_web.words import counted, listed, sentence
+from ralnode_ui_web.text_format import counted, listed, sentence
 
 _SHOWN_MAX: Final = 20
 _ROOM_PART: Final = 0.1

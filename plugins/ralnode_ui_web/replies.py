@@ -23,7 +23,7 @@ from ralnode.api import (
     UnavailableError,
     UsageError,
 )
-from ralnode_ui_web.words import sentence
+from ralnode_ui_web.text_format import sentence
 
 NO_STORE: Final = {"Cache-Control": "no-store"}
 

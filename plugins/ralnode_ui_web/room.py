@@ -12,7 +12,7 @@ from ralnode.api import ClusterStatus
 from ralnode.api.machines import Machine, by_host, unit_of_copies
 from ralnode.api.quantities import format_size
 from ralnode_ui_web.nodecards import UP
-from ralnode_ui_web.words import counted
+from ralnode_ui_web.text_format import counted
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,7 +17,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ralnode.dag import cid as cids
-from ralnode_gateway_libp2p import discovery, kad, message, multiaddr, multistream, noise, peerid, services
+from ralnode_gateway_libp2p import discovery, kad, message, multiaddr, multistream, noise, peerid
+from ralnode_gateway_libp2p import identify as services
 from ralnode_gateway_libp2p.fields import Fields, WireError, put_number, put_part
 from ralnode_gateway_libp2p.inbox import EndedError, Inbox
 from ralnode_gateway_libp2p.message import Want

@@ -22,9 +22,9 @@ from ralnode_gateway_libp2p.fields import WireError, put_head, put_number, put_p
 from ralnode_gateway_libp2p.host import Host
 from ralnode_gateway_libp2p.inbox import EndedError
 from ralnode_gateway_libp2p.limits import CONNECTIONS_MAX, STREAMS_PER_PEER_MAX, WANTS_PER_PEER_MAX
+from ralnode_gateway_libp2p.lookup_limiter import Pace
 from ralnode_gateway_libp2p.message import PROTOCOL, Want, encode_wants
 from ralnode_gateway_libp2p.multiaddr import Place
-from ralnode_gateway_libp2p.pace import Pace
 from ralnode_gateway_libp2p.yamux import DATA, PING, SYN, WINDOW
 
 DICE = random.Random(7)
@@ -318,7 +318,7 @@ async def test_a_cancelled_block_leaves_no_half_sent_stream(lab: Lab) -> None:
 
 async def test_what_a_peer_says_without_asking_counts_too(monkeypatch: pytest.MonkeyPatch) -> None:
     """A message of 20,000 fields that mean nothing takes as long to read as one of wants."""
-    monkeypatch.setattr("ralnode_gateway_libp2p.pace.now", lambda: 0.0)
+    monkeypatch.setattr("ralnode_gateway_libp2p.lookup_limiter.now", lambda: 0.0)
     pace = Pace()
     async with asyncio.timeout(2):
         await pace.wait(b"kubo", 100)

@@ -14,7 +14,7 @@ from waits import free_port, until
 from ralnode.api import ConfigError
 from ralnode.api.serve import bind_port
 from ralnode.dag import cid as cids
-from ralnode_gateway_libp2p import kad, limits, multistream, providing, services
+from ralnode_gateway_libp2p import identify, kad, limits, multistream, reprovider
 from ralnode_gateway_libp2p.connection import Connection
 from ralnode_gateway_libp2p.fields import with_length
 from ralnode_gateway_libp2p.host import Host
@@ -139,8 +139,8 @@ class Servers:
 
 
 async def test_a_block_is_provided_and_found_through_the_public_dht(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(providing, "PROVIDE_PAUSE_SECONDS", 0.0)
-    monkeypatch.setattr(providing, "PROVIDE_RETRY_SECONDS", 0.2)
+    monkeypatch.setattr(reprovider, "PROVIDE_PAUSE_SECONDS", 0.0)
+    monkeypatch.setattr(reprovider, "PROVIDE_RETRY_SECONDS", 0.2)
     servers = Servers(40)
     await servers.start()
     entry = (str(Place("127.0.0.1", servers.hosts[0].port, servers.hosts[0].me.id)),)
@@ -173,10 +173,10 @@ async def test_who_was_met_for_one_question_is_nobody_to_fetch_from(lab: Lab) ->
     await attic.host.dial_apart(kubo.place)
     await until(lambda: kubo.host.connections, pause_seconds=0.01)
     (back,) = kubo.host.connections
-    stream = await back.open(services.PUSH)
+    stream = await back.open(identify.PUSH)
     await stream.send(with_length(kubo._identify.message(back)))
     stream.end()
-    await multistream.confirm(stream, services.PUSH)
+    await multistream.confirm(stream, identify.PUSH)
     with pytest.raises(EndedError):
         await stream.exactly(1)
     assert not attic.fetching.peers

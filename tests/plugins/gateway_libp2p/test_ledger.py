@@ -5,9 +5,9 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
+from ralnode_gateway_libp2p.bitswap_server import Ledger
 from ralnode_gateway_libp2p.limits import WANTS_PER_PEER_MAX
 from ralnode_gateway_libp2p.message import Want
-from ralnode_gateway_libp2p.serving import Ledger
 
 
 def want(number: int, priority: int = 1, *, is_cancel: bool = False) -> Want:

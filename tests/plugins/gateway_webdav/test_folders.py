@@ -7,7 +7,7 @@ import pytest
 from webdav_drive import Drive
 
 from ralnode.api import Facts
-from ralnode_gateway_webdav import reading
+from ralnode_gateway_webdav import read_methods
 from ralnode_gateway_webdav.properties import OTHERS
 
 COUNT = 25
@@ -24,7 +24,7 @@ def setting(what: str) -> str:
 
 
 async def test_a_large_folder_is_listed_in_pages(drive: Drive, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(reading, "PAGE", 10)
+    monkeypatch.setattr(read_methods, "PAGE", 10)
     for number in range(COUNT):
         await drive.node.tree.make_folder(f"a/{number}")
         await drive.ask("PUT", f"/a/{number}.txt", b"x")

@@ -14,7 +14,7 @@ from page_client import FakeFile, FakeFolder, Web
 from ralnode.api import UnavailableError
 from ralnode.dag import cid
 from ralnode_ui_web.content import disposition, safe_name
-from ralnode_ui_web.words import address
+from ralnode_ui_web.text_format import address
 
 DATA = bytes(range(256)) * 40
 ROOT = cid.to_text(cid.make(cid.RAW, DATA))

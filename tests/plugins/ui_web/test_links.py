@@ -29,7 +29,7 @@ from ralnode.dag import cid
 from ralnode.files.tree.shared_links import SharedLinks
 from ralnode.namespace.model.rows import Content, Kind, encode_facts
 from ralnode.node.node import Node
-from ralnode_ui_web import link_views, linking
+from ralnode_ui_web import link_admin_views, link_views
 
 FILES = {
     "trips/rome/a.txt": b"0123456789",
@@ -289,4 +289,4 @@ def test_the_page_prefers_the_certificates_name_to_the_browsers_ip_address(origi
     request = Request({"type": "http", "headers": [(b"origin", origin.encode())]})
     made = {"url": f"{own}/s/secret", "warning": warning}
     who = SimpleNamespace(is_local=False, by_token=False)
-    assert made | linking._as_reached(request, who, made) == {"url": f"{shown}/s/secret", "warning": ""}
+    assert made | link_admin_views._as_reached(request, who, made) == {"url": f"{shown}/s/secret", "warning": ""}

@@ -10,7 +10,7 @@ from page_status import NOW_MS, entry, node, status
 
 from ralnode.api import CheckStatus, EventLine, Health, Liveness, PlanChange
 from ralnode.api.tree_answers import HolderLine
-from ralnode_ui_web import blockmap, words
+from ralnode_ui_web import blockmap, text_format
 from ralnode_ui_web.copies import Copies
 from ralnode_ui_web.filelist import Query, Row, page_of, short, state
 from ralnode_ui_web.history import SAMPLES_MAX, History
@@ -27,22 +27,22 @@ TB, GB = 10**12, 10**9
 
 @pytest.mark.parametrize(("part", "whole", "shown"), [(0, 9, 0), (1, 10_000, 1), (9_999, 10_000, 99), (5, 5, 100)])
 def test_percents_are_never_rounded_to_all_or_nothing(part: int, whole: int, shown: int) -> None:
-    assert words.percent(part, whole) == shown
+    assert text_format.percent(part, whole) == shown
 
 
 def test_names_are_listed_up_to_a_few() -> None:
-    assert words.listed([]) == ""
-    assert words.listed(["a"]) == "a"
-    assert words.listed(["a", "b"]) == "a and b"
-    assert words.listed(["a", "b", "c", "d", "e"]) == "a, b, c and 2 more"
+    assert text_format.listed([]) == ""
+    assert text_format.listed(["a"]) == "a"
+    assert text_format.listed(["a", "b"]) == "a and b"
+    assert text_format.listed(["a", "b", "c", "d", "e"]) == "a, b, c and 2 more"
 
 
 def test_only_what_stands_between_backticks_becomes_markup() -> None:
-    assert words.marked("run `ralnode add <b>`, <i>") == "run <code>ralnode add &lt;b&gt;</code>, &lt;i&gt;"
+    assert text_format.marked("run `ralnode add <b>`, <i>") == "run <code>ralnode add &lt;b&gt;</code>, &lt;i&gt;"
 
 
 def test_a_clock_beyond_all_years_breaks_nothing() -> None:
-    assert words.iso(1 << 62).startswith("1970")
+    assert text_format.iso(1 << 62).startswith("1970")
 
 
 # --- nodes ----------------------------------------------------------------------------------------------------------

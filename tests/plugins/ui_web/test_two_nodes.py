@@ -22,7 +22,7 @@ from ralnode.api import Content, Facts
 from ralnode.control.commands.mutations import join_code
 from ralnode.node.node import Node
 from ralnode_ui_web.repairs import repairs
-from ralnode_ui_web.words import address, day
+from ralnode_ui_web.text_format import address, day
 
 DATA = random.Random(7).randbytes(14_000_000)
 

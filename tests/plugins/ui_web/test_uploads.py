@@ -11,9 +11,9 @@ from page_client import Client, Web
 
 from ralnode.api import Facts, UsageError
 from ralnode.testing.memory_tree import MemoryTree
-from ralnode_ui_web import uploading
+from ralnode_ui_web import upload_views
 from ralnode_ui_web.multipart import MultipartReader, boundary_of
-from ralnode_ui_web.uploading import _content
+from ralnode_ui_web.upload_views import _content
 
 DATA = random.Random(1).randbytes(300_000)
 BOUNDARY = "----x"
@@ -112,8 +112,8 @@ async def test_a_browser_that_was_cut_off_by_a_refusal_is_told_the_reason_once(w
         await drain(pieces)  # so that this client still gets its answer
         return False
 
-    admin, drain, query = await web.admin(), uploading._drain, f"name=film&size={len(DATA)}&mtime_ms=5"
-    monkeypatch.setattr(uploading, "_drain", too_much_is_left)
+    admin, drain, query = await web.admin(), upload_views._drain, f"name=film&size={len(DATA)}&mtime_ms=5"
+    monkeypatch.setattr(upload_views, "_drain", too_much_is_left)
     web.node.room_bytes = 1000
     assert (await put(admin, query, DATA)).status == 507
     assert "does not fit" in (await admin.get(f"/actions/upload?{query}")).json["refusal"]
@@ -199,7 +199,7 @@ async def test_an_upload_without_a_length_or_with_too_many_others_is_refused(web
 
 
 async def test_an_upload_that_stalls_or_hangs_up_publishes_nothing(web: Web, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(uploading, "UPLOAD_STALL_SECONDS", 0.2)
+    monkeypatch.setattr(upload_views, "UPLOAD_STALL_SECONDS", 0.2)
     admin = await web.admin()
     head = (
         f"PUT /actions/upload?name=x HTTP/1.1\r\nHost: 127.0.0.1:{web.port}\r\nOrigin: {admin.origin}\r\n"

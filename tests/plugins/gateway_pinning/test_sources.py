@@ -7,7 +7,7 @@ import ifaddr
 import pytest
 
 from ralnode_gateway_pinning.options import PinningOptions
-from ralnode_gateway_pinning.places import Place, places
+from ralnode_gateway_pinning.sources import Place, places
 
 PEER = "/p2p/12D3KooWA63MKLSkZ6TPyFWTNo41wJAtTxtSiwpmCE2ecWLHtH1m"
 ANYONE = Place(("ipfs",))

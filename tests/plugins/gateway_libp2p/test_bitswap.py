@@ -13,7 +13,7 @@ from waits import until
 
 from ralnode.api import UnavailableError
 from ralnode.dag import cid as cids
-from ralnode_gateway_libp2p import fetching, limits, multistream, services, serving
+from ralnode_gateway_libp2p import bitswap_client, bitswap_server, identify, limits, multistream
 from ralnode_gateway_libp2p.fields import with_length
 from ralnode_gateway_libp2p.options import Libp2pOptions
 
@@ -73,7 +73,7 @@ async def test_many_blocks_come_from_several_peers_at_once(lab: Lab, monkeypatch
     for giver in givers:
         keys = giver.node.put(*blocks)
     client = reader.client(keys[0], [str(giver.place) for giver in givers])
-    key_of = fetching._key_of
+    key_of = bitswap_client._key_of
 
     async def when_all_have_answered(prefix: bytes, block: bytes) -> bytes:
         """Or the quickest peer would be the only one known when all the rest is asked for."""
@@ -81,7 +81,7 @@ async def test_many_blocks_come_from_several_peers_at_once(lab: Lab, monkeypatch
         return await key_of(prefix, block)
 
     with monkeypatch.context() as patch:
-        patch.setattr(fetching, "_key_of", when_all_have_answered)
+        patch.setattr(bitswap_client, "_key_of", when_all_have_answered)
         assert await client.block(keys[0]) == blocks[0]
     assert await asyncio.gather(*map(client.block, keys)) == blocks
     await client.close()
@@ -109,15 +109,15 @@ async def test_a_block_that_got_lost_is_asked_for_again(lab: Lab, monkeypatch: p
     monkeypatch.setattr(limits, "SILENT_SECONDS_MAX", 0.3)
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     (key,) = attic.node.put(b"hello")
-    send, lost = serving._Client._send_found, list[object]()
+    send, lost = bitswap_server._Client._send_found, list[object]()
 
-    async def send_but_once(client: serving._Client, found: Any) -> None:
+    async def send_but_once(client: bitswap_server._Client, found: Any) -> None:
         if lost:
             await send(client, found)
         monkeypatch.setattr(limits, "SILENT_SECONDS_MAX", 60)  # for the second answer, which is not lost
         lost.append(found)
 
-    monkeypatch.setattr(serving._Client, "_send_found", send_but_once)
+    monkeypatch.setattr(bitswap_server._Client, "_send_found", send_but_once)
     async with asyncio.timeout(10):
         assert await reader.fetch(key, attic.place) == b"hello"
     assert len(lost) == 2
@@ -127,12 +127,12 @@ async def test_a_peer_that_names_bitswap_only_later_is_asked_from_then_on(lab: L
     """As Kubo does while it starts."""
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     (key,) = attic.node.put(b"hello")
-    every, attic._identify._spoken = attic._identify._spoken, [services.IDENTIFY]
+    every, attic._identify._spoken = attic._identify._spoken, [identify.IDENTIFY]
     connection = await reader.host.dial(attic.place)
     await connection.get_identified()
     attic._identify._spoken = every
     back = attic.host.connections[0]
-    stream = await back.open(services.PUSH)
+    stream = await back.open(identify.PUSH)
     await stream.send(with_length(attic._identify.message(back)))
     stream.close()
     assert await reader.fetch(key, attic.place) == b"hello"
@@ -144,9 +144,9 @@ async def test_hundreds_of_streams_at_once_are_all_answered(lab: Lab) -> None:
     connection = await other.host.dial(attic.place)
 
     async def ping(data: bytes) -> bytes:
-        stream = await connection.open(services.PING)
+        stream = await connection.open(identify.PING)
         await stream.send(data)
-        await multistream.confirm(stream, services.PING)
+        await multistream.confirm(stream, identify.PING)
         echo = await stream.exactly(32)
         stream.close()
         return echo

@@ -22,7 +22,7 @@ from ralnode_gateway_webdav.documents import DavError
 from ralnode_gateway_webdav.locks import Locks
 from ralnode_gateway_webdav.preconditions import check_if, find, unchanged
 from ralnode_gateway_webdav.properties import OTHERS, read_time, updated
-from ralnode_gateway_webdav.reading import XML
+from ralnode_gateway_webdav.read_methods import XML
 from ralnode_gateway_webdav.spelling import path_to_write
 
 _LENGTH: Final = re.compile(r"[0-9]{1,19}")

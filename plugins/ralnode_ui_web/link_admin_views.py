@@ -18,8 +18,8 @@ from ralnode.api import RalnodeError
 from ralnode.api.peer_text import is_ip
 from ralnode.api.quantities import parse_duration
 from ralnode_ui_web.replies import Views, go_to, status_of
+from ralnode_ui_web.text_format import sentence
 from ralnode_ui_web.visitors import Visitor
-from ralnode_ui_web.words import sentence
 
 _DURATIONS: Final = {"1h": "an hour", "1d": "a day", "7d": "a week", "30d": "30 days", "365d": "a year"}
 _USUAL: Final = "7d"
