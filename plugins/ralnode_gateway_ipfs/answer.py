@@ -22,7 +22,7 @@ PIECES_IN_A_ROW: Final = 16
 """After this many pieces the sender yields to the event loop, so that other tasks run and a disconnect is noticed."""
 HEADER_CHARS_MAX: Final = 400
 """The longest value of a header that echoes the request. Kubo reads only 2 KiB of headers in all."""
-_ALWAYS: Final[Mapping[str, str]] = {
+_COMMON_HEADERS: Final[Mapping[str, str]] = {
     "access-control-allow-origin": "*",
     "access-control-allow-methods": "GET, HEAD, OPTIONS",
     "access-control-allow-headers": "Content-Type, Range, User-Agent, X-Requested-With",
@@ -72,7 +72,7 @@ async def begin(headers: Mapping[str, str], body: Body, length: int | None = Non
     """
     first = await anext(body, b"")
 
-    async def all_of_it() -> Body:
+    async def chained() -> Body:
         try:
             yield first
             async for piece in body:
@@ -80,7 +80,7 @@ async def begin(headers: Mapping[str, str], body: Body, length: int | None = Non
         finally:
             await body.aclose()
 
-    return Answer(status, headers, all_of_it(), length)
+    return Answer(status, headers, chained(), length)
 
 
 async def send_answer(answer: Answer, receive: Receive, send: Send, *, is_head: bool) -> None:
@@ -92,7 +92,7 @@ async def send_answer(answer: Answer, receive: Receive, send: Send, *, is_head: 
         await send(start)
         await _send_piece(send, b"" if is_head else answer.body, more=False)
         return
-    gone = asyncio.ensure_future(_disconnected(receive))
+    disconnect = asyncio.ensure_future(_disconnected(receive))
     try:
         await send(start)
         if not is_head:
@@ -100,13 +100,13 @@ async def send_answer(answer: Answer, receive: Receive, send: Send, *, is_head: 
             async for piece in answer.body:
                 if count % PIECES_IN_A_ROW == 0:
                     await asyncio.sleep(0)
-                if gone.done():
+                if disconnect.done():
                     return
                 await _send_piece(send, piece, more=True)
                 count += 1
         await _send_piece(send, b"", more=False)
     finally:
-        gone.cancel()
+        disconnect.cancel()
         await answer.body.aclose()
 
 
@@ -124,7 +124,7 @@ async def _disconnected(receive: Receive) -> None:
 
 
 def _encode(answer: Answer) -> list[tuple[bytes, bytes]]:
-    headers = {**_ALWAYS, **answer.headers}
+    headers = {**_COMMON_HEADERS, **answer.headers}
     length = len(answer.body) if isinstance(answer.body, bytes) else answer.length
     if length is not None and answer.status != 304:
         headers.setdefault("content-length", str(length))
@@ -140,7 +140,7 @@ def disposition(kind: str, name: str) -> str:
     return f"{kind}; filename=\"{plain}\"; filename*=UTF-8''{quote(safe.encode('utf-8', 'replace'), safe='')[:360]}"
 
 
-def style_only(style: str) -> str:
+def style_only_policy(style: str) -> str:
     """Return a Content-Security-Policy that allows nothing but this one `<style>` element."""
     digest = base64.b64encode(hashlib.sha256(style.encode()).digest()).decode("ascii")
     return (

@@ -20,8 +20,8 @@ from ralnode.dag.trustless import GatewayError
 from ralnode_gateway_ipfs.answer import Answer, CutShortError, not_modified, refusal, send_answer
 from ralnode_gateway_ipfs.options import IpfsOptions
 from ralnode_gateway_ipfs.path_gateway import answer_path
-from ralnode_gateway_ipfs.request import ContentRequest, Form, read_content_request
-from ralnode_gateway_ipfs.request_limiter import Turns
+from ralnode_gateway_ipfs.request import ContentRequest, ResponseFormat, read_content_request
+from ralnode_gateway_ipfs.request_limiter import RequestLimiter
 from ralnode_gateway_ipfs.routing import PREFIX, Routing
 from ralnode_gateway_ipfs.trustless import answer_trustless
 
@@ -36,15 +36,15 @@ class App:
         self._log = context.log
         self._options = options
         self._routing = Routing(context.node, options, listening)
-        self._turns = Turns(options.requests_max, options.requests_waiting_max)
+        self._limiter = RequestLimiter(options.requests_max, options.requests_waiting_max)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
             return
         is_head = scope["method"] == "HEAD"
         address = scope["client"][0] if scope["client"] else ""
-        async with self._turns.turn(client_of(address)) as is_its_turn:
-            if not is_its_turn:
+        async with self._limiter.admit(client_of(address)) as is_admitted:
+            if not is_admitted:
                 await send_answer(refusal(429, "busy; try again in a moment"), receive, send, is_head=is_head)
                 return
             try:
@@ -83,19 +83,19 @@ class App:
             return await self._routing.answer(scope)
         return refusal(404, "there are /ipfs/CID[/path] and /routing/v1/ here")
 
-    async def _content(self, asked: ContentRequest) -> Answer:
+    async def _content(self, request: ContentRequest) -> Answer:
         """Answer a request under /ipfs/. With `only-if-cached`, content that is not on this node yields 412."""
-        local_only = asked.only_cached or self._options.no_fetch
+        local_only = request.only_cached or self._options.no_fetch
         try:
-            found = await self._in_form(asked, local_only)
-            return await not_modified(found) if asked.has_any and found.status in (200, 206) else found
+            found = await self._answer_in_format(request, local_only)
+            return await not_modified(found) if request.matches_any_etag and found.status in (200, 206) else found
         except (GatewayError, UnavailableError) as error:
             is_miss = isinstance(error, UnavailableError) or error.status in (404, 503)
-            if asked.only_cached and is_miss:
+            if request.only_cached and is_miss:
                 raise GatewayError(412, "not on this node, and only-if-cached was asked for") from None
             raise
 
-    async def _in_form(self, asked: ContentRequest, local_only: bool) -> Answer:
-        if asked.form in (Form.RAW, Form.CAR):
-            return await answer_trustless(self._node, asked, local_only=local_only)
-        return await answer_path(self._node, asked, local_only=local_only, converts=self._options.convert)
+    async def _answer_in_format(self, request: ContentRequest, local_only: bool) -> Answer:
+        if request.format in (ResponseFormat.RAW, ResponseFormat.CAR):
+            return await answer_trustless(self._node, request, local_only=local_only)
+        return await answer_path(self._node, request, local_only=local_only, converts=self._options.convert)

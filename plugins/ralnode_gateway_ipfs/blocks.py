@@ -1,6 +1,6 @@
 """The access to blocks for one gateway request, and the resolution of a path below a CID.
 
-`View` reads blocks from this node and, unless that is forbidden, from its peers. `resolve_path` follows one link at a
+`BlockSource` reads blocks from this node and, unless that is forbidden, from its peers. `resolve_path` follows one link at a
 time, because the client is told every CID on the way.
 """
 
@@ -24,7 +24,7 @@ _WINDOW_BYTES: Final = 4 * MIB
 _FOLLOWED = (cids.RAW, cids.DAG_PB, *document.LINKED)
 
 
-class View:
+class BlockSource:
     """The block source of one request. The holders of the DAG `root` are asked first. With `local_only`, no peer is
     asked.
     """
@@ -34,7 +34,7 @@ class View:
         self._root = root
         self._local_only = local_only
 
-    async def one(self, key: bytes) -> bytes:
+    async def get_one(self, key: bytes) -> bytes:
         """Return one block, which may be inlined in its key. Raises UnavailableError if it cannot be fetched."""
         inline = cids.identity_data(key)
         return inline if inline is not None else (await self.get([key]))[0]
@@ -51,7 +51,7 @@ class View:
         if block is not None or self._local_only or self._node.find(key) is not None:
             return block
         try:
-            return await self.one(key)
+            return await self.get_one(key)
         except UnavailableError:
             return None
 
@@ -73,7 +73,7 @@ async def local_block(node: NodeApi, key: bytes) -> bytes | None:
         return None
 
 
-async def resolve_path(view: View, root: bytes, names: list[bytes]) -> list[bytes]:
+async def resolve_path(source: BlockSource, root: bytes, names: list[bytes]) -> list[bytes]:
     """Return the root's CID followed by the CID of each link on the path. Raises GatewayError with 404 for a missing
     link or block, 422 for a malformed DAG, and 501 for a path that ends inside a document.
     """
@@ -81,32 +81,32 @@ async def resolve_path(view: View, root: bytes, names: list[bytes]) -> list[byte
     while rest:
         if len(found) > DAG_DEPTH_MAX:  # documents that are nothing but a link take no name
             raise GatewayError(422, f"the path leads through more than {DAG_DEPTH_MAX} blocks")
-        crossing = await _cross(view, found[-1], rest)
+        crossing = await _follow_link(source, found[-1], rest)
         if crossing.cid is None:
-            raise GatewayError(501, _no_block(found[-1], rest))
+            raise GatewayError(501, _format_not_a_link(found[-1], rest))
         found.append(crossing.cid)
         rest = crossing.rest
     return found
 
 
-async def _cross(view: View, cid: bytes, names: list[bytes]) -> Crossing:
-    place = f"/ipfs/{cids.to_text(cid)}"
+async def _follow_link(source: BlockSource, cid: bytes, names: list[bytes]) -> Crossing:
+    ipfs_path = f"/ipfs/{cids.to_text(cid)}"
     if cids.codec_of(cid) not in _FOLLOWED:
-        raise GatewayError(404, f"there are no paths below {place}")
+        raise GatewayError(404, f"there are no paths below {ipfs_path}")
     try:
-        return await drive(next_link(cid, names), view.get)
+        return await drive(next_link(cid, names), source.get)
     except PathError as error:
-        raise GatewayError(404, f"below {place}: {error}") from None
+        raise GatewayError(404, f"below {ipfs_path}: {error}") from None
     except DagError as error:
-        raise GatewayError(422, f"{place} is malformed: {error}") from None
+        raise GatewayError(422, f"{ipfs_path} is malformed: {error}") from None
     except UnavailableError as error:
-        raise GatewayError(404, f"{place}: {error}") from None
+        raise GatewayError(404, f"{ipfs_path}: {error}") from None
 
 
-def _no_block(cid: bytes, names: list[bytes]) -> str:
+def _format_not_a_link(cid: bytes, names: list[bytes]) -> str:
     """Return the reason for refusing a path that ends inside a document. Such a part has no CID and cannot be verified,
     so the specification prescribes 501.
     """
     inside = b"/".join(names).decode("utf-8", "replace")
-    place = f"/ipfs/{cids.to_text(cid)}"
-    return f"{inside!r} is a part of the document {place} and not a link: parts are not served, see {place} instead"
+    ipfs_path = f"/ipfs/{cids.to_text(cid)}"
+    return f"{inside!r} is a part of the document {ipfs_path} and not a link: parts are not served, see {ipfs_path} instead"

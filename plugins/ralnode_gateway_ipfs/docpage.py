@@ -17,7 +17,7 @@ from typing import Final
 from ralnode.dag import cid as cids
 from ralnode.dag import dagjson, document
 from ralnode.dag.errors import DagError
-from ralnode_gateway_ipfs.answer import style_only
+from ralnode_gateway_ipfs.answer import style_only_policy
 
 CHARS_SHOWN_MAX: Final = 1 << 18
 NAMES: Final = {cids.DAG_CBOR: "DAG-CBOR", cids.DAG_JSON: "DAG-JSON", cids.CBOR: "CBOR", cids.JSON: "JSON"}
@@ -28,7 +28,7 @@ h1{font-size:1.4rem}a{color:var(--link)}nav a{margin-right:1rem}pre{white-space:
 """
 _TEMPLATE: Final = hashlib.sha256(b"2" + _STYLE.encode()).hexdigest()[:16]
 """The version of the page's layout, for the ETag. It changes with the style; raise the digit for any other change."""
-SECURITY_POLICY: Final = style_only(_STYLE)
+SECURITY_POLICY: Final = style_only_policy(_STYLE)
 _LINK: Final = re.compile("(&quot;/&quot;: &quot;)([A-Za-z0-9]+)(?=&quot;)")
 """The pattern of a link in HTML-escaped DAG-JSON. It cannot match inside a string, where each quote has a backslash
 before it.
@@ -56,9 +56,9 @@ def render_page(path: str, cid: bytes, block: bytes, downloads: Sequence[Downloa
     codec, text = cids.codec_of(cid), cids.to_text(cid)
     links = "".join(f'<a href="/ipfs/{text}?{escape(each.query)}">{each.label}</a>' for each in downloads)
     return (
-        f'<!DOCTYPE html>\n<html lang="en"><head><meta charset="utf-8"><title>{_shown(path)}</title>'
+        f'<!DOCTYPE html>\n<html lang="en"><head><meta charset="utf-8"><title>{_to_html(path)}</title>'
         f'<meta name="viewport" content="width=device-width"><style>{_STYLE}</style></head><body>\n'
-        f"<h1>{_shown(path)}</h1>\n<p>{NAMES[codec]}, {len(block):,} bytes, CID {text}</p>\n"
+        f"<h1>{_to_html(path)}</h1>\n<p>{NAMES[codec]}, {len(block):,} bytes, CID {text}</p>\n"
         f'<nav aria-label="Downloads">{links}</nav>\n<main>{_content(codec, block)}</main></body></html>\n'
     ).encode()
 
@@ -68,16 +68,16 @@ def _content(codec: int, block: bytes) -> str:
         value = document.decode(codec, block)
         plain = value if codec == cids.JSON else json.loads(dagjson.encode(value))
     except DagError as error:
-        return f'<p role="alert">It cannot be shown: {_shown(str(error))}. The downloads above have its bytes.</p>'
+        return f'<p role="alert">It cannot be shown: {_to_html(str(error))}. The downloads above have its bytes.</p>'
     text = json.dumps(plain, ensure_ascii=False, indent=2)
-    shown = _shown(text[:CHARS_SHOWN_MAX])
+    shown = _to_html(text[:CHARS_SHOWN_MAX])
     if codec in document.LINKED:
         shown = _LINK.sub(r'\1<a href="/ipfs/\2">\2</a>', shown)
     more = f"<p>… and {len(text) - CHARS_SHOWN_MAX:,} characters more</p>" if len(text) > CHARS_SHOWN_MAX else ""
     return f"<pre>{shown}</pre>{more}"
 
 
-def _shown(text: str) -> str:
+def _to_html(text: str) -> str:
     """Escape text for HTML, and write control and bidirectional characters as visible escapes."""
     clean = text.encode("utf-8", "surrogateescape").decode("utf-8", "replace")
     return escape("".join(c if _is_visible(c) else f"\\u{ord(c):04x}" for c in clean))

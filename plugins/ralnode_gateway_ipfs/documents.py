@@ -17,74 +17,79 @@ from ralnode.dag.errors import DagError
 from ralnode.dag.ipld import Link, Value
 from ralnode.dag.trustless import GatewayError
 from ralnode_gateway_ipfs.answer import Answer, disposition
-from ralnode_gateway_ipfs.blocks import View
+from ralnode_gateway_ipfs.blocks import BlockSource
 from ralnode_gateway_ipfs.docpage import NAMES, SECURITY_POLICY, Download, page_etag, render_page
 from ralnode_gateway_ipfs.files import answer_bytes
 from ralnode_gateway_ipfs.listing import LISTING_CACHE
-from ralnode_gateway_ipfs.request import ContentRequest, Form
+from ralnode_gateway_ipfs.request import ContentRequest, ResponseFormat
 
-_DOCUMENTS: Final[Mapping[int, tuple[str, tuple[Form, ...]]]] = {
-    cids.DAG_CBOR: ("application/vnd.ipld.dag-cbor", (Form.DAG_CBOR, Form.CBOR)),
-    cids.DAG_JSON: ("application/vnd.ipld.dag-json", (Form.DAG_JSON, Form.JSON)),
-    cids.JSON: ("application/json", (Form.JSON,)),
-    cids.CBOR: ("application/cbor", (Form.CBOR,)),
+_DOCUMENTS: Final[Mapping[int, tuple[str, tuple[ResponseFormat, ...]]]] = {
+    cids.DAG_CBOR: ("application/vnd.ipld.dag-cbor", (ResponseFormat.DAG_CBOR, ResponseFormat.CBOR)),
+    cids.DAG_JSON: ("application/vnd.ipld.dag-json", (ResponseFormat.DAG_JSON, ResponseFormat.JSON)),
+    cids.JSON: ("application/json", (ResponseFormat.JSON,)),
+    cids.CBOR: ("application/cbor", (ResponseFormat.CBOR,)),
 }
 """For each codec, its media type and the requested formats that return the block unchanged (IPIP-524)."""
-_TARGETS: Final[Mapping[Form, int]] = {Form.DAG_JSON: cids.DAG_JSON, Form.DAG_CBOR: cids.DAG_CBOR}
+_TARGETS: Final[Mapping[ResponseFormat, int]] = {
+    ResponseFormat.DAG_JSON: cids.DAG_JSON,
+    ResponseFormat.DAG_CBOR: cids.DAG_CBOR,
+}
 _CONVERTED: Final = (cids.RAW, cids.DAG_PB, *document.LINKED)
 
 
-def is_conversion(asked: ContentRequest, codec: int) -> bool:
+def is_conversion(request: ContentRequest, codec: int) -> bool:
     """Tell whether a request asks for another codec, into which a block of this codec can be converted."""
-    return codec in _CONVERTED and asked.form in _TARGETS and _TARGETS[asked.form] != codec
+    return codec in _CONVERTED and request.format in _TARGETS and _TARGETS[request.format] != codec
 
 
-async def answer_converted(view: View, asked: ContentRequest, cid: bytes, headers: dict[str, str]) -> Answer:
+async def answer_converted(source: BlockSource, request: ContentRequest, cid: bytes, headers: dict[str, str]) -> Answer:
     """Answer with the block converted to the requested codec. Raises GatewayError if it is unavailable, and DagError if
     it is malformed.
     """
-    form = asked.form
+    format = request.format
     headers.update(
-        {"etag": f'"{cids.to_text(cid)}.{form.value}"', "content-type": f"application/vnd.ipld.{form.value}"}
+        {"etag": f'"{cids.to_text(cid)}.{format.value}"', "content-type": f"application/vnd.ipld.{format.value}"}
     )
-    _name(asked, cid, form.value, headers)
-    if asked.has_tag(headers["etag"]):
+    _set_file_name(request, cid, format.value, headers)
+    if request.matches_etag(headers["etag"]):
         return Answer(304, headers)
-    block = await _block(view, cid)
-    made = await asyncio.to_thread(convert, cids.codec_of(cid), block, _TARGETS[form])
-    return answer_bytes(asked, headers, made)
+    block = await _block(source, cid)
+    converted = await asyncio.to_thread(convert, cids.codec_of(cid), block, _TARGETS[format])
+    return answer_bytes(request, headers, converted)
 
 
 async def answer_document(
-    view: View, asked: ContentRequest, cid: bytes, headers: dict[str, str], *, converts: bool
+    source: BlockSource, request: ContentRequest, cid: bytes, headers: dict[str, str], *, converts: bool
 ) -> Answer:
     """Answer with a page for a browser, and otherwise with the unchanged block. Raises GatewayError if the block is
     unavailable or another codec is requested.
     """
     codec = cids.codec_of(cid)
-    if asked.wants_page and codec in NAMES:
-        return await _page(view, asked, cid, headers, converts=converts)
-    media_type, forms = _DOCUMENTS.get(codec, ("application/octet-stream", ()))
-    if asked.form is not Form.FILE and asked.form not in forms:
+    if request.wants_page and codec in NAMES:
+        return await _page(source, request, cid, headers, converts=converts)
+    media_type, formats = _DOCUMENTS.get(codec, ("application/octet-stream", ()))
+    if request.format is not ResponseFormat.FILE and request.format not in formats:
         raise GatewayError(406, f"the block has codec {codec:#x} and is not converted; ?format=raw gives its bytes")
-    kind = forms[0].value if forms and asked.form is Form.FILE else asked.form.value
-    if asked.form in (Form.JSON, Form.CBOR):
-        media_type = f"application/{asked.form.value}"
+    kind = formats[0].value if formats and request.format is ResponseFormat.FILE else request.format.value
+    if request.format in (ResponseFormat.JSON, ResponseFormat.CBOR):
+        media_type = f"application/{request.format.value}"
     headers.update({"etag": f'"{cids.to_text(cid)}.{kind}"', "content-type": media_type, "accept-ranges": "bytes"})
-    _name(asked, cid, kind, headers)
-    if asked.has_tag(headers["etag"]):
+    _set_file_name(request, cid, kind, headers)
+    if request.matches_etag(headers["etag"]):
         return Answer(304, headers)
-    return answer_bytes(asked, headers, await _block(view, cid))
+    return answer_bytes(request, headers, await _block(source, cid))
 
 
-async def _page(view: View, asked: ContentRequest, cid: bytes, headers: dict[str, str], *, converts: bool) -> Answer:
+async def _page(
+    source: BlockSource, request: ContentRequest, cid: bytes, headers: dict[str, str], *, converts: bool
+) -> Answer:
     headers.update({"etag": page_etag(cid), "cache-control": LISTING_CACHE, "content-type": "text/html; charset=utf-8"})
     headers["content-security-policy"] = SECURITY_POLICY
-    if asked.has_tag(headers["etag"]):
+    if request.matches_etag(headers["etag"]):
         return Answer(304, headers)
-    block = await _block(view, cid)
+    block = await _block(source, cid)
     downloads = _downloads(cids.codec_of(cid), converts=converts)
-    return Answer(200, headers, await asyncio.to_thread(render_page, asked.path, cid, block, downloads))
+    return Answer(200, headers, await asyncio.to_thread(render_page, request.path, cid, block, downloads))
 
 
 def _downloads(codec: int, *, converts: bool) -> list[Download]:
@@ -95,24 +100,24 @@ def _downloads(codec: int, *, converts: bool) -> list[Download]:
     ]
     if codec in document.LINKED:
         found.append(Download("CAR with all that it links to", "format=car"))
-        others = [form for form, target in _TARGETS.items() if converts and target != codec]
-        found += [Download(f"As {form.value.upper()}", f"format={form.value}&download=true") for form in others]
+        others = [format for format, target in _TARGETS.items() if converts and target != codec]
+        found += [Download(f"As {format.value.upper()}", f"format={format.value}&download=true") for format in others]
     return found
 
 
-def _name(asked: ContentRequest, cid: bytes, kind: str, headers: dict[str, str]) -> None:
+def _set_file_name(request: ContentRequest, cid: bytes, kind: str, headers: dict[str, str]) -> None:
     """Set Content-Disposition and Content-Location. Browsers show JSON inline, and save everything else."""
     ending = "json" if "json" in kind else "cbor" if "cbor" in kind else "bin"
-    is_shown = ending == "json" and asked.query.get("download") != "true"
-    name = asked.query.get("filename") or f"{cids.to_text(cid)}.{ending}"
+    is_shown = ending == "json" and request.query.get("download") != "true"
+    name = request.query.get("filename") or f"{cids.to_text(cid)}.{ending}"
     headers["content-disposition"] = disposition("inline" if is_shown else "attachment", name)
-    if asked.form is not Form.FILE:
-        headers.update(asked.location())
+    if request.format is not ResponseFormat.FILE:
+        headers.update(request.location())
 
 
-async def _block(view: View, cid: bytes) -> bytes:
+async def _block(source: BlockSource, cid: bytes) -> bytes:
     try:
-        return await view.one(cids.to_key(cid))
+        return await source.get_one(cids.to_key(cid))
     except UnavailableError as error:
         raise GatewayError(404, str(error)) from None
 

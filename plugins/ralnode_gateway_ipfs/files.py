@@ -15,7 +15,7 @@ from typing import Final
 from ralnode.api.httprange import Span, wanted_spans
 from ralnode.dag.path import Resolved
 from ralnode_gateway_ipfs.answer import Answer, Body, begin
-from ralnode_gateway_ipfs.blocks import View
+from ralnode_gateway_ipfs.blocks import BlockSource
 from ralnode_gateway_ipfs.request import ContentRequest
 
 _SNIFF_BYTES: Final = 512
@@ -50,33 +50,33 @@ JSON_NAME: Final = "file.json"
 
 
 async def answer_file(
-    view: View, asked: ContentRequest, found: Resolved, headers: Mapping[str, str], name: str
+    source: BlockSource, request: ContentRequest, found: Resolved, headers: Mapping[str, str], name: str
 ) -> Answer:
     """Answer with a file or the requested ranges of it. `name` decides the media type if its extension is known."""
     size = found.node.size_bytes
-    headers = {**headers, "accept-ranges": "bytes", "content-type": await _type(view, found, name)}
-    spans = wanted_spans(asked.headers, size, headers["etag"])
-    if asked.is_head and not spans:
+    headers = {**headers, "accept-ranges": "bytes", "content-type": await _content_type(source, found, name)}
+    spans = wanted_spans(request.headers, size, headers["etag"])
+    if request.is_head and not spans:
         return Answer(200, {**headers, "content-length": str(size)})
     if not spans:
-        return await begin(headers, view.read(found, Span(0, size)), size)
+        return await begin(headers, source.read(found, Span(0, size)), size)
     if len(spans) > 1:
-        return await _multipart(view, found, headers, spans)
+        return await _multipart(source, found, headers, spans)
     span = spans[0]
     headers["content-range"] = span.text(size)
-    return await begin(headers, view.read(found, span), span.stop - span.start, 206)
+    return await begin(headers, source.read(found, span), span.stop - span.start, 206)
 
 
-def answer_bytes(asked: ContentRequest, headers: Mapping[str, str], data: bytes) -> Answer:
+def answer_bytes(request: ContentRequest, headers: Mapping[str, str], data: bytes) -> Answer:
     """Answer with data that is in memory: the requested range, or all of it if there is no range or more than one."""
-    spans = wanted_spans(asked.headers, len(data), headers["etag"])
+    spans = wanted_spans(request.headers, len(data), headers["etag"])
     if len(spans) != 1:
         return Answer(200, headers, data)
     span = spans[0]
     return Answer(206, {**headers, "content-range": span.text(len(data))}, data[span.start : span.stop])
 
 
-async def _multipart(view: View, found: Resolved, headers: Mapping[str, str], spans: list[Span]) -> Answer:
+async def _multipart(source: BlockSource, found: Resolved, headers: Mapping[str, str], spans: list[Span]) -> Answer:
     size, kind = found.node.size_bytes, headers["content-type"]
     boundary = found.cid.hex()[-40:]
     heads = [
@@ -88,7 +88,7 @@ async def _multipart(view: View, found: Resolved, headers: Mapping[str, str], sp
     async def parts() -> Body:
         for head, span in zip(heads, spans, strict=True):
             yield head
-            async with aclosing(view.read(found, span)) as contents:
+            async with aclosing(source.read(found, span)) as contents:
                 async for content in contents:
                     yield content
         yield end
@@ -97,12 +97,12 @@ async def _multipart(view: View, found: Resolved, headers: Mapping[str, str], sp
     return await begin({**headers, "content-type": f"multipart/byteranges; boundary={boundary}"}, parts(), length, 206)
 
 
-async def _type(view: View, found: Resolved, name: str) -> str:
+async def _content_type(source: BlockSource, found: Resolved, name: str) -> str:
     known, encoding = _TYPES.guess_type(f"x/{name}", strict=False)
     if known is not None and encoding is None:
         return f"{known}; charset=utf-8" if known.startswith("text/") else known
     span = Span(0, min(_SNIFF_BYTES, found.node.size_bytes))
-    start = b"".join([piece async for piece in view.read(found, span)])
+    start = b"".join([piece async for piece in source.read(found, span)])
     return sniff(start, is_whole=found.node.size_bytes <= _SNIFF_BYTES)
 
 
@@ -134,7 +134,7 @@ def _is_json(content: bytes) -> bool:
     return True
 
 
-async def is_json(view: View, found: Resolved, name: bytes) -> bool:
+async def is_json(source: BlockSource, found: Resolved, name: bytes) -> bool:
     """Tell whether a file is JSON, by its name or else its content. Raises DagError or UnavailableError if it cannot be
     read.
     """
@@ -142,5 +142,5 @@ async def is_json(view: View, found: Resolved, name: bytes) -> bool:
         return True
     is_small = found.node.size_bytes <= CHECKED_BYTES_MAX
     span = Span(0, found.node.size_bytes if is_small else _BEGINNING_BYTES)
-    content = b"".join([piece async for piece in view.read(found, span)])
+    content = b"".join([piece async for piece in source.read(found, span)])
     return await asyncio.to_thread(_is_json, content) if is_small else content.lstrip()[:1] in (b"{", b"[")

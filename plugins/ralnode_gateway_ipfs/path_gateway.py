@@ -20,49 +20,49 @@ from ralnode.dag.tar import write_tar
 from ralnode.dag.trustless import IMMUTABLE, GatewayError
 from ralnode.dag.unixfs import Kind
 from ralnode_gateway_ipfs.answer import HEADER_CHARS_MAX, Answer, begin, disposition, refusal
-from ralnode_gateway_ipfs.blocks import View, resolve_path
+from ralnode_gateway_ipfs.blocks import BlockSource, resolve_path
 from ralnode_gateway_ipfs.documents import answer_converted, answer_document, is_conversion
 from ralnode_gateway_ipfs.files import JSON_NAME, answer_file, is_json
 from ralnode_gateway_ipfs.listing import LISTING_CACHE, LISTING_POLICY, listing_etag, write_listing
-from ralnode_gateway_ipfs.request import ContentRequest, Form, escape_path
+from ralnode_gateway_ipfs.request import ContentRequest, ResponseFormat, escape_path
 
 _INDEX: Final = b"index.html"
 
 
-async def answer_path(node: NodeApi, asked: ContentRequest, *, local_only: bool, converts: bool) -> Answer:
+async def answer_path(node: NodeApi, request: ContentRequest, *, local_only: bool, converts: bool) -> Answer:
     """Answer a request for content in any format but a raw block or CAR. `converts` allows conversion between codecs.
     Raises GatewayError, UnavailableError or DagError if the content cannot be served.
     """
-    view = View(node, asked.root, local_only=local_only)
-    roots = await resolve_path(view, asked.root, asked.names)
+    source = BlockSource(node, request.root, local_only=local_only)
+    roots = await resolve_path(source, request.root, request.names)
     headers = {"etag": f'"{cids.to_text(roots[-1])}"', "cache-control": IMMUTABLE, "vary": "Accept"}
-    headers |= asked.path_headers(roots)
+    headers |= request.path_headers(roots)
     codec = cids.codec_of(roots[-1])
-    if converts and is_conversion(asked, codec):
-        return await answer_converted(view, asked, roots[-1], headers)
+    if converts and is_conversion(request, codec):
+        return await answer_converted(source, request, roots[-1], headers)
     if codec not in (cids.RAW, cids.DAG_PB):
-        return await answer_document(view, asked, roots[-1], headers, converts=converts)
-    if asked.form in (Form.DAG_JSON, Form.DAG_CBOR):
+        return await answer_document(source, request, roots[-1], headers, converts=converts)
+    if request.format in (ResponseFormat.DAG_JSON, ResponseFormat.DAG_CBOR):
         raise GatewayError(406, "this is UnixFS and is not converted to another codec; ?format=raw gives the block")
-    found = await _open(view, roots[-1])
-    name = asked.names[-1] if asked.names else b""
-    if asked.form is Form.TAR:
-        return await _tar(view, asked, found, headers)
-    if asked.form in (Form.JSON, Form.CBOR) and not asked.takes_anything:
-        return await _json(view, asked, found, headers, name)
+    found = await _open(source, roots[-1])
+    name = request.names[-1] if request.names else b""
+    if request.format is ResponseFormat.TAR:
+        return await _tar(source, request, found, headers)
+    if request.format in (ResponseFormat.JSON, ResponseFormat.CBOR) and not request.accepts_any_type:
+        return await _json(source, request, found, headers, name)
     if found.node.kind in (Kind.DIRECTORY, Kind.SHARD):
-        return await _directory(view, asked, found, headers)
+        return await _directory(source, request, found, headers)
     if found.node.kind == Kind.SYMLINK:
         return Answer(200, {**headers, "content-type": "inode/symlink"}, found.node.data)
-    return await _file(view, asked, found, headers, name)
+    return await _file(source, request, found, headers, name)
 
 
-async def _open(view: View, cid: bytes) -> Resolved:
+async def _open(source: BlockSource, cid: bytes) -> Resolved:
     """Read the root block of a file or folder. Raises GatewayError with 404 if no node has it, and 422 if it is not
     UnixFS.
     """
     try:
-        return await drive(read_node(cid), view.get)
+        return await drive(read_node(cid), source.get)
     except UnavailableError as error:
         raise GatewayError(404, str(error)) from None
     except DagError as error:
@@ -70,70 +70,77 @@ async def _open(view: View, cid: bytes) -> Resolved:
 
 
 async def _file(
-    view: View, asked: ContentRequest, found: Resolved, headers: dict[str, str], name: bytes, typed_as: str = ""
+    source: BlockSource,
+    request: ContentRequest,
+    found: Resolved,
+    headers: dict[str, str],
+    name: bytes,
+    typed_as: str = "",
 ) -> Answer:
     """Answer with a file. `typed_as`, if given, decides the media type instead of the file's own name."""
-    shown = asked.query.get("filename") or name.decode("utf-8", "replace")
-    if asked.query.get("download") == "true":
+    shown = request.query.get("filename") or name.decode("utf-8", "replace")
+    if request.query.get("download") == "true":
         headers["content-disposition"] = disposition("attachment", shown or cids.to_text(found.cid))
-    elif asked.query.get("filename"):
+    elif request.query.get("filename"):
         headers["content-disposition"] = disposition("inline", shown)
-    if asked.has_tag(headers["etag"]):
+    if request.matches_etag(headers["etag"]):
         return Answer(304, headers)
-    return await answer_file(view, asked, found, headers, typed_as or shown)
+    return await answer_file(source, request, found, headers, typed_as or shown)
 
 
-async def _json(view: View, asked: ContentRequest, found: Resolved, headers: dict[str, str], name: bytes) -> Answer:
+async def _json(
+    source: BlockSource, request: ContentRequest, found: Resolved, headers: dict[str, str], name: bytes
+) -> Answer:
     """Answer a request for JSON or CBOR on UnixFS content. Only a file that holds JSON is served, whatever its name;
     everything else is 406 (IPIP-524).
     """
-    if asked.form is Form.CBOR or not found.node.is_file or not await is_json(view, found, name):
-        raise GatewayError(406, f"this is UnixFS and no {asked.form.value}; ?format=raw gives the block")
-    headers.update(asked.location())
-    return await _file(view, asked, found, headers, name, JSON_NAME)
+    if request.format is ResponseFormat.CBOR or not found.node.is_file or not await is_json(source, found, name):
+        raise GatewayError(406, f"this is UnixFS and no {request.format.value}; ?format=raw gives the block")
+    headers.update(request.location())
+    return await _file(source, request, found, headers, name, JSON_NAME)
 
 
-async def _directory(view: View, asked: ContentRequest, found: Resolved, headers: dict[str, str]) -> Answer:
+async def _directory(source: BlockSource, request: ContentRequest, found: Resolved, headers: dict[str, str]) -> Answer:
     """Answer with a folder's index.html or its listing. A path without a final slash is redirected first."""
-    if not asked.path.endswith("/"):
+    if not request.path.endswith("/"):
         # The path begins with /ipfs/, so it cannot be taken for another host.
-        location = escape_path(asked.path) + "/" + (f"?{asked.raw_query}" if asked.raw_query else "")
+        location = escape_path(request.path) + "/" + (f"?{request.raw_query}" if request.raw_query else "")
         if len(location) > HEADER_CHARS_MAX * 3:
             raise GatewayError(400, "the path of a folder must end with a slash; this one is too long to be sent back")
         if len(location) > HEADER_CHARS_MAX:
             headers = {name: value for name, value in headers.items() if not name.startswith("x-ipfs-")}
         return refusal(301, "This folder is at its path with a slash behind it.", {**headers, "location": location})
     try:
-        index = await drive(resolve(found.cid, [_INDEX]), view.get)
+        index = await drive(resolve(found.cid, [_INDEX]), source.get)
     except PathError:
         index = None
     if index is not None and index.node.is_file:
-        return await _file(view, asked, index, headers, _INDEX)
+        return await _file(source, request, index, headers, _INDEX)
     headers.update({"etag": listing_etag(found.cid), "cache-control": LISTING_CACHE})
-    if asked.has_tag(headers["etag"]):
+    if request.matches_etag(headers["etag"]):
         return Answer(304, headers)
     headers["content-type"] = "text/html; charset=utf-8"
     headers["content-security-policy"] = LISTING_POLICY
-    return await begin(headers, write_listing(view, asked, found))
+    return await begin(headers, write_listing(source, request, found))
 
 
-async def _tar(view: View, asked: ContentRequest, found: Resolved, headers: dict[str, str]) -> Answer:
+async def _tar(source: BlockSource, request: ContentRequest, found: Resolved, headers: dict[str, str]) -> Answer:
     text = cids.to_text(found.cid)
     headers["etag"] = f'W/"{text}.x-tar"'
     headers["content-type"] = "application/x-tar"
-    headers["content-disposition"] = disposition("attachment", asked.query.get("filename") or f"{text}.tar")
-    headers.update(asked.location())
-    if asked.has_tag(headers["etag"]):
+    headers["content-disposition"] = disposition("attachment", request.query.get("filename") or f"{text}.tar")
+    headers.update(request.location())
+    if request.matches_etag(headers["etag"]):
         return Answer(304, headers)
-    return await begin(headers, write_tar(Opened(view, found, text), text))
+    return await begin(headers, write_tar(TarSource(source, found, text), text))
 
 
-class Opened:
-    """A `Reading` (see `ralnode.api`) for the tar writer. It reads through a `View`, so that it honours
+class TarSource:
+    """A `Reading` (see `ralnode.api`) for the tar writer. It reads through a `BlockSource`, so that it honours
     `local_only`.
     """
 
-    def __init__(self, view: View, found: Resolved, name: str) -> None:
+    def __init__(self, source: BlockSource, found: Resolved, name: str) -> None:
         node = found.node
         self.name = name
         self.cid = found.cid
@@ -142,7 +149,7 @@ class Opened:
         self.target = node.data.decode("utf-8", "surrogateescape") if node.kind == Kind.SYMLINK else ""
         self.mtime_ms = 0
         self.is_executable = False
-        self._view = view
+        self._view = source
         self._found = found
 
     def read(self, offset: int = 0, length: int | None = None) -> AsyncIterator[bytes]:
@@ -153,5 +160,5 @@ class Opened:
             for entry in batch.entries:
                 yield Listed(entry.name.decode("utf-8", "surrogateescape"), entry.cid, entry.tsize)
 
-    async def child(self, listed: Listed) -> Opened:
-        return Opened(self._view, await drive(read_node(listed.cid), self._view.get), listed.name)
+    async def child(self, listed: Listed) -> TarSource:
+        return TarSource(self._view, await drive(read_node(listed.cid), self._view.get), listed.name)

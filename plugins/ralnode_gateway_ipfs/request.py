@@ -27,7 +27,7 @@ _LOCATION_CHARS_MAX: Final = 200
 """The longest Content-Location. With it, all headers together still stay under 2 KiB."""
 
 
-class Form(StrEnum):
+class ResponseFormat(StrEnum):
     """A response format, by its name in `?format=`. FILE is the default: a file's content, or a directory's page."""
 
     FILE = "file"
@@ -40,21 +40,21 @@ class Form(StrEnum):
     CBOR = "cbor"
 
 
-TYPES: Final[Mapping[str, Form]] = {
-    "application/vnd.ipld.raw": Form.RAW,
-    "application/vnd.ipld.car": Form.CAR,
-    "application/x-tar": Form.TAR,
-    "application/vnd.ipld.dag-json": Form.DAG_JSON,
-    "application/vnd.ipld.dag-cbor": Form.DAG_CBOR,
-    "application/json": Form.JSON,
-    "application/cbor": Form.CBOR,
+TYPES: Final[Mapping[str, ResponseFormat]] = {
+    "application/vnd.ipld.raw": ResponseFormat.RAW,
+    "application/vnd.ipld.car": ResponseFormat.CAR,
+    "application/x-tar": ResponseFormat.TAR,
+    "application/vnd.ipld.dag-json": ResponseFormat.DAG_JSON,
+    "application/vnd.ipld.dag-cbor": ResponseFormat.DAG_CBOR,
+    "application/json": ResponseFormat.JSON,
+    "application/cbor": ResponseFormat.CBOR,
 }
 
 
 @dataclass(frozen=True, slots=True)
 class ContentRequest:
     """A parsed request for content. `root` is the CID, and `names` are the path's segments below it. `by_accept` tells
-    whether the Accept header chose `form`.
+    whether the Accept header chose `format`.
     """
 
     method: str
@@ -65,7 +65,7 @@ class ContentRequest:
     headers: Mapping[str, str]
     root: bytes
     names: list[bytes]
-    form: Form
+    format: ResponseFormat
     by_accept: bool
 
     @property
@@ -80,19 +80,23 @@ class ContentRequest:
     def wants_page(self) -> bool:
         """Whether the client is a browser that accepts HTML and asks for no format or download."""
         is_explicit = "format" in self.query or self.query.get("download") == "true"
-        return self.form is Form.FILE and not is_explicit and "text/html" in _accepted(self.headers.get("accept", ""))
+        return (
+            self.format is ResponseFormat.FILE
+            and not is_explicit
+            and "text/html" in _accepted(self.headers.get("accept", ""))
+        )
 
     @property
-    def takes_anything(self) -> bool:
+    def accepts_any_type(self) -> bool:
         """Whether the Accept header chose the format but also allows `*/*` as a fallback."""
         return self.by_accept and "*/*" in _accepted(self.headers.get("accept", ""))
 
     @property
-    def has_any(self) -> bool:
+    def matches_any_etag(self) -> bool:
         """Whether the request has `If-None-Match: *`, which asks for 304 if the content exists at all."""
         return self.headers.get("if-none-match", "").strip() == "*"
 
-    def has_tag(self, etag: str) -> bool:
+    def matches_etag(self, etag: str) -> bool:
         """Tell whether `If-None-Match` lists this ETag, so that the answer is 304 (RFC 9110, section 13.1.2)."""
         tags = {tag.strip().removeprefix("W/") for tag in self.headers.get("if-none-match", "").split(",")}
         return etag.removeprefix("W/") in tags
@@ -111,9 +115,9 @@ class ContentRequest:
         part, or if the URL is too long.
         """
         accept = self.headers.get("accept", "")
-        wanted = {**self.query, "format": self.form.value, **chosen}
+        wanted = {**self.query, "format": self.format.value, **chosen}
         if wanted == self.query and (
-            not accept or all(TYPES.get(x, self.form) is self.form for x in _accepted(accept))
+            not accept or all(TYPES.get(x, self.format) is self.format for x in _accepted(accept))
         ):
             return {}
         text = f"{escape_path(self.path)}?{urlencode(wanted, errors='replace')}"
@@ -159,29 +163,29 @@ def read_content_request(scope: Scope) -> ContentRequest:
         raise GatewayError(400, f"the path cannot be read: {error}") from None
     if len(names) > DAG_DEPTH_MAX:
         raise GatewayError(400, f"a path of more than {DAG_DEPTH_MAX} parts")
-    form, by_accept = choose_form(query, headers.get("accept", ""))
+    format, by_accept = choose_format(query, headers.get("accept", ""))
     return ContentRequest(
-        scope["method"], path, scope["query_string"].decode("latin-1"), query, headers, root, names, form, by_accept
+        scope["method"], path, scope["query_string"].decode("latin-1"), query, headers, root, names, format, by_accept
     )
 
 
-def choose_form(query: Mapping[str, str], accept: str) -> tuple[Form, bool]:
+def choose_format(query: Mapping[str, str], accept: str) -> tuple[ResponseFormat, bool]:
     """Return the response format, and whether Accept chose it. `?format=` takes precedence (IPIP-523). Raises
     GatewayError with 406 for an unsupported format.
     """
     wanted = query.get("format")
     if wanted is not None:
-        if wanted == Form.FILE or wanted not in set(Form):
+        if wanted == ResponseFormat.FILE or wanted not in set(ResponseFormat):
             raise GatewayError(406, f"format {wanted[:40]!r} is not served here")
-        return Form(wanted), False
+        return ResponseFormat(wanted), False
     for name in _accepted(accept):
         if name in TYPES:
             return TYPES[name], True
         if name in ("text/html", "*/*", "text/*"):
-            return Form.FILE, False
+            return ResponseFormat.FILE, False
         if name.startswith("application/vnd.ip"):
             raise GatewayError(406, f"{name[:60]} is not served here")
-    return Form.FILE, False
+    return ResponseFormat.FILE, False
 
 
 def prefers(accept: str, name: str, to: str) -> bool:

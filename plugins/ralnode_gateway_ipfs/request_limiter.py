@@ -15,48 +15,48 @@ WAIT_SECONDS_MAX: Final = 10.0
 """The longest wait in the queue. Kubo waits no longer than this for a response's headers."""
 
 
-class _Share:
+class _Quota:
     """The allowance of one client, or of all together: slots for running requests, and free places in the queue."""
 
-    def __init__(self, answers: int, places: int) -> None:
+    def __init__(self, answers: int, queue_slots: int) -> None:
         self.answers = asyncio.Semaphore(answers)
-        self.places = places
+        self.queue_slots = queue_slots
 
 
-class Turns:
+class RequestLimiter:
     """The limiter of concurrent requests. Requests queue before they are refused, because a page with a hundred
     pictures asks for many at once.
     """
 
     def __init__(self, answers_max: int, waiting_max: int) -> None:
-        self._all = _Share(answers_max, waiting_max)
+        self._all = _Quota(answers_max, waiting_max)
         self._half = ((answers_max + 1) // 2, (waiting_max + 1) // 2)
-        self._shares: WeakValueDictionary[str, _Share] = WeakValueDictionary()
+        self._quotas: WeakValueDictionary[str, _Quota] = WeakValueDictionary()
 
     @contextlib.asynccontextmanager
-    async def turn(self, client: str) -> AsyncIterator[bool]:
+    async def admit(self, client: str) -> AsyncIterator[bool]:
         """Hold a slot for the duration of the context. Yield False if the queue is full or the wait times out. `client`
         comes from `client_of`; an empty value is exempt from the limit for one client.
         """
-        shares = [self._all]
+        quotas = [self._all]
         if client:
-            shares.insert(0, self._shares.setdefault(client, _Share(*self._half)))
+            quotas.insert(0, self._quotas.setdefault(client, _Quota(*self._half)))
         async with contextlib.AsyncExitStack() as stack:
-            yield await self._took(shares, stack)
+            yield await self._acquire(quotas, stack)
 
-    async def _took(self, shares: list[_Share], stack: contextlib.AsyncExitStack) -> bool:
-        if any(share.answers.locked() for share in shares) and any(share.places <= 0 for share in shares):
+    async def _acquire(self, quotas: list[_Quota], stack: contextlib.AsyncExitStack) -> bool:
+        if any(quota.answers.locked() for quota in quotas) and any(quota.queue_slots <= 0 for quota in quotas):
             return False
-        for share in shares:
-            share.places -= 1
+        for quota in quotas:
+            quota.queue_slots -= 1
         try:
             async with asyncio.timeout(WAIT_SECONDS_MAX):
-                for share in shares:
-                    await stack.enter_async_context(share.answers)
+                for quota in quotas:
+                    await stack.enter_async_context(quota.answers)
         except TimeoutError:
             await stack.aclose()
             return False
         finally:
-            for share in shares:
-                share.places += 1
+            for quota in quotas:
+                quota.queue_slots += 1
         return True

@@ -61,10 +61,10 @@ class Routing:
             if not holders:
                 return []
         me, *others = self._node.nodes()
-        having = {holder.id for holder in holders}
+        holder_ids = {holder.id for holder in holders}
         # This node counts as a provider of anything that it may fetch from its peers.
-        named = [me] if me.id in having or not self._options.no_fetch else []
-        return [self._record(node, scope) for node in [*named, *(node for node in others if node.id in having)]]
+        named = [me] if me.id in holder_ids or not self._options.no_fetch else []
+        return [self._record(node, scope) for node in [*named, *(node for node in others if node.id in holder_ids)]]
 
     async def _block_holders(self, key: bytes) -> Sequence[NodeInfo]:
         if cids.identity_data(key) is not None:
@@ -98,11 +98,11 @@ def _addresses(hosts: Sequence[str], port: int) -> list[str]:
     """Return the multiaddrs of a gateway. They use plain HTTP, because a node cannot know which names a certificate is
     for.
     """
-    names = [name for host in dict.fromkeys(hosts) if (name := _name_of(host))][:HOSTS_MAX]
+    names = [name for host in dict.fromkeys(hosts) if (name := _host_multiaddr(host))][:HOSTS_MAX]
     return [f"{name}/tcp/{port}/http" for name in names if port]
 
 
-def _name_of(host: str) -> str:
+def _host_multiaddr(host: str) -> str:
     """Return the first part of a multiaddr for a host, or "" if the host cannot be written as one."""
     try:
         return f"/ip{'4' if ipaddress.ip_address(host).version == 4 else '6'}/{host}"
@@ -114,16 +114,16 @@ def _filtered(record: Record, query: Mapping[str, str]) -> Record | None:
     """Apply the query's filters (IPIP-484), and return None if the record is dropped. `x` keeps matches, `!x` drops
     matching addresses, and `unknown` keeps a record without addresses or protocols.
     """
-    protocols = _words(query.get("filter-protocols", ""))
+    protocols = _split_terms(query.get("filter-protocols", ""))
     if protocols and not set(protocols) & {p.lower() for p in record["Protocols"]}:
         return None
-    words = _words(query.get("filter-addrs", ""))
-    if not words:
+    terms = _split_terms(query.get("filter-addrs", ""))
+    if not terms:
         return record
     if not record["Addrs"]:
-        return record if "unknown" in words else None
-    refused = {word[1:] for word in words if word.startswith("!")}
-    wanted = {word for word in words if not word.startswith("!")}
+        return record if "unknown" in terms else None
+    refused = {term[1:] for term in terms if term.startswith("!")}
+    wanted = {term for term in terms if not term.startswith("!")}
     kept = [a for a in record["Addrs"] if not refused & _parts(a) and (not wanted or wanted & _parts(a))]
     return {**record, "Addrs": kept} if kept else None
 
@@ -132,15 +132,15 @@ def _parts(address: str) -> set[str]:
     return set(address.split("/"))
 
 
-def _words(text: str) -> list[str]:
-    return [word.strip().lower() for word in text.split(",")[:32] if word.strip()]
+def _split_terms(text: str) -> list[str]:
+    return [term.strip().lower() for term in text.split(",")[:32] if term.strip()]
 
 
 def _encode(records: list[Record], name: str, *, is_stream: bool) -> Answer:
-    lasting = "public, max-age=300" if records else "public, max-age=15"
+    lifetime = "public, max-age=300" if records else "public, max-age=15"
     headers = {
         "content-type": _NDJSON if is_stream else _JSON,
-        "cache-control": f"{lasting}, stale-while-revalidate=172800, stale-if-error=172800",
+        "cache-control": f"{lifetime}, stale-while-revalidate=172800, stale-if-error=172800",
         "vary": "Accept",
         "last-modified": formatdate(usegmt=True),
     }

@@ -19,73 +19,73 @@ from ralnode.dag.drive import stream
 from ralnode.dag.errors import DagError
 from ralnode.dag.trustless import Format, GatewayError, GatewayRequest, parse_request
 from ralnode_gateway_ipfs.answer import Answer, Body, CutShortError, begin, disposition
-from ralnode_gateway_ipfs.blocks import View, local_block, resolve_path
+from ralnode_gateway_ipfs.blocks import BlockSource, local_block, resolve_path
 from ralnode_gateway_ipfs.files import answer_bytes
-from ralnode_gateway_ipfs.request import ContentRequest, Form
+from ralnode_gateway_ipfs.request import ContentRequest, ResponseFormat
 
 _WRITE_BYTES: Final = 256 * 1024
 
 
-async def answer_trustless(node: NodeApi, asked: ContentRequest, *, local_only: bool) -> Answer:
+async def answer_trustless(node: NodeApi, request: ContentRequest, *, local_only: bool) -> Answer:
     """Answer a request for a raw block or a CAR. A HEAD request never fetches from peers. Raises GatewayError if the
     request is invalid or the block is unavailable.
     """
-    wanted = _parse(asked)
-    local_only = local_only or asked.is_head
-    view = View(node, asked.root, local_only=local_only)
-    roots = [asked.root]
-    if wanted.format is Format.RAW and asked.names:
-        roots = await resolve_path(view, asked.root, asked.names)
+    wanted = _parse(request)
+    local_only = local_only or request.is_head
+    source = BlockSource(node, request.root, local_only=local_only)
+    roots = [request.root]
+    if wanted.format is Format.RAW and request.names:
+        roots = await resolve_path(source, request.root, request.names)
         wanted = replace(wanted, cid=roots[-1])
-    headers = _headers(wanted, asked, roots)
-    if asked.has_tag(headers["etag"]):
+    headers = _headers(wanted, request, roots)
+    if request.matches_etag(headers["etag"]):
         return Answer(304, headers)
-    block = await _root_block(node, view, wanted, local_only=local_only)
+    block = await _root_block(node, source, wanted, local_only=local_only)
     if wanted.format is Format.CAR:
-        return await begin(headers, _car(view, wanted))
-    return answer_bytes(asked, headers, block)
+        return await begin(headers, _car(source, wanted))
+    return answer_bytes(request, headers, block)
 
 
-def _parse(asked: ContentRequest) -> GatewayRequest:
-    if asked.form is Form.CAR:
-        path = asked.path.rstrip("/")
-        return replace(parse_request(path, asked.query, asked.headers), path=asked.names)
-    return GatewayRequest(asked.root, [], Format.RAW)
+def _parse(request: ContentRequest) -> GatewayRequest:
+    if request.format is ResponseFormat.CAR:
+        path = request.path.rstrip("/")
+        return replace(parse_request(path, request.query, request.headers), path=request.names)
+    return GatewayRequest(request.root, [], Format.RAW)
 
 
-def _headers(wanted: GatewayRequest, asked: ContentRequest, roots: list[bytes]) -> Mapping[str, str]:
-    headers = wanted.headers() | asked.path_headers(roots)
+def _headers(wanted: GatewayRequest, request: ContentRequest, roots: list[bytes]) -> Mapping[str, str]:
+    headers = wanted.headers() | request.path_headers(roots)
     if wanted.format is Format.RAW:
         headers["accept-ranges"] = "bytes"
-    headers.update(asked.location({"car-dups": "y"} if wanted.allows_duplicates else {}))
-    if asked.query.get("filename"):
-        headers["content-disposition"] = disposition("attachment", asked.query["filename"])
+    headers.update(request.location({"car-dups": "y"} if wanted.allows_duplicates else {}))
+    if request.query.get("filename"):
+        headers["content-disposition"] = disposition("attachment", request.query["filename"])
     return headers
 
 
-async def _root_block(node: NodeApi, view: View, wanted: GatewayRequest, *, local_only: bool) -> bytes:
+async def _root_block(node: NodeApi, source: BlockSource, wanted: GatewayRequest, *, local_only: bool) -> bytes:
     """Return the block that the request names. Raises GatewayError with 404 if it is unavailable."""
     block = await local_block(node, wanted.key)
     if block is None and not local_only:
         with suppress(UnavailableError):
-            block = await view.one(wanted.key)
+            block = await source.get_one(wanted.key)
     if block is None:
         raise GatewayError(404, "this block is not here")
     return block
 
 
-async def _car(view: View, wanted: GatewayRequest) -> Body:
+async def _car(source: BlockSource, wanted: GatewayRequest) -> Body:
     """Yield a CAR in pieces. Raises CutShortError at a block that is unavailable or malformed."""
     yield car.encode_header([wanted.cid])
     try:
-        async for step in stream(plan_car(wanted), view.get):
-            for piece in _writes(step):
+        async for step in stream(plan_car(wanted), source.get):
+            for piece in _join_sections(step):
                 yield piece
     except (DagError, UnavailableError) as error:
         raise CutShortError(str(error)) from error
 
 
-def _writes(step: Emit) -> list[bytes]:
+def _join_sections(step: Emit) -> list[bytes]:
     """Encode a batch of blocks as CAR sections: one piece if the batch is small, and otherwise one piece for each
     block.
     """

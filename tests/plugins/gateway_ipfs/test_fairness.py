@@ -13,7 +13,7 @@ from ralnode.dag import pb, unixfs
 from ralnode.dag.pb import Link
 from ralnode_gateway_ipfs import request_limiter
 from ralnode_gateway_ipfs.options import IpfsOptions
-from ralnode_gateway_ipfs.request_limiter import Turns
+from ralnode_gateway_ipfs.request_limiter import RequestLimiter
 
 
 @pytest.fixture
@@ -60,31 +60,31 @@ class TestConnections:
 
 async def test_one_client_has_half_of_the_answers_and_waits_for_more(monkeypatch) -> None:
     monkeypatch.setattr(request_limiter, "WAIT_SECONDS_MAX", 0.05)
-    line = Turns(4, 4)
+    line = RequestLimiter(4, 4)
     async with contextlib.AsyncExitStack() as stack:
         for expected in (True, True, False):
-            assert await stack.enter_async_context(line.turn("10.0.0.5")) is expected
+            assert await stack.enter_async_context(line.admit("10.0.0.5")) is expected
         for expected in (True, True, False):
-            assert await stack.enter_async_context(line.turn("10.0.0.6")) is expected
-    async with line.turn("10.0.0.5") as is_its_turn:
-        assert is_its_turn
+            assert await stack.enter_async_context(line.admit("10.0.0.6")) is expected
+    async with line.admit("10.0.0.5") as is_admitted:
+        assert is_admitted
 
 
 async def test_one_client_has_half_of_the_places_in_line() -> None:
-    line = Turns(2, 4)
-    async with line.turn("10.0.0.5"):
-        waiting = [asyncio.create_task(line.turn("10.0.0.5").__aenter__()) for _ in range(2)]
+    line = RequestLimiter(2, 4)
+    async with line.admit("10.0.0.5"):
+        waiting = [asyncio.create_task(line.admit("10.0.0.5").__aenter__()) for _ in range(2)]
         await asyncio.sleep(0)
-        async with line.turn("10.0.0.5") as is_its_turn:
-            assert not is_its_turn, "at once"
-        async with line.turn("10.0.0.6") as is_its_turn:
-            assert is_its_turn
+        async with line.admit("10.0.0.5") as is_admitted:
+            assert not is_admitted, "at once"
+        async with line.admit("10.0.0.6") as is_admitted:
+            assert is_admitted
         for task in waiting:
             task.cancel()
         await asyncio.gather(*waiting, return_exceptions=True)
 
 
 async def test_programs_of_this_machine_share_all_of_them() -> None:
-    line = Turns(2, 0)
-    async with line.turn("") as first, line.turn("") as second, line.turn("") as third:
+    line = RequestLimiter(2, 0)
+    async with line.admit("") as first, line.admit("") as second, line.admit("") as third:
         assert (first, second, third) == (True, True, False)
