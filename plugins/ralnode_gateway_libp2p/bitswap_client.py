@@ -2,7 +2,7 @@
 
 A peer that has sent one block of a DAG is asked for the next blocks directly. If it lacks one, it says so and another
 peer is asked. If no likely peer is left, all peers are asked whether they have the block. `gateway.py` passes incoming
-messages to `Fetching`, and creates a `BitswapClient` for each pull.
+messages to `Fetcher`, and creates a `BitswapClient` for each pull.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ from ralnode_gateway_libp2p.tcp import now
 from ralnode_gateway_libp2p.yamux import Stream
 
 
-class Fetching:
+class Fetcher:
     """The blocks that this node wants, and the peers that it can ask. Pass each Bitswap connection to `add`, and each
     message to `take`.
     """
 
     def __init__(self) -> None:
         self._peers: dict[Connection, _Peer] = {}
-        self._wanted: dict[BlockKey, _Wanted] = {}
+        self._wanted: dict[BlockKey, _WantedBlock] = {}
 
     @property
     def peers(self) -> Sequence[_Peer]:
@@ -42,7 +42,7 @@ class Fetching:
         peer = self._peers[connection] = _Peer(connection)
         connection.closed.add_done_callback(lambda _closed: self._remove(peer))
         for wanted in self._wanted.values():
-            wanted.ask_whether(peer)
+            wanted.send_want_have(peer)
 
     def _remove(self, peer: _Peer) -> None:
         del self._peers[peer.connection]
@@ -60,22 +60,22 @@ class Fetching:
             block = bytes(data)
             wanted = self._wanted.get(await _key_of(prefix, block))
             if wanted is not None:  # otherwise another peer has already sent it
-                peer.gave_at = now()
+                peer.last_block_at = now()
                 wanted.came(peer, block)
         for cid in message.there:
             if wanted := self._wanted.get(cids.to_key(cid)):
                 wanted.there(peer)
-        for cid in message.not_there:
+        for cid in message.dont_have:
             if wanted := self._wanted.get(cids.to_key(cid)):
                 wanted.refused(peer)
 
-    async def fetch(self, key: BlockKey, givers: Givers) -> bytes:
+    async def fetch(self, key: BlockKey, givers: FetchSession) -> bytes:
         """Return a block from the peers. Concurrent calls for one key share the request. Raises UnavailableError if no
         peer offers it in time.
         """
         wanted = self._wanted.get(key)
         if wanted is None:
-            wanted = self._wanted[key] = _Wanted(key)
+            wanted = self._wanted[key] = _WantedBlock(key)
         wanted.reader_count += 1
         try:
             return await wanted.get(self._peers, givers)
@@ -96,14 +96,14 @@ async def _key_of(prefix: bytes, block: bytes) -> BlockKey:
         raise WireError(str(error)) from None
 
 
-class Givers:
+class FetchSession:
     """The peers that have had blocks of one DAG, and so probably have all of it."""
 
     def __init__(self) -> None:
         self.peers: dict[_Peer, None] = {}
         self.late: set[_Peer] = set()
         """The peers that were asked for a block and did not send it in time. They are asked last."""
-        self.question_count = 0
+        self.broadcast_count = 0
         """The number of times that all peers were asked about a block, to find more holders of this DAG."""
 
 
@@ -112,9 +112,9 @@ class _Peer:
 
     def __init__(self, connection: Connection) -> None:
         self.connection = connection
-        self.asked_count = 0
+        self.in_flight_count = 0
         """The number of blocks that are requested from the peer and still outstanding."""
-        self.gave_at = 0.0
+        self.last_block_at = 0.0
         """The time at which the peer last sent a wanted block."""
         self._wants: dict[BlockKey, Want] = {}
         self._stream: Stream | None = None
@@ -145,7 +145,7 @@ class _Peer:
             self._is_sending = False
 
 
-class _Wanted:
+class _WantedBlock:
     """The search for one block, shared by all callers that wait for it."""
 
     def __init__(self, key: BlockKey) -> None:
@@ -160,7 +160,7 @@ class _Wanted:
         """
         self._having: dict[_Peer, None] = {}
         self._lacking: set[_Peer] = set()
-        self._news = asyncio.Event()
+        self._changed = asyncio.Event()
 
     # --- what peers say
 
@@ -169,29 +169,29 @@ class _Wanted:
         self._told.discard(peer)
         self._forget(peer)
         self._having[peer] = None
-        self._news.set()
+        self._changed.set()
 
     def there(self, peer: _Peer) -> None:
         """Record that a peer has the block, even if it said earlier that it did not."""
         self._lacking.discard(peer)
         self._having[peer] = None
-        self._news.set()
+        self._changed.set()
 
     def refused(self, peer: _Peer) -> None:
         self._forget(peer)
         self._having.pop(peer, None)
         self._lacking.add(peer)
-        self._news.set()
+        self._changed.set()
 
     # --- asking
 
-    def ask_whether(self, peer: _Peer) -> None:
+    def send_want_have(self, peer: _Peer) -> None:
         if peer not in self._asked and peer not in self._lacking:
             self._asked[peer] = 0.0
             self._tell(peer, Want(self._key, is_have=True))
 
     def _ask(self, peer: _Peer) -> None:
-        peer.asked_count += 1
+        peer.in_flight_count += 1
         self._asked[peer] = now()
         self._tell(peer, Want(self._key))
 
@@ -200,60 +200,64 @@ class _Wanted:
         peer.tell(want)
 
     def _forget(self, peer: _Peer) -> None:
-        peer.asked_count -= self._asked.pop(peer, 0.0) > 0
+        peer.in_flight_count -= self._asked.pop(peer, 0.0) > 0
 
     def cancel(self) -> None:
         for peer in self._told:
             peer.tell(Want(self._key, is_cancel=True))
             self._forget(peer)
 
-    async def get(self, peers: dict[Connection, _Peer], givers: Givers) -> bytes:
+    async def get(self, peers: dict[Connection, _Peer], givers: FetchSession) -> bytes:
         """Ask peers until the block arrives, and return it. Raises UnavailableError if no peer offers it in time."""
-        ends_at = now() + limits.LOOKING_SECONDS_MAX
+        ends_at = now() + limits.SEARCH_SECONDS_MAX
         while self._data is None:
-            self._news.clear()
-            if not self._is_promised:
-                self._ask_next(peers, givers)
+            self._changed.clear()
+            if not self._is_requested:
+                self._request_next(peers, givers)
             try:
-                async with asyncio.timeout(limits.SILENT_SECONDS_MAX if self._is_promised else ends_at - now()):
-                    await self._news.wait()
+                async with asyncio.timeout(limits.SILENT_SECONDS_MAX if self._is_requested else ends_at - now()):
+                    await self._changed.wait()
             except TimeoutError:
-                if not self._is_promised:
-                    raise UnavailableError(self._nowhere(peers)) from None
-                self._give_up_on_the_silent(givers)
-                ends_at = now() + limits.LOOKING_SECONDS_MAX
+                if not self._is_requested:
+                    raise UnavailableError(self._format_not_found(peers)) from None
+                self._drop_silent_peers(givers)
+                ends_at = now() + limits.SEARCH_SECONDS_MAX
         givers.peers |= self._having
         return self._data
 
     @property
-    def _is_promised(self) -> bool:
+    def _is_requested(self) -> bool:
         """Whether the block itself is currently requested from some peer."""
         return any(self._asked.values())
 
-    def _ask_next(self, peers: dict[Connection, _Peer], givers: Givers) -> None:
+    def _request_next(self, peers: dict[Connection, _Peer], givers: FetchSession) -> None:
         """Request the block from the least busy peer that probably has it. Ask all peers whether they have it if there
         is no such peer, or this is one of the DAG's first blocks.
         """
         probable = dict.fromkeys((*self._having, *givers.peers))
         likely = [peer for peer in probable if peer not in self._lacking and peer.connection in peers]
         if likely:
-            self._ask(min(likely, key=lambda peer: (peer in givers.late, peer not in self._having, peer.asked_count)))
-        if not likely or givers.question_count < limits.QUESTIONS_MAX:
-            givers.question_count += 1
+            self._ask(
+                min(likely, key=lambda peer: (peer in givers.late, peer not in self._having, peer.in_flight_count))
+            )
+        if not likely or givers.broadcast_count < limits.BROADCASTS_MAX:
+            givers.broadcast_count += 1
             for peer in peers.values():
-                self.ask_whether(peer)
+                self.send_want_have(peer)
 
-    def _give_up_on_the_silent(self, givers: Givers) -> None:
+    def _drop_silent_peers(self, givers: FetchSession) -> None:
         """Stop waiting for overdue peers, unless they are still sending other blocks. A late block is still accepted,
         and a late peer is asked again if no other has the block.
         """
         for peer, asked_at in list(self._asked.items()):
-            is_busy = now() - peer.gave_at < limits.SILENT_SECONDS_MAX and now() - asked_at < limits.LATE_SECONDS_MAX
+            is_busy = (
+                now() - peer.last_block_at < limits.SILENT_SECONDS_MAX and now() - asked_at < limits.LATE_SECONDS_MAX
+            )
             if asked_at and not is_busy:
                 givers.late.add(peer)
                 self._forget(peer)
 
-    def _nowhere(self, peers: dict[Connection, _Peer]) -> str:
+    def _format_not_found(self, peers: dict[Connection, _Peer]) -> str:
         who = (
             f"none of the {len(peers)} IPFS nodes that are connected has"
             if peers
@@ -267,21 +271,21 @@ class BitswapClient:
 
     at_once = limits.BLOCKS_AT_ONCE
 
-    def __init__(self, fetching: Fetching, begin: Callable[[], Awaitable[None]], end: Callable[[], None]) -> None:
+    def __init__(self, fetcher: Fetcher, begin: Callable[[], Awaitable[None]], end: Callable[[], None]) -> None:
         """Create a client. `begin` connects to peers before the first block, and `end` is called once when the client
         closes.
         """
-        self._fetching = fetching
+        self._fetching = fetcher
         self._begin: asyncio.Future[None] | None = None
         self._connect = begin
         self._end = end
-        self._givers = Givers()
+        self._session = FetchSession()
 
     async def block(self, key: BlockKey) -> bytes:
         if self._begin is None:
             self._begin = asyncio.ensure_future(self._connect())
         await asyncio.shield(self._begin)
-        return await self._fetching.fetch(key, self._givers)
+        return await self._fetching.fetch(key, self._session)
 
     def car(self, _root: BlockKey) -> None:
         """Return None, because Bitswap cannot deliver a CAR."""

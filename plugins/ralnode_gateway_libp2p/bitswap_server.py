@@ -70,15 +70,15 @@ class Ledger:
         """Keep a want whose block is missing now, but may arrive."""
         self._remembered[want.cid] = want
 
-    def look_again(self) -> None:
+    def retry_wants(self) -> None:
         """Make the remembered wants new again. The peer already knows that the blocks were missing, so it gets no
         second refusal.
         """
-        self._new |= {cid: want._replace(wants_refusal=False) for cid, want in self._remembered.items()}
+        self._new |= {cid: want._replace(send_dont_have=False) for cid, want in self._remembered.items()}
         self._remembered.clear()
 
 
-class Serving:
+class BitswapServer:
     """The server for all peers. Pass each message to `take`. To a peer that may not read, every block appears to be
     missing.
     """
@@ -100,18 +100,18 @@ class Serving:
             connection.spawn(client.run, "libp2p serving")
         client.take(message)
 
-    def look_again(self) -> None:
+    def retry_wants(self) -> None:
         """Recheck all unmet wants, because new blocks may have arrived."""
         for client in self._clients.values():
-            client.look_again()
+            client.retry_wants()
 
 
 class _Client:
     """The wants of one peer, and the task (`run`) that answers them."""
 
-    def __init__(self, serving: Serving, connection: Connection) -> None:
-        self._serving = serving
-        self._node = serving.node
+    def __init__(self, bitswap: BitswapServer, connection: Connection) -> None:
+        self._server = bitswap
+        self._node = bitswap.node
         self._connection = connection
         self._ledger = Ledger()
         self._awake = asyncio.Event()
@@ -132,8 +132,8 @@ class _Client:
         self._ledger.take(wants, is_full=message.is_full)
         self._awake.set()
 
-    def look_again(self) -> None:
-        self._ledger.look_again()
+    def retry_wants(self) -> None:
+        self._ledger.retry_wants()
         self._awake.set()
 
     async def run(self) -> None:
@@ -152,21 +152,21 @@ class _Client:
 
     @property
     def _turn_blocks(self) -> int:
-        return limits.BLOCKS_PER_TURN if self._serving.reading_count < limits.PEERS_READING_MANY else 1
+        return limits.BLOCKS_PER_TURN if self._server.reading_count < limits.PEERS_READING_MANY else 1
 
     async def _look_up(self, wants: Sequence[Want]) -> None:
         keys = [cids.to_key(want.cid) for want in wants]
-        may_read = self._serving.may_read(self._connection)
+        may_read = self._server.may_read(self._connection)
         here = await self._node.held(keys) if may_read else [False] * len(keys)
         pooled = self._node.pooled(keys) if may_read else here
         at_once, later = list[bytes](), list[bytes]()
         for want, is_here, is_pooled in zip(wants, here, pooled, strict=True):
             if want.is_have and (is_here or is_pooled):
-                (at_once if is_here else later).append(encode_presence(want.cid, is_there=True))
+                (at_once if is_here else later).append(encode_presence(want.cid, has_block=True))
             elif is_here:
                 self._ledger.ready(want)
             elif is_pooled and len(self._from_members) < limits.WANTS_PER_PEER_MAX:
-                self._ask_members(want)
+                self._fetch_from_members(want)
             else:
                 at_once += self._refuse(want)
         if later:
@@ -175,23 +175,23 @@ class _Client:
 
     def _refuse(self, want: Want) -> list[bytes]:
         self._ledger.remember(want)
-        return [encode_presence(want.cid, is_there=False)] if want.wants_refusal else []
+        return [encode_presence(want.cid, has_block=False)] if want.send_dont_have else []
 
     # --- blocks
 
     async def _send_blocks(self, wants: Sequence[Want]) -> None:
-        self._serving.reading_count += 1
+        self._server.reading_count += 1
         try:
             keys = [cids.to_key(want.cid) for want in wants]
             found, here = await self._node.stored(keys), list[tuple[Want, bytes | None]]()
             for want, block, is_pooled in zip(wants, found, self._node.pooled(keys), strict=True):
                 if block is None and is_pooled:  # it has moved to another member since
-                    self._ask_members(want)
+                    self._fetch_from_members(want)
                 else:
                     here.append((want, block))
             await self._send_found(here)
         finally:
-            self._serving.reading_count -= 1
+            self._server.reading_count -= 1
 
     async def _send_later(self, presences: Sequence[bytes]) -> None:
         """Offer blocks that only other members hold, after a delay. If the peer is connected to those members too, they
@@ -200,7 +200,7 @@ class _Client:
         await asyncio.sleep(limits.MEMBER_DELAY_SECONDS)
         await self._send(presences)
 
-    def _ask_members(self, want: Want) -> None:
+    def _fetch_from_members(self, want: Want) -> None:
         if want.cid not in self._from_members:
             task = self._connection.spawn(partial(self._from_member, want), "libp2p block of a member")
             self._from_members[want.cid] = task
@@ -213,7 +213,7 @@ class _Client:
                     (block,) = await self._node.blocks([cids.to_key(want.cid)])
             except (UnavailableError, TimeoutError):  # perhaps only for a moment
                 block = None
-                asyncio.get_running_loop().call_later(limits.RETRY_SECONDS, self.look_again)
+                asyncio.get_running_loop().call_later(limits.RETRY_SECONDS, self.retry_wants)
             finally:
                 if self._from_members.get(want.cid) is asyncio.current_task():
                     del self._from_members[want.cid]  # a block that is being sent can no longer be cancelled

@@ -18,10 +18,10 @@ from ralnode.api import Identity, RalnodeError, UnavailableError
 from ralnode_gateway_libp2p import limits, multistream, noise, peerid, yamux
 from ralnode_gateway_libp2p.fields import Buffer, WireError
 from ralnode_gateway_libp2p.inbox import EndedError, Inbox
-from ralnode_gateway_libp2p.multiaddr import Place
+from ralnode_gateway_libp2p.multiaddr import Multiaddr
 from ralnode_gateway_libp2p.peerid import PeerId
 from ralnode_gateway_libp2p.tcp import Wire, now
-from ralnode_gateway_libp2p.yamux import Mux, Stream, Unread
+from ralnode_gateway_libp2p.yamux import Mux, Stream, UnreadCounter
 
 PLAIN_BYTES_MAX: Final = noise.MESSAGE_BYTES_MAX - noise.TAG_BYTES
 Handler: TypeAlias = Callable[["Connection", Stream], Awaitable[None]]
@@ -30,7 +30,7 @@ closes the connection.
 """
 
 
-class Me:
+class LocalPeer:
     """This node's libp2p identity: its public key, its peer id, and its part of the Noise handshake."""
 
     def __init__(self, identity: Identity) -> None:
@@ -42,15 +42,15 @@ class Me:
 
 
 @dataclass(frozen=True, slots=True)
-class Surroundings:
-    """The state and callbacks that all connections of a host share. `may_speak` tells whether an authenticated peer is
+class ConnectionContext:
+    """The state and callbacks that all connections of a host share. `is_peer_allowed` tells whether an authenticated peer is
     allowed.
     """
 
-    me: Me
+    me: LocalPeer
     handlers: Mapping[str, Handler]
-    unread: Unread
-    may_speak: Callable[[PeerId], bool]
+    unread: UnreadCounter
+    is_peer_allowed: Callable[[PeerId], bool]
     on_fault: Callable[[str], None]
     """The callback for a protocol violation that ends a connection. It gets the reason."""
 
@@ -58,28 +58,28 @@ class Surroundings:
 class Connection:
     """An authenticated connection, made by `shake_hands`. The future `closed` resolves to the reason when it ends."""
 
-    def __init__(self, wire: Wire, around: Surroundings, place: Place, *, is_dialer: bool) -> None:
-        self.place = place
+    def __init__(self, wire: Wire, context: ConnectionContext, address: Multiaddr, *, is_dialer: bool) -> None:
+        self.address = address
         """The peer's address and id. The peer is known to listen at this address only if this node dialled it."""
         self.is_dialer = is_dialer
         self.protocols: frozenset[str] = frozenset()
         """The protocols that the peer claims to support. The event `identified` is set once it has sent them."""
-        self.listens_at: tuple[Place, ...] = ()
+        self.listen_addresses: tuple[Multiaddr, ...] = ()
         self.identified = asyncio.Event()
         self.used_at = now()
         self.closed: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self._wire = wire
         wire.on_lost, wire.on_fault = self._lost, self.fault
-        self._around = around
+        self._context = context
         self._inbox = Inbox()
         self._plain: Callable[[bytes], None] = self._inbox.put
-        self._mux = Mux(self, around.unread, self._accept, is_dialer=is_dialer)
+        self._mux = Mux(self, context.unread, self._accept, is_dialer=is_dialer)
         self._tasks: set[asyncio.Task[None]] = set()
         self._heard_at = now()
 
     @property
     def peer(self) -> PeerId:
-        return self.place.peer
+        return self.address.peer
 
     async def open(self, protocol: str) -> Stream:
         """Open a stream and propose a protocol on it. The first message may be sent at once, but `multistream.confirm`
@@ -90,7 +90,7 @@ class Connection:
         await stream.send(multistream.proposal(protocol))
         return stream
 
-    async def get_identified(self) -> None:
+    async def wait_identified(self) -> None:
         """Wait until the peer has listed its protocols. Raises UnavailableError if it closes the connection or stays
         silent.
         """
@@ -103,12 +103,12 @@ class Connection:
             identified.cancel()
         if not self.identified.is_set():
             reason = self.closed.result() if self.closed.done() else "it does not say who it is"
-            raise UnavailableError(f"cannot talk to {self.place}: {reason}")
+            raise UnavailableError(f"cannot talk to {self.address}: {reason}")
 
     def close(self, reason: str) -> None:
         self._wire.cut(reason)
 
-    def look_after(self) -> None:
+    def tick(self) -> None:
         """Ping a silent peer, and close the connection if it stays silent. Call this every second."""
         silent_seconds = now() - self._heard_at
         if silent_seconds > limits.PING_SECONDS + limits.PONG_SECONDS_MAX:
@@ -194,10 +194,10 @@ class Connection:
         try:
             try:
                 async with asyncio.timeout(limits.NEGOTIATE_SECONDS_MAX):
-                    protocol = await multistream.answer(stream, self._around.handlers)
+                    protocol = await multistream.answer(stream, self._context.handlers)
             except WireError as error:  # some send their first message before they know that we speak the protocol
                 raise EndedError(str(error)) from None
-            await self._around.handlers[protocol](self, stream)
+            await self._context.handlers[protocol](self, stream)
         except BaseException:
             stream.reset()
             raise
@@ -207,7 +207,7 @@ class Connection:
 
     def fault(self, reason: str) -> None:
         """Report a protocol violation by the peer, and close the connection."""
-        self._around.on_fault(reason)
+        self._context.on_fault(reason)
         self._mux.go_away()
         self.close(reason)
 
@@ -220,8 +220,8 @@ class Connection:
             self.closed.set_result(reason)
 
 
-async def shake_hands(wire: Wire, around: Surroundings, place: Place, *, is_dialer: bool) -> Connection:
-    """Run the Noise handshake on a new socket, and return the connection. If `place` has a peer id, the peer must prove
+async def shake_hands(wire: Wire, context: ConnectionContext, address: Multiaddr, *, is_dialer: bool) -> Connection:
+    """Run the Noise handshake on a new socket, and return the connection. If `address` has a peer id, the peer must prove
     that id. Raises WireError, EndedError or TimeoutError if the handshake fails.
     """
     async with asyncio.timeout(limits.HANDSHAKE_SECONDS_MAX):
@@ -230,21 +230,21 @@ async def shake_hands(wire: Wire, around: Surroundings, place: Place, *, is_dial
             await multistream.confirm(wire, noise.PROTOCOL)
         else:
             await multistream.answer(wire, (noise.PROTOCOL,))
-        me = around.me
+        me = context.me
         shake = noise.Handshake(me.static, X25519PrivateKey.generate(), is_dialer=is_dialer)
         if is_dialer:
             await _send(wire, shake.write())
             proof = noise.check_payload(shake.read(await _receive(wire)), shake.their_static)
-            if place.peer and proof.peer != place.peer:
-                raise WireError(f"{place.host} is {peerid.to_text(proof.peer)}, and not who was expected there")
+            if address.peer and proof.peer != address.peer:
+                raise WireError(f"{address.host} is {peerid.to_text(proof.peer)}, and not who was expected there")
             await _send(wire, shake.write(me.payload))
         else:
             shake.read(await _receive(wire))
             await _send(wire, shake.write(me.payload))
             proof = noise.check_payload(shake.read(await _receive(wire)), shake.their_static)
-        if not around.may_speak(proof.peer):
+        if not context.is_peer_allowed(proof.peer):
             raise EndedError("only peers of [gateway.libp2p] peers may connect")
-        connection = Connection(wire, around, place._replace(peer=proof.peer), is_dialer=is_dialer)
+        connection = Connection(wire, context, address._replace(peer=proof.peer), is_dialer=is_dialer)
         await connection.secure(shake.split(), has_muxer=yamux.PROTOCOL.encode() in proof.muxers)
         await connection.ready()
         return connection

@@ -1,6 +1,6 @@
 """The discovery of IPFS nodes on the local network through libp2p's mDNS, and the dialling of those nodes.
 
-`gateway.py` drives `Neighbours`, which announces this node, learns others' addresses, and redials lost connections.
+`gateway.py` drives `MdnsDiscovery`, which announces this node, learns others' addresses, and redials lost connections.
 Kubo dials every peer that it discovers, but js-libp2p does not, so this node dials too. See
 https://github.com/libp2p/specs/blob/master/discovery/mdns.md
 """
@@ -24,7 +24,7 @@ from ralnode.api import UnavailableError
 from ralnode.api.lan import is_neighbour, usable
 from ralnode_gateway_libp2p import limits, multiaddr
 from ralnode_gateway_libp2p.host import Host
-from ralnode_gateway_libp2p.multiaddr import Place
+from ralnode_gateway_libp2p.multiaddr import Multiaddr
 from ralnode_gateway_libp2p.peerid import PeerId
 from ralnode_gateway_libp2p.tcp import now
 
@@ -38,18 +38,18 @@ _NAME_CHARS: Final = string.ascii_lowercase + string.digits
 
 
 @dataclass(slots=True)
-class _Known:
+class _KnownPeer:
     """A discovered peer: its addresses, the time of the next dial, and whether it has ever been connected."""
 
-    places: Sequence[Place]
+    addresses: Sequence[Multiaddr]
     dial_at: float
     failure_count: int = 0
     was_met: bool = False
 
 
-class Neighbours:
+class MdnsDiscovery:
     """The mDNS announcer and browser, with the table of discovered peers. It can be opened and closed repeatedly. Call
-    `look_after` every second while it is open.
+    `tick` every second while it is open.
     """
 
     def __init__(
@@ -63,30 +63,30 @@ class Neighbours:
         self._random = rng
         self._log = log
         self._is_member = is_member
-        self._known: dict[PeerId, _Known] = {}
+        self._known: dict[PeerId, _KnownPeer] = {}
         self._lookups: dict[str, asyncio.Task[None]] = {}
         self._dials: set[asyncio.Task[None]] = set()
         self._closing: set[asyncio.Task[None]] = set()
         self._zeroconf: AsyncZeroconf | None = None
         self._browser: AsyncServiceBrowser | None = None
         self._mine: AsyncServiceInfo | None = None
-        self._named_at = self._ask_at = 0.0
-        self._hurries = False
+        self._named_at = self._query_at = 0.0
+        self._is_urgent = False
         self._is_alone = False
         """Whether this machine has only loopback addresses, so that every peer must be local."""
 
-    async def open(self, *, hurries: bool) -> None:
-        """Start browsing. `hurries` means that a fetch is waiting, so peers are dialled without delay. Raises OSError
+    async def open(self, *, is_urgent: bool) -> None:
+        """Start browsing. `is_urgent` means that a fetch is waiting, so peers are dialled without delay. Raises OSError
         or ZeroconfError if multicast is unavailable.
         """
-        self._hurries = hurries
+        self._is_urgent = is_urgent
         interfaces = usable(self._listen_host)
         self._is_alone = all(ip_address(host).is_loopback for host in interfaces.announced)
         self._zeroconf = AsyncZeroconf(interfaces=interfaces.spoken_on, ip_version=interfaces.ip_version)
         await self._zeroconf.zeroconf.async_wait_for_start()
         self._browser = AsyncServiceBrowser(self._zeroconf.zeroconf, SERVICE_TYPE, handlers=[self._service_changed])
 
-    async def announce(self, places: Sequence[Place]) -> None:
+    async def announce(self, addresses: Sequence[Multiaddr]) -> None:
         """Announce this node's addresses. Each call uses a new instance name, because Kubo does not dial a known name
         again for two minutes.
         """
@@ -94,10 +94,10 @@ class Neighbours:
             return
         former, self._named_at = self._mine, now()
         name = "".join(self._random.choices(_NAME_CHARS, k=40))
-        text = b"".join(bytes((len(line),)) + line for place in places if len(line := _line(place)) < 256)
+        text = b"".join(bytes((len(line),)) + line for address in addresses if len(line := _line(address)) < 256)
         self._mine = AsyncServiceInfo(
-            SERVICE_TYPE, f"{name}.{SERVICE_TYPE}", port=places[0].port, properties=text, server=f"{name}.local.",
-            parsed_addresses=list(dict.fromkeys(place.host for place in places)), host_ttl=_TTL_SECONDS, other_ttl=_TTL_SECONDS,
+            SERVICE_TYPE, f"{name}.{SERVICE_TYPE}", port=addresses[0].port, properties=text, server=f"{name}.local.",
+            parsed_addresses=list(dict.fromkeys(address.host for address in addresses)), host_ttl=_TTL_SECONDS, other_ttl=_TTL_SECONDS,
         )  # fmt: skip
         await (await self._zeroconf.async_register_service(self._mine))
         if former is not None:
@@ -145,15 +145,17 @@ class Neighbours:
         finally:
             self._lookups.pop(name, None)
 
-    def _cached(self, name: str) -> list[Place]:
+    def _cached(self, name: str) -> list[Multiaddr]:
         if self._zeroconf is None:
             return []
         records = self._zeroconf.zeroconf.cache.get_all_by_details(name, _TXT, _IN)
         return [
-            place for record in records[: limits.ADDRESSES_MAX] for place in places_of(getattr(record, "text", b""))
+            address
+            for record in records[: limits.ADDRESSES_MAX]
+            for address in addresses_of(getattr(record, "text", b""))
         ]
 
-    def _ask_around(self) -> None:
+    def _send_query(self) -> None:
         """Send an mDNS query. js-libp2p announces itself only when asked, and zeroconf asks often only just after its
         start.
         """
@@ -162,37 +164,37 @@ class Neighbours:
         assert self._zeroconf is not None
         self._zeroconf.zeroconf.async_send(question)
 
-    def learn(self, places: Iterable[Place]) -> None:
+    def learn(self, addresses: Iterable[Multiaddr]) -> None:
         """Record the addresses that peers claim. Only addresses on the local network are kept, so that no peer can
         direct this node to dial elsewhere or itself.
         """
-        found: dict[PeerId, list[Place]] = {}
-        for place in places:
-            is_near = is_neighbour(place.host) or (self._is_alone and ip_address(place.host).is_loopback)
-            if is_near and place.peer not in (b"", self._host.me.id):
-                found.setdefault(place.peer, []).append(place)
+        found: dict[PeerId, list[Multiaddr]] = {}
+        for address in addresses:
+            is_near = is_neighbour(address.host) or (self._is_alone and ip_address(address.host).is_loopback)
+            if is_near and address.peer not in (b"", self._host.me.id):
+                found.setdefault(address.peer, []).append(address)
         for peer, of_peer in found.items():
             known = self._known.get(peer)
             if known is not None:
-                known.places = of_peer
+                known.addresses = of_peer
                 known.dial_at = min(known.dial_at, self._first_dial_at())
             elif len(self._known) < limits.KNOWN_PEERS_MAX:
-                self._known[peer] = _Known(of_peer, self._first_dial_at())
+                self._known[peer] = _KnownPeer(of_peer, self._first_dial_at())
 
     def _first_dial_at(self) -> float:
         """Return the time of the first dial. A short random delay avoids a second connection, since Kubo dials at the
         same moment.
         """
-        return now() + (0.0 if self._hurries else self._random.uniform(0.3, 1.0))
+        return now() + (0.0 if self._is_urgent else self._random.uniform(0.3, 1.0))
 
     # --- dialling
 
-    def look_after(self) -> None:
+    def tick(self) -> None:
         """Send a query if one is due, dial the peers that are due, and forget those that have failed too often."""
         moment = now()
-        if self._zeroconf is not None and moment >= self._ask_at:
-            self._ask_at = moment + limits.ASK_SECONDS
-            self._ask_around()
+        if self._zeroconf is not None and moment >= self._query_at:
+            self._query_at = moment + limits.QUERY_SECONDS
+            self._send_query()
         for peer, known in list(self._known.items()):
             if known.failure_count > (limits.FAILURES_MAX if known.was_met else limits.FAILURES_UNMET_MAX):
                 del self._known[peer]
@@ -205,34 +207,34 @@ class Neighbours:
                 self._dials.add(task)
                 task.add_done_callback(self._dials.discard)
 
-    async def _dial(self, known: _Known) -> None:
-        for place in known.places:
+    async def _dial(self, known: _KnownPeer) -> None:
+        for address in known.addresses:
             try:
-                await self._host.dial(place)
+                await self._host.dial(address)
                 return
             except UnavailableError as error:
                 self._log.debug("libp2p: %s", error)
         if self._mine is not None and now() - self._named_at > limits.RENAME_SECONDS_MIN:
             # The peer may be behind a firewall. A new announcement prompts it to dial this node instead.
-            await self.announce(places_of(self._mine.text or b""))
+            await self.announce(addresses_of(self._mine.text or b""))
 
 
-def places_of(text: bytes) -> list[Place]:
+def addresses_of(text: bytes) -> list[Multiaddr]:
     """Return the addresses in a TXT record, skipping any that cannot be dialled."""
-    places, at = list[Place](), 0
-    while at < len(text) and len(places) < limits.ADDRESSES_MAX:
+    addresses, at = list[Multiaddr](), 0
+    while at < len(text) and len(addresses) < limits.ADDRESSES_MAX:
         end = at + 1 + text[at]
         line, at = text[at + 1 : end], end
         if line.startswith(_PREFIX):
             try:
-                places.append(multiaddr.parse(line.removeprefix(_PREFIX).decode("ascii")))
+                addresses.append(multiaddr.parse(line.removeprefix(_PREFIX).decode("ascii")))
             except ValueError:
                 continue
-    return places
+    return addresses
 
 
-def _line(place: Place) -> bytes:
-    return _PREFIX + str(place).encode()
+def _line(address: Multiaddr) -> bytes:
+    return _PREFIX + str(address).encode()
 
 
 async def _close(zeroconf: AsyncZeroconf, browser: AsyncServiceBrowser | None) -> None:

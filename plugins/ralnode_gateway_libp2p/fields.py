@@ -23,7 +23,7 @@ class WireError(ValueError):
     """
 
 
-class Count:
+class FieldCounter:
     """The number of fields parsed so far, shared by a message and all its nested messages so that one limit covers
     them.
     """
@@ -36,13 +36,13 @@ class Fields:
     repeated singular field counts.
     """
 
-    def __init__(self, message: Buffer, count: Count | None = None) -> None:
+    def __init__(self, message: Buffer, count: FieldCounter | None = None) -> None:
         """Parse a message. `count` is the enclosing message's field count, if there is one. Raises WireError if the
         message is malformed or has too many fields.
         """
         self._numbers: dict[int, int] = {}
         self._parts: defaultdict[int, list[Buffer]] = defaultdict(list)
-        self._count = count or Count()
+        self._count = count or FieldCounter()
         at = 0
         while at < len(message):
             tag, at = read_number(message, at)

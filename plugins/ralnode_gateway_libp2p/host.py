@@ -15,13 +15,13 @@ from typing import Final
 from ralnode.api import Identity, UnavailableError
 from ralnode.api.buckets import Buckets
 from ralnode_gateway_libp2p import limits
-from ralnode_gateway_libp2p.connection import Connection, Handler, Me, Surroundings, shake_hands
+from ralnode_gateway_libp2p.connection import Connection, ConnectionContext, Handler, LocalPeer, shake_hands
 from ralnode_gateway_libp2p.fields import WireError
 from ralnode_gateway_libp2p.inbox import EndedError
-from ralnode_gateway_libp2p.multiaddr import Place
+from ralnode_gateway_libp2p.multiaddr import Multiaddr
 from ralnode_gateway_libp2p.peerid import PeerId
 from ralnode_gateway_libp2p.tcp import Wire, now
-from ralnode_gateway_libp2p.yamux import Unread
+from ralnode_gateway_libp2p.yamux import UnreadCounter
 
 _LOOPBACK: Final = ("127.0.0.1", "::1")
 _FAULT_LOG_SECONDS: Final = 60.0
@@ -39,12 +39,12 @@ class Host:
         log: logging.Logger,
         *,
         may_connect: Callable[[str], bool],
-        may_speak: Callable[[PeerId], bool] = lambda _peer: True,
+        is_peer_allowed: Callable[[PeerId], bool] = lambda _peer: True,
     ) -> None:
         """Create a host that does not listen yet. `may_connect` filters incoming sockets by IP address before a byte is
-        read. `may_speak` filters peers by id after the handshake has authenticated them.
+        read. `is_peer_allowed` filters peers by id after the handshake has authenticated them.
         """
-        self.me = Me(identity)
+        self.me = LocalPeer(identity)
         self.connected: Callable[[Connection], None] = lambda _connection: None
         self.port = 0
         """The listening port, or 0 while the host does not listen."""
@@ -52,7 +52,7 @@ class Host:
         """The number of connections that were closed for protocol violations."""
         self._may_connect = may_connect
         self._log = log
-        self._around = Surroundings(self.me, handlers, Unread(), may_speak, self._count_fault)
+        self._context = ConnectionContext(self.me, handlers, UnreadCounter(), is_peer_allowed, self._count_fault)
         self._shared = memoryview(bytearray(limits.RECEIVE_BUFFER_BYTES))
         self._connections: dict[PeerId, list[Connection]] = {}
         self._wires: dict[Wire, str] = {}
@@ -60,7 +60,7 @@ class Host:
         self._unknown: dict[Wire, None] = {}
         """The sockets whose handshake has not finished, oldest first."""
         self._accepted = Buckets(1 / limits.ACCEPTED_PER_HOST_SECONDS, limits.ACCEPTED_PER_HOST_BURST)
-        self._dials: dict[Place, asyncio.Task[Connection]] = {}
+        self._dials: dict[Multiaddr, asyncio.Task[Connection]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._server: asyncio.Server | None = None
         self._fault_logged_at = -_FAULT_LOG_SECONDS
@@ -95,7 +95,7 @@ class Host:
         if not self._may_connect(host) or not self._has_room(host):
             wire.transport.abort()
             return
-        task = asyncio.create_task(self._greet(wire, host), name=f"libp2p handshake with {host}")
+        task = asyncio.create_task(self._accept_handshake(wire, host), name=f"libp2p handshake with {host}")
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
@@ -117,10 +117,10 @@ class Host:
             min(self.connections, key=lambda each: each.used_at).close("others need the place")
         return bool(self._unknown or self._connections)
 
-    async def _greet(self, wire: Wire, host: str) -> None:
+    async def _accept_handshake(self, wire: Wire, host: str) -> None:
         try:
-            place = Place(host, wire.transport.get_extra_info("peername")[1])
-            self._enter(await self._shake_hands(wire, place, is_dialer=False))
+            address = Multiaddr(host, wire.transport.get_extra_info("peername")[1])
+            self._enter(await self._shake_hands(wire, address, is_dialer=False))
         except (EndedError, TimeoutError):
             return
         except WireError as error:
@@ -128,53 +128,55 @@ class Host:
 
     # --- dialling
 
-    async def dial(self, place: Place) -> Connection:
+    async def dial(self, address: Multiaddr) -> Connection:
         """Return the existing connection to a peer, or dial a new one. Concurrent calls share one attempt. Raises
         UnavailableError if it fails.
         """
-        found = self.connection(place.peer) if place.peer else None
+        found = self.connection(address.peer) if address.peer else None
         if found is not None:
             return found
-        task = self._dials.get(place)
+        task = self._dials.get(address)
         if task is None:
-            task = self._dials[place] = asyncio.create_task(self._dial(place), name=f"libp2p dial {place}")
-            task.add_done_callback(lambda _task: self._forget_dial(place))
+            task = self._dials[address] = asyncio.create_task(self._dial(address), name=f"libp2p dial {address}")
+            task.add_done_callback(lambda _task: self._forget_dial(address))
         await asyncio.wait([task])  # it goes on if we are cancelled; `shield` would log its failure then
         return task.result()
 
-    def _forget_dial(self, place: Place) -> None:
-        task = self._dials.pop(place)
+    def _forget_dial(self, address: Multiaddr) -> None:
+        task = self._dials.pop(address)
         if not task.cancelled():
             task.exception()  # nobody may be waiting for it any more
 
-    async def _dial(self, place: Place) -> Connection:
-        connection = await self.dial_apart(place)
+    async def _dial(self, address: Multiaddr) -> Connection:
+        connection = await self.dial_unshared(address)
         self._enter(connection)
         return connection
 
-    async def dial_apart(self, place: Place) -> Connection:
+    async def dial_unshared(self, address: Multiaddr) -> Connection:
         """Dial a connection without adding it to the table, as for a single DHT query. The caller must close it. Raises
         UnavailableError if dialling fails.
         """
         if len(self._wires) >= limits.CONNECTIONS_MAX and not self._make_room():
-            raise UnavailableError(f"cannot connect to {place}: there are {limits.CONNECTIONS_MAX} connections already")
+            raise UnavailableError(
+                f"cannot connect to {address}: there are {limits.CONNECTIONS_MAX} connections already"
+            )
         loop = asyncio.get_running_loop()
         try:
             async with asyncio.timeout(limits.DIAL_SECONDS_MAX):
                 _, wire = await loop.create_connection(
-                    lambda: Wire(self._shared, lambda _wire: None), place.host, place.port
+                    lambda: Wire(self._shared, lambda _wire: None), address.host, address.port
                 )
-            reached = wire.transport.get_extra_info("peername")  # `place` may have a name
-            return await self._shake_hands(wire, place._replace(host=reached[0]), is_dialer=True)
+            reached = wire.transport.get_extra_info("peername")  # `address` may have a name
+            return await self._shake_hands(wire, address._replace(host=reached[0]), is_dialer=True)
         except (OSError, TimeoutError, EndedError, WireError) as error:
-            raise UnavailableError(f"cannot connect to {place}: {str(error) or 'no answer in time'}") from None
+            raise UnavailableError(f"cannot connect to {address}: {str(error) or 'no answer in time'}") from None
 
     # --- both
 
-    async def _shake_hands(self, wire: Wire, place: Place, *, is_dialer: bool) -> Connection:
-        self._wires[wire], self._unknown[wire] = place.host, None
+    async def _shake_hands(self, wire: Wire, address: Multiaddr, *, is_dialer: bool) -> Connection:
+        self._wires[wire], self._unknown[wire] = address.host, None
         try:
-            connection = await shake_hands(wire, self._around, place, is_dialer=is_dialer)
+            connection = await shake_hands(wire, self._context, address, is_dialer=is_dialer)
             if connection.peer == self.me.id:
                 raise WireError("this node has met itself")
         except BaseException as error:
@@ -201,10 +203,10 @@ class Host:
         if not same:
             del self._connections[connection.peer]
 
-    def look_after(self) -> None:
+    def tick(self) -> None:
         """Check that each connection's peer is alive. Call this every second."""
         for connection in self.connections:
-            connection.look_after()
+            connection.tick()
 
     def drop(self, connections: Iterable[Connection], reason: str) -> None:
         for connection in list(connections):

@@ -13,10 +13,10 @@ from typing import Final
 
 from ralnode import __version__
 from ralnode_gateway_libp2p import limits, multiaddr, multistream
-from ralnode_gateway_libp2p.connection import Connection, Handler, Me
+from ralnode_gateway_libp2p.connection import Connection, Handler, LocalPeer
 from ralnode_gateway_libp2p.fields import Fields, put_part, with_length
 from ralnode_gateway_libp2p.inbox import EndedError, read_message
-from ralnode_gateway_libp2p.multiaddr import Place
+from ralnode_gateway_libp2p.multiaddr import Multiaddr
 from ralnode_gateway_libp2p.yamux import Stream
 
 IDENTIFY: Final = "/ipfs/id/1.0.0"
@@ -32,9 +32,9 @@ class Identify:
 
     def __init__(
         self,
-        me: Me,
+        me: LocalPeer,
         spoken: Collection[str],
-        addresses: Callable[[], Sequence[Place]],
+        addresses: Callable[[], Sequence[Multiaddr]],
         told: Callable[[Connection], None],
     ) -> None:
         """Create the service. `told` is called after every identify or push from a peer, because Kubo adds some
@@ -68,9 +68,9 @@ class Identify:
         return b"".join(
             (
                 put_part(1, self._me.key),
-                *(put_part(2, multiaddr.encode(place._replace(peer=b""))) for place in self._addresses()),
+                *(put_part(2, multiaddr.encode(address._replace(peer=b""))) for address in self._addresses()),
                 *(put_part(3, protocol.encode()) for protocol in self._spoken),
-                put_part(4, multiaddr.encode(connection.place._replace(peer=b""))),
+                put_part(4, multiaddr.encode(connection.address._replace(peer=b""))),
                 put_part(5, b"ipfs/0.1.0"),
                 put_part(6, f"ralnode/{__version__}".encode()),
             )
@@ -78,17 +78,19 @@ class Identify:
 
     async def _take(self, connection: Connection, stream: Stream) -> None:
         """Read a peer's addresses and protocols, which Kubo may spread over several messages."""
-        protocols, places = set[str](), list[Place]()
+        protocols, addresses = set[str](), list[Multiaddr]()
         for _ in range(limits.IDENTIFY_MESSAGES_MAX):
             message = await read_message(stream, limits.IDENTIFY_BYTES_MAX)
             if message is None:
                 break
             fields = Fields(message)
-            places += [
-                place for part in fields.parts(2)[: limits.ADDRESSES_MAX] if (place := multiaddr.decode(bytes(part)))
+            addresses += [
+                address
+                for part in fields.parts(2)[: limits.ADDRESSES_MAX]
+                if (address := multiaddr.decode(bytes(part)))
             ]
             protocols |= {bytes(part).decode("utf-8", "replace") for part in fields.parts(3)[: limits.PROTOCOLS_MAX]}
-        connection.listens_at = tuple(places[: limits.ADDRESSES_MAX])
+        connection.listen_addresses = tuple(addresses[: limits.ADDRESSES_MAX])
         connection.protocols = frozenset(protocols) or connection.protocols
         connection.identified.set()
         self._told(connection)

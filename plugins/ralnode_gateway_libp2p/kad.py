@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 from ralnode_gateway_libp2p import multiaddr, peerid
 from ralnode_gateway_libp2p.fields import Fields, WireError, put_number, put_part
 from ralnode_gateway_libp2p.limits import ADDRESSES_MAX, CACHED_MAX, DHT_KEY_BYTES_MAX, DHT_PEERS_MAX
-from ralnode_gateway_libp2p.multiaddr import Place
+from ralnode_gateway_libp2p.multiaddr import Multiaddr
 from ralnode_gateway_libp2p.peerid import PeerId
 
 LAN: Final = "/ipfs/lan/kad/1.0.0"
@@ -35,7 +35,7 @@ class Kind(IntEnum):
 
 class Peer(NamedTuple):
     id: PeerId
-    places: Sequence[Place] = ()
+    addresses: Sequence[Multiaddr] = ()
 
 
 class Message(NamedTuple):
@@ -71,7 +71,7 @@ def encode(message: Message) -> bytes:
 
 
 @lru_cache(CACHED_MAX)
-def place_of(key: bytes) -> int:
+def keyspace_position(key: bytes) -> int:
     """Return the position of a key or peer id in the DHT's key space. The distance between two positions is
     their XOR.
     """
@@ -80,8 +80,8 @@ def place_of(key: bytes) -> int:
 
 def closest(peers: Iterable[Peer], key: bytes, count: int = CLOSEST_COUNT) -> list[Peer]:
     """Return the `count` peers that are nearest to a key, nearest first."""
-    target = place_of(key)
-    return sorted(peers, key=lambda peer: place_of(peer.id) ^ target)[:count]
+    target = keyspace_position(key)
+    return sorted(peers, key=lambda peer: keyspace_position(peer.id) ^ target)[:count]
 
 
 def _peers(fields: Fields, number: int) -> list[Peer]:
@@ -89,10 +89,10 @@ def _peers(fields: Fields, number: int) -> list[Peer]:
 
 
 def _peer(fields: Fields) -> Peer:
-    places = [place for part in fields.parts(2)[:ADDRESSES_MAX] if (place := multiaddr.decode(bytes(part)))]
-    return Peer(peerid.check(fields.part(1)), tuple(place._replace(peer=b"") for place in places))
+    addresses = [address for part in fields.parts(2)[:ADDRESSES_MAX] if (address := multiaddr.decode(bytes(part)))]
+    return Peer(peerid.check(fields.part(1)), tuple(address._replace(peer=b"") for address in addresses))
 
 
 def _encode_peer(peer: Peer) -> bytes:
-    places = (put_part(2, multiaddr.encode(place._replace(peer=b""))) for place in peer.places)
-    return put_part(1, peer.id) + b"".join(places) + put_number(3, _CONNECTED)
+    addresses = (put_part(2, multiaddr.encode(address._replace(peer=b""))) for address in peer.addresses)
+    return put_part(1, peer.id) + b"".join(addresses) + put_number(3, _CONNECTED)

@@ -19,7 +19,7 @@ from ralnode_gateway_libp2p.fields import WireError, with_length
 from ralnode_gateway_libp2p.host import Host
 from ralnode_gateway_libp2p.inbox import EndedError, read_message
 from ralnode_gateway_libp2p.kad import CLOSEST_COUNT, Kind, Message, Peer, closest
-from ralnode_gateway_libp2p.multiaddr import Place, is_public
+from ralnode_gateway_libp2p.multiaddr import Multiaddr, is_public
 from ralnode_gateway_libp2p.peerid import PeerId
 
 AT_ONCE: Final = 10
@@ -29,7 +29,7 @@ KNOWN_MAX: Final = 1000
 
 
 class _State(Enum):
-    HEARD_OF = auto()
+    UNQUERIED = auto()
     ASKED = auto()
     ANSWERED = auto()
     FAILED = auto()
@@ -44,50 +44,50 @@ class Lookup:
         self._key = key
         self._peers: dict[PeerId, Peer] = {}
         self._states: dict[PeerId, _State] = {}
-        self._hear_of(seeds)
+        self._add_candidates(seeds)
 
     def next(self) -> Sequence[Peer]:
         """Return the servers to query now. Report each of them to `answered` or `failed`."""
-        asked_count = sum(state is _State.ASKED for state in self._states.values())
-        waiting = [peer for peer in self._living() if self._states[peer.id] is _State.HEARD_OF]
-        chosen = waiting[: max(0, AT_ONCE - asked_count)]
+        in_flight_count = sum(state is _State.ASKED for state in self._states.values())
+        waiting = [peer for peer in self._candidates() if self._states[peer.id] is _State.UNQUERIED]
+        chosen = waiting[: max(0, AT_ONCE - in_flight_count)]
         self._states |= {peer.id: _State.ASKED for peer in chosen}
         return chosen
 
     def answered(self, peer: PeerId, closer: Iterable[Peer]) -> None:
         self._states[peer] = _State.ANSWERED
-        self._hear_of(closer)
+        self._add_candidates(closer)
 
     def failed(self, peer: PeerId) -> None:
         self._states[peer] = _State.FAILED
 
     @property
     def is_over(self) -> bool:
-        return all(self._states[peer.id] is _State.ANSWERED for peer in self._living())
+        return all(self._states[peer.id] is _State.ANSWERED for peer in self._candidates())
 
     def closest(self) -> Sequence[Peer]:
         """Return those of the closest servers that have answered."""
-        return [peer for peer in self._living() if self._states[peer.id] is _State.ANSWERED]
+        return [peer for peer in self._candidates() if self._states[peer.id] is _State.ANSWERED]
 
-    def _living(self) -> Sequence[Peer]:
+    def _candidates(self) -> Sequence[Peer]:
         living = (peer for peer in self._peers.values() if self._states[peer.id] is not _State.FAILED)
         return closest(living, self._key, CLOSEST_COUNT)
 
-    def _hear_of(self, peers: Iterable[Peer]) -> None:
+    def _add_candidates(self, peers: Iterable[Peer]) -> None:
         for peer in peers:
-            if peer.id not in self._peers and peer.places and len(self._peers) < KNOWN_MAX:
+            if peer.id not in self._peers and peer.addresses and len(self._peers) < KNOWN_MAX:
                 self._peers[peer.id] = peer
-                self._states[peer.id] = _State.HEARD_OF
+                self._states[peer.id] = _State.UNQUERIED
 
 
 class PublicDht:
     """The DHT client. Lookups begin at the bootstrap servers in `entries`, and at servers that have answered before."""
 
-    def __init__(self, host: Host, entries: Sequence[Place]) -> None:
+    def __init__(self, host: Host, entries: Sequence[Multiaddr]) -> None:
         self._host = host
-        self._entries = [Peer(place.peer, (place,)) for place in entries]
+        self._entries = [Peer(address.peer, (address,)) for address in entries]
         self._seeds: OrderedDict[PeerId, Peer] = OrderedDict()
-        self._is_own_network = not any(is_public(place.host) for place in entries)
+        self._is_own_network = not any(is_public(address.host) for address in entries)
         """Whether all bootstrap servers are private, as in a test network. Private addresses may then be dialled."""
 
     async def find(self, multihash: bytes) -> list[Peer]:
@@ -166,16 +166,16 @@ class PublicDht:
         finally:
             connection.close("the question was answered")
 
-    def places_of(self, peer: Peer) -> list[Place]:
+    def addresses_of(self, peer: Peer) -> list[Multiaddr]:
         """Return the first few addresses of a peer that may be dialled."""
-        places = [place for place in peer.places if self._is_own_network or is_public(place.host)]
-        return [place._replace(peer=peer.id) for place in places[: limits.DHT_DIALS_PER_PEER]]
+        addresses = [address for address in peer.addresses if self._is_own_network or is_public(address.host)]
+        return [address._replace(peer=peer.id) for address in addresses[: limits.DHT_DIALS_PER_PEER]]
 
     async def _connect(self, peer: Peer) -> Connection:
         error = UnavailableError("a peer without an address that can be dialled")
-        for place in self.places_of(peer):
+        for address in self.addresses_of(peer):
             try:
-                return await self._host.dial_apart(place)
+                return await self._host.dial_unshared(address)
             except UnavailableError as failure:
                 error = failure
         raise error

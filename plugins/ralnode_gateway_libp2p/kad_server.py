@@ -18,8 +18,8 @@ from ralnode_gateway_libp2p.fields import with_length
 from ralnode_gateway_libp2p.host import Host
 from ralnode_gateway_libp2p.inbox import read_message
 from ralnode_gateway_libp2p.kad import Kind, Message, Peer
-from ralnode_gateway_libp2p.lookup_limiter import Pace
-from ralnode_gateway_libp2p.multiaddr import Place
+from ralnode_gateway_libp2p.lookup_limiter import LookupLimiter
+from ralnode_gateway_libp2p.multiaddr import Multiaddr
 from ralnode_gateway_libp2p.peerid import PeerId
 from ralnode_gateway_libp2p.tcp import now
 from ralnode_gateway_libp2p.yamux import Stream
@@ -29,7 +29,7 @@ _DAG_PB: Final = b"\x01\x70"
 
 
 class _Provider(NamedTuple):
-    places: Sequence[Place]
+    addresses: Sequence[Multiaddr]
     until: float
 
 
@@ -49,7 +49,7 @@ class Providers:
         found = self._of.pop(key, {})
         self._count -= len(found)
         found.pop(peer.id, None)
-        found[peer.id] = _Provider(peer.places, now + limits.PROVIDERS_SECONDS_MAX)
+        found[peer.id] = _Provider(peer.addresses, now + limits.PROVIDERS_SECONDS_MAX)
         if len(found) > limits.PROVIDERS_PER_KEY_MAX:
             del found[next(iter(found))]
         self._of[key] = found
@@ -58,7 +58,7 @@ class Providers:
             self._count -= len(self._of.popitem(last=False)[1])
 
     def of(self, key: bytes, now: float) -> list[Peer]:
-        return [Peer(peer, found.places) for peer, found in self._of.get(key, {}).items() if found.until > now]
+        return [Peer(peer, found.addresses) for peer, found in self._of.get(key, {}).items() if found.until > now]
 
 
 class LanDht:
@@ -68,16 +68,16 @@ class LanDht:
         self,
         host: Host,
         node: NodeApi,
-        pace: Pace,
+        pace: LookupLimiter,
         may_read: Callable[[Connection], bool],
-        own_places: Callable[[], Sequence[Place]],
+        own_addresses: Callable[[], Sequence[Multiaddr]],
     ) -> None:
-        self._pace = pace
+        self._limiter = pace
         self._may_read = may_read
         self.providers = Providers()
         self._host = host
         self._node = node
-        self._own_places = own_places
+        self._own_addresses = own_addresses
 
     async def handle(self, connection: Connection, stream: Stream) -> None:
         """Serve the requests on a stream in order. Kubo sends several on one stream."""
@@ -85,7 +85,7 @@ class LanDht:
             self._may_read(connection)
             and (data := await read_message(stream, limits.DHT_MESSAGE_BYTES_MAX)) is not None
         ):
-            await self._pace.wait(connection.peer, len(data))
+            await self._limiter.wait(connection.peer, len(data))
             asked = kad.decode(data)
             if asked.kind == Kind.ADD_PROVIDER:
                 self._add(connection, asked)
@@ -99,16 +99,16 @@ class LanDht:
         answer is sent.
         """
         if any(peer.id == connection.peer for peer in asked.providers):
-            self.providers.add(asked.key, Peer(connection.peer, connection.listens_at), now())
+            self.providers.add(asked.key, Peer(connection.peer, connection.listen_addresses), now())
 
     async def _answer(self, connection: Connection, asked: Message) -> Message:
-        servers = [Peer(c.peer, c.listens_at) for c in self._host.connections if kad.LAN in c.protocols]
+        servers = [Peer(c.peer, c.listen_addresses) for c in self._host.connections if kad.LAN in c.protocols]
         closer = kad.closest((peer for peer in servers if peer.id != connection.peer), asked.key)
         providers: list[Peer] = []
         if asked.kind == Kind.GET_PROVIDERS:
             providers = self.providers.of(asked.key, now())
             if await self._is_here(asked.key):
-                providers.insert(0, Peer(self._host.me.id, tuple(self._own_places())))
+                providers.insert(0, Peer(self._host.me.id, tuple(self._own_addresses())))
         return Message(asked.kind, asked.key, closer, providers)
 
     async def _is_here(self, multihash: bytes) -> bool:

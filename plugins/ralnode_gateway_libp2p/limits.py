@@ -87,9 +87,9 @@ LOOKUPS_BURST: Final = 20_000.0
 """The burst of wants that one peer may send. It is large, because a busy Kubo broadcasts everything that it
 looks for.
 """
-QUESTION_BYTES: Final = 45
+WANT_BYTES: Final = 45
 """The approximate size of one encoded want."""
-NEWS_SECONDS: Final = 2.0
+CHANGE_PAUSE_SECONDS: Final = 2.0
 """The shortest time between two rechecks of the peers' unmet wants."""
 BLOCKS_PER_TURN: Final = 4
 """How many blocks are read for one peer at a time. They are sent before more are read."""
@@ -114,7 +114,7 @@ QUICK_BYTES: Final = 64 * KIB
 """From this size on, messages are parsed and blocks are hashed in a thread."""
 BLOCKS_AT_ONCE: Final = 32
 """How many blocks one pull requests at a time, which takes at most 64 MiB."""
-LOOKING_SECONDS_MAX: Final = 30.0
+SEARCH_SECONDS_MAX: Final = 30.0
 """How long to wait for any peer to offer a block, before it counts as unavailable."""
 RECONNECT_SECONDS: Final = 5.0
 """The pause before a pull redials a lost peer. Kubo accepts connections from one address no more often."""
@@ -122,7 +122,7 @@ SILENT_SECONDS_MAX: Final = 10.0
 """If a peer sends no wanted block for this long, another peer is asked as well."""
 LATE_SECONDS_MAX: Final = 30.0
 """The longest wait for one block from a peer that is sending others. It allows for 64 MiB over poor Wi-Fi."""
-QUESTIONS_MAX: Final = 16
+BROADCASTS_MAX: Final = 16
 """For this many blocks of a DAG, all peers are asked, in order to find all its holders."""
 
 # --- neighbours
@@ -132,7 +132,7 @@ ADDRESS_SECONDS: Final = 10.0
 KNOWN_PEERS_MAX: Final = 256
 LOOKUPS_MAX: Final = 16
 LOOKUP_SECONDS: Final = 3.0
-ASK_SECONDS: Final = 10.0
+QUERY_SECONDS: Final = 10.0
 """The interval between mDNS queries, the same as in js-libp2p. A query is 40 bytes."""
 DIALS_MAX: Final = 4
 REDIAL_SECONDS: Final = 10.0

@@ -31,7 +31,7 @@ class Want(NamedTuple):
     is_cancel: bool = False
     is_have: bool = False
     """Whether the sender asks only if the block is available, and not for its data."""
-    wants_refusal: bool = True
+    send_dont_have: bool = True
     """Whether the sender wants an explicit answer if the block is missing."""
 
 
@@ -45,7 +45,7 @@ class Message(NamedTuple):
     """Pairs of CID prefix and data. The data has not been verified."""
     there: Sequence[bytes] = ()
     """The CIDs of blocks that the sender has."""
-    not_there: Sequence[bytes] = ()
+    dont_have: Sequence[bytes] = ()
     """The CIDs of blocks that the sender lacks."""
 
 
@@ -70,18 +70,18 @@ def encode_wants(wants: Iterable[Want]) -> bytes:
             + put_number(2, want.priority)
             + put_number(3, want.is_cancel)
             + put_number(4, want.is_have)
-            + put_number(5, want.wants_refusal),
+            + put_number(5, want.send_dont_have),
         )
         for want in wants
     )
     return put_part(1, b"".join(entries))
 
 
-def encode_presence(cid: bytes, *, is_there: bool) -> bytes:
+def encode_presence(cid: bytes, *, has_block: bool) -> bytes:
     """Encode the statement that a block is available or missing. Any number of these can be concatenated into a
     message.
     """
-    return put_part(4, put_part(1, cid) + put_number(2, not is_there))
+    return put_part(4, put_part(1, cid) + put_number(2, not has_block))
 
 
 def block_head(cid: bytes, size_bytes: int) -> bytes:

@@ -1,4 +1,4 @@
-"""The text and binary forms of multiaddrs, libp2p's network addresses, as the type `Place`.
+"""The text and binary forms of multiaddrs, libp2p's network addresses, as the type `Multiaddr`.
 
 Only TCP addresses are supported, with or without a peer id. The binary conversions are cached, because the same few
 addresses recur. See https://github.com/multiformats/multiaddr
@@ -24,7 +24,7 @@ _BYTES_MAX: Final = 80
 _IP_BYTES: Final = {_IP4: 4, _IP6: 16}
 
 
-class Place(NamedTuple):
+class Multiaddr(NamedTuple):
     """The TCP address of a peer. `str` gives its multiaddr."""
 
     host: str
@@ -38,7 +38,7 @@ class Place(NamedTuple):
         return f"/{kind}/{self.host}/tcp/{self.port}" + (f"/p2p/{peerid.to_text(self.peer)}" if self.peer else "")
 
 
-def parse(text: str) -> Place:
+def parse(text: str) -> Multiaddr:
     """Parse a multiaddr from text. Raises ValueError for anything that cannot be dialled, such as QUIC, WebSockets and
     relays.
     """
@@ -52,24 +52,24 @@ def parse(text: str) -> Place:
         raise ValueError(f"{text[:200]!r}: only ip4, ip6 and dns can be dialled")
     if not port.isascii() or not port.isdigit() or not 0 < int(port) < 65_536:
         raise ValueError(f"{port[:20]!r} is not a port")
-    return Place(host, int(port), peerid.parse(parts[6]) if len(parts) == 7 else b"")
+    return Multiaddr(host, int(port), peerid.parse(parts[6]) if len(parts) == 7 else b"")
 
 
 @lru_cache(CACHED_MAX)
-def encode(place: Place) -> bytes:
+def encode(address: Multiaddr) -> bytes:
     """Return the binary form of a place, whose host must be an IP address."""
-    ip = ipaddress.ip_address(place.host.partition("%")[0])
-    head = bytes((_IP4 if ip.version == 4 else _IP6,)) + ip.packed + bytes((_TCP,)) + place.port.to_bytes(2, "big")
-    return head + (varint.encode(_P2P) + varint.encode(len(place.peer)) + place.peer if place.peer else b"")
+    ip = ipaddress.ip_address(address.host.partition("%")[0])
+    head = bytes((_IP4 if ip.version == 4 else _IP6,)) + ip.packed + bytes((_TCP,)) + address.port.to_bytes(2, "big")
+    return head + (varint.encode(_P2P) + varint.encode(len(address.peer)) + address.peer if address.peer else b"")
 
 
-def decode(data: bytes) -> Place | None:
+def decode(data: bytes) -> Multiaddr | None:
     """Parse a binary multiaddr, or return None if it cannot be dialled. Raises WireError if it is truncated."""
     return _decode(data) if len(data) <= _BYTES_MAX else None
 
 
 @lru_cache(CACHED_MAX)
-def _decode(data: bytes) -> Place | None:
+def _decode(data: bytes) -> Multiaddr | None:
     if not data or data[0] not in _IP_BYTES:
         return None
     end = 1 + _IP_BYTES[data[0]]
@@ -80,14 +80,14 @@ def _decode(data: bytes) -> Place | None:
         return None
     port, at = int.from_bytes(data[end + 1 : end + 3], "big"), end + 3
     if at == len(data):
-        return Place(host, port) if port else None
+        return Multiaddr(host, port) if port else None
     code, at = read_number(data, at)
     if code != _P2P:
         return None
     length, at = read_number(data, at)
     if at + length != len(data):  # further components mean a relay address
         return None if at + length < len(data) else _cut_off()
-    return Place(host, port, peerid.check(bytes(data[at:]))) if port else None
+    return Multiaddr(host, port, peerid.check(bytes(data[at:]))) if port else None
 
 
 def is_public(host: str) -> bool:
@@ -98,5 +98,5 @@ def is_public(host: str) -> bool:
         return True
 
 
-def _cut_off() -> Place:
+def _cut_off() -> Multiaddr:
     raise WireError("an address is cut off")

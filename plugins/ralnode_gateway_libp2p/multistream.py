@@ -17,7 +17,7 @@ _HEADER: Final = "/multistream/1.0.0"
 _REFUSAL: Final = "na"
 
 
-class NotSpokenError(WireError):
+class UnsupportedProtocolError(WireError):
     """The other side does not speak this protocol."""
 
 
@@ -33,7 +33,7 @@ async def confirm(channel: Channel, protocol: str) -> None:
     await _expect_header(channel)
     answer = await _read_line(channel)
     if answer == _REFUSAL:
-        raise NotSpokenError(f"it does not speak {protocol}")
+        raise UnsupportedProtocolError(f"it does not speak {protocol}")
     if answer != protocol:
         raise WireError(f"asked for {protocol}, it answers {answer[:80]!r}")
 

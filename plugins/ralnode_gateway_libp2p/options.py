@@ -10,7 +10,7 @@ from typing import Literal
 
 from ralnode.api import ConfigError
 from ralnode_gateway_libp2p import multiaddr, peerid
-from ralnode_gateway_libp2p.multiaddr import Place
+from ralnode_gateway_libp2p.multiaddr import Multiaddr
 from ralnode_gateway_libp2p.peerid import PeerId
 
 
@@ -54,24 +54,24 @@ class Libp2pOptions:
         except ValueError as error:
             raise ConfigError(f"[gateway.libp2p] peers: {error}") from None
 
-    def entries(self) -> list[Place]:
+    def entries(self) -> list[Multiaddr]:
         """Return the bootstrap servers. Raises ConfigError if an address is malformed or lacks a peer id."""
-        found = _places("bootstrap", self.bootstrap)
-        if not all(place.peer for place in found):
+        found = _parse_addresses("bootstrap", self.bootstrap)
+        if not all(address.peer for address in found):
             raise ConfigError("[gateway.libp2p] bootstrap: an address ends with /p2p/ and the id of the server")
         return found
 
-    def reachable_at(self) -> list[Place]:
+    def reachable_at(self) -> list[Multiaddr]:
         """Return the addresses to announce in the public DHT. Raises ConfigError if one is malformed or is a DNS
         name.
         """
-        found = _places("announce", self.announce)
-        if any(str(place).startswith("/dns/") for place in found):
+        found = _parse_addresses("announce", self.announce)
+        if any(str(address).startswith("/dns/") for address in found):
             raise ConfigError("[gateway.libp2p] announce: an IP address, such as /ip4/203.0.113.7/tcp/4002")
         return found
 
 
-def _places(key: str, texts: tuple[str, ...]) -> list[Place]:
+def _parse_addresses(key: str, texts: tuple[str, ...]) -> list[Multiaddr]:
     try:
         return [multiaddr.parse(text) for text in texts]
     except ValueError as error:

@@ -17,7 +17,7 @@ from ralnode_gateway_libp2p import peerid
 from ralnode_gateway_libp2p.kad import Peer
 from ralnode_gateway_libp2p.kad_client import PublicDht
 from ralnode_gateway_libp2p.limits import PROVIDE_AGAIN_SECONDS, PROVIDE_PAUSE_SECONDS, PROVIDE_RETRY_SECONDS
-from ralnode_gateway_libp2p.multiaddr import Place
+from ralnode_gateway_libp2p.multiaddr import Multiaddr
 from ralnode_gateway_libp2p.peerid import PeerId
 from ralnode_gateway_libp2p.tcp import now
 
@@ -27,11 +27,13 @@ class Provider:
     those that another member has announced.
     """
 
-    def __init__(self, dht: PublicDht, node: NodeApi, me: PeerId, places: Sequence[Place], log: logging.Logger) -> None:
-        """Create an announcer. `places` are the addresses at which the internet can reach this node."""
+    def __init__(
+        self, dht: PublicDht, node: NodeApi, me: PeerId, addresses: Sequence[Multiaddr], log: logging.Logger
+    ) -> None:
+        """Create an announcer. `addresses` are the addresses at which the internet can reach this node."""
         self._dht = dht
         self._node = node
-        self._own = Peer(me, tuple(places))
+        self._own = Peer(me, tuple(addresses))
         self._log = log
         self._provided: dict[Root, float] = {}
         """The time at which each root was last announced."""

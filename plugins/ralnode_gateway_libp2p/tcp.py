@@ -79,7 +79,7 @@ class Wire(asyncio.BufferedProtocol):
     # --- what we call
 
     async def exactly(self, count: int) -> bytes:
-        self._read_on()
+        self._resume_reading()
         return await self._inbox.exactly(count)
 
     async def send(self, data: Buffer) -> None:
@@ -116,7 +116,7 @@ class Wire(asyncio.BufferedProtocol):
     def hand_over(self, sink: Sink) -> None:
         """Send all received bytes to `sink` from now on, beginning with those that are already buffered."""
         self._sink = sink
-        self._read_on()
+        self._resume_reading()
         self._take(memoryview(self._inbox.rest()))
 
     def cut(self, reason: str) -> None:
@@ -125,7 +125,7 @@ class Wire(asyncio.BufferedProtocol):
             self._reason = reason
             self.transport.abort()
 
-    def _read_on(self) -> None:
+    def _resume_reading(self) -> None:
         if not self.transport.is_closing():
             self.transport.resume_reading()
 

@@ -50,7 +50,7 @@ class Link(Protocol):
 
 
 @dataclass(slots=True)
-class Unread:
+class UnreadCounter:
     """The count of bytes, over all connections, that were received but are not yet part of a complete message."""
 
     total_bytes: int = 0
@@ -70,7 +70,7 @@ class Stream:
         """The bytes read since the last window update."""
         self._joining_bytes = 0
         """The bytes consumed by a read that has not finished yet."""
-        self._may_send_bytes = limits.WINDOW_BYTES
+        self._send_window_bytes = limits.WINDOW_BYTES
         self._room = asyncio.Event()
         self._room.set()
         self._end: str | None = None
@@ -111,13 +111,13 @@ class Stream:
         left = memoryview(data)
         while left:
             await self._mux.link.ready()
-            if not self._may_send_bytes and self._end is None:
+            if not self._send_window_bytes and self._end is None:
                 self._room.clear()
                 await self._room.wait()
             if self._end is not None:
                 raise EndedError(self._end)
-            part = left[: min(self._may_send_bytes, BODY_BYTES_MAX)]
-            self._may_send_bytes -= len(part)
+            part = left[: min(self._send_window_bytes, BODY_BYTES_MAX)]
+            self._send_window_bytes -= len(part)
             self._frame(DATA, part)
             left = left[len(part) :]
 
@@ -154,10 +154,10 @@ class Stream:
             self._inbox.put(bytes(body) if len(body) < limits.PIECE_BYTES_MIN else body)
 
     def grant(self, count: int) -> None:
-        self._may_send_bytes += count
-        if self._may_send_bytes > limits.SEND_WINDOW_BYTES_MAX:
+        self._send_window_bytes += count
+        if self._send_window_bytes > limits.SEND_WINDOW_BYTES_MAX:
             raise WireError("a window that is too large")
-        if self._may_send_bytes:
+        if self._send_window_bytes:
             self._room.set()
 
     def receive_end(self) -> None:
@@ -186,7 +186,7 @@ class Mux:
     must be closed.
     """
 
-    def __init__(self, link: Link, unread: Unread, accept: Callable[[Stream], None], *, is_dialer: bool) -> None:
+    def __init__(self, link: Link, unread: UnreadCounter, accept: Callable[[Stream], None], *, is_dialer: bool) -> None:
         """Create an end without streams. `accept` is called with each stream that the peer opens."""
         self.link = link
         self.streams: dict[int, Stream] = {}

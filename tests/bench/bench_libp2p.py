@@ -161,7 +161,7 @@ class Bench:
             async with AsyncExitStack() as stack:
                 gateway = await Lab(self._folder, stack).start("here")
                 keys = gateway.node.put(*(os.urandom(MIB) for _ in range(SIZE_BYTES // MIB)))
-                await asyncio.to_thread(self.reader, "swarm", "connect", str(gateway.place))
+                await asyncio.to_thread(self.reader, "swarm", "connect", str(gateway.address))
                 cids = [to_text(key) for key in keys]
                 reading = asyncio.create_task(asyncio.to_thread(self.reader, "pin", "add", "--progress=false", *cids))
                 while not reading.done():

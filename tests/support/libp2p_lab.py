@@ -14,7 +14,7 @@ from waits import until
 from ralnode.api import NodeInfo
 from ralnode.identity.identity import NodeIdentity
 from ralnode_gateway_libp2p.gateway import Libp2pGateway
-from ralnode_gateway_libp2p.multiaddr import Place
+from ralnode_gateway_libp2p.multiaddr import Multiaddr
 from ralnode_gateway_libp2p.options import Libp2pOptions
 
 
@@ -31,15 +31,15 @@ class Running(Libp2pGateway):
         self.node = node
 
     @property
-    def place(self) -> Place:
-        return Place("127.0.0.1", self._host.port, self._host.me.id)
+    def address(self) -> Multiaddr:
+        return Multiaddr("127.0.0.1", self._host.port, self._host.me.id)
 
     @property
     def host(self):
         return self._host
 
-    async def fetch(self, key: bytes, *places: Place) -> bytes:
-        client = self.client(key, [str(place) for place in places])
+    async def fetch(self, key: bytes, *addresses: Multiaddr) -> bytes:
+        client = self.client(key, [str(address) for address in addresses])
         try:
             return await client.block(key)
         finally:

@@ -23,15 +23,15 @@ DICE = random.Random(1)
 async def test_a_block_is_read_from_the_peer_that_was_named(lab: Lab) -> None:
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     small, large = attic.node.put(b"hello", DICE.randbytes(2 * 1024 * 1024))
-    assert await reader.fetch(small, attic.place) == b"hello"
-    assert cids.verify(large, await reader.fetch(large, attic.place))
+    assert await reader.fetch(small, attic.address) == b"hello"
+    assert cids.verify(large, await reader.fetch(large, attic.address))
 
 
 async def test_a_block_that_only_another_member_has_is_fetched_for_the_reader(lab: Lab) -> None:
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     key = cids.make(cids.RAW, b"in the cellar")
     attic.node.elsewhere[key] = b"in the cellar"
-    assert await reader.fetch(key, attic.place) == b"in the cellar"
+    assert await reader.fetch(key, attic.address) == b"in the cellar"
 
 
 async def test_a_block_that_moves_to_another_member_is_still_served(lab: Lab) -> None:
@@ -45,7 +45,7 @@ async def test_a_block_that_moves_to_another_member_is_still_served(lab: Lab) ->
 
     attic.node.held = held_until_now  # type: ignore[method-assign]
     async with asyncio.timeout(5):
-        assert await reader.fetch(key, attic.place) == b"moving"
+        assert await reader.fetch(key, attic.address) == b"moving"
 
 
 async def test_a_member_that_is_busy_for_a_moment_is_asked_again(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -63,7 +63,7 @@ async def test_a_member_that_is_busy_for_a_moment_is_asked_again(lab: Lab, monke
 
     attic.node.blocks = busy_at_first  # type: ignore[method-assign]
     async with asyncio.timeout(8):
-        assert await reader.fetch(key, attic.place) == b"in the cellar"
+        assert await reader.fetch(key, attic.address) == b"in the cellar"
 
 
 async def test_many_blocks_come_from_several_peers_at_once(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -72,7 +72,7 @@ async def test_many_blocks_come_from_several_peers_at_once(lab: Lab, monkeypatch
     blocks = [DICE.randbytes(100_000) for _ in range(120)]
     for giver in givers:
         keys = giver.node.put(*blocks)
-    client = reader.client(keys[0], [str(giver.place) for giver in givers])
+    client = reader.client(keys[0], [str(giver.address) for giver in givers])
     key_of = bitswap_client._key_of
 
     async def when_all_have_answered(prefix: bytes, block: bytes) -> bytes:
@@ -96,7 +96,7 @@ async def test_each_has_another_half_and_one_is_lost_on_the_way(lab: Lab) -> Non
     blocks = [DICE.randbytes(50_000) for _ in range(40)]
     keys = attic.node.put(*blocks[:30]) + cellar.node.put(*blocks[30:])
     cellar.node.put(*blocks)
-    client = reader.client(keys[0], [str(attic.place), str(cellar.place)])
+    client = reader.client(keys[0], [str(attic.address), str(cellar.address)])
     assert await client.block(keys[-1]) == blocks[-1]
     reads = [asyncio.create_task(client.block(key)) for key in keys]
     await asyncio.wait(reads, return_when=asyncio.FIRST_COMPLETED)
@@ -119,7 +119,7 @@ async def test_a_block_that_got_lost_is_asked_for_again(lab: Lab, monkeypatch: p
 
     monkeypatch.setattr(bitswap_server._Client, "_send_found", send_but_once)
     async with asyncio.timeout(10):
-        assert await reader.fetch(key, attic.place) == b"hello"
+        assert await reader.fetch(key, attic.address) == b"hello"
     assert len(lost) == 2
 
 
@@ -128,20 +128,20 @@ async def test_a_peer_that_names_bitswap_only_later_is_asked_from_then_on(lab: L
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     (key,) = attic.node.put(b"hello")
     every, attic._identify._spoken = attic._identify._spoken, [identify.IDENTIFY]
-    connection = await reader.host.dial(attic.place)
-    await connection.get_identified()
+    connection = await reader.host.dial(attic.address)
+    await connection.wait_identified()
     attic._identify._spoken = every
     back = attic.host.connections[0]
     stream = await back.open(identify.PUSH)
     await stream.send(with_length(attic._identify.message(back)))
     stream.close()
-    assert await reader.fetch(key, attic.place) == b"hello"
+    assert await reader.fetch(key, attic.address) == b"hello"
 
 
 async def test_hundreds_of_streams_at_once_are_all_answered(lab: Lab) -> None:
     """Kubo sends each block on one of its own."""
     attic, other = await lab.start("attic"), await lab.start("other")
-    connection = await other.host.dial(attic.place)
+    connection = await other.host.dial(attic.address)
 
     async def ping(data: bytes) -> bytes:
         stream = await connection.open(identify.PING)
@@ -159,13 +159,13 @@ async def test_what_nobody_has_ends_with_a_word_that_says_so(lab: Lab, monkeypat
     monkeypatch.setattr(limits, "LOOKING_SECONDS_MAX", 0.3)
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     with pytest.raises(UnavailableError, match="none of the 1 IPFS nodes"):
-        await reader.fetch(cids.make(cids.RAW, b"?"), attic.place)
+        await reader.fetch(cids.make(cids.RAW, b"?"), attic.address)
 
 
 async def test_a_block_that_comes_later_is_sent_without_another_question(lab: Lab) -> None:
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     key = cids.make(cids.RAW, b"late")
-    reading = asyncio.create_task(reader.fetch(key, attic.place))
+    reading = asyncio.create_task(reader.fetch(key, attic.address))
     await asyncio.sleep(0.3)
     assert not reading.done()
     attic.node.put(b"late")
@@ -181,7 +181,7 @@ async def test_a_named_peer_is_dialled_again_until_the_fetch_ends(
     monkeypatch.setattr(limits, "RECONNECT_SECONDS", 0.02)
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     first, *others = attic.node.put(b"1", b"2", b"3")
-    client = reader.client(first, [str(attic.place) if with_id else f"/ip4/127.0.0.1/tcp/{attic.place.port}"])
+    client = reader.client(first, [str(attic.address) if with_id else f"/ip4/127.0.0.1/tcp/{attic.address.port}"])
     assert await client.block(first) == b"1"
     for key in others:
         attic.host.drop(attic.host.connections, "the cable was pulled")
@@ -200,7 +200,7 @@ async def test_a_named_peer_that_is_off_at_first_is_asked_when_it_is_back(
     attic, cellar, reader = await lab.start("attic"), await lab.start("cellar"), await lab.start("reader", "members")
     (here,), (there,) = attic.node.put(b"here"), cellar.node.put(b"there")
     cellar.host._may_connect = lambda _host: False
-    client = reader.client(here, [str(attic.place), str(cellar.place)])
+    client = reader.client(here, [str(attic.address), str(cellar.address)])
     assert await client.block(here) == b"here"
     cellar.host._may_connect = lambda _host: True
     assert await client.block(there) == b"there"
@@ -212,8 +212,8 @@ async def test_a_dial_that_fails_after_its_fetch_has_ended_leaves_no_traceback(
 ) -> None:
     reader, knocks = await lab.start("reader", "members"), list[asyncio.StreamWriter]()
     async with await asyncio.start_server(lambda _, writer: knocks.append(writer), "127.0.0.1", 0) as silent:
-        place = reader.place._replace(port=silent.sockets[0].getsockname()[1])
-        reading = asyncio.create_task(reader.fetch(b"", place))
+        address = reader.address._replace(port=silent.sockets[0].getsockname()[1])
+        reading = asyncio.create_task(reader.fetch(b"", address))
         await until(lambda: knocks, pause_seconds=0.01)
         (dial,) = reader.host._dials.values()
         reading.cancel()
@@ -226,8 +226,8 @@ async def test_a_dial_that_fails_after_its_fetch_has_ended_leaves_no_traceback(
 
 async def test_who_stops_waiting_for_a_peer_to_say_who_it_is_leaves_no_task(lab: Lab) -> None:
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
-    connection = await reader.host.dial_apart(attic.place)
-    waiting = asyncio.create_task(connection.get_identified())
+    connection = await reader.host.dial_unshared(attic.address)
+    waiting = asyncio.create_task(connection.wait_identified())
     await until(lambda: connection.identified._waiters, pause_seconds=0.01)
     waiting.cancel()
     await until(lambda: not connection.identified._waiters, 5, pause_seconds=0.01)
@@ -238,7 +238,7 @@ async def test_a_peer_that_does_not_answer_is_said_to(lab: Lab, monkeypatch: pyt
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     monkeypatch.setattr(limits, "DIAL_SECONDS_MAX", 0)
     with pytest.raises(UnavailableError, match="no answer in time"):
-        await reader.fetch(b"", attic.place)
+        await reader.fetch(b"", attic.address)
 
 
 async def test_nobody_reads_from_a_node_that_shares_with_members_alone(
@@ -248,10 +248,10 @@ async def test_nobody_reads_from_a_node_that_shares_with_members_alone(
     stranger, private = await lab.start("stranger"), await lab.start("private", "members")
     (key,) = private.node.put(b"secret")
     (other,) = stranger.node.put(b"open")
-    client = private.client(other, [str(stranger.place)])
+    client = private.client(other, [str(stranger.address)])
     assert await client.block(other) == b"open"
     assert private.host.port == 0
-    await until(lambda: stranger.fetching.peers, pause_seconds=0.01)
+    await until(lambda: stranger.fetcher.peers, pause_seconds=0.01)
     monkeypatch.setattr(limits, "LOOKING_SECONDS_MAX", 0.5)
     with pytest.raises(UnavailableError):
         await stranger.fetch(key)
@@ -261,36 +261,36 @@ async def test_nobody_reads_from_a_node_that_shares_with_members_alone(
 async def test_sharing_ends_within_a_second_whatever_is_under_way(lab: Lab) -> None:
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     (key,) = attic.node.put(b"hello")
-    assert await reader.fetch(key, attic.place) == b"hello"
+    assert await reader.fetch(key, attic.address) == b"hello"
     # Wait until the node has announced itself, which takes more than a second.
-    await until(lambda: attic._neighbours._ask_at, pause_seconds=0.01)
-    place, attic.node.shares_with = attic.place, "members"
+    await until(lambda: attic._discovery._query_at, pause_seconds=0.01)
+    address, attic.node.shares_with = attic.address, "members"
     await until(lambda: not (attic.host.connections or attic.host.port), 3, pause_seconds=0.01)
     await until(lambda: not reader.host.connections, pause_seconds=0.01)
     with pytest.raises(UnavailableError):
-        await reader.fetch(key, place)
+        await reader.fetch(key, address)
 
 
 async def test_only_peers_that_the_owner_names_may_connect(lab: Lab) -> None:
     friend, stranger = await lab.start("friend", "members"), await lab.start("stranger", "members")
-    only = Libp2pOptions(port=0, peers=(str(friend.place).rpartition("/")[2],))
+    only = Libp2pOptions(port=0, peers=(str(friend.address).rpartition("/")[2],))
     attic = await lab.start("attic", options=only)
     (key,) = attic.node.put(b"hello")
-    assert await friend.fetch(key, attic.place) == b"hello"
+    assert await friend.fetch(key, attic.address) == b"hello"
     with pytest.raises(UnavailableError):
         async with asyncio.timeout(10):
-            await stranger.fetch(key, attic.place)
+            await stranger.fetch(key, attic.address)
 
 
 async def test_whoever_is_somebody_else_than_expected_is_not_talked_to(lab: Lab) -> None:
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     with pytest.raises(UnavailableError, match="not who was expected"):
-        await reader.fetch(b"", attic.place._replace(peer=reader.place.peer[:-1] + b"x"))
+        await reader.fetch(b"", attic.address._replace(peer=reader.address.peer[:-1] + b"x"))
 
 
 async def test_mdns_is_closed_even_if_the_closing_was_cancelled(lab: Lab) -> None:
     attic = await lab.start("attic")
-    neighbours = attic._neighbours
+    neighbours = attic._discovery
     await until(lambda: neighbours._zeroconf is not None and neighbours._zeroconf.zeroconf.started, pause_seconds=0.01)
     zeroconf = neighbours._zeroconf.zeroconf
     closing = asyncio.create_task(neighbours.close())

@@ -22,8 +22,8 @@ from ralnode_gateway_libp2p import identify as services
 from ralnode_gateway_libp2p.fields import Fields, WireError, put_number, put_part
 from ralnode_gateway_libp2p.inbox import EndedError, Inbox
 from ralnode_gateway_libp2p.message import Want
-from ralnode_gateway_libp2p.multiaddr import Place
-from ralnode_gateway_libp2p.yamux import Mux, Unread
+from ralnode_gateway_libp2p.multiaddr import Multiaddr
+from ralnode_gateway_libp2p.yamux import Mux, UnreadCounter
 
 KEY = bytes.fromhex("080112201ed1e8fae2c4a144b8be8fd4b47bf3d3b34b871c3cacf6010f0e42d474fce27e")
 """Of the specification of peer ids."""
@@ -35,7 +35,7 @@ READERS: dict[str, Callable[[bytes], Any]] = {
     "message": message.decode,
     "kad": kad.decode,
     "noise payload": lambda data: noise.check_payload(data, b"\1" * 32),
-    "mdns": discovery.places_of,
+    "mdns": discovery.addresses_of,
 }
 
 
@@ -83,7 +83,7 @@ async def _identify(data: bytes) -> None:
 
 
 async def _yamux(data: bytes) -> None:
-    Mux(Nowhere(), Unread(), lambda _stream: None, is_dialer=False).feed(data)
+    Mux(Nowhere(), UnreadCounter(), lambda _stream: None, is_dialer=False).feed(data)
 
 
 CONVERSATIONS: dict[str, Callable[[bytes], Awaitable[Any]]] = {
@@ -170,18 +170,18 @@ def test_keys_of_all_four_kinds_prove_themselves_and_nobody_else(
     assert peerid.check(peerid.of_key(packed)) == peerid.of_key(packed)
 
 
-PLACES = st.builds(
-    Place,
+ADDRESSES = st.builds(
+    Multiaddr,
     st.ip_addresses().map(str),
     st.integers(1, 65_535),
     st.sampled_from([b"", PEER, peerid.of_key(b"x" * 100)]),
 )
 
 
-@given(PLACES)
-def test_addresses_survive_both_ways_of_writing(place: Place) -> None:
-    assert multiaddr.decode(multiaddr.encode(place)) == place
-    assert multiaddr.parse(str(place)) == place
+@given(ADDRESSES)
+def test_addresses_survive_both_ways_of_writing(address: Multiaddr) -> None:
+    assert multiaddr.decode(multiaddr.encode(address)) == address
+    assert multiaddr.parse(str(address)) == address
 
 
 @pytest.mark.parametrize(
@@ -204,9 +204,9 @@ def test_what_cannot_be_dialled_is_no_place(text: str) -> None:
 
 
 def test_quic_and_relays_are_left_out() -> None:
-    plain = multiaddr.encode(Place("1.2.3.4", 4001))
+    plain = multiaddr.encode(Multiaddr("1.2.3.4", 4001))
     assert multiaddr.decode(plain + bytes.fromhex("dd03")) is None  # ws
-    assert multiaddr.decode(multiaddr.encode(Place("1.2.3.4", 4001, PEER)) + bytes.fromhex("a202")) is None  # relay
+    assert multiaddr.decode(multiaddr.encode(Multiaddr("1.2.3.4", 4001, PEER)) + bytes.fromhex("a202")) is None  # relay
     assert multiaddr.decode(bytes.fromhex("0401020304910201bbcd03")) is None  # udp
 
 
@@ -236,20 +236,22 @@ def test_a_block_comes_with_the_prefix_of_the_version_that_was_asked_for(cid: by
 
 def test_presences() -> None:
     one, other = cids.make(cids.RAW, b"1"), cids.make(cids.RAW, b"2")
-    read = message.decode(message.encode_presence(one, is_there=True) + message.encode_presence(other, is_there=False))
-    assert (read.there, read.not_there) == ([one], [other])
+    read = message.decode(
+        message.encode_presence(one, has_block=True) + message.encode_presence(other, has_block=False)
+    )
+    assert (read.there, read.dont_have) == ([one], [other])
 
 
-@given(st.lists(PLACES, max_size=5), st.binary(max_size=80))
-def test_messages_of_the_dht_survive_the_wire(places: list[Place], key: bytes) -> None:
-    peers = [kad.Peer(PEER, tuple(place._replace(peer=b"") for place in places))]
+@given(st.lists(ADDRESSES, max_size=5), st.binary(max_size=80))
+def test_messages_of_the_dht_survive_the_wire(addresses: list[Multiaddr], key: bytes) -> None:
+    peers = [kad.Peer(PEER, tuple(address._replace(peer=b"") for address in addresses))]
     sent = kad.Message(kad.Kind.GET_PROVIDERS, key, peers, peers)
     assert kad.decode(kad.encode(sent)) == sent
 
 
 def test_what_an_announcement_says() -> None:
-    place = Place("192.168.1.5", 4002, PEER)
-    line = b"dnsaddr=" + str(place).encode()
+    address = Multiaddr("192.168.1.5", 4002, PEER)
+    line = b"dnsaddr=" + str(address).encode()
     text = b"".join(bytes((len(each),)) + each for each in (b"dnsaddr=/ip4/1.1.1.1/udp/1/quic-v1", line, b"x=1"))
-    assert discovery.places_of(text) == [place]
-    assert discovery.places_of(text + b"\xff cut off") == [place]
+    assert discovery.addresses_of(text) == [address]
+    assert discovery.addresses_of(text + b"\xff cut off") == [address]

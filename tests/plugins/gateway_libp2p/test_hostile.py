@@ -22,9 +22,9 @@ from ralnode_gateway_libp2p.fields import WireError, put_head, put_number, put_p
 from ralnode_gateway_libp2p.host import Host
 from ralnode_gateway_libp2p.inbox import EndedError
 from ralnode_gateway_libp2p.limits import CONNECTIONS_MAX, STREAMS_PER_PEER_MAX, WANTS_PER_PEER_MAX
-from ralnode_gateway_libp2p.lookup_limiter import Pace
+from ralnode_gateway_libp2p.lookup_limiter import LookupLimiter
 from ralnode_gateway_libp2p.message import PROTOCOL, Want, encode_wants
-from ralnode_gateway_libp2p.multiaddr import Place
+from ralnode_gateway_libp2p.multiaddr import Multiaddr
 from ralnode_gateway_libp2p.yamux import DATA, PING, SYN, WINDOW
 
 DICE = random.Random(7)
@@ -35,7 +35,7 @@ async def connected(victim: Running, name: str = "mallory", handlers: Any = None
     """A connection of somebody who answers nothing, unless told how."""
     host = Host(identity(name), handlers or {}, logging.getLogger(name), may_connect=lambda _host: True)
     try:
-        yield await host.dial(victim.place)
+        yield await host.dial(victim.address)
     finally:
         await host.close()
 
@@ -44,7 +44,7 @@ async def assert_serves(victim: Running, lab: Lab, name: str = "friend") -> None
     friend = await lab.start(name, "members")
     (key,) = victim.node.put(b"for friends")
     async with asyncio.timeout(10):
-        assert await friend.fetch(key, victim.place) == b"for friends"
+        assert await friend.fetch(key, victim.address) == b"for friends"
 
 
 BEGINNINGS = {
@@ -61,7 +61,7 @@ async def test_who_falls_silent_in_the_handshake_is_closed(
 ) -> None:
     monkeypatch.setattr(limits, "HANDSHAKE_SECONDS_MAX", 0.5)
     victim = await lab.start("victim")
-    silent = [await asyncio.open_connection("127.0.0.1", victim.place.port) for _ in range(20)]
+    silent = [await asyncio.open_connection("127.0.0.1", victim.address.port) for _ in range(20)]
     for _, writer in silent:
         writer.write(BEGINNINGS[beginning])
     async with asyncio.timeout(5):
@@ -78,7 +78,7 @@ async def test_noise_of_another_kind_costs_only_the_connection(lab: Lab, seed: i
     victim = await lab.start("victim")
     dice = random.Random(seed)
     for beginning in BEGINNINGS.values():
-        reader, writer = await asyncio.open_connection("127.0.0.1", victim.place.port)
+        reader, writer = await asyncio.open_connection("127.0.0.1", victim.address.port)
         writer.write(beginning + dice.randbytes(dice.choice((1, 100, 200_000))))
         writer.write_eof()
         async with asyncio.timeout(15):
@@ -124,7 +124,7 @@ async def test_a_message_that_is_wrong_ends_the_connection(lab: Lab, message: by
     victim = await lab.start("victim")
     async with connected(victim) as hostile:
         await until(lambda: victim.host.connections, pause_seconds=0.01)
-        victim.fetching.add(victim.host.connections[0])
+        victim.fetcher.add(victim.host.connections[0])
         stream = await hostile.open(PROTOCOL)
         await stream.send(message)
         await until_closed(hostile)
@@ -139,7 +139,7 @@ async def test_a_flood_of_wants_is_bounded_and_holds_up_nobody(lab: Lab) -> None
             wants = (Want(cids.make(cids.RAW, number.to_bytes(4, "big"))) for number in range(start, start + 3000))
             await stream.send(with_length(encode_wants(wants)))
         await assert_serves(victim, lab)
-        for client in victim.serving._clients.values():
+        for client in victim.bitswap._clients.values():
             assert len(client._ledger) <= WANTS_PER_PEER_MAX
 
 
@@ -147,7 +147,7 @@ async def test_blocks_that_nobody_asked_for_are_dropped(lab: Lab) -> None:
     victim = await lab.start("victim")
     async with connected(victim) as hostile:
         await until(lambda: victim.host.connections, pause_seconds=0.01)
-        victim.fetching.add(victim.host.connections[0])
+        victim.fetcher.add(victim.host.connections[0])
         stream = await hostile.open(PROTOCOL)
         block = put_part(1, b"\1\x55\x12\x20") + put_part(2, b"a gift")
         await stream.send(with_length(put_part(3, block) * 10))
@@ -164,9 +164,9 @@ async def test_a_reader_that_stops_is_cut_off(lab: Lab, monkeypatch: pytest.Monk
         stream = await hostile.open(PROTOCOL)
         await stream.send(with_length(encode_wants(map(Want, keys))))
         hostile._wire.transport.pause_reading()
-        await until(lambda: victim.serving.reading_count, pause_seconds=0.01)
+        await until(lambda: victim.bitswap.reading_count, pause_seconds=0.01)
         await assert_serves(victim, lab)
-        await until(lambda: not victim.serving.reading_count, pause_seconds=0.01)
+        await until(lambda: not victim.bitswap.reading_count, pause_seconds=0.01)
 
 
 async def test_a_message_that_never_ends_takes_no_more_than_its_window(lab: Lab) -> None:
@@ -175,14 +175,14 @@ async def test_a_message_that_never_ends_takes_no_more_than_its_window(lab: Lab)
         stream = await hostile.open(PROTOCOL)
         await stream.send(put_head(0, 3_000_000)[1:] + b"x" * 100_000)
         await assert_serves(victim, lab)
-        assert victim.host._around.unread.total_bytes <= 100_000
+        assert victim.host._context.unread.total_bytes <= 100_000
 
 
 async def test_more_connections_than_there_is_room_for_take_the_place_of_idle_ones(lab: Lab) -> None:
     victim = await lab.start("victim")
     hosts = [Host(identity(f"m{n}"), {}, logging.getLogger("m"), may_connect=lambda _: True) for n in range(70)]
     for host in hosts:
-        await host.dial(victim.place)
+        await host.dial(victim.address)
     assert len(victim.host.connections) <= CONNECTIONS_MAX
     await assert_serves(victim, lab)
     for host in hosts:
@@ -194,7 +194,7 @@ async def test_strangers_from_elsewhere_are_closed_before_a_byte_is_read(
 ) -> None:
     victim = await lab.start("victim")
     monkeypatch.setattr(victim.host, "_may_connect", lambda _host: False)
-    reader, writer = await asyncio.open_connection("127.0.0.1", victim.place.port)
+    reader, writer = await asyncio.open_connection("127.0.0.1", victim.address.port)
     writer.write(multistream.proposal(noise.PROTOCOL))
     async with asyncio.timeout(5):
         with pytest.raises((ConnectionError, EndedError)):
@@ -212,7 +212,7 @@ async def test_one_machine_has_only_so_many_connections(lab: Lab) -> None:
 
 async def test_silent_strangers_hold_up_no_other_handshake(lab: Lab) -> None:
     victim = await lab.start("victim")
-    silent = [await asyncio.open_connection("127.0.0.1", victim.place.port) for _ in range(CONNECTIONS_MAX + 6)]
+    silent = [await asyncio.open_connection("127.0.0.1", victim.address.port) for _ in range(CONNECTIONS_MAX + 6)]
     async with asyncio.timeout(5):
         await assert_serves(victim, lab)
     for _, writer in silent:
@@ -244,19 +244,23 @@ async def test_whoever_we_dial_reads_only_if_it_is_near(lab: Lab, monkeypatch: p
     far, attic = await lab.start("far"), await lab.start("attic")
     (key,) = attic.node.put(b"private")
     monkeypatch.setattr(attic, "_may_connect", lambda _host: False)
-    await attic.host.dial(far.place)
-    await until(lambda: far.fetching.peers, pause_seconds=0.01)
+    await attic.host.dial(far.address)
+    await until(lambda: far.fetcher.peers, pause_seconds=0.01)
     with pytest.raises(UnavailableError):
         await far.fetch(key)
 
 
 async def test_nobody_makes_us_knock_at_machines_that_it_names(lab: Lab) -> None:
     victim, stranger = await lab.start("victim"), await lab.start("stranger")
-    stranger._own = [Place("127.0.0.1", stranger.place.port), Place("192.168.1.1", 80), Place("10.0.0.1", 22)]
-    await stranger.host.dial(victim.place)
-    await until(lambda: victim._neighbours._known, pause_seconds=0.01)
-    (known,) = victim._neighbours._known.values()
-    assert [place.host for place in known.places] == ["127.0.0.1"]
+    stranger._own = [
+        Multiaddr("127.0.0.1", stranger.address.port),
+        Multiaddr("192.168.1.1", 80),
+        Multiaddr("10.0.0.1", 22),
+    ]
+    await stranger.host.dial(victim.address)
+    await until(lambda: victim._discovery._known, pause_seconds=0.01)
+    (known,) = victim._discovery._known.values()
+    assert [address.host for address in known.addresses] == ["127.0.0.1"]
 
 
 async def test_a_disk_that_fails_for_a_moment_makes_nobody_wait_for_ever(
@@ -274,7 +278,7 @@ async def test_a_disk_that_fails_for_a_moment_makes_nobody_wait_for_ever(
         return await held(keys)
 
     victim.node.held = fail_once  # type: ignore[method-assign]
-    assert await reader.fetch(key, victim.place) == b"hello"
+    assert await reader.fetch(key, victim.address) == b"hello"
     assert len(failures) > 1
 
 
@@ -292,7 +296,7 @@ async def test_who_promises_everything_and_sends_nothing_is_asked_last(
     keys = honest.node.put(*(DICE.randbytes(1000) for _ in range(60)))
     liar.node.here |= honest.node.here
     monkeypatch.setattr(liar.node, "stored", lambda _keys: asyncio.sleep(1000))
-    client = reader.client(keys[0], [str(liar.place), str(honest.place)])
+    client = reader.client(keys[0], [str(liar.address), str(honest.address)])
     async with asyncio.timeout(20):
         for start in range(0, 60, 10):
             await asyncio.gather(*map(client.block, keys[start : start + 10]))
@@ -319,7 +323,7 @@ async def test_a_cancelled_block_leaves_no_half_sent_stream(lab: Lab) -> None:
 async def test_what_a_peer_says_without_asking_counts_too(monkeypatch: pytest.MonkeyPatch) -> None:
     """A message of 20,000 fields that mean nothing takes as long to read as one of wants."""
     monkeypatch.setattr("ralnode_gateway_libp2p.lookup_limiter.now", lambda: 0.0)
-    pace = Pace()
+    pace = LookupLimiter()
     async with asyncio.timeout(2):
         await pace.wait(b"kubo", 100)
         await pace.wait(b"mallory", 45 * 19_000)

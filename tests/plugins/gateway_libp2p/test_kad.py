@@ -23,7 +23,7 @@ from ralnode_gateway_libp2p.kad import CLOSEST_COUNT, Peer, closest
 from ralnode_gateway_libp2p.kad_client import AT_ONCE, Lookup, PublicDht
 from ralnode_gateway_libp2p.kad_server import Providers
 from ralnode_gateway_libp2p.limits import PROVIDED_MAX, PROVIDERS_PER_KEY_MAX, PROVIDERS_SECONDS_MAX
-from ralnode_gateway_libp2p.multiaddr import Place
+from ralnode_gateway_libp2p.multiaddr import Multiaddr
 from ralnode_gateway_libp2p.options import Libp2pOptions
 from ralnode_gateway_libp2p.yamux import Stream
 
@@ -32,12 +32,12 @@ LOG = logging.getLogger("servers")
 
 def network(dice: random.Random, count: int) -> dict[bytes, list[Peer]]:
     """Whom each server knows: 20 of each bucket, as the specification has it."""
-    peers = [Peer(b"\x12\x20" + dice.randbytes(32), (Place("1.2.3.4", 1),)) for _ in range(count)]
+    peers = [Peer(b"\x12\x20" + dice.randbytes(32), (Multiaddr("1.2.3.4", 1),)) for _ in range(count)]
     tables: dict[bytes, list[Peer]] = {}
     for peer in peers:
-        own, buckets = kad.place_of(peer.id), dict[int, list[Peer]]()
+        own, buckets = kad.keyspace_position(peer.id), dict[int, list[Peer]]()
         for other in dice.sample(peers, count):
-            bucket = buckets.setdefault((own ^ kad.place_of(other.id)).bit_length(), [])
+            bucket = buckets.setdefault((own ^ kad.keyspace_position(other.id)).bit_length(), [])
             if other is not peer and len(bucket) < CLOSEST_COUNT:
                 bucket.append(other)
         tables[peer.id] = [each for bucket in buckets.values() for each in bucket]
@@ -49,7 +49,7 @@ def test_a_lookup_finds_the_closest_that_live(seed: int) -> None:
     dice = random.Random(seed)
     tables = network(dice, 400)
     dead = set(dice.sample(sorted(tables), 60 if seed % 2 else 0))
-    everybody = [Peer(peer, (Place("1.2.3.4", 1),)) for peer in tables]
+    everybody = [Peer(peer, (Multiaddr("1.2.3.4", 1),)) for peer in tables]
     key = dice.randbytes(34)
     lookup = Lookup(key, [peer for peer in everybody if peer.id not in dead][:1])
     asked, under_way = 0, list[Peer]()
@@ -80,8 +80,8 @@ def test_what_peers_provide_is_bounded_and_forgotten_in_time() -> None:
 async def test_the_lan_s_server_names_itself_and_who_has_told_it(lab: Lab) -> None:
     attic, other = await lab.start("attic"), await lab.start("other")
     (key,) = attic.node.put(b"hello")
-    connection = await other.host.dial(attic.place)
-    told = Peer(other.host.me.id, (Place("127.0.0.1", other.place.port),))
+    connection = await other.host.dial(attic.address)
+    told = Peer(other.host.me.id, (Multiaddr("127.0.0.1", other.address.port),))
     strange = cids.make(cids.RAW, b"of the other")[2:]
     for message in (
         kad.Message(kad.Kind.ADD_PROVIDER, strange, (), (told,)),
@@ -92,7 +92,7 @@ async def test_the_lan_s_server_names_itself_and_who_has_told_it(lab: Lab) -> No
         told.id
     ]
     found = (await _ask(connection, kad.Message(kad.Kind.GET_PROVIDERS, key[2:]))).providers
-    assert [(peer.id, peer.places[0].port) for peer in found] == [(attic.host.me.id, attic.place.port)]
+    assert [(peer.id, peer.addresses[0].port) for peer in found] == [(attic.host.me.id, attic.address.port)]
 
 
 async def _ask(connection, message, *, has_answer: bool = True):
@@ -123,7 +123,7 @@ class Servers:
     async def start(self) -> None:
         for host in self.hosts:
             await host.listen(bind_port("127.0.0.1", 0, "a server", ""))
-        self.peers = [Peer(host.me.id, (Place("127.0.0.1", host.port),)) for host in self.hosts]
+        self.peers = [Peer(host.me.id, (Multiaddr("127.0.0.1", host.port),)) for host in self.hosts]
 
     async def _serve(self, number: int, connection: Connection, stream: Stream) -> None:
         while (data := await read_message(stream, 100_000)) is not None:
@@ -143,7 +143,7 @@ async def test_a_block_is_provided_and_found_through_the_public_dht(lab: Lab, mo
     monkeypatch.setattr(reprovider, "PROVIDE_RETRY_SECONDS", 0.2)
     servers = Servers(40)
     await servers.start()
-    entry = (str(Place("127.0.0.1", servers.hosts[0].port, servers.hosts[0].me.id)),)
+    entry = (str(Multiaddr("127.0.0.1", servers.hosts[0].port, servers.hosts[0].me.id)),)
     port = free_port()
     own = Libp2pOptions(port=port, dht="public", bootstrap=entry, announce=(f"/ip4/127.0.0.1/tcp/{port}",))
     attic = await lab.start("attic", options=own)
@@ -155,7 +155,7 @@ async def test_a_block_is_provided_and_found_through_the_public_dht(lab: Lab, mo
     holding = {servers.peers[number] for number in range(40) if servers.kept[number].of(multihash, 0.0)}
     assert holding == set(closest(servers.peers, multihash))
     reader = await lab.start("reader", "members", Libp2pOptions(port=0, dht="public", bootstrap=entry))
-    monkeypatch.setattr(reader._neighbours, "learn", lambda _places: None)  # a provider is far away
+    monkeypatch.setattr(reader._discovery, "learn", lambda _parse_addresses: None)  # a provider is far away
     monkeypatch.setattr(limits, "RECONNECT_SECONDS", 0.02)
     client = reader.client(key, [])
     assert await client.block(key) == b"hello, world"
@@ -170,7 +170,7 @@ async def test_a_block_is_provided_and_found_through_the_public_dht(lab: Lab, mo
 async def test_who_was_met_for_one_question_is_nobody_to_fetch_from(lab: Lab) -> None:
     """Kubo tells everybody what it speaks, without being asked."""
     attic, kubo = await lab.start("attic"), await lab.start("kubo")
-    await attic.host.dial_apart(kubo.place)
+    await attic.host.dial_unshared(kubo.address)
     await until(lambda: kubo.host.connections, pause_seconds=0.01)
     (back,) = kubo.host.connections
     stream = await back.open(identify.PUSH)
@@ -179,15 +179,20 @@ async def test_who_was_met_for_one_question_is_nobody_to_fetch_from(lab: Lab) ->
     await multistream.confirm(stream, identify.PUSH)
     with pytest.raises(EndedError):
         await stream.exactly(1)
-    assert not attic.fetching.peers
-    assert not attic._neighbours._known
+    assert not attic.fetcher.peers
+    assert not attic._discovery._known
 
 
 async def test_what_a_stranger_names_is_dialled_only_on_the_internet(lab: Lab) -> None:
     host = (await lab.start("attic", "members")).host
-    dht = PublicDht(host, [Place("8.8.8.8", 4001, b"\0\1x")])
-    places = (Place("192.168.1.1", 80), Place("127.0.0.1", 22), Place("10.0.0.1", 1), Place("9.9.9.9", 4001))
-    assert [place.host for place in dht.places_of(Peer(b"\0\1y", places))] == ["9.9.9.9"]
+    dht = PublicDht(host, [Multiaddr("8.8.8.8", 4001, b"\0\1x")])
+    addresses = (
+        Multiaddr("192.168.1.1", 80),
+        Multiaddr("127.0.0.1", 22),
+        Multiaddr("10.0.0.1", 1),
+        Multiaddr("9.9.9.9", 4001),
+    )
+    assert [address.host for address in dht.addresses_of(Peer(b"\0\1y", addresses))] == ["9.9.9.9"]
 
 
 @pytest.mark.parametrize(

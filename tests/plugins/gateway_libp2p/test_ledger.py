@@ -29,12 +29,12 @@ def test_what_was_not_here_is_looked_up_again_and_refused_only_once() -> None:
     ledger = Ledger()
     ledger.take([want(1)])
     (asked,) = ledger.new()
-    assert asked.wants_refusal
+    assert asked.send_dont_have
     ledger.remember(asked)
     assert not ledger.new()
-    ledger.look_again()
+    ledger.retry_wants()
     (again,) = ledger.new()
-    assert (again.cid, again.wants_refusal) == (asked.cid, False)
+    assert (again.cid, again.send_dont_have) == (asked.cid, False)
 
 
 def test_a_full_list_takes_the_place_of_all_before() -> None:
@@ -53,7 +53,7 @@ def test_it_never_holds_more_than_its_bound(acts: list[tuple[int, str]]) -> None
         if act == "take":
             ledger.take(map(want, range(number, number + 400)))
         elif act == "again":
-            ledger.look_again()
+            ledger.retry_wants()
         elif act == "next":
             ledger.next(number % 7)
         else:

@@ -8,7 +8,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 from libp2p_lab import identity
 
-from ralnode_gateway_libp2p.connection import Me
+from ralnode_gateway_libp2p.connection import LocalPeer
 from ralnode_gateway_libp2p.fields import WireError
 from ralnode_gateway_libp2p.noise import Handshake, check_payload
 
@@ -48,7 +48,7 @@ def test_a_first_message_that_is_wrong(message: bytes) -> None:
 
 
 def test_a_peer_proves_its_key_for_this_connection_alone() -> None:
-    me = Me(identity("attic"))
+    me = LocalPeer(identity("attic"))
     static = me.static.public_key().public_bytes_raw()
     proof = check_payload(me.payload, static)
     assert proof.peer == me.id

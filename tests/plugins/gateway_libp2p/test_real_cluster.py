@@ -23,9 +23,9 @@ async def test_a_file_is_read_from_a_node_that_has_no_room_for_it(lab: Lab, tmp_
         await until(lambda: "film" in small.engine.content_set.entries and small.gateways[0].service.url)
         (source,) = small.engine.content_set.all()
         await until(lambda: source.root in small.engine.table)
-        place = multiaddr.parse(small.gateways[0].service.url)
+        address = multiaddr.parse(small.gateways[0].service.url)
         stranger = await lab.start("stranger", "members")
-        client = stranger.client(source.root, [str(place)])
+        client = stranger.client(source.root, [str(address)])
         links = pb.decode(await client.block(cids.to_key(source.root))).links
         film = b"".join(await asyncio.gather(*(client.block(cids.to_key(link.cid)) for link in links)))
         assert film == (tmp_path / "film").read_bytes()

@@ -13,7 +13,7 @@ import pytest
 from ralnode_gateway_libp2p.fields import WireError
 from ralnode_gateway_libp2p.inbox import EndedError
 from ralnode_gateway_libp2p.limits import STREAMS_PER_PEER_MAX, UNREAD_BYTES_MAX, WINDOW_BYTES
-from ralnode_gateway_libp2p.yamux import ACK, DATA, FIN, PING, RST, SYN, WINDOW, Mux, Stream, Unread
+from ralnode_gateway_libp2p.yamux import ACK, DATA, FIN, PING, RST, SYN, WINDOW, Mux, Stream, UnreadCounter
 
 
 class Link:
@@ -45,9 +45,11 @@ def frame(kind: int, flags: int, stream: int, length: int, body: bytes = b"") ->
     return struct.pack(">BBHII", 0, kind, flags, stream, length) + body
 
 
-def listener(accept: Callable[[Stream], None] = lambda _stream: None, unread: Unread | None = None) -> tuple[Mux, Link]:
+def listener(
+    accept: Callable[[Stream], None] = lambda _stream: None, unread: UnreadCounter | None = None
+) -> tuple[Mux, Link]:
     link = Link()
-    return Mux(link, unread or Unread(), accept, is_dialer=False), link
+    return Mux(link, unread or UnreadCounter(), accept, is_dialer=False), link
 
 
 async def carry(source: Link, target: Mux, dice: random.Random) -> None:
@@ -63,7 +65,7 @@ async def carry(source: Link, target: Mux, dice: random.Random) -> None:
 async def test_all_bytes_arrive_in_order_however_the_wire_cuts_them(seed: int) -> None:
     dice = random.Random(seed)
     links = Link(), Link()
-    unread, replies = Unread(), list[asyncio.Task[None]]()
+    unread, replies = UnreadCounter(), list[asyncio.Task[None]]()
 
     async def echo(stream: Stream) -> None:
         size = int.from_bytes(await stream.exactly(4), "big")
@@ -154,7 +156,7 @@ async def test_a_stream_that_ends_can_be_read_to_its_end() -> None:
 
 
 def test_who_sends_much_that_it_does_not_complete_is_cut_off_when_room_runs_out() -> None:
-    unread = Unread()
+    unread = UnreadCounter()
     greedy, _ = listener(unread=unread)
     modest, _ = listener(unread=unread)
     modest.feed(frame(DATA, SYN, 1, 1000, b"x" * 1000))
