@@ -47,7 +47,7 @@ class Fetcher:
     def _remove(self, peer: _Peer) -> None:
         del self._peers[peer.connection]
         for wanted in self._wanted.values():
-            wanted.refused(peer)
+            wanted.on_dont_have(peer)
 
     async def take(self, connection: Connection, message: Message) -> None:
         """Process the blocks and presence answers in a message. Raises WireError for a block with an unsupported hash
@@ -61,15 +61,15 @@ class Fetcher:
             wanted = self._wanted.get(await _key_of(prefix, block))
             if wanted is not None:  # otherwise another peer has already sent it
                 peer.last_block_at = now()
-                wanted.came(peer, block)
-        for cid in message.there:
+                wanted.on_block(peer, block)
+        for cid in message.on_have:
             if wanted := self._wanted.get(cids.to_key(cid)):
-                wanted.there(peer)
+                wanted.on_have(peer)
         for cid in message.dont_have:
             if wanted := self._wanted.get(cids.to_key(cid)):
-                wanted.refused(peer)
+                wanted.on_dont_have(peer)
 
-    async def fetch(self, key: BlockKey, givers: FetchSession) -> bytes:
+    async def fetch(self, key: BlockKey, session: FetchSession) -> bytes:
         """Return a block from the peers. Concurrent calls for one key share the request. Raises UnavailableError if no
         peer offers it in time.
         """
@@ -78,7 +78,7 @@ class Fetcher:
             wanted = self._wanted[key] = _WantedBlock(key)
         wanted.reader_count += 1
         try:
-            return await wanted.get(self._peers, givers)
+            return await wanted.get(self._peers, session)
         finally:
             wanted.reader_count -= 1
             if not wanted.reader_count:
@@ -120,7 +120,7 @@ class _Peer:
         self._stream: Stream | None = None
         self._is_sending = False
 
-    def tell(self, want: Want) -> None:
+    def queue_want(self, want: Want) -> None:
         """Queue a want for the peer. Wants that are queued together go out in one message."""
         self._wants[want.cid] = want
         if not self._is_sending and not self.connection.closed.done():
@@ -152,118 +152,119 @@ class _WantedBlock:
         self.reader_count = 0
         self._key = key
         self._data: bytes | None = None
-        self._told: set[_Peer] = set()
+        self._notified: set[_Peer] = set()
         """The peers that hold a want for this block, and must be sent a cancellation."""
-        self._asked: dict[_Peer, float] = {}
+        self._requested_at: dict[_Peer, float] = {}
         """The peers that were asked, each with the time at which the block was requested. The time is 0 if the peer was
         only asked whether it has the block.
         """
-        self._having: dict[_Peer, None] = {}
-        self._lacking: set[_Peer] = set()
+        self._holders: dict[_Peer, None] = {}
+        self._non_holders: set[_Peer] = set()
         self._changed = asyncio.Event()
 
     # --- what peers say
 
-    def came(self, peer: _Peer, data: bytes) -> None:
+    def on_block(self, peer: _Peer, data: bytes) -> None:
         self._data = data
-        self._told.discard(peer)
+        self._notified.discard(peer)
         self._forget(peer)
-        self._having[peer] = None
+        self._holders[peer] = None
         self._changed.set()
 
-    def there(self, peer: _Peer) -> None:
+    def on_have(self, peer: _Peer) -> None:
         """Record that a peer has the block, even if it said earlier that it did not."""
-        self._lacking.discard(peer)
-        self._having[peer] = None
+        self._non_holders.discard(peer)
+        self._holders[peer] = None
         self._changed.set()
 
-    def refused(self, peer: _Peer) -> None:
+    def on_dont_have(self, peer: _Peer) -> None:
         self._forget(peer)
-        self._having.pop(peer, None)
-        self._lacking.add(peer)
+        self._holders.pop(peer, None)
+        self._non_holders.add(peer)
         self._changed.set()
 
     # --- asking
 
     def send_want_have(self, peer: _Peer) -> None:
-        if peer not in self._asked and peer not in self._lacking:
-            self._asked[peer] = 0.0
-            self._tell(peer, Want(self._key, is_have=True))
+        if peer not in self._requested_at and peer not in self._non_holders:
+            self._requested_at[peer] = 0.0
+            self._send_want(peer, Want(self._key, is_have=True))
 
-    def _ask(self, peer: _Peer) -> None:
+    def _send_want_block(self, peer: _Peer) -> None:
         peer.in_flight_count += 1
-        self._asked[peer] = now()
-        self._tell(peer, Want(self._key))
+        self._requested_at[peer] = now()
+        self._send_want(peer, Want(self._key))
 
-    def _tell(self, peer: _Peer, want: Want) -> None:
-        self._told.add(peer)
-        peer.tell(want)
+    def _send_want(self, peer: _Peer, want: Want) -> None:
+        self._notified.add(peer)
+        peer.queue_want(want)
 
     def _forget(self, peer: _Peer) -> None:
-        peer.in_flight_count -= self._asked.pop(peer, 0.0) > 0
+        peer.in_flight_count -= self._requested_at.pop(peer, 0.0) > 0
 
     def cancel(self) -> None:
-        for peer in self._told:
-            peer.tell(Want(self._key, is_cancel=True))
+        for peer in self._notified:
+            peer.queue_want(Want(self._key, is_cancel=True))
             self._forget(peer)
 
-    async def get(self, peers: dict[Connection, _Peer], givers: FetchSession) -> bytes:
+    async def get(self, peers: dict[Connection, _Peer], session: FetchSession) -> bytes:
         """Ask peers until the block arrives, and return it. Raises UnavailableError if no peer offers it in time."""
         ends_at = now() + limits.SEARCH_SECONDS_MAX
         while self._data is None:
             self._changed.clear()
             if not self._is_requested:
-                self._request_next(peers, givers)
+                self._request_next(peers, session)
             try:
                 async with asyncio.timeout(limits.SILENT_SECONDS_MAX if self._is_requested else ends_at - now()):
                     await self._changed.wait()
             except TimeoutError:
                 if not self._is_requested:
                     raise UnavailableError(self._format_not_found(peers)) from None
-                self._drop_silent_peers(givers)
+                self._drop_silent_peers(session)
                 ends_at = now() + limits.SEARCH_SECONDS_MAX
-        givers.peers |= self._having
+        session.peers |= self._holders
         return self._data
 
     @property
     def _is_requested(self) -> bool:
         """Whether the block itself is currently requested from some peer."""
-        return any(self._asked.values())
+        return any(self._requested_at.values())
 
-    def _request_next(self, peers: dict[Connection, _Peer], givers: FetchSession) -> None:
+    def _request_next(self, peers: dict[Connection, _Peer], session: FetchSession) -> None:
         """Request the block from the least busy peer that probably has it. Ask all peers whether they have it if there
         is no such peer, or this is one of the DAG's first blocks.
         """
-        probable = dict.fromkeys((*self._having, *givers.peers))
-        likely = [peer for peer in probable if peer not in self._lacking and peer.connection in peers]
+        probable = dict.fromkeys((*self._holders, *session.peers))
+        likely = [peer for peer in probable if peer not in self._non_holders and peer.connection in peers]
         if likely:
-            self._ask(
-                min(likely, key=lambda peer: (peer in givers.late, peer not in self._having, peer.in_flight_count))
+            self._send_want_block(
+                min(likely, key=lambda peer: (peer in session.late, peer not in self._holders, peer.in_flight_count))
             )
-        if not likely or givers.broadcast_count < limits.BROADCASTS_MAX:
-            givers.broadcast_count += 1
+        if not likely or session.broadcast_count < limits.BROADCASTS_MAX:
+            session.broadcast_count += 1
             for peer in peers.values():
                 self.send_want_have(peer)
 
-    def _drop_silent_peers(self, givers: FetchSession) -> None:
+    def _drop_silent_peers(self, session: FetchSession) -> None:
         """Stop waiting for overdue peers, unless they are still sending other blocks. A late block is still accepted,
         and a late peer is asked again if no other has the block.
         """
-        for peer, asked_at in list(self._asked.items()):
+        for peer, requested_at in list(self._requested_at.items()):
             is_busy = (
-                now() - peer.last_block_at < limits.SILENT_SECONDS_MAX and now() - asked_at < limits.LATE_SECONDS_MAX
+                now() - peer.last_block_at < limits.SILENT_SECONDS_MAX
+                and now() - requested_at < limits.LATE_SECONDS_MAX
             )
-            if asked_at and not is_busy:
-                givers.late.add(peer)
+            if requested_at and not is_busy:
+                session.late.add(peer)
                 self._forget(peer)
 
     def _format_not_found(self, peers: dict[Connection, _Peer]) -> str:
-        who = (
+        subject = (
             f"none of the {len(peers)} IPFS nodes that are connected has"
             if peers
             else "no IPFS node was found that has"
         )
-        return f"{who} {cids.to_text(self._key)}"
+        return f"{subject} {cids.to_text(self._key)}"
 
 
 class BitswapClient:

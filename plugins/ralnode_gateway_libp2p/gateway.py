@@ -84,9 +84,11 @@ class Libp2pGateway:
             may_connect=self._may_connect,
             is_peer_allowed=lambda peer: not self._allowed or peer in self._allowed,
         )  # fmt: skip
-        self._public = PublicDht(self._host, self._options.entries()) if self._options.dht == "public" else None
+        self._public = (
+            PublicDht(self._host, self._options.bootstrap_servers()) if self._options.dht == "public" else None
+        )
         self._host.connected = self._connected
-        self._identify = Identify(self._host.me, self._handlers, lambda: self._own, self._told)
+        self._identify = Identify(self._host.me, self._handlers, lambda: self._own, self._on_identified)
         self._dht = LanDht(self._host, self._node, self._limiter, self._may_read, lambda: self._own)
         self._handlers |= {**self._identify.handlers, BITSWAP: self._exchange, LAN_DHT: self._dht.handle}
         self._discovery = MdnsDiscovery(
@@ -94,14 +96,14 @@ class Libp2pGateway:
         )
 
     async def wait(self) -> None:
-        beside = [asyncio.create_task(self._follow_changes(), name="libp2p news")]
+        helpers = [asyncio.create_task(self._follow_changes(), name="libp2p news")]
         if self._public is not None and self._options.announce:
             provider = Provider(self._public, self._node, self._host.me.id, self._options.reachable_at(), self._log)
-            beside.append(asyncio.create_task(provider.run(lambda: self._is_open), name="libp2p provide"))
+            helpers.append(asyncio.create_task(provider.run(lambda: self._is_open), name="libp2p provide"))
         try:
             await self._maintain()
         finally:
-            for task in beside:
+            for task in helpers:
                 task.cancel()
 
     async def stop(self) -> None:
@@ -154,11 +156,11 @@ class Libp2pGateway:
 
     async def _open(self) -> None:
         host, port = self._context.settings.listen_host, self._options.port
-        cure = "The node runs without it, and tries again"
+        remedy = "The node runs without it, and tries again"
         try:
-            listener = bind_port(host, port, "the libp2p gateway", cure)
+            listener = bind_port(host, port, "the libp2p gateway", remedy)
         except LocalError:  # another IPFS node may have the port; any port works, since it is announced
-            listener = bind_port(host, 0, "the libp2p gateway", cure)
+            listener = bind_port(host, 0, "the libp2p gateway", remedy)
         await self._host.listen(listener)
         self._addresses_checked_at, self._own = now(), self._find_own_addresses()
         self._is_open = True
@@ -242,7 +244,7 @@ class Libp2pGateway:
         except TimeoutError:
             connection.close("the peer does not say who it is")
 
-    def _told(self, connection: Connection) -> None:
+    def _on_identified(self, connection: Connection) -> None:
         """Use a peer's addresses and protocols after it has identified itself. Connections outside the host's table,
         made for one DHT query, are ignored.
         """

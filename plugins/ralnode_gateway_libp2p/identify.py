@@ -26,28 +26,28 @@ _PING_BYTES: Final = 32
 
 
 class Identify:
-    """Both sides of the identify protocol. `spoken` lists this node's protocols. `addresses` returns its current
+    """Both sides of the identify protocol. `supported` lists this node's protocols. `addresses` returns its current
     addresses, private ones first, because Kubo asks only peers that it considers local for blocks.
     """
 
     def __init__(
         self,
         me: LocalPeer,
-        spoken: Collection[str],
+        supported: Collection[str],
         addresses: Callable[[], Sequence[Multiaddr]],
-        told: Callable[[Connection], None],
+        on_identified: Callable[[Connection], None],
     ) -> None:
-        """Create the service. `told` is called after every identify or push from a peer, because Kubo adds some
+        """Create the service. `on_identified` is called after every identify or push from a peer, because Kubo adds some
         protocols only a while after its start.
         """
-        self._told = told
+        self._on_identified = on_identified
         self._me = me
-        self._spoken = spoken
+        self._supported = supported
         self._addresses = addresses
 
     @property
     def handlers(self) -> dict[str, Handler]:
-        return {IDENTIFY: self._tell, PUSH: self._take, PING: _ping}
+        return {IDENTIFY: self._send_identity, PUSH: self._read_identity, PING: _ping}
 
     async def ask(self, connection: Connection) -> None:
         """Ask a peer to identify itself, and record the answer on the connection. Raises WireError, EndedError or
@@ -57,11 +57,11 @@ class Identify:
         try:
             async with asyncio.timeout(limits.NEGOTIATE_SECONDS_MAX):
                 await multistream.confirm(stream, IDENTIFY)
-                await self._take(connection, stream)
+                await self._read_identity(connection, stream)
         finally:
             stream.close()
 
-    async def _tell(self, connection: Connection, stream: Stream) -> None:
+    async def _send_identity(self, connection: Connection, stream: Stream) -> None:
         await stream.send(with_length(self.message(connection)))
 
     def message(self, connection: Connection) -> bytes:
@@ -69,14 +69,14 @@ class Identify:
             (
                 put_part(1, self._me.key),
                 *(put_part(2, multiaddr.encode(address._replace(peer=b""))) for address in self._addresses()),
-                *(put_part(3, protocol.encode()) for protocol in self._spoken),
+                *(put_part(3, protocol.encode()) for protocol in self._supported),
                 put_part(4, multiaddr.encode(connection.address._replace(peer=b""))),
                 put_part(5, b"ipfs/0.1.0"),
                 put_part(6, f"ralnode/{__version__}".encode()),
             )
         )
 
-    async def _take(self, connection: Connection, stream: Stream) -> None:
+    async def _read_identity(self, connection: Connection, stream: Stream) -> None:
         """Read a peer's addresses and protocols, which Kubo may spread over several messages."""
         protocols, addresses = set[str](), list[Multiaddr]()
         for _ in range(limits.IDENTIFY_MESSAGES_MAX):
@@ -93,7 +93,7 @@ class Identify:
         connection.listen_addresses = tuple(addresses[: limits.ADDRESSES_MAX])
         connection.protocols = frozenset(protocols) or connection.protocols
         connection.identified.set()
-        self._told(connection)
+        self._on_identified(connection)
 
 
 async def _ping(_connection: Connection, stream: Stream) -> None:

@@ -30,7 +30,7 @@ KNOWN_MAX: Final = 1000
 
 class _State(Enum):
     UNQUERIED = auto()
-    ASKED = auto()
+    QUERIED = auto()
     ANSWERED = auto()
     FAILED = auto()
 
@@ -48,10 +48,10 @@ class Lookup:
 
     def next(self) -> Sequence[Peer]:
         """Return the servers to query now. Report each of them to `answered` or `failed`."""
-        in_flight_count = sum(state is _State.ASKED for state in self._states.values())
+        in_flight_count = sum(state is _State.QUERIED for state in self._states.values())
         waiting = [peer for peer in self._candidates() if self._states[peer.id] is _State.UNQUERIED]
         chosen = waiting[: max(0, AT_ONCE - in_flight_count)]
-        self._states |= {peer.id: _State.ASKED for peer in chosen}
+        self._states |= {peer.id: _State.QUERIED for peer in chosen}
         return chosen
 
     def answered(self, peer: PeerId, closer: Iterable[Peer]) -> None:
@@ -81,13 +81,13 @@ class Lookup:
 
 
 class PublicDht:
-    """The DHT client. Lookups begin at the bootstrap servers in `entries`, and at servers that have answered before."""
+    """The DHT client. Lookups begin at the bootstrap servers in `bootstrap_servers`, and at servers that have answered before."""
 
-    def __init__(self, host: Host, entries: Sequence[Multiaddr]) -> None:
+    def __init__(self, host: Host, bootstrap_servers: Sequence[Multiaddr]) -> None:
         self._host = host
-        self._entries = [Peer(address.peer, (address,)) for address in entries]
+        self._bootstrap_servers = [Peer(address.peer, (address,)) for address in bootstrap_servers]
         self._seeds: OrderedDict[PeerId, Peer] = OrderedDict()
-        self._is_own_network = not any(is_public(address.host) for address in entries)
+        self._is_own_network = not any(is_public(address.host) for address in bootstrap_servers)
         """Whether all bootstrap servers are private, as in a test network. Private addresses may then be dialled."""
 
     async def find(self, multihash: bytes) -> list[Peer]:
@@ -103,8 +103,8 @@ class PublicDht:
         if any(is_member(peer.id) for peer in providers):
             return False
         message = Message(Kind.ADD_PROVIDER, multihash, (), (own,))
-        told = await asyncio.gather(*(self._ask(peer, message) for peer in servers), return_exceptions=True)
-        if all(isinstance(each, BaseException) for each in told):
+        results = await asyncio.gather(*(self._ask(peer, message) for peer in servers), return_exceptions=True)
+        if all(isinstance(each, BaseException) for each in results):
             raise UnavailableError("no server of the public DHT takes what this node provides")
         return True
 
@@ -112,16 +112,16 @@ class PublicDht:
         """Run a lookup until it ends or `is_enough` accepts the providers. Return the closest servers and the
         providers.
         """
-        lookup, providers = Lookup(key, [*self._entries, *self._seeds.values()]), dict[PeerId, Peer]()
-        asked: dict[asyncio.Task[Message], Peer] = {}
+        lookup, providers = Lookup(key, [*self._bootstrap_servers, *self._seeds.values()]), dict[PeerId, Peer]()
+        queries: dict[asyncio.Task[Message], Peer] = {}
         try:
             while not lookup.is_over and not is_enough(list(providers.values())):
                 for peer in lookup.next():
-                    asked[asyncio.create_task(self._ask(peer, Message(Kind.GET_PROVIDERS, key)))] = peer
-                if not asked:
+                    queries[asyncio.create_task(self._ask(peer, Message(Kind.GET_PROVIDERS, key)))] = peer
+                if not queries:
                     break
-                for task in (await asyncio.wait(asked, return_when=asyncio.FIRST_COMPLETED))[0]:
-                    peer = asked.pop(task)
+                for task in (await asyncio.wait(queries, return_when=asyncio.FIRST_COMPLETED))[0]:
+                    peer = queries.pop(task)
                     if task.exception() is not None:
                         lookup.failed(peer.id)
                         self._seeds.pop(peer.id, None)
@@ -130,7 +130,7 @@ class PublicDht:
                     lookup.answered(peer.id, task.result().closer)
                     providers |= {each.id: each for each in task.result().providers if each.id != self._host.me.id}
         finally:
-            for task in asked:
+            for task in queries:
                 task.cancel()
         servers = lookup.closest()
         if not servers:

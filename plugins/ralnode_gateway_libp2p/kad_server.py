@@ -86,30 +86,30 @@ class LanDht:
             and (data := await read_message(stream, limits.DHT_MESSAGE_BYTES_MAX)) is not None
         ):
             await self._limiter.wait(connection.peer, len(data))
-            asked = kad.decode(data)
-            if asked.kind == Kind.ADD_PROVIDER:
-                self._add(connection, asked)
-            elif asked.kind in (Kind.FIND_NODE, Kind.GET_PROVIDERS):
-                await stream.send(with_length(kad.encode(await self._answer(connection, asked))))
+            request = kad.decode(data)
+            if request.kind == Kind.ADD_PROVIDER:
+                self._add(connection, request)
+            elif request.kind in (Kind.FIND_NODE, Kind.GET_PROVIDERS):
+                await stream.send(with_length(kad.encode(await self._answer(connection, request))))
             else:  # IPNS is not kept here
                 return
 
-    def _add(self, connection: Connection, asked: Message) -> None:
+    def _add(self, connection: Connection, request: Message) -> None:
         """Store a provider record. A peer may announce only itself, with the addresses from its identify message. No
         answer is sent.
         """
-        if any(peer.id == connection.peer for peer in asked.providers):
-            self.providers.add(asked.key, Peer(connection.peer, connection.listen_addresses), now())
+        if any(peer.id == connection.peer for peer in request.providers):
+            self.providers.add(request.key, Peer(connection.peer, connection.listen_addresses), now())
 
-    async def _answer(self, connection: Connection, asked: Message) -> Message:
+    async def _answer(self, connection: Connection, request: Message) -> Message:
         servers = [Peer(c.peer, c.listen_addresses) for c in self._host.connections if kad.LAN in c.protocols]
-        closer = kad.closest((peer for peer in servers if peer.id != connection.peer), asked.key)
+        closer = kad.closest((peer for peer in servers if peer.id != connection.peer), request.key)
         providers: list[Peer] = []
-        if asked.kind == Kind.GET_PROVIDERS:
-            providers = self.providers.of(asked.key, now())
-            if await self._is_here(asked.key):
+        if request.kind == Kind.GET_PROVIDERS:
+            providers = self.providers.of(request.key, now())
+            if await self._is_here(request.key):
                 providers.insert(0, Peer(self._host.me.id, tuple(self._own_addresses())))
-        return Message(asked.kind, asked.key, closer, providers)
+        return Message(request.kind, request.key, closer, providers)
 
     async def _is_here(self, multihash: bytes) -> bool:
         """Tell whether this node or the pool has a block. The DHT's key has no codec, so both raw and dag-pb are

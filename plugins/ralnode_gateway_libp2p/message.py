@@ -43,7 +43,7 @@ class Message(NamedTuple):
     """Whether these wants replace all earlier wants of the sender."""
     blocks: Sequence[tuple[bytes, Buffer]] = ()
     """Pairs of CID prefix and data. The data has not been verified."""
-    there: Sequence[bytes] = ()
+    have: Sequence[bytes] = ()
     """The CIDs of blocks that the sender has."""
     dont_have: Sequence[bytes] = ()
     """The CIDs of blocks that the sender lacks."""

@@ -38,15 +38,15 @@ async def confirm(channel: Channel, protocol: str) -> None:
         raise WireError(f"asked for {protocol}, it answers {answer[:80]!r}")
 
 
-async def answer(channel: Channel, spoken: Container[str]) -> str:
-    """Refuse the peer's proposals until one is in `spoken`, and return that protocol. Raises WireError for bad input or
+async def answer(channel: Channel, supported: Container[str]) -> str:
+    """Refuse the peer's proposals until one is in `supported`, and return that protocol. Raises WireError for bad input or
     too many proposals, and EndedError if the channel ends.
     """
     await _expect_header(channel)
     await channel.send(_line(_HEADER))
     for _ in range(PROPOSALS_MAX):
         wanted = await _read_line(channel)
-        if wanted in spoken:
+        if wanted in supported:
             await channel.send(_line(wanted))
             return wanted
         await channel.send(_line(_REFUSAL))

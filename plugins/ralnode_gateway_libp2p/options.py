@@ -38,7 +38,7 @@ class Libp2pOptions:
             raise ConfigError(f"[gateway.libp2p] port = {self.port} is not a port; 4002 is usual, 0 picks a free one")
         self.allowed()
         self.reachable_at()
-        if self.dht == "public" and not self.entries():
+        if self.dht == "public" and not self.bootstrap_servers():
             raise ConfigError(
                 '[gateway.libp2p] dht = "public" needs servers to begin with: copy lines with /ip4/ and /tcp/ of `ipfs bootstrap list` into bootstrap'
             )
@@ -54,7 +54,7 @@ class Libp2pOptions:
         except ValueError as error:
             raise ConfigError(f"[gateway.libp2p] peers: {error}") from None
 
-    def entries(self) -> list[Multiaddr]:
+    def bootstrap_servers(self) -> list[Multiaddr]:
         """Return the bootstrap servers. Raises ConfigError if an address is malformed or lacks a peer id."""
         found = _parse_addresses("bootstrap", self.bootstrap)
         if not all(address.peer for address in found):

@@ -38,8 +38,8 @@ class Wire(asyncio.BufferedProtocol):
         """The callback for input that the sink rejects. It must close the connection."""
         self._out: list[Buffer] = []
         self._out_bytes = 0
-        self._room = asyncio.Event()
-        self._room.set()
+        self._writable = asyncio.Event()
+        self._writable.set()
         self._reason = "the connection was closed"
         self.transport: asyncio.Transport
 
@@ -63,14 +63,14 @@ class Wire(asyncio.BufferedProtocol):
 
     def pause_writing(self) -> None:
         self._watch.paused()
-        self._room.clear()
+        self._writable.clear()
 
     def resume_writing(self) -> None:
-        self._room.set()
+        self._writable.set()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._watch.end()
-        self._room.set()
+        self._writable.set()
         if exc is not None:
             self._reason = f"the connection was lost: {exc}"
         self._inbox.end(self._reason)
@@ -104,14 +104,14 @@ class Wire(asyncio.BufferedProtocol):
 
     async def ready(self) -> None:
         """Wait until the socket's buffer has room. Raises EndedError if the connection is closing."""
-        await self._room.wait()
+        await self._writable.wait()
         if self.transport.is_closing():
             raise EndedError(self._reason)
 
     @property
     def is_full(self) -> bool:
         """Whether the write buffer is full, because the peer reads too slowly."""
-        return not self._room.is_set()
+        return not self._writable.is_set()
 
     def hand_over(self, sink: Sink) -> None:
         """Send all received bytes to `sink` from now on, beginning with those that are already buffered."""

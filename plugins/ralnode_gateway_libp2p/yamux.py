@@ -71,8 +71,8 @@ class Stream:
         self._joining_bytes = 0
         """The bytes consumed by a read that has not finished yet."""
         self._send_window_bytes = limits.WINDOW_BYTES
-        self._room = asyncio.Event()
-        self._room.set()
+        self._writable = asyncio.Event()
+        self._writable.set()
         self._end: str | None = None
         """The reason why nothing more can be sent, or None while the stream is writable."""
 
@@ -112,8 +112,8 @@ class Stream:
         while left:
             await self._mux.link.ready()
             if not self._send_window_bytes and self._end is None:
-                self._room.clear()
-                await self._room.wait()
+                self._writable.clear()
+                await self._writable.wait()
             if self._end is not None:
                 raise EndedError(self._end)
             part = left[: min(self._send_window_bytes, BODY_BYTES_MAX)]
@@ -158,7 +158,7 @@ class Stream:
         if self._send_window_bytes > limits.SEND_WINDOW_BYTES_MAX:
             raise WireError("a window that is too large")
         if self._send_window_bytes:
-            self._room.set()
+            self._writable.set()
 
     def receive_end(self) -> None:
         self._inbox.end("the peer has ended the stream")
@@ -173,7 +173,7 @@ class Stream:
 
     def _close(self, reason: str) -> None:
         self._end = self._end or reason
-        self._room.set()
+        self._writable.set()
         self._forget_if_over()
 
     def _forget_if_over(self) -> None:
@@ -251,8 +251,8 @@ class Mux:
             if self._body_bytes:
                 view = self._feed_body(view)
                 continue
-            lacking = _HEADER.size - len(self._head)
-            head, view = self._head + view[:lacking], view[lacking:]
+            missing_bytes = _HEADER.size - len(self._head)
+            head, view = self._head + view[:missing_bytes], view[missing_bytes:]
             if len(head) < _HEADER.size:
                 self._head = head
                 return

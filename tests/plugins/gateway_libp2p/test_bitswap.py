@@ -198,12 +198,12 @@ async def test_a_named_peer_that_is_off_at_first_is_asked_when_it_is_back(
 ) -> None:
     monkeypatch.setattr(limits, "RECONNECT_SECONDS", 0.02)
     attic, cellar, reader = await lab.start("attic"), await lab.start("cellar"), await lab.start("reader", "members")
-    (here,), (there,) = attic.node.put(b"here"), cellar.node.put(b"there")
+    (here,), (have,) = attic.node.put(b"here"), cellar.node.put(b"there")
     cellar.host._may_connect = lambda _host: False
     client = reader.client(here, [str(attic.address), str(cellar.address)])
     assert await client.block(here) == b"here"
     cellar.host._may_connect = lambda _host: True
-    assert await client.block(there) == b"there"
+    assert await client.block(have) == b"there"
     await client.close()
 
 

@@ -239,7 +239,7 @@ def test_presences() -> None:
     read = message.decode(
         message.encode_presence(one, has_block=True) + message.encode_presence(other, has_block=False)
     )
-    assert (read.there, read.dont_have) == ([one], [other])
+    assert (read.have, read.dont_have) == ([one], [other])
 
 
 @given(st.lists(ADDRESSES, max_size=5), st.binary(max_size=80))
