@@ -1,6 +1,6 @@
 """The HTTP application of the pinning service: list, add, show, replace and remove pins.
 
-Every call needs the service's bearer token. Pins are stored in the `Book`, and the `Worker` pulls their content in the
+Every call needs the service's bearer token. Pins are stored in the `PinStore`, and the `Worker` pulls their content in the
 background. `server.py` puts the three together.
 """
 
@@ -26,9 +26,9 @@ from ralnode.api import ConfigError, NodeApi, NotFoundError, RalnodeError
 from ralnode.api.database import remedy_for
 from ralnode.api.files import atomic_write
 from ralnode.dag import cid as cids
-from ralnode_gateway_pinning.model import Pin, RefusedRequestError, State, bad_request, read_wish
+from ralnode_gateway_pinning.model import Pin, RefusedRequestError, State, bad_request, read_pin_request
 from ralnode_gateway_pinning.options import PinningOptions
-from ralnode_gateway_pinning.pin_store import Book
+from ralnode_gateway_pinning.pin_store import PinStore
 from ralnode_gateway_pinning.query import Query
 from ralnode_gateway_pinning.worker import Worker
 
@@ -39,14 +39,14 @@ BODY_SECONDS_MAX: Final = 30.0
 _Answer = Callable[[Request], Awaitable[Response]]
 
 
-def load_token(path: Path, *, may_make: bool) -> str:
-    """Read the bearer token from a file, which is created if it is missing and `may_make` is set. Raises ConfigError if
+def load_token(path: Path, *, may_create: bool) -> str:
+    """Read the bearer token from a file, which is created if it is missing and `may_create` is set. Raises ConfigError if
     the file is missing, unreadable or open to other users, or the token is too short.
     """
     try:
         token = path.read_text(encoding="ascii").strip()
     except FileNotFoundError:
-        if not may_make:
+        if not may_create:
             raise ConfigError(f"[gateway.pinning] token_file = {str(path)!r} does not exist") from None
         token = secrets.token_hex(24)  # hex never starts with a dash, which would look like an option
         atomic_write(path, f"{token}\n".encode(), may_replace=False)
@@ -70,9 +70,9 @@ def is_authorized(header: str, token: str) -> bool:
 class PinningApp:
     """The ASGI application with the five calls of the API."""
 
-    def __init__(self, node: NodeApi, book: Book, worker: Worker, token: str, options: PinningOptions) -> None:
+    def __init__(self, node: NodeApi, store: PinStore, worker: Worker, token: str, options: PinningOptions) -> None:
         self._node = node
-        self._book = book
+        self._store = store
         self._worker = worker
         self._token = token
         self._options = options
@@ -84,7 +84,7 @@ class PinningApp:
                 Route("/pins/{request_id}", self._answer(self._replace), methods=["POST"]),
                 Route("/pins/{request_id}", self._answer(self._remove), methods=["DELETE"]),
             ],
-            exception_handlers={404: _no_such_place, 405: _no_such_place},
+            exception_handlers={404: _not_found, 405: _not_found},
         )
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -110,67 +110,67 @@ class PinningApp:
     # --- the five calls ---------------------------------------------------------------------------------------------
 
     async def _list(self, request: Request) -> Response:
-        count, pins = await self._book.find(Query(dict(request.query_params)))
-        return JSONResponse({"count": count, "results": [self._told(pin, request) for pin in pins]})
+        count, pins = await self._store.find(Query(dict(request.query_params)))
+        return JSONResponse({"count": count, "results": [self._pin_status(pin, request) for pin in pins]})
 
     async def _add(self, request: Request) -> Response:
-        if await self._book.count() >= self._options.pins_max:
+        if await self._store.count() >= self._options.pins_max:
             raise RefusedRequestError(409, "INSUFFICIENT_FUNDS", f"there are {self._options.pins_max} pins already")
         return await self._accept(request, None)
 
     async def _show(self, request: Request) -> Response:
-        return JSONResponse(self._told(await self._asked_for(request), request))
+        return JSONResponse(self._pin_status(await self._find_pin(request), request))
 
     async def _replace(self, request: Request) -> Response:
         """Accept the new pin first, and then remove the old pin's content unless another pin needs it."""
-        old = await self._asked_for(request)
+        old = await self._find_pin(request)
         answer = await self._accept(request, old)
-        await self._let_go(old)
+        await self._unpin(old)
         return answer
 
     async def _remove(self, request: Request) -> Response:
-        pin = await self._asked_for(request)
-        await self._let_go(pin)
-        await self._book.remove(pin.request_id)
+        pin = await self._find_pin(request)
+        await self._unpin(pin)
+        await self._store.remove(pin.request_id)
         return Response(status_code=202)
 
     # --- what they share --------------------------------------------------------------------------------------------
 
     async def _accept(self, request: Request, old: Pin | None) -> Response:
         """Store the pin in the request's body, replacing `old` if given, and queue its pull."""
-        wish = read_wish(await _body(request))
+        spec = read_pin_request(await _body(request))
         client = request.client.host if request.client else ""
-        created_ms = self._book.created.next_ms(int(time.time() * 1000))
-        pin = Pin(secrets.token_hex(16), wish, State.QUEUED, created_ms, client, "")
-        await self._book.add(pin, old.request_id if old else None)
+        created_ms = self._store.created.next_ms(int(time.time() * 1000))
+        pin = Pin(secrets.token_hex(16), spec, State.QUEUED, created_ms, client, "")
+        await self._store.add(pin, old.request_id if old else None)
         self._worker.add(pin)
-        return JSONResponse(self._told(pin, request), status_code=202)
+        return JSONResponse(self._pin_status(pin, request), status_code=202)
 
-    async def _asked_for(self, request: Request) -> Pin:
-        pin = await self._book.get(request.path_params["request_id"][:64])
+    async def _find_pin(self, request: Request) -> Pin:
+        pin = await self._store.get(request.path_params["request_id"][:64])
         if pin is None:
             raise RefusedRequestError(404, "NOT_FOUND", "there is no pin with this requestid")
         return pin
 
-    async def _let_go(self, pin: Pin) -> None:
+    async def _unpin(self, pin: Pin) -> None:
         """Stop a pin's pull. If it is the last pin of its content, remove the paths that pins created; other files with
         that content stay.
         """
         await self._worker.forget(pin.request_id)
-        if not await self._book.others_of(pin):
+        if not await self._store.count_other_pins(pin):
             with suppress(NotFoundError):  # the content has not arrived yet, or a user has removed it
-                await self._node.command("rm", {"path": pin.wish.path})
-            if path := await self._book.former_path(pin):
+                await self._node.command("rm", {"path": pin.spec.path})
+            if path := await self._store.former_path(pin):
                 await self._remove_if_unchanged(path, pin)
-                await self._book.forget_former_path(pin)
+                await self._store.forget_former_path(pin)
 
     async def _remove_if_unchanged(self, path: str, pin: Pin) -> None:
         """Remove a top-level name, unless it has other content than the pin by now."""
         roots = {entry.name: entry.root for entry in self._node.status().entries}
-        if roots.get(path) and cids.to_key(cids.parse(roots[path])) == cids.to_key(pin.wish.root):
+        if roots.get(path) and cids.to_key(cids.parse(roots[path])) == cids.to_key(pin.spec.root):
             await self._node.command("rm", {"path": path})
 
-    def _told(self, pin: Pin, request: Request) -> dict[str, Any]:
+    def _pin_status(self, pin: Pin, request: Request) -> dict[str, Any]:
         """Return a pin's PinStatus object. The specification requires at least one peer address in `delegates`, so this
         service's own HTTP address is given.
         """
@@ -193,7 +193,7 @@ async def _body(request: Request) -> bytes:
     return bytes(data)
 
 
-async def _no_such_place(_request: Request, _error_: Exception) -> Response:
+async def _not_found(_request: Request, _error_: Exception) -> Response:
     return _error(404, "NOT_FOUND", "only /pins and /pins/{requestid} are served here")
 
 

@@ -1,6 +1,6 @@
 """The data types of the pinning service, with the validation of requests and the JSON of responses.
 
-A `Wish` is what a client sends (the specification's Pin object), and a `Pin` adds the service's state (PinStatus). The
+A `PinRequest` is what a client sends (the specification's Pin object), and a `Pin` adds the service's state (PinStatus). The
 module does no IO.
 """
 
@@ -41,7 +41,7 @@ class State(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Wish:
+class PinRequest:
     """A client's request to pin content. `root` is the parsed CID, and `origins` are multiaddrs that may have the
     content.
     """
@@ -64,7 +64,7 @@ class Pin:
     """A stored pin. `details` explains its state to the user."""
 
     request_id: str
-    wish: Wish
+    spec: PinRequest
     state: State
     created_ms: int
     client: str
@@ -74,10 +74,10 @@ class Pin:
     def answer(self, delegates: Sequence[str]) -> dict[str, Any]:
         """Return the pin as the specification's PinStatus object."""
         pin = {
-            "cid": self.wish.cid,
-            "name": self.wish.name,
-            "origins": list(self.wish.origins),
-            "meta": dict(self.wish.meta),
+            "cid": self.spec.cid,
+            "name": self.spec.name,
+            "origins": list(self.spec.origins),
+            "meta": dict(self.spec.meta),
         }
         info = {"status_details": self.details} if self.details else {}
         return {
@@ -86,7 +86,7 @@ class Pin:
         }  # fmt: skip
 
 
-def read_wish(body: bytes) -> Wish:
+def read_pin_request(body: bytes) -> PinRequest:
     """Parse and validate a request body. Raises RefusedRequestError with 400 if it is invalid."""
     try:
         found = json.loads(body)
@@ -97,7 +97,7 @@ def read_wish(body: bytes) -> Wish:
     text = found.get("cid")
     if not isinstance(text, str):
         raise bad_request("`cid` is missing")
-    return Wish(
+    return PinRequest(
         text, read_cid(text), _name(found.get("name")), _origins(found.get("origins")), read_meta(found.get("meta"))
     )
 

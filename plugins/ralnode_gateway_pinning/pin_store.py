@@ -17,7 +17,7 @@ import aiosqlite
 from ralnode.api.database import database_uri
 from ralnode.dag import cid as cids
 from ralnode_gateway_pinning import schema
-from ralnode_gateway_pinning.model import Pin, State, Wish
+from ralnode_gateway_pinning.model import Pin, PinRequest, State
 from ralnode_gateway_pinning.query import Query
 
 _COLUMNS: Final = "request_id, cid, name, origins, meta, state, created_ms, client, details"
@@ -52,7 +52,7 @@ class CreatedClock:
         return self._last_ms
 
 
-class Book:
+class PinStore:
     """The database of pins. Call `open` first and `close` last."""
 
     def __init__(self, path: Path) -> None:
@@ -77,13 +77,13 @@ class Book:
 
     async def add(self, pin: Pin, instead_of: str | None = None) -> None:
         """Store a pin, and delete the pin with the request id `instead_of` in the same transaction."""
-        wish = pin.wish
+        spec = pin.spec
         if instead_of is not None:
             await self._db.execute("DELETE FROM pins WHERE request_id = ?", (instead_of,))
         await self._write(
             "INSERT INTO pins VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
-            pin.request_id, wish.cid, cids.to_key(wish.root), wish.name, wish.name.casefold(), json.dumps(wish.origins),
-            json.dumps(wish.meta), pin.state.value, pin.created_ms, pin.client, pin.details,
+            pin.request_id, spec.cid, cids.to_key(spec.root), spec.name, spec.name.casefold(), json.dumps(spec.origins),
+            json.dumps(spec.meta), pin.state.value, pin.created_ms, pin.client, pin.details,
         )  # fmt: skip
 
     async def get(self, request_id: str) -> Pin | None:
@@ -105,20 +105,20 @@ class Book:
         )
         return [_pin(row) for row in rows]
 
-    async def others_of(self, pin: Pin) -> int:
+    async def count_other_pins(self, pin: Pin) -> int:
         """Return the number of other pins with the same content."""
         rows = await self._rows(
-            "SELECT count(*) FROM pins WHERE key = ? AND request_id != ?", cids.to_key(pin.wish.root), pin.request_id
+            "SELECT count(*) FROM pins WHERE key = ? AND request_id != ?", cids.to_key(pin.spec.root), pin.request_id
         )
         return int(rows[0][0])
 
     async def former_path(self, pin: Pin) -> str:
         """Return the path under which data format 1 stored this pin's content, or "" if there is none."""
-        rows = await self._rows("SELECT path FROM former_paths WHERE key = ?", cids.to_key(pin.wish.root))
+        rows = await self._rows("SELECT path FROM former_paths WHERE key = ?", cids.to_key(pin.spec.root))
         return str(rows[0][0]) if rows else ""
 
     async def forget_former_path(self, pin: Pin) -> None:
-        await self._write("DELETE FROM former_paths WHERE key = ?", cids.to_key(pin.wish.root))
+        await self._write("DELETE FROM former_paths WHERE key = ?", cids.to_key(pin.spec.root))
 
     async def note(self, request_id: str, state: State, details: str) -> None:
         """Update a pin's state and the text that explains it."""
@@ -139,5 +139,5 @@ class Book:
 
 def _pin(row: Sequence[Any]) -> Pin:
     request_id, cid, name, origins, meta, state, created_ms, client, details = row
-    wish = Wish(cid, cids.parse(cid), name, tuple(json.loads(origins)), json.loads(meta))
-    return Pin(request_id, wish, State(state), created_ms, client, details)
+    spec = PinRequest(cid, cids.parse(cid), name, tuple(json.loads(origins)), json.loads(meta))
+    return Pin(request_id, spec, State(state), created_ms, client, details)

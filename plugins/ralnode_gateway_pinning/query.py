@@ -1,4 +1,4 @@
-"""The translation of the filters and limit of `GET /pins` into an SQL condition, which `Book.find` runs."""
+"""The translation of the filters and limit of `GET /pins` into an SQL condition, which `PinStore.find` runs."""
 
 from __future__ import annotations
 
@@ -26,20 +26,20 @@ class Query:
     RefusedRequestError with 400 for an invalid parameter.
     """
 
-    def __init__(self, asked: Mapping[str, str]) -> None:
+    def __init__(self, params: Mapping[str, str]) -> None:
         self._parts: list[str] = []
         self.values: list[Any] = []
-        self._states(asked.get("status", State.PINNED.value))
-        if "cid" in asked:
-            self._cids(asked["cid"])
-        if "name" in asked:
-            self._name(asked["name"], asked.get("match", "exact"))
-        for word, sign in (("before", "<"), ("after", ">")):
-            if word in asked:
-                self._add(f"created_ms {sign} ?", read_timestamp(asked[word], word))
-        if "meta" in asked:
-            self._meta(asked["meta"])
-        self.limit = self._limit(asked.get("limit", str(LIMIT)))
+        self._states(params.get("status", State.PINNED.value))
+        if "cid" in params:
+            self._cids(params["cid"])
+        if "name" in params:
+            self._name(params["name"], params.get("match", "exact"))
+        for term, sign in (("before", "<"), ("after", ">")):
+            if term in params:
+                self._add(f"created_ms {sign} ?", read_timestamp(params[term], term))
+        if "meta" in params:
+            self._meta(params["meta"])
+        self.limit = self._limit(params.get("limit", str(LIMIT)))
 
     @property
     def where(self) -> str:
@@ -54,15 +54,15 @@ class Query:
 
     def _states(self, text: str) -> None:
         try:
-            self._among("state", list({State(word).value for word in text.split(",")}))
+            self._among("state", list({State(term).value for term in text.split(",")}))
         except ValueError:
             raise bad_request(f"`status` may be {', '.join(State)}, not {text[:80]!r}") from None
 
     def _cids(self, text: str) -> None:
-        words = text.split(",")
-        if len(words) > CIDS_MAX:
+        texts = text.split(",")
+        if len(texts) > CIDS_MAX:
             raise bad_request(f"`cid` may name {CIDS_MAX} CIDs")
-        self._among("key", list({cids.to_key(read_cid(word)) for word in words}))
+        self._among("key", list({cids.to_key(read_cid(term)) for term in texts}))
 
     def _name(self, name: str, match: str) -> None:
         if match not in _MATCHES:

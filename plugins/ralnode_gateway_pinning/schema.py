@@ -1,4 +1,4 @@
-"""The tables of `pins.sqlite` and the migrations from their older versions. `Book.open` calls `prepare` before it uses
+"""The tables of `pins.sqlite` and the migrations from their older versions. `PinStore.open` calls `prepare` before it uses
 the database.
 """
 

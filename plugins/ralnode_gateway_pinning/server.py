@@ -16,11 +16,11 @@ from ralnode.api.certificate import Certificate
 from ralnode.api.serve import AsgiServer, BoundedBodyProtocol, Limits, bind_port
 from ralnode_gateway_pinning.app import PinningApp, load_token
 from ralnode_gateway_pinning.options import PinningOptions
-from ralnode_gateway_pinning.pin_store import Book
+from ralnode_gateway_pinning.pin_store import PinStore
 from ralnode_gateway_pinning.worker import Worker
 
 TOKEN_FILE = "pinning.token"  # noqa: S105 - the name of a file
-BOOK_FILE = "pins.sqlite"
+DATABASE_FILE = "pins.sqlite"
 CLOSE_SECONDS: Final = 1.0
 
 
@@ -35,7 +35,7 @@ class PinningGateway:
         self._options = options
         self._host = "0.0.0.0" if options.public else "127.0.0.1"
         self._port = options.port
-        self._trouble: LocalError | None = None
+        self._start_error: LocalError | None = None
         self._stack = contextlib.AsyncExitStack()
         self._certificate = (
             Certificate(options.tls_certificate, options.tls_key, "the pinning service", context.log)
@@ -53,11 +53,11 @@ class PinningGateway:
         return Path(given) if given else self._context.settings.data_dir / TOKEN_FILE
 
     async def start(self) -> None:
-        token = load_token(self.token_path, may_make=not self._options.token_file)
+        token = load_token(self.token_path, may_create=not self._options.token_file)
         try:
             tls = await self._certificate.open() if self._certificate else None
         except OSError as error:
-            self._trouble = LocalError(f"[gateway.pinning] tls_certificate: {error}")
+            self._start_error = LocalError(f"[gateway.pinning] tls_certificate: {error}")
             return
         try:
             listener = bind_port(
@@ -65,19 +65,19 @@ class PinningGateway:
                 "The node runs without it. Stop what uses that port, or set [gateway.pinning] port",
             )  # fmt: skip
         except LocalError as error:
-            self._trouble = error
+            self._start_error = error
             return
-        self._trouble = None
+        self._start_error = None
         self._port = listener.getsockname()[1]
         async with contextlib.AsyncExitStack() as stack:
             stack.callback(listener.close)
-            book = Book(self._context.settings.data_dir / BOOK_FILE)
-            await book.open()
-            stack.push_async_callback(book.close)
-            worker = Worker(self._context.node, book, self._options, self._context.log)
+            store = PinStore(self._context.settings.data_dir / DATABASE_FILE)
+            await store.open()
+            stack.push_async_callback(store.close)
+            worker = Worker(self._context.node, store, self._options, self._context.log)
             stack.push_async_callback(worker.stop)
             await worker.start()
-            app = PinningApp(self._context.node, book, worker, token, self._options)
+            app = PinningApp(self._context.node, store, worker, token, self._options)
             server = AsgiServer(app, Limits(self._options.connections_max, CLOSE_SECONDS), BoundedBodyProtocol)
             stack.push_async_callback(server.close)
             await server.listen(listener, tls)
@@ -85,8 +85,8 @@ class PinningGateway:
         self._context.log.info("pinning service at port %d; its token is in %s", self._port, self.token_path)
 
     async def wait(self) -> None:
-        if self._trouble is not None:
-            raise self._trouble
+        if self._start_error is not None:
+            raise self._start_error
         await (self._certificate.follow() if self._certificate else asyncio.Event().wait())
 
     async def stop(self) -> None:

@@ -31,7 +31,7 @@ _PEERS_MAX: Final = 32
 """A request has at most 20 origins; a name may lead to several addresses."""
 
 
-class Place(NamedTuple):
+class PullSource(NamedTuple):
     """One source, as the arguments of one call of `NodeApi.pull`."""
 
     where: tuple[str, ...]
@@ -45,24 +45,24 @@ class Place(NamedTuple):
         return "the IPFS nodes that the request names" if self.where[0].startswith("/") else self.where[0]
 
 
-async def places(origins: Sequence[str], client: str, options: PinningOptions) -> list[Place]:
+async def pull_sources(origins: Sequence[str], client: str, options: PinningOptions) -> list[PullSource]:
     """Return the sources in the order in which to try them, without duplicates. `client` is the IP address that sent
     the request.
     """
-    named: list[Place] = []
+    named: list[PullSource] = []
     for origin in origins if options.origins != "none" else ():
         named += await _of_origin(origin, allows_any=options.origins == "any")
-    peers = dict.fromkeys(place.where[0] for place in named if place.where[0].startswith("/"))
-    gateways = [place for place in named if place.where[0] not in peers]
+    peers = dict.fromkeys(source.where[0] for source in named if source.where[0].startswith("/"))
+    gateways = [source for source in named if source.where[0] not in peers]
     if options.client_port and client:
         host = f"[{client}]" if ":" in client else client
-        gateways.append(Place((f"http://{host}:{options.client_port}",), client))
-    gateways += [Place((url,)) for url in options.gateways]
-    first = [Place(tuple(peers)[:_PEERS_MAX])] if peers else []
-    return list(dict.fromkeys([*first, Place(("ipfs",)), *gateways]))
+        gateways.append(PullSource((f"http://{host}:{options.client_port}",), client))
+    gateways += [PullSource((url,)) for url in options.gateways]
+    first = [PullSource(tuple(peers)[:_PEERS_MAX])] if peers else []
+    return list(dict.fromkeys([*first, PullSource(("ipfs",)), *gateways]))
 
 
-async def _of_origin(multiaddr: str, *, allows_any: bool) -> list[Place]:
+async def _of_origin(multiaddr: str, *, allows_any: bool) -> list[PullSource]:
     """Return the allowed sources for one origin. Only a TCP multiaddr counts: an HTTP gateway if it ends in http, https
     or tls/http, before an optional peer id, or an IPFS node if it has only a peer id.
     """
@@ -79,9 +79,9 @@ async def _of_origin(multiaddr: str, *, allows_any: bool) -> list[Place]:
         each for each in await _addresses(kind, name, allows_any=allows_any) if _is_allowed(each, allows_any=allows_any)
     ]
     if scheme is None:
-        return [Place((f"/ip{6 if ':' in each else 4}/{each}/tcp/{port}/p2p/{peer}",)) for each in addresses]
+        return [PullSource((f"/ip{6 if ':' in each else 4}/{each}/tcp/{port}/p2p/{peer}",)) for each in addresses]
     host = f"[{name}]" if kind == "ip6" else name
-    return [Place((f"{scheme}://{host}:{port}",), each) for each in addresses]
+    return [PullSource((f"{scheme}://{host}:{port}",), each) for each in addresses]
 
 
 async def _addresses(kind: str, name: str, *, allows_any: bool) -> list[str]:

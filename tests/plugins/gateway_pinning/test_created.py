@@ -5,7 +5,7 @@ from contextlib import closing
 
 from ralnode.dag import cid as cids
 from ralnode_gateway_pinning.model import read_timestamp, timestamp
-from ralnode_gateway_pinning.server import BOOK_FILE
+from ralnode_gateway_pinning.server import DATABASE_FILE
 
 CID = cids.to_text(cids.make(cids.RAW, b"a"))
 YEAR_2100_MS = 4_102_444_800_000
@@ -14,8 +14,8 @@ YEAR_2100_MS = 4_102_444_800_000
 async def test_paging_finds_stored_duplicates_and_pins_made_while_the_clock_is_behind(service, tmp_path) -> None:
     old = [await service.pin(CID) for _ in range(4)]
     await service.gateway.stop()
-    with closing(sqlite3.connect(tmp_path / BOOK_FILE)) as book, book:
-        book.execute("UPDATE pins SET created_ms = ? + (request_id = ?)", (YEAR_2100_MS, old[0]))
+    with closing(sqlite3.connect(tmp_path / DATABASE_FILE)) as store, store:
+        store.execute("UPDATE pins SET created_ms = ? + (request_id = ?)", (YEAR_2100_MS, old[0]))
     await service.gateway.start()
     new = [await service.pin(CID) for _ in range(3)]
     listed, before = [], ""

@@ -7,10 +7,10 @@ import ifaddr
 import pytest
 
 from ralnode_gateway_pinning.options import PinningOptions
-from ralnode_gateway_pinning.sources import Place, places
+from ralnode_gateway_pinning.sources import PullSource, pull_sources
 
 PEER = "/p2p/12D3KooWA63MKLSkZ6TPyFWTNo41wJAtTxtSiwpmCE2ecWLHtH1m"
-ANYONE = Place(("ipfs",))
+ANYONE = PullSource(("ipfs",))
 
 
 @pytest.mark.parametrize(("origin", "lan", "anywhere"), [
@@ -33,8 +33,8 @@ ANYONE = Place(("ipfs",))
 ])  # fmt: skip
 async def test_of_origins_only_allowed_addresses_are_asked(origin, lan, anywhere) -> None:
     for kind, expected in (("lan", lan), ("any", anywhere), ("none", None)):
-        found = await places([origin], "", PinningOptions(origins=kind))
-        assert {place.where for place in found} == {("ipfs",), *([(expected,)] if expected else [])}
+        found = await pull_sources([origin], "", PinningOptions(origins=kind))
+        assert {source.where for source in found} == {("ipfs",), *([(expected,)] if expected else [])}
 
 
 @pytest.mark.parametrize("host", [
@@ -45,15 +45,15 @@ async def test_of_origins_only_allowed_addresses_are_asked(origin, lan, anywhere
 ])  # fmt: skip
 async def test_this_machine_and_what_clouds_tell_their_machines_are_never_asked(host) -> None:
     for kind in ("lan", "any"):
-        assert await places([f"/{host}/tcp/80/http"], "", PinningOptions(origins=kind)) == [ANYONE]
+        assert await pull_sources([f"/{host}/tcp/80/http"], "", PinningOptions(origins=kind)) == [ANYONE]
 
 
 async def test_this_machine_is_not_asked_by_its_address_in_the_home_network(monkeypatch: pytest.MonkeyPatch) -> None:
     own = [ifaddr.IP("192.168.1.5", 24, "eth0"), ifaddr.IP(("fd00::5", 0, 0), 64, "eth0")]
     monkeypatch.setattr(ifaddr, "get_adapters", lambda: [ifaddr.Adapter("eth0", "eth0", own)])
     hosts = ("ip4/192.168.1.5", "ip6/fd00::5", "ip6/::ffff:192.168.1.5", "ip4/192.168.1.6")
-    found = await places([f"/{host}/tcp/80/http" for host in hosts], "", PinningOptions())
-    assert [place.address for place in found] == ["", "192.168.1.6"]
+    found = await pull_sources([f"/{host}/tcp/80/http" for host in hosts], "", PinningOptions())
+    assert [source.address for source in found] == ["", "192.168.1.6"]
 
 
 async def test_of_a_name_the_address_that_was_checked_is_dialled(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -61,20 +61,20 @@ async def test_of_a_name_the_address_that_was_checked_is_dialled(monkeypatch: py
         return [(socket.AF_INET, 0, 0, "", (address, 0)) for address in ("127.0.0.1", "192.0.43.8")]
 
     monkeypatch.setattr(asyncio.get_running_loop(), "getaddrinfo", two_answers, raising=False)
-    found = await places(["/dns4/turns.example/tcp/443/https"], "", PinningOptions(origins="any"))
-    assert found == [ANYONE, Place(("https://turns.example:443",), "192.0.43.8")]
-    found = await places([f"/dns4/turns.example/tcp/4001{PEER}"], "", PinningOptions(origins="any"))
-    assert found == [Place((f"/ip4/192.0.43.8/tcp/4001{PEER}",)), ANYONE]
+    found = await pull_sources(["/dns4/turns.example/tcp/443/https"], "", PinningOptions(origins="any"))
+    assert found == [ANYONE, PullSource(("https://turns.example:443",), "192.0.43.8")]
+    found = await pull_sources([f"/dns4/turns.example/tcp/4001{PEER}"], "", PinningOptions(origins="any"))
+    assert found == [PullSource((f"/ip4/192.0.43.8/tcp/4001{PEER}",)), ANYONE]
 
 
 async def test_the_client_and_the_configured_gateways_come_after_the_origins_each_once() -> None:
     options = PinningOptions(gateways=("http://10.0.0.9:8080", "http://10.0.0.9:8080"))
     peers = tuple(f"/ip4/10.0.0.{n}/tcp/4001{PEER}" for n in (5, 6))
-    assert await places(["/ip4/10.0.0.5/tcp/8080/http", *peers, *peers], "10.0.0.7", options) == [
-        Place(peers),
+    assert await pull_sources(["/ip4/10.0.0.5/tcp/8080/http", *peers, *peers], "10.0.0.7", options) == [
+        PullSource(peers),
         ANYONE,
-        Place(("http://10.0.0.5:8080",), "10.0.0.5"),
-        Place(("http://10.0.0.7:8080",), "10.0.0.7"),
-        Place(("http://10.0.0.9:8080",)),
+        PullSource(("http://10.0.0.5:8080",), "10.0.0.5"),
+        PullSource(("http://10.0.0.7:8080",), "10.0.0.7"),
+        PullSource(("http://10.0.0.9:8080",)),
     ]
-    assert (await places([], "fd00::7", PinningOptions(client_port=1)))[1].where == ("http://[fd00::7]:1",)
+    assert (await pull_sources([], "fd00::7", PinningOptions(client_port=1)))[1].where == ("http://[fd00::7]:1",)
