@@ -29,7 +29,7 @@ from ralnode_gateway_s3.call import Call, refuse
 from ralnode_gateway_s3.checksums import PREFIX as CHECKSUM
 from ralnode_gateway_s3.cors import Cors
 from ralnode_gateway_s3.errors import S3Error, translated
-from ralnode_gateway_s3.headers import check_honoured, from_query
+from ralnode_gateway_s3.headers import check_supported, from_query
 from ralnode_gateway_s3.lists import Lists
 from ralnode_gateway_s3.objects import Objects
 from ralnode_gateway_s3.request import S3Request, read_request
@@ -87,15 +87,15 @@ class App:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         body = Body(receive, Headers(scope=scope))
-        for_browser: Mapping[str, str] = {}
+        cors_headers: Mapping[str, str] = {}
         try:
-            signed, asked = read_request(scope)
-            if asked.method == "OPTIONS":
-                response = await self._cors.preflight(asked)
+            signed, request = read_request(scope)
+            if request.method == "OPTIONS":
+                response = await self._cors.preflight(request)
             else:
-                if "origin" in asked.headers:
-                    for_browser = await self._cors.headers_for(asked)
-                response = await self._answer(signed, asked, body)
+                if "origin" in request.headers:
+                    cors_headers = await self._cors.headers_for(request)
+                response = await self._answer(signed, request, body)
         except S3Error as error:
             response = refuse(error, scope["path"])
         except BrokenOffError:
@@ -103,7 +103,7 @@ class App:
         except Exception:
             self._log.exception("a request to the S3 gateway failed: %s", scope["path"][:200])
             response = refuse(S3Error("InternalError", "This is a bug of ralnode; the log of the node has more"), "")
-        response.headers.update(for_browser)
+        response.headers.update(cors_headers)
         try:
             await body.answer(response, scope, send)
         except BrokenOffError:
@@ -111,22 +111,22 @@ class App:
         except RalnodeError as error:
             self._log.warning("a download by S3 was cut off: %s", error)  # returning early closes the connection
 
-    async def _answer(self, signed: Signed, asked: S3Request, sent: Body) -> Response:
+    async def _answer(self, signed: Signed, request: S3Request, sent: Body) -> Response:
         """Authenticate and validate a request, and run its operation. Raises S3Error if any step fails."""
         program, signer = self._sign_in(signed)
         if hoisted := from_query(signed.query):
-            asked = replace(asked, headers={**hoisted, **asked.headers})
-        name, operation = self._operation(asked)
-        headers = asked.headers
-        check_honoured(name, headers)
-        asked.check_parameters(name)
+            request = replace(request, headers={**hoisted, **request.headers})
+        name, operation = self._operation(request)
+        headers = request.headers
+        check_supported(name, headers)
+        request.check_parameters(name)
         if name == "upload POST":  # its checksums are those of the whole file, not of this request's XML
             headers = {header: value for header, value in headers.items() if not header.startswith(CHECKSUM)}
         body = SignedBody(sent, headers, signer)
         try:
-            if not (asked.bucket.isascii() or program.folder):
-                asked = replace(asked, bucket=await self._node.tree.resolve(asked.bucket))
-            return await operation(Call(asked, program, body, self._node.program_keys))
+            if not (request.bucket.isascii() or program.folder):
+                request = replace(request, bucket=await self._node.tree.resolve(request.bucket))
+            return await operation(Call(request, program, body, self._node.program_keys))
         except RalnodeError as error:
             raise translated(error) from error
 
@@ -139,15 +139,15 @@ class App:
             )
         return program, check(signed, claim, program.secret)
 
-    def _operation(self, asked: S3Request) -> tuple[str, Operation]:
+    def _operation(self, request: S3Request) -> tuple[str, Operation]:
         """Return the name of a request's operation, such as "file PUT copy", and its handler."""
-        about = "upload" if "uploadId" in asked.query else "file"
-        if not asked.key:
-            about = "bucket" if asked.bucket else "pool"
-        if asked.method == "PUT" and "partNumber" in asked.query and about == "file":
+        about = "upload" if "uploadId" in request.query else "file"
+        if not request.key:
+            about = "bucket" if request.bucket else "pool"
+        if request.method == "PUT" and "partNumber" in request.query and about == "file":
             raise S3Error("InvalidArgument", "partNumber needs an uploadId. Nothing was changed")
-        name = asked.part or ("copy" if asked.method == "PUT" and "x-amz-copy-source" in asked.headers else "")
-        found = self._tables[about].get(f"{asked.method} {name}".strip())
+        name = request.part or ("copy" if request.method == "PUT" and "x-amz-copy-source" in request.headers else "")
+        found = self._tables[about].get(f"{request.method} {name}".strip())
         if found is None:
-            raise S3Error("NotImplemented", f"{asked.method} {name or 'here'} is not supported")
-        return f"{about} {asked.method} {name}".strip(), found
+            raise S3Error("NotImplemented", f"{request.method} {name or 'here'} is not supported")
+        return f"{about} {request.method} {name}".strip(), found

@@ -17,7 +17,7 @@ from ralnode.api import NO_FACTS, BadNameError, Facts, Item, NotEmptyError, NotF
 from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.errors import S3Error
-from ralnode_gateway_s3.facts import check_room
+from ralnode_gateway_s3.facts import check_facts_size
 from ralnode_gateway_s3.listing import KEYS_MAX, keys, next_name
 from ralnode_gateway_s3.xml import Node, iso_date
 
@@ -57,26 +57,26 @@ class Buckets:
 
     async def list_all(self, call: Call) -> Response:
         """Answer ListBuckets. Every bucket is reported in whichever region the client asks for."""
-        asked = call.asked
-        asked.takes_only("prefix", "max-buckets", "continuation-token", "bucket-region")
-        limit = asked.number("max-buckets", _BUCKETS_MAX, _BUCKETS_MAX + 1)
+        request = call.request
+        request.allow_only("prefix", "max-buckets", "continuation-token", "bucket-region")
+        limit = request.number("max-buckets", _BUCKETS_MAX, _BUCKETS_MAX + 1)
         if not 1 <= limit <= _BUCKETS_MAX:
             raise S3Error("InvalidArgument", f"max-buckets must be a number from 1 to {_BUCKETS_MAX}")
-        prefix, token = asked.query.get("prefix", ""), asked.query.get("continuation-token", "")
-        is_paged = bool(asked.query.keys() - {"x-id"})
-        found = await self._seen(call, prefix, max(prefix, unquote(token)), limit + 1 if is_paged else None)
+        prefix, token = request.query.get("prefix", ""), request.query.get("continuation-token", "")
+        is_paged = bool(request.query.keys() - {"x-id"})
+        found = await self._visible_buckets(call, prefix, max(prefix, unquote(token)), limit + 1 if is_paged else None)
         about: list[Node] = [("Prefix", prefix)] if prefix else []
         if is_paged and len(found) > limit:
             about.append(("ContinuationToken", quote(next_name(found[limit - 1]))))
             del found[limit:]
-        region = [("BucketRegion", name) for name in [asked.query.get("bucket-region")] if name]
+        region = [("BucketRegion", name) for name in [request.query.get("bucket-region")] if name]
         listed: list[Node] = [
             ("Bucket", [("Name", item.path), ("CreationDate", iso_date(item.facts.mtime_ms)), *region])
             for item in found
         ]
         return answer("ListAllMyBucketsResult", [OWNER, ("Buckets", listed), *about])
 
-    async def _seen(self, call: Call, prefix: str, start: str, enough: int | None) -> list[Item]:
+    async def _visible_buckets(self, call: Call, prefix: str, start: str, enough: int | None) -> list[Item]:
         """Return the buckets with this prefix that the access key may see, from `start` on. Stop reading once there are
         `enough`.
         """
@@ -100,15 +100,15 @@ class Buckets:
         """Answer CreateBucket. An access key that is limited to a folder may create the bucket that holds this
         folder.
         """
-        bucket = call.asked.bucket
-        call.asked.takes_only()
+        bucket = call.request.bucket
+        call.request.allow_only()
         if call.program.scope != "write" or not call.program.sees(bucket):
             raise S3Error("AccessDenied", f"The key {call.program.name} may not make the bucket {bucket}")
         content = await call.body.read(_XML_BYTES_MAX)
         call.check_key()
-        for wish in xml.read(content, "CreateBucketConfiguration") if content.strip() else ():
-            if wish.tag != "LocationConstraint" and (len(wish) or (wish.text or "").strip()):
-                raise S3Error("NotImplemented", f"{wish.tag} of a bucket is not supported. Nothing was changed")
+        for element in xml.read(content, "CreateBucketConfiguration") if content.strip() else ():
+            if element.tag != "LocationConstraint" and (len(element) or (element.text or "").strip()):
+                raise S3Error("NotImplemented", f"{element.tag} of a bucket is not supported. Nothing was changed")
         try:
             if await stat_or_none(self._tree, bucket):
                 raise S3Error("BucketAlreadyOwnedByYou", f"There is a file or folder {bucket} already")
@@ -121,7 +121,7 @@ class Buckets:
         await self.check_plain_request(call)
         try:
             await self._delete_if_only_folders(call.path(writes=True))
-            await self._tree.delete(call.asked.bucket, with_content=False)
+            await self._tree.delete(call.request.bucket, with_content=False)
         except NotEmptyError as error:
             raise S3Error("BucketNotEmpty", str(error)) from None
         return Response(status_code=204)
@@ -147,7 +147,7 @@ class Buckets:
     async def setting(self, call: Call) -> Response:
         """Answer a request for one of the `SETTINGS`."""
         await self.check_plain_request(call)
-        name = call.asked.part
+        name = call.request.part
         if name in _ABSENT:
             raise S3Error(_ABSENT[name], f"The bucket has no {name} setting")
         return answer(*_FIXED[name])
@@ -156,9 +156,9 @@ class Buckets:
         """Answer PutBucketVersioning. Versioning is always enabled, so only that state is accepted."""
         await self.check_plain_request(call)
         if call.program.scope != "write":
-            raise S3Error("AccessDenied", f"The key {call.program.name} may not change {call.asked.bucket}")
-        for wish in xml.read(await call.body.read(_XML_BYTES_MAX), "VersioningConfiguration"):
-            match wish.tag, (wish.text or "").strip():
+            raise S3Error("AccessDenied", f"The key {call.program.name} may not change {call.request.bucket}")
+        for element in xml.read(await call.body.read(_XML_BYTES_MAX), "VersioningConfiguration"):
+            match element.tag, (element.text or "").strip():
                 case ("Status", "Enabled") | ("MfaDelete", "Disabled"):
                     pass
                 case "Status", "Suspended":
@@ -169,7 +169,7 @@ class Buckets:
                 case "Status", _:
                     raise S3Error("MalformedXML", "Status must be Enabled or Suspended")
                 case _:
-                    raise S3Error("NotImplemented", f"{wish.tag} is not supported")
+                    raise S3Error("NotImplemented", f"{element.tag} is not supported")
         return Response()
 
     async def facts(self, bucket: str) -> Facts:
@@ -190,17 +190,17 @@ class Buckets:
         async with self._changing:
             before = await self.facts(bucket)
             if (facts := changed(before)) != before:
-                check_room(facts)
+                check_facts_size(facts)
                 await self._tree.mark_folder(bucket, facts=facts)
 
     async def check_plain_request(self, call: Call) -> None:
         """Refuse any query parameter, and then check the bucket with `check`."""
-        call.asked.takes_only()
+        call.request.allow_only()
         await self.check(call)
 
     async def check(self, call: Call) -> None:
         """Raise S3Error if the bucket does not exist or the access key may not see it."""
-        bucket = call.asked.bucket
+        bucket = call.request.bucket
         if not call.program.sees(bucket):
             raise S3Error("AccessDenied", f"The key {call.program.name} may not read the bucket {bucket}")
         if bucket == call.program.folder.partition("/")[0]:

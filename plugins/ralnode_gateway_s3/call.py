@@ -22,9 +22,9 @@ from ralnode_gateway_s3.request import S3Request
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """One authenticated request: its parsed form (`asked`), the access key that signed it (`program`), and its body."""
+    """One authenticated request: its parsed form (`request`), the access key that signed it (`program`), and its body."""
 
-    asked: S3Request
+    request: S3Request
     program: ProgramKey
     body: SignedBody
     keys: Callable[[], Mapping[str, ProgramKey]]
@@ -41,7 +41,7 @@ class Call:
         """Return the pool path of the request's bucket or object. Raises S3Error if the access key may not read it or,
         with `writes`, change it.
         """
-        return self.allowed(self.asked.path, writes=writes)
+        return self.allowed(self.request.path, writes=writes)
 
     def allowed(self, path: str, *, writes: bool = False) -> str:
         """Return `path` if the access key may read it or, with `writes`, change it. Raises S3Error otherwise."""
@@ -65,18 +65,18 @@ class Streamed(Response):
         self._rest = rest
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        gone = asyncio.ensure_future(_disconnected(receive))
+        disconnect = asyncio.ensure_future(_disconnected(receive))
         try:
             async with aclosing(self._rest) as rest:
                 await send({"type": "http.response.start", "status": self.status_code, "headers": self.raw_headers})
                 await send({"type": "http.response.body", "body": self._first, "more_body": True})
                 async for piece in rest:
-                    if gone.done():
+                    if disconnect.done():
                         return
                     await send({"type": "http.response.body", "body": piece, "more_body": True})
                 await send({"type": "http.response.body", "body": b""})
         finally:
-            gone.cancel()
+            disconnect.cancel()
 
 
 async def _disconnected(receive: Receive) -> None:

@@ -95,12 +95,12 @@ class Checksums:
 
     def __init__(self, headers: Mapping[str, str]) -> None:
         """Start a hash for each algorithm that the headers name. Raises S3Error for an unsupported algorithm."""
-        self._wanted = {name: headers[PREFIX + name] for name in ALGORITHMS if PREFIX + name in headers}
+        self._read_tags = {name: headers[PREFIX + name] for name in ALGORITHMS if PREFIX + name in headers}
         trailer = headers.get("x-amz-trailer", "").lower().replace(",", " ").split()
         self._announced = {_known(name.removeprefix(PREFIX)) for name in trailer}
         self._hashes: dict[str, _Hash] = {}
         self._reported: set[str] = set()
-        for name in (*self._wanted, *self._announced, algorithm_of(headers)):
+        for name in (*self._read_tags, *self._announced, algorithm_of(headers)):
             self.include(name)
         self._payload_sha256 = headers.get("x-amz-content-sha256", "")
         if len(self._payload_sha256) == 64:
@@ -133,7 +133,7 @@ class Checksums:
         if behind.keys() != self._announced:
             raise S3Error("InvalidRequest", "The trailer is not what x-amz-trailer announced. Nothing was changed")
         found = {PREFIX + name: encoded(self._hashes[name].digest()) for name in sorted(self._reported)}
-        for name, sent in (*self._wanted.items(), *behind.items()):
+        for name, sent in (*self._read_tags.items(), *behind.items()):
             if found[PREFIX + name] != sent:
                 raise S3Error(
                     "BadDigest", f"The content was damaged on its way: its {name} is another. Nothing was changed"

@@ -84,7 +84,7 @@ class ChunkDecoder:
         }
         signature = found.pop("x-amz-trailer-signature", "")
         if self._signer and found and not self._signer.is_trailer(signature, signed):
-            raise _forged()
+            raise _bad_signature()
         return found
 
     def _begin(self, line: bytes) -> None:
@@ -111,12 +111,12 @@ class ChunkDecoder:
 
     def _check(self) -> None:
         if self._signer and not self._signer.is_next_chunk(self._signature, self._hash.hexdigest()):
-            raise _forged()
+            raise _bad_signature()
 
 
 def _malformed() -> S3Error:
     return S3Error("IncompleteBody", "The content is not in the format that its headers say. Nothing was changed")
 
 
-def _forged() -> S3Error:
+def _bad_signature() -> S3Error:
     return S3Error("SignatureDoesNotMatch", "A piece of the content has a wrong signature. Nothing was changed")

@@ -20,7 +20,7 @@ from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.buckets import Buckets
 from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.errors import S3Error
-from ralnode_gateway_s3.facts import latin
+from ralnode_gateway_s3.facts import to_latin1
 from ralnode_gateway_s3.request import S3Request
 
 Rule: TypeAlias = Mapping[str, Sequence[str]]
@@ -43,10 +43,10 @@ class Cors:
 
     async def get(self, call: Call) -> Response:
         await self._buckets.check_plain_request(call)
-        if not (rules := _rules_of(await self._buckets.facts(call.asked.bucket))):
+        if not (rules := _rules_of(await self._buckets.facts(call.request.bucket))):
             raise S3Error("NoSuchCORSConfiguration", "The bucket has no CORS rules")
-        told = [("CORSRule", [(name, text) for name, texts in rule.items() for text in texts]) for rule in rules]
-        return answer("CORSConfiguration", told)
+        elements = [("CORSRule", [(name, text) for name, texts in rule.items() for text in texts]) for rule in rules]
+        return answer("CORSConfiguration", elements)
 
     async def put(self, call: Call) -> Response:
         rules = [_read_rule(each) for each in xml.read(await call.body.read(_XML_BYTES_MAX), "CORSConfiguration")]
@@ -59,26 +59,26 @@ class Cors:
         await self._buckets.change(call, partial(_with_rules, rules=()))
         return Response(status_code=204)
 
-    async def preflight(self, asked: S3Request) -> Response:
+    async def preflight(self, request: S3Request) -> Response:
         """Answer a browser's OPTIONS request, which is never signed. Raises S3Error if no rule allows it."""
-        method = asked.headers.get("access-control-request-method", "")
-        if not (asked.headers.get("origin") and method):
+        method = request.headers.get("access-control-request-method", "")
+        if not (request.headers.get("origin") and method):
             raise S3Error("BadRequest", "OPTIONS needs the headers Origin and Access-Control-Request-Method")
-        names = asked.headers.get("access-control-request-headers", "").lower().replace(",", " ").split()
-        if not (found := await self._allowing(asked, method, names)):
+        names = request.headers.get("access-control-request-headers", "").lower().replace(",", " ").split()
+        if not (found := await self._allowing(request, method, names)):
             raise S3Error("AccessForbidden", "No CORS rule allows this request")
         return Response(headers=found)
 
-    async def headers_for(self, asked: S3Request) -> dict[str, str]:
+    async def headers_for(self, request: S3Request) -> dict[str, str]:
         """Return the headers that let a web page read the response to its request, even an error. They are empty if no
         rule matches.
         """
-        return await self._allowing(asked, asked.method, ())
+        return await self._allowing(request, request.method, ())
 
-    async def _allowing(self, asked: S3Request, method: str, names: Sequence[str]) -> dict[str, str]:
-        origin = asked.headers["origin"]
+    async def _allowing(self, request: S3Request, method: str, names: Sequence[str]) -> dict[str, str]:
+        origin = request.headers["origin"]
         try:
-            rules = _rules_of(await self._buckets.facts(await self._tree.resolve(asked.bucket)))
+            rules = _rules_of(await self._buckets.facts(await self._tree.resolve(request.bucket)))
         except RalnodeError:
             return {}  # an error would tell an unauthenticated client that the bucket exists
         rule = next((rule for rule in rules if _allows(rule, origin, method, names)), None)
@@ -109,7 +109,7 @@ def _headers(rule: Rule, origin: str, names: Sequence[str]) -> dict[str, str]:
         "access-control-max-age": "".join(rule["MaxAgeSeconds"]),
         "vary": "Origin, Access-Control-Request-Headers, Access-Control-Request-Method",
     }
-    return {name: latin(value) for name, value in found.items() if value}
+    return {name: to_latin1(value) for name, value in found.items() if value}
 
 
 def _read_rule(element: Element) -> Rule:

@@ -25,20 +25,20 @@ _MTIME: Final = "mtime"
 """The user metadata in which rclone and others put the modification time, in fractional seconds."""
 _KEPT: Final = ("cache-control", "content-disposition", "content-encoding", "content-language", "expires")
 """The standard headers that are stored with an object and sent back with it."""
-_MARK: Final = "="
+_RESERVED_PREFIX: Final = "="
 """The prefix of all stored names that are not user metadata. A header name cannot contain this character, so the two
 never collide.
 """
-_PARTS: Final = f"{_MARK}part "
+_PARTS: Final = f"{_RESERVED_PREFIX}part "
 """The prefix of the entries about multipart uploads. Its space makes it invalid in a header name, so no release sends
 these entries as headers.
 """
 PART_SIZES: Final = f"{_PARTS}sizes"
 PART_CHECKSUMS: Final = f"{_PARTS}checksums"
-_UNDATED: Final = f"{_MARK}no mtime"
+_UNDATED: Final = f"{_RESERVED_PREFIX}no mtime"
 """The entry that records the modification time which the gateway chose because the client gave none."""
 _TOKEN: Final = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]+")
-_ROOM_BYTES: Final = 2000
+_FACTS_BYTES_MAX: Final = 2000
 """The room for metadata: the 2 KiB of facts that every release accepts, less the date and the ETag."""
 _PAIR_BYTES: Final = 3
 
@@ -54,7 +54,7 @@ def facts_of(headers: Mapping[str, str], checksums: Mapping[str, str]) -> Facts:
     meta = {name.removeprefix(META): value for name, value in headers.items() if name.startswith(META)}
     if not all(_TOKEN.fullmatch(META + name) for name in meta):  # a signed link can carry any name
         raise S3Error("InvalidArgument", "Names of metadata must be valid names of headers. Nothing was changed")
-    meta |= {_MARK + name: value for name, value in (*kept.items(), *checksums.items())}
+    meta |= {_RESERVED_PREFIX + name: value for name, value in (*kept.items(), *checksums.items())}
     clean = {name: value.encode("utf-8", "surrogateescape").decode("utf-8", "replace") for name, value in meta.items()}
     return Facts(_milliseconds(meta.get(_MTIME, "")), content_type=headers.get("content-type", ""), meta=clean)
 
@@ -69,18 +69,18 @@ def dated(facts: Facts) -> Facts:
     return replace(facts, mtime_ms=now_ms, meta={**facts.meta, _UNDATED: str(now_ms)})
 
 
-def check_room(facts: Facts) -> None:
+def check_facts_size(facts: Facts) -> None:
     """Raise S3Error if the facts cannot fit even without the gateway's additions. This estimate allows a refusal before
     the body is read; the tree makes the exact check.
     """
     meta = shorter(facts)[-1].meta
     text = facts.content_type + "".join(name + value for name, value in meta.items())
     size_bytes = len(text.encode("utf-8", "replace")) + _PAIR_BYTES * len(meta)
-    if size_bytes > _ROOM_BYTES:
+    if size_bytes > _FACTS_BYTES_MAX:
         raise S3Error(
             "MetadataTooLarge",
             f"Metadata, tags, content type and other stored headers or rules take {size_bytes:,} bytes; "
-            f"together they must stay below {_ROOM_BYTES:,}. Nothing was changed",
+            f"together they must stay below {_FACTS_BYTES_MAX:,}. Nothing was changed",
         )
 
 
@@ -88,7 +88,7 @@ def shorter(facts: Facts) -> tuple[Facts, Facts]:
     """Return two smaller forms of the facts: one without the parts' checksums, and one without any of the gateway's
     additions.
     """
-    return _without(facts, PART_CHECKSUMS), _without(facts, _MARK + CHECKSUM, _PARTS, _UNDATED)
+    return _without(facts, PART_CHECKSUMS), _without(facts, _RESERVED_PREFIX + CHECKSUM, _PARTS, _UNDATED)
 
 
 def _without(facts: Facts, *beginnings: str) -> Facts:
@@ -97,7 +97,11 @@ def _without(facts: Facts, *beginnings: str) -> Facts:
 
 def checksums_of(facts: Facts) -> dict[str, str]:
     """Return the stored checksums as headers."""
-    return {name.removeprefix(_MARK): value for name, value in facts.meta.items() if name.startswith(_MARK + CHECKSUM)}
+    return {
+        name.removeprefix(_RESERVED_PREFIX): value
+        for name, value in facts.meta.items()
+        if name.startswith(_RESERVED_PREFIX + CHECKSUM)
+    }
 
 
 def parts_of(facts: Facts) -> dict[str, str]:
@@ -107,8 +111,8 @@ def parts_of(facts: Facts) -> dict[str, str]:
 
 def with_content_facts(facts: Facts, checksums: Mapping[str, str], parts: Mapping[str, str]) -> Facts:
     """Return the facts with their checksums and entries about parts replaced."""
-    marked = {_MARK + name: value for name, value in checksums.items()}
-    return replace(facts, meta={**_without(facts, _MARK + CHECKSUM, _PARTS).meta, **marked, **parts})
+    marked = {_RESERVED_PREFIX + name: value for name, value in checksums.items()}
+    return replace(facts, meta={**_without(facts, _RESERVED_PREFIX + CHECKSUM, _PARTS).meta, **marked, **parts})
 
 
 def modified_ms(item: Item) -> int:
@@ -134,16 +138,16 @@ def headers_of(item: Item, *, with_checksums: bool = False) -> dict[str, str]:
     if tags := tags_of(facts):
         found["x-amz-tagging-count"] = str(len(tags))
     for name, value in facts.meta.items():
-        header = name.removeprefix(_MARK) if name.startswith(_MARK) else META + name
+        header = name.removeprefix(_RESERVED_PREFIX) if name.startswith(_RESERVED_PREFIX) else META + name
         is_stale = name == _MTIME and _milliseconds(value) != facts.mtime_ms  # set since through another gateway
         if not is_stale and not header.startswith(CHECKSUM) and _TOKEN.fullmatch(header):
             found[header] = value
     if with_checksums:
         found |= with_type(checksums_of(facts))
-    return {name: latin(value) for name, value in found.items()}
+    return {name: to_latin1(value) for name, value in found.items()}
 
 
-def latin(value: str) -> str:
+def to_latin1(value: str) -> str:
     """Prepare a header value for Starlette, which encodes as Latin-1, so that UTF-8 bytes are sent. Unprintable
     characters are dropped, because they could end the header.
     """

@@ -44,7 +44,7 @@ _VALUES: Final[Mapping[str, tuple[str, ...]]] = {
 """Headers that are accepted only with these values, which ask for no more than the pool does anyway."""
 _READ: Final = CONDITIONS | {"if-modified-since", "if-range"}
 _SOURCE: Final = frozenset({"x-amz-copy-source", *(f"x-amz-copy-source-{name}" for name in _READ - {"if-range"})})
-_HONOURED: Final[Mapping[str, frozenset[str]]] = {
+_SUPPORTED: Final[Mapping[str, frozenset[str]]] = {
     "file GET": _READ,
     "file HEAD": _READ,
     "file GET attributes": frozenset({"x-amz-object-attributes", "x-amz-max-parts", "x-amz-part-number-marker"}),
@@ -70,11 +70,11 @@ def from_query(query: Iterable[tuple[str, str]]) -> dict[str, str]:
     )
 
 
-def check_honoured(operation: str, headers: Mapping[str, str]) -> None:
+def check_supported(operation: str, headers: Mapping[str, str]) -> None:
     """Raise S3Error for a header that this operation would ignore."""
-    honoured = _HONOURED.get(operation, frozenset())
+    supported = _SUPPORTED.get(operation, frozenset())
     for name, value in headers.items():
-        if name in _EVERYWHERE or name in honoured or not value or name.startswith(META):
+        if name in _EVERYWHERE or name in supported or not value or name.startswith(META):
             continue
         if name in _VALUES:
             if value.lower() not in (each.lower() for each in _VALUES[name]):

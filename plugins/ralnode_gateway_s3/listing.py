@@ -44,8 +44,8 @@ def next_name(item: Item) -> str:
 
 def common_prefix(key: str, prefix: str, delimiter: str) -> str:
     """Return the key up to and including the first delimiter after the prefix, or "" if there is none."""
-    place = key.find(delimiter, len(prefix)) if delimiter and key.startswith(prefix) else -1
-    return key[: place + len(delimiter)] if place >= 0 else ""
+    index = key.find(delimiter, len(prefix)) if delimiter and key.startswith(prefix) else -1
+    return key[: index + len(delimiter)] if index >= 0 else ""
 
 
 async def keys(

@@ -35,103 +35,113 @@ class Lists:
         self._buckets = buckets
 
     async def objects(self, call: Call) -> Response:
-        form, marker = await self._form(call, "marker"), call.asked.query.get("marker", "")
-        page = await self._page(form, marker, form.limit)
-        about: list[Node] = [("Marker", form.text(marker))]
+        params, marker = await self._read_params(call, "marker"), call.request.query.get("marker", "")
+        page = await self._page(params, marker, params.limit)
+        about: list[Node] = [("Marker", params.text(marker))]
         if page.is_truncated:
-            about.append(("NextMarker", form.text(page.entries[-1].key)))
-        return answer("ListBucketResult", [*form.head(page), *about, *form.contents(page, OWNER), *form.folders(page)])
+            about.append(("NextMarker", params.text(page.entries[-1].key)))
+        return answer(
+            "ListBucketResult", [*params.head(page), *about, *params.contents(page, OWNER), *params.folders(page)]
+        )
 
     async def objects_v2(self, call: Call) -> Response:
-        query = call.asked.query
-        form = await self._form(call, "continuation-token", "start-after", "fetch-owner")
-        call.asked.choice("list-type", "2")
-        owner = [OWNER] if call.asked.choice("fetch-owner", "true", "false") == "true" else []
+        query = call.request.query
+        params = await self._read_params(call, "continuation-token", "start-after", "fetch-owner")
+        call.request.choice("list-type", "2")
+        owner = [OWNER] if call.request.choice("fetch-owner", "true", "false") == "true" else []
         after = unquote(query.get("continuation-token", "")) or query.get("start-after", "")
-        page = await self._page(form, after, form.limit)
+        page = await self._page(params, after, params.limit)
         about: list[Node] = [("KeyCount", len(page.entries))]
         if "start-after" in query:
-            about.append(("StartAfter", form.text(query["start-after"])))
+            about.append(("StartAfter", params.text(query["start-after"])))
         if "continuation-token" in query:
             about.append(("ContinuationToken", query["continuation-token"]))
         if page.is_truncated:
             about.append(("NextContinuationToken", quote(page.entries[-1].key)))
-        return answer("ListBucketResult", [*form.head(page), *about, *form.contents(page, *owner), *form.folders(page)])
+        return answer(
+            "ListBucketResult", [*params.head(page), *about, *params.contents(page, *owner), *params.folders(page)]
+        )
 
     async def versions(self, call: Call) -> Response:
-        form = await self._form(call, "key-marker", "version-id-marker")
-        marker, version = call.asked.query.get("key-marker", ""), call.asked.query.get("version-id-marker", "")
+        params = await self._read_params(call, "key-marker", "version-id-marker")
+        marker, version = call.request.query.get("key-marker", ""), call.request.query.get("version-id-marker", "")
         if version and not marker:
             raise S3Error("InvalidArgument", "version-id-marker needs a key-marker")
-        found = await self._versions_after(form, marker, version) if form.limit else []
-        page = Page([each.entry for each in found[: form.limit]], len(found) > form.limit)
-        about: list[Node] = [("KeyMarker", form.text(marker)), ("VersionIdMarker", version)]
+        found = await self._versions_after(params, marker, version) if params.limit else []
+        page = Page([each.entry for each in found[: params.limit]], len(found) > params.limit)
+        about: list[Node] = [("KeyMarker", params.text(marker)), ("VersionIdMarker", version)]
         if page.is_truncated:
             key, item = page.entries[-1]
-            about.append(("NextKeyMarker", form.text(key)))
+            about.append(("NextKeyMarker", params.text(key)))
             about += [("NextVersionIdMarker", _version_id(item))] if item else []
-        for (key, item), is_latest, is_deletion in found[: form.limit]:
+        for (key, item), is_latest, is_deletion in found[: params.limit]:
             if item:
                 which: list[Node] = [("VersionId", _version_id(item)), ("IsLatest", "true" if is_latest else "false")]
-                facts = form.key_and_time(key, item) if is_deletion else form.facts(key, item)
+                facts = params.key_and_time(key, item) if is_deletion else params.facts(key, item)
                 about.append(("DeleteMarker" if is_deletion else "Version", [*which, *facts, OWNER]))
-        return answer("ListVersionsResult", [*form.head(page), *about, *form.folders(page)])
+        return answer("ListVersionsResult", [*params.head(page), *about, *params.folders(page)])
 
-    async def _versions_after(self, form: _Form, marker: str, version: str) -> list[_Version]:
+    async def _versions_after(self, params: _ListParams, marker: str, version: str) -> list[_Version]:
         """Return the versions that follow the key and version markers. The result is longer than the limit if further
         pages exist.
         """
         found: list[_Version] = []
-        if version and marker.startswith(form.prefix) and not common_prefix(marker, form.prefix, form.delimiter):
-            found = await self._versions_of(form, marker)
+        if version and marker.startswith(params.prefix) and not common_prefix(marker, params.prefix, params.delimiter):
+            found = await self._versions_of(params, marker)
             ids = [_version_id(each.entry.item) for each in found if each.entry.item]
             if version in ids:  # if the marker has expired, repeating versions is safer than omitting some
                 del found[: ids.index(version) + 1]
-        while len(found) <= form.limit:  # again only if files have left the trash meanwhile
-            page = await self._page(form, marker, form.limit + 1, with_deleted=True)
+        while len(found) <= params.limit:  # again only if files have left the trash meanwhile
+            page = await self._page(params, marker, params.limit + 1, with_deleted=True)
             for entry in page.entries:
-                if len(found) > form.limit:
+                if len(found) > params.limit:
                     break
                 is_file = entry.item and not entry.item.is_folder
-                found += await self._versions_of(form, entry.key) if is_file else [_Version(entry)]
+                found += await self._versions_of(params, entry.key) if is_file else [_Version(entry)]
                 marker = entry.key
             if not page.is_truncated:
                 break
         return found
 
-    async def _versions_of(self, form: _Form, key: str) -> list[_Version]:
-        timeline = await self._tree.timeline(f"{form.bucket}/{key}")
-        return [_Version(Entry(key, each.item), place == 0, each.is_deletion) for place, each in enumerate(timeline)]
+    async def _versions_of(self, params: _ListParams, key: str) -> list[_Version]:
+        timeline = await self._tree.timeline(f"{params.bucket}/{key}")
+        return [_Version(Entry(key, each.item), index == 0, each.is_deletion) for index, each in enumerate(timeline)]
 
-    async def _form(self, call: Call, *parameters: str) -> _Form:
+    async def _read_params(self, call: Call, *parameters: str) -> _ListParams:
         """Check access and parse the query. `parameters` are the names that only this operation takes. Raises S3Error
         for a refusal.
         """
         await self._buckets.check(call)
-        call.asked.takes_only("prefix", "delimiter", "max-keys", "encoding-type", "metadata", *parameters)
-        form, folder = _Form(call.asked), call.program.folder
-        if folder and not f"{form.bucket}/{form.prefix}".startswith(f"{folder}/"):
+        call.request.allow_only("prefix", "delimiter", "max-keys", "encoding-type", "metadata", *parameters)
+        params, folder = _ListParams(call.request), call.program.folder
+        if folder and not f"{params.bucket}/{params.prefix}".startswith(f"{folder}/"):
             raise S3Error("AccessDenied", f"The key {call.program.name} may only list what is in {folder}/")
-        return form
+        return params
 
-    async def _page(self, form: _Form, after: str, limit: int, *, with_deleted: bool = False) -> Page:
+    async def _page(self, params: _ListParams, after: str, limit: int, *, with_deleted: bool = False) -> Page:
         if not limit:
             return Page((), False)
         return await keys(
-            self._tree, form.bucket, form.prefix, after, limit, delimiter=form.delimiter, with_deleted=with_deleted
+            self._tree,
+            params.bucket,
+            params.prefix,
+            after,
+            limit,
+            delimiter=params.delimiter,
+            with_deleted=with_deleted,
         )
 
 
-class _Form:
+class _ListParams:
     """The query parameters that all listings share, and the formatting of the shared XML elements."""
 
-    def __init__(self, asked: S3Request) -> None:
+    def __init__(self, request: S3Request) -> None:
         """Read the parameters. Raises S3Error for an invalid value."""
-        self.bucket = asked.bucket
-        self.prefix = asked.query.get("prefix", "")
-        self.delimiter = asked.query.get("delimiter", "")
-        self.limit = asked.number("max-keys", KEYS_MAX, KEYS_MAX)
-        self._encoding = asked.choice("encoding-type", "url")
+        self.bucket = request.bucket
+        self.prefix = request.query.get("prefix", "")
+        self.delimiter = request.query.get("delimiter", "")
+        self.limit = request.number("max-keys", KEYS_MAX, KEYS_MAX)
+        self._encoding = request.choice("encoding-type", "url")
 
     def text(self, name: str) -> str:
         return quote(name) if self._encoding else name

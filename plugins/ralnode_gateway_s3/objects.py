@@ -41,15 +41,15 @@ from ralnode_gateway_s3.call import Call, Streamed, answer
 from ralnode_gateway_s3.checksums import PREFIX, Checksums, algorithm_of, as_xml, check_md5, with_type
 from ralnode_gateway_s3.errors import S3Error, translated
 from ralnode_gateway_s3.facts import (
-    check_room,
+    check_facts_size,
     checksums_of,
     dated,
     facts_of,
     headers_of,
-    latin,
     modified_ms,
     parts_of,
     shorter,
+    to_latin1,
     with_content_facts,
 )
 from ralnode_gateway_s3.headers import CONDITIONS
@@ -57,7 +57,7 @@ from ralnode_gateway_s3.parts import part_checksums, part_spans
 from ralnode_gateway_s3.tags import TAGGING, tags_in_header, tags_of, with_tags
 from ralnode_gateway_s3.versions import missing_version, version_headers
 
-_NOTHING: Final = hashlib.md5(b"", usedforsecurity=False).hexdigest()
+_EMPTY_MD5: Final = hashlib.md5(b"", usedforsecurity=False).hexdigest()
 """The MD5 of empty content, which is the ETag of a folder."""
 _DELETED_MAX: Final = 1000
 _DELETE_BYTES_MAX: Final = 2 * 1024 * 1024
@@ -85,8 +85,8 @@ class Objects:
 
     async def get(self, call: Call) -> Response:
         """Answer GetObject or HeadObject, for the whole object, a range or a part."""
-        headers, query = call.asked.headers, call.asked.query
-        item = await self.asked_for(call)
+        headers, query = call.request.headers, call.request.query
+        item = await self.find_requested(call)
         parts = part_spans(item) if "partNumber" in query else []
         is_whole = "range" not in headers and len(parts) < 2
         wants_checksums = headers.get("x-amz-checksum-mode") == "ENABLED"
@@ -95,17 +95,23 @@ class Objects:
             about["x-amz-mp-parts-count"] = str(len(parts))
         if _check_condition(headers, item) == 304:
             return Response(None, 304, {name: about[name] for name in ("etag", "last-modified", "x-amz-version-id")})
-        about |= {name.removeprefix("response-"): latin(query[name]) for name in query if name.startswith("response-")}
+        about |= {
+            name.removeprefix("response-"): to_latin1(query[name]) for name in query if name.startswith("response-")
+        }
         status, span = 200, Span(0, item.size_bytes)
         spans = [_part(call, parts or [span])] if "partNumber" in query else _spans(headers, item)
-        if parts and wants_checksums and (own := part_checksums(item, call.asked.number("partNumber", 0, len(parts)))):
+        if (
+            parts
+            and wants_checksums
+            and (own := part_checksums(item, call.request.number("partNumber", 0, len(parts))))
+        ):
             about |= own | {name: kind for name, kind in with_type(checksums_of(item.facts)).items() if name == _TYPE}
         if len(spans) == 1 and spans[0].start == spans[0].stop:  # an empty part, which no range can name
             span, about["content-length"] = spans[0], "0"
         elif len(spans) == 1:  # the RFC allows answering several ranges with the whole file
             status, span = 206, spans[0]
             about |= {"content-range": span.text(item.size_bytes), "content-length": str(span.stop - span.start)}
-        if call.asked.method == "HEAD" or span.start == span.stop:
+        if call.request.method == "HEAD" or span.start == span.stop:
             return Response(None, status, about)
         pieces = await self._tree.open(item, span.start, span.stop)
         first = await anext(pieces)
@@ -116,43 +122,43 @@ class Objects:
 
     async def attributes(self, call: Call) -> Response:
         """Answer GetObjectAttributes."""
-        item = await self.asked_for(call)
+        item = await self.find_requested(call)
         checksums = {name: value.partition("-")[0] for name, value in checksums_of(item.facts).items()}
         checksums = with_type(checksums_of(item.facts)) | checksums  # here S3 leaves out the number of parts
         known: dict[str, str | int | Sequence[xml.Node]] = {
             "ETag": item.facts.etag,
             "Checksum": as_xml(checksums),
-            "ObjectParts": _listed_parts(item, call.asked.headers),
+            "ObjectParts": _listed_parts(item, call.request.headers),
             "StorageClass": "STANDARD",
             "ObjectSize": item.size_bytes,
         }
-        wanted = call.asked.headers.get("x-amz-object-attributes", "").replace(",", " ").split()
+        wanted = call.request.headers.get("x-amz-object-attributes", "").replace(",", " ").split()
         if not wanted or not known.keys() >= set(wanted):
             raise S3Error("InvalidArgument", f"x-amz-object-attributes must name some of {', '.join(known)}")
-        told = [(name, value) for name, value in known.items() if name in wanted and value != []]
-        found, about = answer("GetObjectAttributesResponse", told), headers_of(item)
+        elements = [(name, value) for name, value in known.items() if name in wanted and value != []]
+        found, about = answer("GetObjectAttributesResponse", elements), headers_of(item)
         found.headers.update({name: about[name] for name in ("last-modified", "x-amz-version-id")})
         return found
 
-    async def asked_for(self, call: Call) -> Item:
+    async def find_requested(self, call: Call) -> Item:
         """Return the object that a read request names; a folder looks like an empty file. Raises S3Error if it is
         missing or forbidden.
         """
-        path = await self._to_read(call, call.path())
+        path = await self._resolve_for_read(call, call.path())
         try:
-            item = await self.find(path, call.asked.key.endswith("/"), call.asked.query.get("versionId", ""))
+            item = await self.find(path, call.request.key.endswith("/"), call.request.query.get("versionId", ""))
         except S3Error:
             await self._buckets.check(call)
             raise
         if item.is_folder:
-            return replace(item, facts=replace(item.facts, content_type="application/x-directory", etag=_NOTHING))
+            return replace(item, facts=replace(item.facts, content_type="application/x-directory", etag=_EMPTY_MD5))
         return item
 
-    async def _to_read(self, call: Call, path: str) -> str:
+    async def _resolve_for_read(self, call: Call, path: str) -> str:
         """Return the stored Unicode spelling (NFC or NFD) of a path. Only reads do this, because a sync program may
         write one spelling and then delete the other.
         """
-        if wants_exact_names(call.asked.headers.get("user-agent", "")):
+        if wants_exact_names(call.request.headers.get("user-agent", "")):
             return path
         found = await self._tree.resolve(path)
         return found if call.program.allows(found) else path
@@ -178,18 +184,18 @@ class Objects:
 
     async def put(self, call: Call) -> Response:
         path = call.path(writes=True)
-        facts = await self.check_before(call)
-        if call.asked.key.endswith("/"):
+        facts = await self.check_write(call)
+        if call.request.key.endswith("/"):
             async for _ in call.body.pieces():
                 raise S3Error("InvalidObjectName", "A name that ends with / is a folder; it has no content of its own")
-            check_md5(call.asked.headers, _NOTHING)
+            check_md5(call.request.headers, _EMPTY_MD5)
             await self._tree.mark_folder(path, facts=facts)
-            return Response(headers={"etag": f'"{_NOTHING}"'})
+            return Response(headers={"etag": f'"{_EMPTY_MD5}"'})
         staged = await self.stage(call)
         try:
             call.check_key()
             facts = with_content_facts(facts, call.body.checksums, {})
-            item = await self.name(path, [staged], facts, call.asked.headers)
+            item = await self.name(path, [staged], facts, call.request.headers)
         except Exception:  # a cancelled write may still be committed, so it keeps its content
             await self._tree.forget(staged)
             raise
@@ -209,21 +215,21 @@ class Objects:
             pieces, is_part=is_part, path=path, size_bytes=size_bytes, earlier_bytes=earlier_bytes, upload_id=upload_id
         )
         try:
-            check_md5(call.asked.headers, staged.md5)
+            check_md5(call.request.headers, staged.md5)
         except S3Error:
             await self._tree.forget(staged)
             raise
         return staged
 
-    async def check_before(self, call: Call) -> Facts:
+    async def check_write(self, call: Call) -> Facts:
         """Make the checks of a write that need no body, and return the facts that its headers give. Raises S3Error for
         a refusal.
         """
-        headers = call.asked.headers
+        headers = call.request.headers
         await self._buckets.check(call)
         facts = with_tags(facts_of(headers, {}), tags_in_header(headers.get(TAGGING, "")))
-        check_room(facts)
-        await self.condition(call.asked.path, headers)
+        check_facts_size(facts)
+        await self.condition(call.request.path, headers)
         return facts
 
     async def condition(self, path: str, headers: Mapping[str, str]) -> Condition:
@@ -232,20 +238,20 @@ class Objects:
         """
         if CONDITIONS.isdisjoint(headers):
             return condition_of(headers)
-        there = await stat_or_none(self._tree, path)
-        there = None if there and there.is_vacant else there
-        if there is None and "if-match" in headers:
+        existing = await stat_or_none(self._tree, path)
+        existing = None if existing and existing.is_vacant else existing
+        if existing is None and "if-match" in headers:
             raise S3Error("NoSuchKey", f"There is no file {path} that If-Match could name. Nothing was changed")
-        _check_condition(headers, there, is_read=False)
+        _check_condition(headers, existing, is_read=False)
         if "if-unmodified-since" not in headers and headers.get("if-none-match", "*") == "*":
             return condition_of(headers)
-        return Condition(etags=frozenset({there.facts.etag})) if there else Condition(is_absent=True)
+        return Condition(etags=frozenset({existing.facts.etag})) if existing else Condition(is_absent=True)
 
     async def copy(self, call: Call) -> Response:
         path = call.path(writes=True)
-        given = await self.check_before(call)
-        source, headers = await self.source(call), call.asked.headers
-        if source.is_folder != call.asked.key.endswith("/"):
+        given = await self.check_write(call)
+        source, headers = await self.source(call), call.request.headers
+        if source.is_folder != call.request.key.endswith("/"):
             raise S3Error(
                 "InvalidRequest", "A folder can only be copied to a name that ends with /, a file only to another one"
             )
@@ -284,10 +290,10 @@ class Objects:
         """Return the object that `x-amz-copy-source` names. Raises S3Error if it is missing or forbidden, or fails the
         source conditions.
         """
-        headers = call.asked.headers
+        headers = call.request.headers
         path, _, version = headers[_COPY_SOURCE].partition("?versionId=")
         path = unquote(path).removeprefix("/")
-        stored = await self._to_read(call, call.allowed(path.removesuffix("/")))
+        stored = await self._resolve_for_read(call, call.allowed(path.removesuffix("/")))
         try:
             item = await self.find(stored, path.endswith("/"), version)
         except S3Error as error:  # without its headers, which would seem to be about the target
@@ -295,7 +301,7 @@ class Objects:
         named = f"{_COPY_SOURCE}-if-"
         conditions = {"if-" + name.removeprefix(named): headers[name] for name in headers if name.startswith(named)}
         if _check_condition(conditions, item) == 304:
-            raise _unexpected()
+            raise _precondition_failed()
         return item
 
     # --- deleting ---------------------------------------------------------------------------------------------------
@@ -303,13 +309,13 @@ class Objects:
     async def delete(self, call: Call) -> Response:
         call.path(writes=True)
         await self._buckets.check(call)
-        version = call.asked.query.get("versionId", "")
-        done = await self._delete(call, call.asked.key, [version], call.asked.headers)
+        version = call.request.query.get("versionId", "")
+        done = await self._delete(call, call.request.key, [version], call.request.headers)
         about = {"x-amz-version-id": version} if version and version.isascii() and version.isprintable() else {}
         return Response(status_code=204, headers=version_headers(done[version]) if done else about)
 
     async def delete_many(self, call: Call) -> Response:
-        call.asked.takes_only()
+        call.request.allow_only()
         content = await call.body.read(_DELETE_BYTES_MAX)
         request = xml.read(content, "Delete")
         wanted = [
@@ -322,11 +328,11 @@ class Objects:
         ]
         if not 0 < len(wanted) <= _DELETED_MAX:
             raise S3Error("MalformedXML", f"From 1 to {_DELETED_MAX} files can be deleted at once")
-        turns, is_quiet = asyncio.Semaphore(_AT_ONCE), request.findtext("Quiet") == "true"
+        slots, is_quiet = asyncio.Semaphore(_AT_ONCE), request.findtext("Quiet") == "true"
 
-        async def some(key: str, versions: Sequence[str], conditions: Mapping[str, str]) -> list[xml.Node]:
+        async def delete_group(key: str, versions: Sequence[str], conditions: Mapping[str, str]) -> list[xml.Node]:
             try:
-                async with turns:
+                async with slots:
                     done = await self._delete(call, key, versions, conditions)
             except (S3Error, RalnodeError) as error:
                 found = error if isinstance(error, S3Error) else translated(error)
@@ -334,7 +340,7 @@ class Objects:
                 return [("Error", [*_named(key, each, None), *why]) for each in versions]
             return [] if is_quiet else [("Deleted", _named(key, each, done.get(each))) for each in versions]
 
-        found = await asyncio.gather(*(some(*each) for each in _grouped(wanted)))
+        found = await asyncio.gather(*(delete_group(*each) for each in _grouped(wanted)))
         return answer("DeleteResult", [each for group in found for each in group])
 
     async def _delete(
@@ -345,7 +351,7 @@ class Objects:
         Return the removed versions by id, or the new marker under the id "". A missing object counts as deleted. Raises
         S3Error if access is denied or a condition fails.
         """
-        path = call.allowed(f"{call.asked.bucket}/{key}".removesuffix("/"), writes=True)
+        path = call.allowed(f"{call.request.bucket}/{key}".removesuffix("/"), writes=True)
         with suppress(BadNameError, NotFoundError):
             if key.endswith("/") or not key:
                 if key and not {"", "null"}.isdisjoint(versions):
@@ -356,11 +362,11 @@ class Objects:
                         _deletable(conditions, each.item)  # a version never changes
                 return {each.item.version: each for each in await self._tree.withdraw(path, set(versions))}
             elif not _has_conditions(conditions):
-                return _as_new(await self._tree.add_deletion(path))
+                return _as_delete_result(await self._tree.add_deletion(path))
             elif marker := await self._tree.deletion(path):
                 _deletable(conditions, marker.item)
             elif not (item := await self._tree.stat(path)).is_folder:
-                return _as_new(await self._tree.add_deletion(path, _deletable(conditions, item)))
+                return _as_delete_result(await self._tree.add_deletion(path, _deletable(conditions, item)))
         return {}
 
     async def _delete_folder(self, path: str, conditions: Mapping[str, str]) -> None:
@@ -372,7 +378,7 @@ class Objects:
             await self._tree.mark_folder(path, is_marked=False)
 
 
-def _as_new(marker: FileVersion | None) -> dict[str, FileVersion]:
+def _as_delete_result(marker: FileVersion | None) -> dict[str, FileVersion]:
     return {"": marker} if marker else {}
 
 
@@ -381,8 +387,8 @@ def _grouped(wanted: Sequence[tuple[str, str, Mapping[str, str]]]) -> list[tuple
     moment.
     """
     found: dict[str | int, tuple[str, list[str], Mapping[str, str]]] = {}
-    for place, (key, version, conditions) in enumerate(wanted):
-        found.setdefault(key if version and not conditions else place, (key, [], conditions))[1].append(version)
+    for index, (key, version, conditions) in enumerate(wanted):
+        found.setdefault(key if version and not conditions else index, (key, [], conditions))[1].append(version)
     return list(found.values())
 
 
@@ -402,7 +408,7 @@ def _copied_facts(source: Item, given: Facts, headers: Mapping[str, str]) -> Fac
         raise S3Error("InvalidRequest", f"{TAGGING} needs {TAGGING}-directive: REPLACE. Nothing was changed")
     tags = tags_of(given if replaces_tags else source.facts)
     facts = with_tags(given if _replaces(headers, "metadata") else source.facts, tags)
-    check_room(facts)
+    check_facts_size(facts)
     return facts
 
 
@@ -446,11 +452,11 @@ def _check_condition(headers: Mapping[str, str], item: Item | None, *, is_read: 
     etag, mtime = (item.facts.etag, modified_ms(item) / 1000) if item else (None, None)
     status = status_of(headers, etag, mtime, is_read=is_read)
     if status == 412:
-        raise _unexpected()
+        raise _precondition_failed()
     return status
 
 
-def _unexpected() -> S3Error:
+def _precondition_failed() -> S3Error:
     return S3Error("PreconditionFailed", "The file is not what this request expects. Nothing was changed")
 
 
@@ -464,10 +470,12 @@ def _deletable(headers: Mapping[str, str], item: Item) -> Condition:
     """
     if not _has_conditions(headers):
         return Condition()
-    _check_condition(headers, replace(item, facts=replace(item.facts, etag=item.facts.etag or _NOTHING)), is_read=False)
+    _check_condition(
+        headers, replace(item, facts=replace(item.facts, etag=item.facts.etag or _EMPTY_MD5)), is_read=False
+    )
     size, time = headers.get(_IF_SIZE), headers.get(_IF_TIME)
     if (size and size != str(item.size_bytes)) or (time and _seconds(time) != modified_ms(item) // 1000):
-        raise _unexpected()
+        raise _precondition_failed()
     return Condition(etags=frozenset({item.facts.etag}))
 
 
@@ -483,9 +491,9 @@ def _part(call: Call, parts: Sequence[Span]) -> Span:
     """Return the byte span of the part that `partNumber` names. Raises S3Error for an unknown part, or if a range is
     requested too.
     """
-    if "range" in call.asked.headers:
+    if "range" in call.request.headers:
         raise S3Error("InvalidRequest", "Ask for a range or for a partNumber, not for both")
-    number = call.asked.number("partNumber", 0, 10**6)
+    number = call.request.number("partNumber", 0, 10**6)
     if not 1 <= number <= len(parts):
         raise S3Error("InvalidPart", f"partNumber must be from 1 to {len(parts)} for this file")
     return parts[number - 1]

@@ -37,7 +37,7 @@ class Part:
 
 
 @dataclass(frozen=True, slots=True)
-class Summing:
+class ChecksumScheme:
     """The algorithm and type of checksum that the client chose for an upload. A field is empty if the client did not
     choose.
     """
@@ -46,7 +46,7 @@ class Summing:
     kind: str
 
     @classmethod
-    def of(cls, headers: Mapping[str, str]) -> Summing:
+    def of(cls, headers: Mapping[str, str]) -> ChecksumScheme:
         """Read the choice from the headers. Raises S3Error if the type does not suit the algorithm."""
         found = cls(algorithm_of(headers), headers.get(f"{PREFIX}type", "").upper())
         if found.kind and found.kind not in _kinds(found.algorithm):

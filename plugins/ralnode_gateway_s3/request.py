@@ -25,7 +25,7 @@ PARAMETERS: Final = frozenset({
 file.
 """
 _READING: Final = ("versionId", "partNumber", *(name for name in PARAMETERS if name.startswith("response-")))
-_TAKEN: Final[Mapping[str, tuple[str, ...]]] = {
+_ALLOWED_PARAMETERS: Final[Mapping[str, tuple[str, ...]]] = {
     "file GET": _READING,
     "file HEAD": _READING,
     **{
@@ -83,9 +83,9 @@ class S3Request:
     def check_parameters(self, operation: str) -> None:
         """Raise S3Error for a parameter that this operation on a file or upload would ignore."""
         if self.key:
-            self.takes_only(*_TAKEN.get(operation, ()))
+            self.allow_only(*_ALLOWED_PARAMETERS.get(operation, ()))
 
-    def takes_only(self, *names: str) -> None:
+    def allow_only(self, *names: str) -> None:
         """Raise S3Error for a non-empty parameter other than `names`, or for a value that is not UTF-8."""
         for name, value in self.query.items():
             if value and name not in (*names, self.part, "x-id"):

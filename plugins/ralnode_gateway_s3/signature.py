@@ -93,22 +93,22 @@ def _keyed(secret: str, scope: str) -> hmac.HMAC:
     return hmac.new(key, digestmod="sha256")
 
 
-def read_claim(asked: Signed, now_seconds: float) -> Claim:
+def read_claim(request: Signed, now_seconds: float) -> Claim:
     """Read the claim from the `Authorization` header or a presigned URL. Raises S3Error if it is missing, malformed or
     not valid at this time.
     """
-    query = dict(asked.query)
+    query = dict(request.query)
     if _IN_QUERY in query:
         return _presigned(query, now_seconds)
-    if "AWSAccessKeyId" in query or asked.headers.get("authorization", "").startswith("AWS "):
+    if "AWSAccessKeyId" in query or request.headers.get("authorization", "").startswith("AWS "):
         raise S3Error(
             "InvalidRequest", "Only Signature Version 4 is supported: set the region to `ralnode` in your program"
         )
-    algorithm, _, rest = asked.headers.get("authorization", "").partition(" ")
+    algorithm, _, rest = request.headers.get("authorization", "").partition(" ")
     if algorithm != ALGORITHM:
         raise S3Error("AccessDenied", "Requests must be signed with a key that `ralnode key add` gives")
     fields = dict(part.strip().partition("=")[::2] for part in rest.split(","))
-    date = asked.headers.get("x-amz-date", "")
+    date = request.headers.get("x-amz-date", "")
     claim = _claim(
         fields.get("Credential", ""), fields.get("SignedHeaders", ""), fields.get("Signature", ""), date, False
     )
@@ -120,15 +120,15 @@ def read_claim(asked: Signed, now_seconds: float) -> Claim:
     return claim
 
 
-def check(asked: Signed, claim: Claim, secret: str) -> Signer:
+def check(request: Signed, claim: Claim, secret: str) -> Signer:
     """Verify a request's signature, and return the signer for the chunks of its body. Raises S3Error if the signature
     is wrong or omits a required header.
     """
-    unsigned = {name for name in asked.headers if name.startswith("x-amz-")} - set(claim.signed_headers)
+    unsigned = {name for name in request.headers if name.startswith("x-amz-")} - set(claim.signed_headers)
     if "host" not in claim.signed_headers or unsigned:
         raise S3Error("AccessDenied", f"There are headers that are not signed: {', '.join(sorted(unsigned)) or 'host'}")
     signer = Signer(secret, claim)
-    expected = signer.sign(canonical_request(asked, claim))
+    expected = signer.sign(canonical_request(request, claim))
     if not hmac.compare_digest(expected.encode(), claim.signature.encode("utf-8", "replace")):
         raise S3Error(
             "SignatureDoesNotMatch", "The secret key is wrong, or something between you and the node changes requests"
@@ -136,20 +136,20 @@ def check(asked: Signed, claim: Claim, secret: str) -> Signer:
     return signer
 
 
-def canonical_request(asked: Signed, claim: Claim) -> str:
+def canonical_request(request: Signed, claim: Claim) -> str:
     """Return the canonical form of a request, which is what gets signed. The path is decoded and escaped again, because
     clients differ in what they escape.
     """
-    path = quote(unquote_to_bytes(asked.raw_path), safe="/")
+    path = quote(unquote_to_bytes(request.raw_path), safe="/")
     query = sorted(
         (quote(name, safe="", errors="surrogateescape"), quote(value, safe="", errors="surrogateescape"))
-        for name, value in asked.query
+        for name, value in request.query
         if name != _IN_QUERY
     )
-    headers = "".join(f"{name}:{' '.join(asked.headers.get(name, '').split())}\n" for name in claim.signed_headers)
-    payload = asked.headers.get("x-amz-content-sha256", UNSIGNED)
+    headers = "".join(f"{name}:{' '.join(request.headers.get(name, '').split())}\n" for name in claim.signed_headers)
+    payload = request.headers.get("x-amz-content-sha256", UNSIGNED)
     query_text = "&".join(f"{name}={value}" for name, value in query)
-    return "\n".join((asked.method, path, query_text, headers, ";".join(claim.signed_headers), payload))
+    return "\n".join((request.method, path, query_text, headers, ";".join(claim.signed_headers), payload))
 
 
 def _presigned(query: Mapping[str, str], now_seconds: float) -> Claim:

@@ -15,7 +15,7 @@ from ralnode.api import ChangedError, Condition, Item, Tree, UsageError
 from ralnode_gateway_s3.buckets import Buckets
 from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.errors import S3Error
-from ralnode_gateway_s3.facts import check_room, shorter
+from ralnode_gateway_s3.facts import check_facts_size, shorter
 from ralnode_gateway_s3.objects import Objects
 from ralnode_gateway_s3.tags import BUCKET_TAGS_MAX, FILE_TAGS_MAX, tags_in_xml, tags_of, with_tags
 
@@ -32,18 +32,18 @@ class Tagging:
 
     async def get_of_bucket(self, call: Call) -> Response:
         await self._buckets.check_plain_request(call)
-        if not (tags := tags_of(await self._buckets.facts(call.asked.bucket))):
+        if not (tags := tags_of(await self._buckets.facts(call.request.bucket))):
             raise S3Error("NoSuchTagSet", "The bucket has no tags")
-        return _listed(tags)
+        return _tags_response(tags)
 
     async def set_of_bucket(self, call: Call) -> Response:
         """Replace a bucket's tags for PUT, or remove them for DELETE."""
-        await self._buckets.change(call, partial(with_tags, tags=await _wanted(call, BUCKET_TAGS_MAX)))
+        await self._buckets.change(call, partial(with_tags, tags=await _read_tags(call, BUCKET_TAGS_MAX)))
         return Response(status_code=204)
 
     async def get_of_file(self, call: Call) -> Response:
-        item = await self._objects.asked_for(call)
-        found = _listed(tags_of(item.facts))
+        item = await self._objects.find_requested(call)
+        found = _tags_response(tags_of(item.facts))
         found.headers["x-amz-version-id"] = item.version or "null"
         return found
 
@@ -52,22 +52,24 @@ class Tagging:
         version with the same content, ETag and mtime.
         """
         path = call.path(writes=True)
-        tags = await _wanted(call, FILE_TAGS_MAX)
+        tags = await _read_tags(call, FILE_TAGS_MAX)
         await self._buckets.check(call)
         call.check_key()
-        item = await self._objects.find(path, call.asked.key.endswith("/"))
-        if (call.asked.query.get("versionId") or item.version) != item.version:
+        item = await self._objects.find(path, call.request.key.endswith("/"))
+        if (call.request.query.get("versionId") or item.version) != item.version:
             raise S3Error("NotImplemented", "Only the current version's tags can be changed. Nothing was changed")
         if tags != tags_of(item.facts):
             try:
                 item = await self._retagged(item, tags)
             except ChangedError:
                 raise S3Error("OperationAborted", "The file was replaced meanwhile. Nothing was changed") from None
-        return Response(None, 200 if call.asked.method == "PUT" else 204, {"x-amz-version-id": item.version or "null"})
+        return Response(
+            None, 200 if call.request.method == "PUT" else 204, {"x-amz-version-id": item.version or "null"}
+        )
 
     async def _retagged(self, item: Item, tags: Mapping[str, str]) -> Item:
         facts = with_tags(item.facts, tags)
-        check_room(facts)
+        check_facts_size(facts)
         if item.is_folder:
             await self._tree.mark_folder(item.path, facts=facts)
             return item
@@ -78,10 +80,10 @@ class Tagging:
             return await self._tree.copy(item, item.path, shorter(facts)[0], unchanged)
 
 
-async def _wanted(call: Call, count_max: int) -> Mapping[str, str]:
+async def _read_tags(call: Call, count_max: int) -> Mapping[str, str]:
     """Return the tags in the body of a PUT, or none for a DELETE. Raises S3Error if they are invalid."""
-    return tags_in_xml(await call.body.read(_XML_BYTES_MAX), count_max) if call.asked.method == "PUT" else {}
+    return tags_in_xml(await call.body.read(_XML_BYTES_MAX), count_max) if call.request.method == "PUT" else {}
 
 
-def _listed(tags: Mapping[str, str]) -> Response:
+def _tags_response(tags: Mapping[str, str]) -> Response:
     return answer("Tagging", [("TagSet", [("Tag", [("Key", key), ("Value", tags[key])]) for key in sorted(tags)])])

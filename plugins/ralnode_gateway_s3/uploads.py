@@ -29,7 +29,7 @@ from ralnode_gateway_s3.facts import with_content_facts
 from ralnode_gateway_s3.headers import CONDITIONS
 from ralnode_gateway_s3.listing import KEYS_MAX, common_prefix
 from ralnode_gateway_s3.objects import SOURCE_VERSION, Objects
-from ralnode_gateway_s3.parts import Part, Summing, recorded
+from ralnode_gateway_s3.parts import ChecksumScheme, Part, recorded
 
 UPLOADS_MAX: Final = 1000
 """The most unfinished uploads of each access key."""
@@ -46,7 +46,7 @@ _COPY_RANGE: Final = re.compile(r"bytes=([0-9]{1,19})-([0-9]{1,19})")
 @dataclass(slots=True)
 class Upload:
     """The state of one multipart upload. `program` names its access key, `done` is the file once it is complete, and
-    the lock `turn` orders changes to its parts.
+    the lock `lock` orders changes to its parts.
     """
 
     path: str
@@ -55,14 +55,14 @@ class Upload:
     begun_ms: int
     touched: float
     """The monotonic time of the last activity, in seconds."""
-    summing: Summing
+    checksum_scheme: ChecksumScheme
     conditions: Mapping[str, str]
     """The conditional headers of the request that began the upload. They must still hold at completion."""
     parts: dict[int, Part] = field(default_factory=dict)
     checksums: Mapping[str, str] = field(default_factory=dict)
     """The checksums of the whole file, set at completion."""
     done: Item | None = None
-    turn: asyncio.Lock = field(default_factory=asyncio.Lock)
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
 class Uploads:
@@ -75,8 +75,8 @@ class Uploads:
 
     async def begin(self, call: Call) -> Response:
         path = call.path(writes=True)
-        facts = await self._objects.check_before(call)
-        if call.asked.key.endswith("/"):
+        facts = await self._objects.check_write(call)
+        if call.request.key.endswith("/"):
             raise S3Error("InvalidObjectName", "A name that ends with / is a folder; it has no content of its own")
         for name, each in list(self._uploads.items()):
             if self._has_ended(each) and name in self._uploads:
@@ -86,36 +86,43 @@ class Uploads:
         if open_count >= UPLOADS_MAX:
             raise S3Error("SlowDown", f"{UPLOADS_MAX} uploads have begun and not ended; abort some, or wait a day")
         name = f"{time.time_ns():016x}{secrets.token_urlsafe(24)}"  # listings sort by id, oldest first
-        headers = call.asked.headers
-        summing, conditions = Summing.of(headers), {each: headers[each] for each in CONDITIONS if each in headers}
-        self._uploads[name] = Upload(
-            path, facts, call.program.name, time.time_ns() // 1_000_000, time.monotonic(), summing, conditions
+        headers = call.request.headers
+        checksum_scheme, conditions = (
+            ChecksumScheme.of(headers),
+            {each: headers[each] for each in CONDITIONS if each in headers},
         )
-        about = [("Bucket", call.asked.bucket), ("Key", call.asked.key), ("UploadId", name)]
+        self._uploads[name] = Upload(
+            path, facts, call.program.name, time.time_ns() // 1_000_000, time.monotonic(), checksum_scheme, conditions
+        )
+        about = [("Bucket", call.request.bucket), ("Key", call.request.key), ("UploadId", name)]
         found = answer("InitiateMultipartUploadResult", about)
-        for header, value in (("algorithm", summing.algorithm), ("type", summing.kind)):
+        for header, value in (("algorithm", checksum_scheme.algorithm), ("type", checksum_scheme.kind)):
             if value:
                 found.headers[PREFIX + header] = value.upper()
         return found
 
     async def put_part(self, call: Call) -> Response:
-        upload, number = self._find(call), call.asked.number("partNumber", 0, PARTS_MAX + 1)
+        upload, number = self._find(call), call.request.number("partNumber", 0, PARTS_MAX + 1)
         if not 1 <= number <= PARTS_MAX:
             raise S3Error("InvalidArgument", f"partNumber must be from 1 to {PARTS_MAX}")
-        source = await self._objects.source(call) if "x-amz-copy-source" in call.asked.headers else None
+        source = await self._objects.source(call) if "x-amz-copy-source" in call.request.headers else None
         earlier_bytes = sum(part.staged.size_bytes for other, part in upload.parts.items() if other != number)
         if source:
-            new = await self._copied(call, source, upload.summing.algorithm, earlier_bytes)
+            new = await self._copied(call, source, upload.checksum_scheme.algorithm, earlier_bytes)
         else:
-            call.body.include(upload.summing.algorithm)
+            call.body.include(upload.checksum_scheme.algorithm)
             staged = await self._objects.stage(
-                call, is_part=True, earlier_bytes=earlier_bytes, upload_id=call.asked.query["uploadId"]
+                call, is_part=True, earlier_bytes=earlier_bytes, upload_id=call.request.query["uploadId"]
             )
             new = Part(staged, call.body.checksums)
-        async with upload.turn:  # not while its parts become a file
-            if upload.done or self._uploads.get(call.asked.query["uploadId"]) is not upload or self._has_ended(upload):
+        async with upload.lock:  # not while its parts become a file
+            if (
+                upload.done
+                or self._uploads.get(call.request.query["uploadId"]) is not upload
+                or self._has_ended(upload)
+            ):
                 await self._tree.forget(new.staged)
-                raise _ended()
+                raise _no_such_upload()
             before = upload.parts.get(number)
             upload.parts[number] = new
             upload.touched = time.monotonic()
@@ -130,7 +137,7 @@ class Uploads:
 
     async def _copied(self, call: Call, source: Item, algorithm: str, earlier_bytes: int) -> Part:
         """Stage a range of an existing object as a part."""
-        span = _copied_span(call.asked.headers.get("x-amz-copy-source-range", ""), source.size_bytes)
+        span = _copied_span(call.request.headers.get("x-amz-copy-source-range", ""), source.size_bytes)
         sums = Checksums({})
         sums.include(algorithm)
 
@@ -141,7 +148,7 @@ class Uploads:
                         await asyncio.to_thread(sums.update, piece)
                     yield piece
 
-        path, upload_id = call.path(writes=True), call.asked.query["uploadId"]
+        path, upload_id = call.path(writes=True), call.request.query["uploadId"]
         staged = await self._tree.stage(
             summed(), is_part=True, path=path, earlier_bytes=earlier_bytes, upload_id=upload_id
         )
@@ -150,16 +157,16 @@ class Uploads:
     async def complete(self, call: Call) -> Response:
         upload = self._find(call)
         content = xml.read(await call.body.read(_COMPLETE_BYTES_MAX), "CompleteMultipartUpload")
-        async with upload.turn:
+        async with upload.lock:
             item = upload.done or await self._join(call, upload, content.findall("Part"))
-        about = [("Bucket", call.asked.bucket), ("Key", call.asked.key), ("ETag", f'"{item.facts.etag}"')]
+        about = [("Bucket", call.request.bucket), ("Key", call.request.key), ("ETag", f'"{item.facts.etag}"')]
         found = answer("CompleteMultipartUploadResult", [*about, *as_xml(with_type(upload.checksums))])
         found.headers["x-amz-version-id"] = item.version
         return found
 
     async def _join(self, call: Call, upload: Upload, wanted: Sequence[Element]) -> Item:
         """Check the parts that the completing request names, commit them as the file, and discard the other parts."""
-        texts, headers = [each.findtext("PartNumber") or "" for each in wanted], call.asked.headers
+        texts, headers = [each.findtext("PartNumber") or "" for each in wanted], call.request.headers
         numbers = [int(text) if text.isascii() and text.isdigit() and len(text) < 6 else 0 for text in texts]
         parts = [upload.parts.get(number) for number in numbers]
         found = [part for part, named in zip(parts, wanted, strict=True) if part and _is_named(part, named)]
@@ -175,15 +182,15 @@ class Uploads:
             raise S3Error(
                 "InvalidRequest", f"The parts have {size} bytes, not x-amz-mp-object-size. Nothing was changed"
             )
-        upload.checksums = upload.summing.checked(found, headers)
+        upload.checksums = upload.checksum_scheme.checked(found, headers)
         call.check_key()
-        about_parts = recorded(found, upload.summing.algorithm)
+        about_parts = recorded(found, upload.checksum_scheme.algorithm)
         facts = with_content_facts(replace(upload.facts, etag=joined_etag(staged)), upload.checksums, about_parts)
         try:
             upload.done = await self._objects.name(upload.path, staged, facts, {**upload.conditions, **headers})
         except NotFoundError as error:
             if self._has_ended(upload):
-                raise _ended() from error
+                raise _no_such_upload() from error
             raise
         upload.touched = time.monotonic()
         for number in numbers:
@@ -193,17 +200,17 @@ class Uploads:
 
     async def abort(self, call: Call) -> Response:
         upload = self._find(call)
-        async with upload.turn:
-            self._uploads.pop(call.asked.query["uploadId"], None)
+        async with upload.lock:
+            self._uploads.pop(call.request.query["uploadId"], None)
             await self._forget(upload)
         return Response(status_code=204)
 
     async def list_all(self, call: Call) -> Response:
         """Answer ListMultipartUploads for a bucket."""
-        asked, query = call.asked, call.asked.query
-        asked.takes_only("prefix", "delimiter", "key-marker", "upload-id-marker", "max-uploads", "encoding-type")
-        call.allowed(f"{asked.bucket}/{query.get('prefix', '')}".rstrip("/"))
-        limit, encoding = asked.number("max-uploads", KEYS_MAX, KEYS_MAX), asked.choice("encoding-type", "url")
+        request, query = call.request, call.request.query
+        request.allow_only("prefix", "delimiter", "key-marker", "upload-id-marker", "max-uploads", "encoding-type")
+        call.allowed(f"{request.bucket}/{query.get('prefix', '')}".rstrip("/"))
+        limit, encoding = request.number("max-uploads", KEYS_MAX, KEYS_MAX), request.choice("encoding-type", "url")
         text: Callable[[str], str] = quote if encoding else str
         found = self._after_markers(call)
         given = {
@@ -214,7 +221,7 @@ class Uploads:
         if is_truncated:
             given |= {"NextKeyMarker": text(found[limit - 1][0]), "NextUploadIdMarker": found[limit - 1][1]}
         about: list[xml.Node] = [
-            ("Bucket", asked.bucket), ("MaxUploads", limit), ("IsTruncated", "true" if is_truncated else "false"),
+            ("Bucket", request.bucket), ("MaxUploads", limit), ("IsTruncated", "true" if is_truncated else "false"),
             *((name, value) for name, value in given.items() if value),
         ]  # fmt: skip
         for key, name in found[:limit]:
@@ -226,28 +233,33 @@ class Uploads:
 
     def _after_markers(self, call: Call) -> list[tuple[str, str]]:
         """Return keys and upload IDs in order. A common prefix has no ID."""
-        query, found = call.asked.query, set()
+        query, found = call.request.query, set()
         prefix, marker, marked_id = (query.get(name, "") for name in ("prefix", "key-marker", "upload-id-marker"))
         for name, upload in self._uploads.items():
             bucket, _, key = upload.path.partition("/")
             is_open = not upload.done and not self._has_ended(upload)
-            if is_open and bucket == call.asked.bucket and key.startswith(prefix) and call.program.allows(upload.path):
+            if (
+                is_open
+                and bucket == call.request.bucket
+                and key.startswith(prefix)
+                and call.program.allows(upload.path)
+            ):
                 common = common_prefix(key, prefix, query.get("delimiter", ""))
                 found.add((common, "") if common else (key, name))
         return sorted(each for each in found if (each > (marker, marked_id) if marked_id else each[0] > marker))
 
     async def list_parts(self, call: Call) -> Response:
-        upload, after = self._find(call, writes=False), call.asked.number("part-number-marker", 0, PARTS_MAX)
-        limit = call.asked.number("max-parts", 1000, 1000)
+        upload, after = self._find(call, writes=False), call.request.number("part-number-marker", 0, PARTS_MAX)
+        limit = call.request.number("max-parts", 1000, 1000)
         numbers = sorted(number for number in upload.parts if number > after)
         about: list[xml.Node] = [
-            ("Bucket", call.asked.bucket), ("Key", call.asked.key), ("UploadId", call.asked.query["uploadId"]),
+            ("Bucket", call.request.bucket), ("Key", call.request.key), ("UploadId", call.request.query["uploadId"]),
             ("IsTruncated", "true" if len(numbers) > limit else "false"),
         ]  # fmt: skip
         for number in numbers[:limit]:
             part = upload.parts[number]
-            told: list[xml.Node] = [("ETag", f'"{part.staged.md5}"'), ("Size", part.staged.size_bytes)]
-            about += [("Part", [("PartNumber", number), *told, *as_xml(part.checksums)])]
+            elements: list[xml.Node] = [("ETag", f'"{part.staged.md5}"'), ("Size", part.staged.size_bytes)]
+            about += [("Part", [("PartNumber", number), *elements, *as_xml(part.checksums)])]
         if len(numbers) > limit > 0:
             about += [("NextPartNumberMarker", numbers[limit - 1])]
         return answer("ListPartsResult", about)
@@ -257,9 +269,9 @@ class Uploads:
         ended.
         """
         path = call.path(writes=writes)
-        upload = self._uploads.get(call.asked.query.get("uploadId", ""))
+        upload = self._uploads.get(call.request.query.get("uploadId", ""))
         if upload is None or upload.path != path or self._has_ended(upload):
-            raise _ended()
+            raise _no_such_upload()
         return upload
 
     def _has_ended(self, upload: Upload) -> bool:
@@ -296,7 +308,7 @@ def _copied_span(wanted: str, size_bytes: int) -> Span:
     return Span(int(match[1]), int(match[2]) + 1)
 
 
-def _ended() -> S3Error:
+def _no_such_upload() -> S3Error:
     return S3Error(
         "NoSuchUpload",
         "There is no such upload: it was ended, it was idle while its room was needed, or the node was restarted. Begin again",

@@ -14,7 +14,7 @@ from botocore.exceptions import ClientError
 
 from ralnode_gateway_s3.checksums import Checksums
 from ralnode_gateway_s3.errors import S3Error
-from ralnode_gateway_s3.headers import check_honoured, from_query
+from ralnode_gateway_s3.headers import check_supported, from_query
 
 FILE = {"Bucket": "b", "Key": "k"}
 PIECES = (b"1234", b"5678", b"9")
@@ -61,13 +61,13 @@ async def test_protection_that_is_not_given_is_refused(s3) -> None:
     )
     assert await code(s3.put_object(**FILE, ACL="private", StorageClass="STANDARD")) == "accepted"
     with pytest.raises(S3Error, match="x-amz-acl"):
-        check_honoured("file PUT", from_query([("X-Amz-Acl", "public-read")]))
+        check_supported("file PUT", from_query([("X-Amz-Acl", "public-read")]))
 
 
 def test_a_copy_may_leave_out_annotations_as_aws_cli_2_asks() -> None:
-    check_honoured("file PUT copy", {"x-amz-object-annotation-directive": "EXCLUDE"})
+    check_supported("file PUT copy", {"x-amz-object-annotation-directive": "EXCLUDE"})
     with pytest.raises(S3Error, match="COPY or EXCLUDE"):
-        check_honoured("file PUT copy", {"x-amz-object-annotation-directive": "REPLACE"})
+        check_supported("file PUT copy", {"x-amz-object-annotation-directive": "REPLACE"})
 
 
 async def test_every_checksum_is_checked(s3) -> None:
