@@ -37,9 +37,9 @@ from ralnode.api.httprange import UnsatisfiableError
 from ralnode_gateway_webdav.call import Call, path_of
 from ralnode_gateway_webdav.documents import DavError, error
 from ralnode_gateway_webdav.locks import Locks
-from ralnode_gateway_webdav.read_methods import XML, Reading
+from ralnode_gateway_webdav.read_methods import XML, ReadMethods
 from ralnode_gateway_webdav.spelling import path_to_find, path_to_write
-from ralnode_gateway_webdav.write_methods import Writing
+from ralnode_gateway_webdav.write_methods import WriteMethods
 
 READS: Final = ("GET", "HEAD", "PROPFIND")
 _STATUSES: Final[tuple[tuple[type[RalnodeError], int], ...]] = (
@@ -63,7 +63,7 @@ class WebdavApp:
         self._node = node
         self._log = log
         self._locks = Locks(clock)
-        reading, writing = Reading(node, self._locks), Writing(node, self._locks)
+        reading, writing = ReadMethods(node, self._locks), WriteMethods(node, self._locks)
         self._methods: Final[dict[str, _Method]] = {
             "GET": reading.get, "HEAD": reading.get, "PROPFIND": reading.propfind, "PUT": writing.put,
             "PROPPATCH": writing.proppatch, "MKCOL": writing.mkcol, "DELETE": writing.delete, "COPY": writing.copy_or_move,
@@ -106,21 +106,21 @@ class WebdavApp:
         except DavError as refused:
             if refused.condition:
                 return Response(error(refused.condition), refused.status, media_type=XML)
-            return _told(refused.status, str(refused))
+            return _text_response(refused.status, str(refused))
         except UnsatisfiableError as outside:
-            answer = _told(416, str(outside))
+            answer = _text_response(416, str(outside))
             answer.headers["content-range"] = f"bytes */{outside.size_bytes}"
             return answer
         except RalnodeError as failed:
             status = next((status for kind, status in _STATUSES if isinstance(failed, kind)), 500)
             if status == 500:
                 self._log.warning("%s %s: %s", method, quote(scope["path"][:200]), failed)
-            return _told(status, str(failed))
+            return _text_response(status, str(failed))
         except BrokenOffError:
             raise
         except Exception:
             self._log.exception("a request to the network drive failed: %s %s", method, scope["path"][:200])
-            return _told(500, "This is a bug of ralnode; the log of the node has more")
+            return _text_response(500, "This is a bug of ralnode; the log of the node has more")
 
     def _key(self, headers: Headers) -> ProgramKey | None:
         """Return the access key whose name and secret are in the Authorization header, or None."""
@@ -138,5 +138,5 @@ class WebdavApp:
         return await path_to_find(self._node.tree, call, call.path)
 
 
-def _told(status: int, reason: str) -> Response:
+def _text_response(status: int, reason: str) -> Response:
     return PlainTextResponse(f"{reason}\n", status, {"retry-after": "2"} if status == 503 else None)

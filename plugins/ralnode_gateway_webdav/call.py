@@ -122,8 +122,8 @@ class Call:
     @property
     def lock_seconds(self) -> int:
         """The lock duration that the Timeout header asks for, at most `SECONDS_MAX`."""
-        for wish in self.headers.get("timeout", "").split(","):
-            seconds = wish.strip().lower().removeprefix("second-")
+        for requested in self.headers.get("timeout", "").split(","):
+            seconds = requested.strip().lower().removeprefix("second-")
             if seconds.isascii() and seconds.isdigit():
                 return max(1, min(int(seconds[:10]), SECONDS_MAX))
         return SECONDS_MAX

@@ -28,32 +28,32 @@ class Checksums:
 
     def __init__(self, headers: Headers) -> None:
         try:
-            self._said = list(_said(headers))
+            self._declared = list(_declared(headers))
         except ValueError:
             raise DavError(400, "a checksum of the request cannot be read. Nothing was changed") from None
-        kinds = {kind for kind, _ in self._said}
+        kinds = {kind for kind, _ in self._declared}
         self._hashes = {kind: hashlib.new(kind, usedforsecurity=False) for kind in kinds - {"md5", "adler32"}}
         self._adler = zlib.adler32(b"") if "adler32" in kinds else None
 
-    async def watching(self, pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+    async def hash_stream(self, pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
         """Pass on the pieces of a body, and hash them on the way."""
         async for piece in pieces:
             self._update(piece)
             yield piece
 
-    def check_watched(self, md5: str) -> None:
-        """Raise DavError if the content that passed through `watching` fails a checksum. `md5` is its hex digest, which
+    def check_hashed(self, md5: str) -> None:
+        """Raise DavError if the content that passed through `hash_stream` fails a checksum. `md5` is its hex digest, which
         the tree computes anyway.
         """
         found = {kind: each.digest() for kind, each in self._hashes.items()}
         found |= {"md5": bytes.fromhex(md5), "adler32": (self._adler or 0).to_bytes(4, "big")}
-        if any(found[kind] != value for kind, value in self._said):
+        if any(found[kind] != value for kind, value in self._declared):
             raise DavError(400, "the content came damaged: its checksum is another one. Nothing was changed")
 
     def check_whole(self, body: bytes) -> None:
         """Raise DavError if a complete body fails a checksum."""
         self._update(body)
-        self.check_watched(hashlib.md5(body, usedforsecurity=False).hexdigest())
+        self.check_hashed(hashlib.md5(body, usedforsecurity=False).hexdigest())
 
     def _update(self, piece: bytes) -> None:
         for each in self._hashes.values():
@@ -62,7 +62,7 @@ class Checksums:
             self._adler = zlib.adler32(piece, self._adler)
 
 
-def _said(headers: Headers) -> Iterator[tuple[str, bytes]]:
+def _declared(headers: Headers) -> Iterator[tuple[str, bytes]]:
     """Yield the algorithm and value of each declared checksum. Raises ValueError for a malformed value, and DavError
     for an unknown algorithm.
     """

@@ -13,7 +13,7 @@ from starlette.datastructures import Headers
 from ralnode_gateway_webdav.call import Call, path_in
 from ralnode_gateway_webdav.documents import DavError
 
-_OF_PROXIES: Final = ("via", "forwarded", "x-forwarded-for", "x-forwarded-proto", "x-real-ip")
+_PROXY_HEADERS: Final = ("via", "forwarded", "x-forwarded-for", "x-forwarded-proto", "x-real-ip")
 _FORWARDED_HOST: Final = re.compile(r'(?:^|[;,])\s*host="?([^";,]+)', re.IGNORECASE)
 
 
@@ -41,7 +41,7 @@ def _is_here(url: str, call: Call) -> bool:
     Raises ValueError for a malformed address.
     """
     forwarded = _forwarded_hosts(call.headers)
-    is_proxied = call.http_version == "1.0" or any(name in call.headers for name in _OF_PROXIES)  # 1.0: plain nginx
+    is_proxied = call.http_version == "1.0" or any(name in call.headers for name in _PROXY_HEADERS)  # 1.0: plain nginx
     if is_proxied and not forwarded:
         return True
     wanted = urlsplit(url)

@@ -42,7 +42,7 @@ class DavError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class PropfindRequest:
     """The properties that a PROPFIND asks for. With `names_only`, it wants the names without values."""
 
     names: tuple[str, ...] = ()
@@ -60,7 +60,7 @@ class Update:
 
 
 @dataclass(frozen=True, slots=True)
-class LockWish:
+class LockRequest:
     """The lock that a LOCK request asks for."""
 
     is_exclusive: bool
@@ -68,15 +68,15 @@ class LockWish:
     """The client's `owner` element as XML, or "" if it gave none."""
 
 
-def read_propfind(body: bytes) -> Wanted:
+def read_propfind(body: bytes) -> PropfindRequest:
     if not body:
-        return Wanted(with_all=True)
+        return PropfindRequest(with_all=True)
     root = _parse(body, "propfind")
     names = tuple(each.tag for part in root if part.tag in (f"{DAV}prop", f"{DAV}include") for each in part)
     with_all, names_only = root.find(f"{DAV}allprop") is not None, root.find(f"{DAV}propname") is not None
     if not (with_all or names_only or root.find(f"{DAV}prop") is not None):
         raise DavError(400, "propfind asks for nothing")
-    return Wanted(names, with_all, names_only)
+    return PropfindRequest(names, with_all, names_only)
 
 
 def read_proppatch(body: bytes) -> list[Update]:
@@ -90,12 +90,12 @@ def read_proppatch(body: bytes) -> list[Update]:
     ]
 
 
-def read_lockinfo(body: bytes) -> LockWish:
+def read_lockinfo(body: bytes) -> LockRequest:
     root = _parse(body, "lockinfo")
     scope, owner = root.find(f"{DAV}lockscope"), root.find(f"{DAV}owner")
     if scope is None or root.find(f"{DAV}locktype/{DAV}write") is None:
         raise DavError(400, "only write locks can be had, exclusive or shared")
-    return LockWish(scope.find(f"{DAV}shared") is None, "" if owner is None else as_text(owner))
+    return LockRequest(scope.find(f"{DAV}shared") is None, "" if owner is None else as_text(owner))
 
 
 def _parse(body: bytes, name: str) -> Element:

@@ -84,8 +84,8 @@ class Locks:
             for lock in self._valid()
             if lock.covers(path) or (with_all and (lock.path == parent or is_below(lock.path, path)))
         ]
-        for place in {lock.path for lock in found}:
-            if not any(lock.path == place and lock.token in tokens and lock.user == user for lock in found):
+        for locked_path in {lock.path for lock in found}:
+            if not any(lock.path == locked_path and lock.token in tokens and lock.user == user for lock in found):
                 raise DavError(423, "another program has locked it; try again later", "lock-token-submitted")
 
     def add(self, path: str, user: str, seconds: int, owner: str, *, is_deep: bool, is_exclusive: bool) -> Lock:

@@ -26,22 +26,22 @@ async def find(tree: Tree, path: str) -> Item | None:
         return None
 
 
-def status_for(call: Call, there: Item | None) -> int:
-    """Evaluate HTTP's conditional headers against the item `there`. Return 200 to proceed, or else 304 or 412."""
+def status_for(call: Call, existing: Item | None) -> int:
+    """Evaluate HTTP's conditional headers against the item `existing`. Return 200 to proceed, or else 304 or 412."""
     headers = {name: ", ".join(call.headers.getlist(name)) for name in call.headers if name.startswith("if-")}
-    etag, mtime_seconds = (there.facts.etag, there.facts.mtime_ms / 1000) if there else (None, None)
+    etag, mtime_seconds = (existing.facts.etag, existing.facts.mtime_ms / 1000) if existing else (None, None)
     return status_of(headers, etag, mtime_seconds, is_read=call.method in ("GET", "HEAD"))
 
 
-def unchanged(call: Call, there: Item | None) -> Condition:
+def check_preconditions(call: Call, existing: Item | None) -> Condition:
     """Check HTTP's conditional headers, and return the condition under which the tree may commit: that the item is
-    still `there`. A request without preconditions gets `ANY`. Raises DavError if the headers fail.
+    still `existing`. A request without preconditions gets `ANY`. Raises DavError if the headers fail.
     """
     if not any(name in call.headers for name in _CONDITIONS):
         return ANY
-    if status_for(call, there) == 412:
+    if status_for(call, existing) == 412:
         raise DavError(412, "the file has changed. Nothing was changed by this request")
-    return Condition(is_absent=True) if there is None else Condition(etags=frozenset({there.facts.etag}))
+    return Condition(is_absent=True) if existing is None else Condition(etags=frozenset({existing.facts.etag}))
 
 
 async def check_if(tree: Tree, locks: Locks, call: Call) -> None:

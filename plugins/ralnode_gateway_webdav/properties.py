@@ -18,7 +18,7 @@ from xml.sax.saxutils import escape
 
 from ralnode.api import Facts, Item, Room
 from ralnode.api.httpconditions import http_date
-from ralnode_gateway_webdav.documents import DAV, OWNCLOUD, Update, Wanted, as_text, element
+from ralnode_gateway_webdav.documents import DAV, OWNCLOUD, PropfindRequest, Update, as_text, element
 
 OTHERS: Final = "dav properties"
 """The name under which `Facts.meta` holds clients' own properties as JSON. Its space keeps it from colliding with an S3
@@ -70,7 +70,7 @@ QUOTA: Final = (f"{DAV}quota-available-bytes", f"{DAV}quota-used-bytes")
 """The quota properties, which are sent only when a client asks for them by name (RFC 4331)."""
 
 
-def described(item: Item, wanted: Wanted, locks: str, room: Room | None) -> dict[int, list[str]]:
+def described(item: Item, wanted: PropfindRequest, locks: str, room: Room | None) -> dict[int, list[str]]:
     """Return an item's requested property elements, by HTTP status. `locks` is the XML of its active locks."""
     others = own_properties(item.facts)
     names: Iterable[str] = wanted.names

@@ -17,9 +17,9 @@ from ralnode.api.httpconditions import http_date
 from ralnode.api.httprange import Span, wanted_spans
 from ralnode_gateway_webdav import documents
 from ralnode_gateway_webdav.call import Call, href_of
-from ralnode_gateway_webdav.documents import DavError, Wanted
+from ralnode_gateway_webdav.documents import DavError, PropfindRequest
 from ralnode_gateway_webdav.locks import Locks
-from ralnode_gateway_webdav.preconditions import check_if, find, status_for, unchanged
+from ralnode_gateway_webdav.preconditions import check_if, check_preconditions, find, status_for
 from ralnode_gateway_webdav.properties import QUOTA, content_type, described
 
 PAGE: Final = 250
@@ -30,7 +30,7 @@ _TO_END: Final = "x-ralnode-to-end"
 rclone's only way to identify the version that it means.
 """
 _ENDLESS: Final = 2**63
-_FOR_PEOPLE: Final = (
+_BROWSER_HINT: Final = (
     "This is a network drive (WebDAV). Open this address in your file manager: in Finder with Go > Connect to Server, in GNOME Files "
     "under Other Locations, in Windows with Map network drive.\n"
 )
@@ -44,7 +44,7 @@ class Streamed(StreamingResponse):
             await super().stream_response(send)
 
 
-class Reading:
+class ReadMethods:
     """The handlers of GET, HEAD and PROPFIND."""
 
     def __init__(self, node: NodeApi, locks: Locks) -> None:
@@ -59,7 +59,7 @@ class Reading:
         if item.is_folder or not call.key.allows(call.path):
             if status == 412:
                 return Response(status_code=status)
-            return PlainTextResponse(_FOR_PEOPLE)
+            return PlainTextResponse(_BROWSER_HINT)
         if _TO_END in call.headers:
             item = await self._as_listed(call, item)
         size, etag = item.size_bytes, f'"{item.facts.etag}"'
@@ -105,13 +105,13 @@ class Reading:
             if not f"{call.key.folder}/".startswith(f"{call.path}/"):
                 raise
             item, page = Item(call.path, is_folder=True), []  # the program's own folder, before the first file is in it
-        unchanged(call, item)
+        check_preconditions(call, item)
         await check_if(self._node.tree, self._locks, call)
         if item.is_folder and call.depth == "1" and not call.key.allows(call.path):
-            page = [await self._towards_own_folder(call)]
+            page = [await self._next_folder_of_key(call)]
         return Streamed(self._described(call, item, page, wanted), 207, media_type=XML)
 
-    async def _towards_own_folder(self, call: Call) -> Item:
+    async def _next_folder_of_key(self, call: Call) -> Item:
         """Return the next folder on the way to the access key's own folder, whether or not it exists yet. It is the
         only entry that the key sees here.
         """
@@ -120,7 +120,7 @@ class Reading:
         return await find(self._node.tree, path) or Item(path, is_folder=True)
 
     async def _described(
-        self, call: Call, item: Item, page: Sequence[Item], wanted: Wanted
+        self, call: Call, item: Item, page: Sequence[Item], wanted: PropfindRequest
     ) -> AsyncGenerator[str, None]:
         """Yield the multistatus document page by page, so that a large folder needs little memory."""
         room = await self._node.tree.room() if set(QUOTA) & set(wanted.names) else None

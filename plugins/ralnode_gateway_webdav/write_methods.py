@@ -20,7 +20,7 @@ from ralnode_gateway_webdav.checksums import Checksums
 from ralnode_gateway_webdav.destination import destination_of
 from ralnode_gateway_webdav.documents import DavError
 from ralnode_gateway_webdav.locks import Locks
-from ralnode_gateway_webdav.preconditions import check_if, find, unchanged
+from ralnode_gateway_webdav.preconditions import check_if, check_preconditions, find
 from ralnode_gateway_webdav.properties import OTHERS, read_time, updated
 from ralnode_gateway_webdav.read_methods import XML
 from ralnode_gateway_webdav.spelling import path_to_write
@@ -28,7 +28,7 @@ from ralnode_gateway_webdav.spelling import path_to_write
 _LENGTH: Final = re.compile(r"[0-9]{1,19}")
 
 
-class Writing:
+class WriteMethods:
     """The handlers of the methods that change something."""
 
     def __init__(self, node: NodeApi, locks: Locks) -> None:
@@ -45,17 +45,17 @@ class Writing:
         expected = call.headers.get("x-expected-entity-length", "")  # Finder sends no Content-Length
         size_bytes = call.body.size_bytes or (int(expected) if _LENGTH.fullmatch(expected) else 0)
         checksums = Checksums(call.headers)
-        pieces = checksums.watching(call.body.pieces())
+        pieces = checksums.hash_stream(call.body.pieces())
         staged = await self._node.tree.stage(pieces, path=call.path, size_bytes=size_bytes or None)
         mtime_ms = read_time(call.headers.get("x-oc-mtime", ""))
         try:
             if staged.size_bytes < size_bytes:
                 raise DavError(400, f"only {staged.size_bytes} of {size_bytes} bytes have come. Nothing was changed")
-            checksums.check_watched(staged.md5)
+            checksums.check_hashed(staged.md5)
             if self._node.program_keys().get(call.key.name) != call.key:
                 raise DavError(403, f"the key {call.key.name} is no longer valid. Nothing was changed")
-            there, only_if = await self._check_put(call)  # again: the content may have taken hours to come
-            before = there.facts if there else Facts()
+            existing, only_if = await self._check_put(call)  # again: the content may have taken hours to come
+            before = existing.facts if existing else Facts()
             own = {name: value for name, value in before.meta.items() if name == OTHERS}
             facts = Facts(mtime_ms, before.is_executable, content_type=call.headers.get("content-type", ""), meta=own)
             item = await self._node.tree.put(call.path, [staged], facts, only_if)
@@ -63,23 +63,23 @@ class Writing:
             await self._node.tree.forget(staged)
             raise
         headers = {"etag": f'"{item.facts.etag}"'} | ({"x-oc-mtime": "accepted"} if mtime_ms else {})
-        return Response(status_code=204 if there else 201, headers=headers)
+        return Response(status_code=204 if existing else 201, headers=headers)
 
     async def _check_put(self, call: Call) -> tuple[Item | None, Condition]:
         """Return the file that a PUT would replace, if any, and the condition for the commit. Raises DavError if the
         PUT is not allowed now.
         """
-        there = await find(self._node.tree, call.path)
-        if there is not None and there.is_folder:
+        existing = await find(self._node.tree, call.path)
+        if existing is not None and existing.is_folder:
             raise DavError(405, "there is a folder with this name")
         await self._check_parent(call, call.path)
-        await self._check(call, call.path, with_all=there is None)
-        return there, unchanged(call, there)
+        await self._check(call, call.path, with_all=existing is None)
+        return existing, check_preconditions(call, existing)
 
     async def proppatch(self, call: Call) -> Response:
         body = await call.document()
         item = await self._node.tree.stat(call.path)
-        unchanged(call, item)
+        check_preconditions(call, item)
         await self._check(call, call.path)
         facts, statuses = updated(item, documents.read_proppatch(body))
         if all(status == 200 for status in statuses.values()):
@@ -101,7 +101,7 @@ class Writing:
         if await find(self._node.tree, call.path):
             raise DavError(405, "there is something with this name already")
         await self._check_parent(call, call.path)
-        unchanged(call, None)
+        check_preconditions(call, None)
         await self._check(call, call.path, with_all=True)
         await self._node.tree.make_folder(call.path)
         return Response(status_code=201)
@@ -109,10 +109,10 @@ class Writing:
     async def delete(self, call: Call) -> Response:
         if not call.path:
             raise DavError(403, "the whole pool cannot be deleted at once")
-        there = await self._node.tree.stat(call.path)
-        _check_depth(call, there, "infinity")
+        existing = await self._node.tree.stat(call.path)
+        _check_depth(call, existing, "infinity")
         await self._check(call, call.path, with_all=True)
-        await self._node.tree.delete(call.path, unchanged(call, there))
+        await self._node.tree.delete(call.path, check_preconditions(call, existing))
         self._locks.drop(call.path)
         return Response(status_code=204)
 
@@ -128,54 +128,59 @@ class Writing:
             raise DavError(403, "a folder cannot go into itself, nor replace one that it is in")
         source = await self._node.tree.stat(old)
         _check_depth(call, source, *(["infinity"] if is_move else ["0", "infinity"]))
-        unchanged(call, source)
+        check_preconditions(call, source)
         await self._check_parent(call, new)
-        there = await find(self._node.tree, new)
-        if not call.overwrites and there is not None:
+        existing = await find(self._node.tree, new)
+        if not call.overwrites and existing is not None:
             raise DavError(412, "there is something with the new name already")
         await self._check(call, new, with_all=True)
         if is_move:
             await self._check(call, old, with_all=True)
-        only_if = Condition(is_absent=there is None)
+        only_if = Condition(is_absent=existing is None)
         if is_move:
             await self._node.tree.move(old, new, only_if, replaces=True)
             self._locks.drop(old)
         else:
             await self._node.tree.copy(source, new, only_if=only_if, is_deep=call.depth != "0", replaces=True)
-        return Response(status_code=204 if there else 201)
+        return Response(status_code=204 if existing else 201)
 
     # --- locks ------------------------------------------------------------------------------------------------------
 
     async def lock(self, call: Call) -> Response:
         """Grant a lock, or refresh one if the request has no body. Locking an unused name creates an empty file."""
-        body, there = await call.document(), await find(self._node.tree, call.path)
-        unchanged(call, there)
+        body, existing = await call.document(), await find(self._node.tree, call.path)
+        check_preconditions(call, existing)
         await check_if(self._node.tree, self._locks, call)
         if not body:
             lock = self._locks.refresh(call.path, call.tokens, call.key.name, call.lock_seconds)
         else:
-            _check_depth(call, there, "0", "infinity")
-            wish, is_deep = documents.read_lockinfo(body), call.depth != "0"
-            if there is None:
+            _check_depth(call, existing, "0", "infinity")
+            requested, is_deep = documents.read_lockinfo(body), call.depth != "0"
+            if existing is None:
                 await self._check_parent(call, call.path)
                 self._locks.check(call.path, call.tokens, call.key.name, with_all=True)
             lock = self._locks.add(
-                call.path, call.key.name, call.lock_seconds, wish.owner, is_deep=is_deep, is_exclusive=wish.is_exclusive
+                call.path,
+                call.key.name,
+                call.lock_seconds,
+                requested.owner,
+                is_deep=is_deep,
+                is_exclusive=requested.is_exclusive,
             )
-            if there is None:
+            if existing is None:
                 try:
-                    staged = await self._node.tree.stage(_nothing())
+                    staged = await self._node.tree.stage(_empty_body())
                     await self._node.tree.put(call.path, [staged], only_if=Condition(is_absent=True))
                 except BaseException:
                     self._locks.drop(call.path)
                     raise
-        described = lock.described(href_of(lock.path, is_folder=there is not None and there.is_folder))
+        described = lock.described(href_of(lock.path, is_folder=existing is not None and existing.is_folder))
         text = f'{documents.HEAD}<D:prop xmlns:D="DAV:"><D:lockdiscovery>{described}</D:lockdiscovery></D:prop>\n'
         headers = {"lock-token": f"<{lock.token}>"} if body else {}
-        return Response(text, 200 if there else 201, headers, media_type=XML)
+        return Response(text, 200 if existing else 201, headers, media_type=XML)
 
     async def unlock(self, call: Call) -> Response:
-        unchanged(call, await find(self._node.tree, call.path))
+        check_preconditions(call, await find(self._node.tree, call.path))
         await check_if(self._node.tree, self._locks, call)
         self._locks.remove(call.path, call.headers.get("lock-token", "").strip().strip("<>"), call.key.name)
         return Response(status_code=204)
@@ -186,8 +191,8 @@ class Writing:
         parent = path.rpartition("/")[0]
         if parent == call.key.folder:
             return  # the key's own folder is created with its first file
-        there = await find(self._node.tree, parent)
-        if there is None or not there.is_folder:
+        existing = await find(self._node.tree, parent)
+        if existing is None or not existing.is_folder:
             raise DavError(409, "the folder for it does not exist")
 
     async def _check(self, call: Call, path: str, *, with_all: bool = False) -> None:
@@ -206,6 +211,6 @@ def _check_depth(call: Call, item: Item | None, *allowed: str) -> None:
         raise DavError(400, f"{call.method} of a folder needs the depth {' or '.join(allowed)}. Nothing was changed")
 
 
-async def _nothing() -> AsyncIterator[bytes]:
+async def _empty_body() -> AsyncIterator[bytes]:
     return
     yield b""
