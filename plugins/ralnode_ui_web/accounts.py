@@ -121,19 +121,19 @@ class Accounts:
                 f"a password needs at least {bounds.PASSWORD_CHARS_MIN} characters (at most {bounds.PASSWORD_BYTES_MAX} bytes). "
                 "Nothing was changed"
             )
-        await self._change_password(role, await self._in_turn(hashing.password_hash, password))
+        await self._change_password(role, await self._run_hashing(hashing.password_hash, password))
 
     async def remove_password(self, role: str) -> None:
         """Remove a role's password. Without an admin password, an admin can sign in only with a one-time link."""
         _check_role(role)
         await self._change_password(role, None)
 
-    async def _change_password(self, role: str, made: dict[str, Any] | None) -> None:
+    async def _change_password(self, role: str, record: dict[str, Any] | None) -> None:
         async with self._changing:
             if self._pool is not None:
-                await self._pool.change_pool_settings(_OWNER, {role: json.dumps(made)})
+                await self._pool.change_pool_settings(_OWNER, {role: json.dumps(record)})
             self._adopted -= {role}
-            await self._save(passwords=_with_password(self._passwords, role, made))
+            await self._save(passwords=_with_password(self._passwords, role, record))
 
     async def adopt(self, role: str, changed: Callable[[str], None]) -> None:
         """Copy a role's password from the pool's settings, and call `changed(role)` if it differs from the local one.
@@ -145,18 +145,18 @@ class Accounts:
             return
         async with self._changing:
             text = (await self._pool.pool_settings(_OWNER)).get(role)
-            if text is None or (made := _parse_password(role, text)) == self._passwords.get(role):
+            if text is None or (record := _parse_password(role, text)) == self._passwords.get(role):
                 return
             if role not in self._passwords:
                 self._adopted |= {role}
-            self._passwords = _with_password(self._passwords, role, made)
+            self._passwords = _with_password(self._passwords, role, record)
             changed(role)
             await self._save()
 
     async def is_password(self, role: str, password: str) -> bool:
         """Tell whether `password` is the role's password. The check takes just as long if the role has none."""
-        known = self._passwords.get(role, hashing.NOBODY)
-        right = await self._in_turn(hashing.is_password, password[: bounds.PASSWORD_BYTES_MAX], known)
+        known = self._passwords.get(role, hashing.DUMMY_RECORD)
+        right = await self._run_hashing(hashing.is_password, password[: bounds.PASSWORD_BYTES_MAX], known)
         return bool(right) and role in self._passwords
 
     @property
@@ -178,11 +178,11 @@ class Accounts:
             raise RefusedError(f"there are {bounds.TOKENS_MAX} keys already; remove one first. Nothing was changed")
         secret, now = hashing.new_secret(TOKEN_PREFIX), self._now_ms()
         scopes = tuple(scope for scope in SCOPES if scope in scopes)
-        made = Token(
+        record = Token(
             secrets.token_hex(4), name, scopes, now, now + days * _DAY_MS, hashing.digest(secret), is_restricted=True
         )
         async with self._changing:
-            await self._save(tokens=[*self._tokens, made])
+            await self._save(tokens=[*self._tokens, record])
         return secret
 
     async def remove_token(self, word: str) -> Token:
@@ -205,9 +205,9 @@ class Accounts:
     async def new_link(self) -> str:
         """Create a one-time sign-in link and return its code."""
         code = hashing.new_secret()
-        made = Link(hashing.digest(code), self._now_ms() + bounds.LINK_SECONDS * 1000)
+        record = Link(hashing.digest(code), self._now_ms() + bounds.LINK_SECONDS * 1000)
         async with self._changing:
-            await self._save(links=[*self._fresh_links(), made][-bounds.LINKS_MAX :])
+            await self._save(links=[*self._fresh_links(), record][-bounds.LINKS_MAX :])
         return code
 
     async def use_link(self, code: str) -> bool:
@@ -224,7 +224,7 @@ class Accounts:
     def _fresh_links(self) -> list[Link]:
         return [link for link in self._links if link.expires_unix_ms > self._now_ms()]
 
-    async def _in_turn(self, work: Callable[..., Any], *arguments: Any) -> Any:
+    async def _run_hashing(self, work: Callable[..., Any], *arguments: Any) -> Any:
         """Run a password hash in a thread, one at a time, because many concurrent sign-ins would take a gigabyte of
         memory.
         """
@@ -259,19 +259,19 @@ class Accounts:
 
 
 def _with_password(
-    passwords: dict[str, dict[str, Any]], role: str, made: dict[str, Any] | None
+    passwords: dict[str, dict[str, Any]], role: str, record: dict[str, Any] | None
 ) -> dict[str, dict[str, Any]]:
-    return passwords | {role: made} if made else {key: value for key, value in passwords.items() if key != role}
+    return passwords | {role: record} if record else {key: value for key, value in passwords.items() if key != role}
 
 
 def _parse_password(role: str, text: str) -> dict[str, Any] | None:
     try:
-        made: dict[str, Any] | None = json.loads(text)
-        if made is not None:
-            hashing.parse_record(made)
+        record: dict[str, Any] | None = json.loads(text)
+        if record is not None:
+            hashing.parse_record(record)
     except (ValueError, RecursionError):
         raise ConfigError(f"the pool's {role} password cannot be read; set it again (ralnode password)") from None
-    return made
+    return record
 
 
 def _check_role(role: str) -> None:

@@ -1,7 +1,7 @@
 """The changes that an admin can make through the page or the JSON API, such as deleting a file or draining a machine.
 
 `Actions` handles each change in three steps: parse the form, preview the effect, and perform it. Files are changed
-through the node's tree, and machines through commands to the node that the form names. `Changing` holds the HTTP
+through the node's tree, and machines through commands to the node that the form names. `ActionViews` holds the HTTP
 routes. The docstrings of the methods in `ACTIONS` are published in the API reference.
 """
 
@@ -22,7 +22,7 @@ from ralnode.api.policy_text import SETTINGS, format_change, format_loss, parse_
 from ralnode.api.quantities import format_size, parse_size
 from ralnode_ui_web import compat, hashing
 from ralnode_ui_web.guard import Form
-from ralnode_ui_web.replies import Replies, Trouble, Views, as_json, go_to, safe_path, wants_json
+from ralnode_ui_web.replies import ErrorReply, Replies, Views, as_json, go_to, safe_path, wants_json
 from ralnode_ui_web.text_format import address, sentence
 
 _SCRUB: Final = {
@@ -119,7 +119,7 @@ class Actions:
         self._node.note("info", f"{by}: {text}")
         return answer, text
 
-    def _found(self, form: Form) -> NodeStatus:
+    def _find_node(self, form: Form) -> NodeStatus:
         """Return the node that the form names by peer id or by a unique name."""
         word = form.text("node")
         nodes = self._node.status().nodes
@@ -210,7 +210,7 @@ class Actions:
 
     def capacity(self, form: Form) -> Change:
         """Set the `capacity` of `node`, such as `500 GB`. Takes `one_copy`."""
-        node = self._found(form)
+        node = self._find_node(form)
         try:
             capacity_bytes = parse_size(form.text("capacity"))
         except ValueError as error:
@@ -223,7 +223,7 @@ class Actions:
 
     def drain(self, form: Form) -> Change:
         """Copy everything off `node`. Takes `one_copy`."""
-        node = self._found(form)
+        node = self._find_node(form)
         return Change(
             "drain", f"Drain {node.name}?", "Drain", "drain", {"draining": True}, (("node", node.id),), node.id,
             {"action": "drain"},
@@ -231,7 +231,7 @@ class Actions:
 
     def undrain(self, form: Form) -> Change:
         """Put a drained `node` back into use."""
-        node = self._found(form)
+        node = self._find_node(form)
         return Change(
             "undrain", f"Stop draining {node.name}?", "Stop draining", "drain", {"draining": False},
             (("node", node.id),), node.id, lines=(f"{node.name} will store new files again.",),
@@ -239,7 +239,7 @@ class Actions:
 
     def stop(self, form: Form) -> Change:
         """Stop `node`, confirmed by its name. The others wait `away_minutes` for it."""
-        node, away = self._found(form), form.text("away_minutes").strip()
+        node, away = self._find_node(form), form.text("away_minutes").strip()
         try:
             params = {"away_minutes": float(away)} if away else {}
         except ValueError:
@@ -251,7 +251,7 @@ class Actions:
 
     def forget(self, form: Form) -> Change:
         """Forget a dead `node`, confirmed by its name."""
-        node = self._found(form)
+        node = self._find_node(form)
         return Change(
             "forget", f"Forget {node.name}?", "Forget", "forget", {"node": node.id}, (("node", node.id),),
             preview={"action": "forget", "node": node.id}, typed_name=node.name,
@@ -271,7 +271,7 @@ class Actions:
 
     def scrub(self, form: Form) -> Change:
         """Control the check of the blocks of `node`: `do` is `start`, `pause`, `resume` or `stop`."""
-        node, word = self._found(form), form.text("do", "start")
+        node, word = self._find_node(form), form.text("do", "start")
         if word not in _SCRUB:
             raise UsageError(f"do = {word[:40]!r}: must be one of {', '.join(_SCRUB)}. Nothing was changed")
         verb, line = _SCRUB[word]
@@ -335,7 +335,7 @@ _DONE: Final[Mapping[str, Callable[[Mapping[str, Any]], str]]] = {
 """For each action, the function that turns its answer into a sentence for the user and the event log."""
 
 
-class Changing(Views):
+class ActionViews(Views):
     """The routes under /actions and /api/v1/actions, which ask for confirmation and then perform an action."""
 
     def __init__(self, node: NodeApi, replies: Replies) -> None:
@@ -361,11 +361,11 @@ class Changing(Views):
             return await self._confirm(request, form)
         if wants_json(request):
             return await self.json(request)
-        change, _preview, problem = await self._look(request, form)
+        change, _preview, problem = await self._prepare(request, form)
         if problem:
             return await self._confirm(request, form, problem)
         answer, text = await self._actions.perform(change, request.state.who.name)
-        request.state.who.tell(sentence(text))
+        request.state.who.flash(sentence(text))
         return go_to(address("files", answer["new"]) if change.action == "move" else form.text("back", "/files"))
 
     async def json(self, request: Request) -> Response:
@@ -375,11 +375,11 @@ class Changing(Views):
         `warnings`, `refusal`, `typed_name` and `one_copy_helps`.
         """
         form: Form = request.state.form
-        change, preview, problem = await self._look(request, form)
+        change, preview, problem = await self._prepare(request, form)
         if form.text("dry_run") == "yes":
             return await self._dry_run(change, preview)
         if problem:
-            return self._replies.trouble(request, Trouble(409, f"{problem} Nothing was changed."))
+            return self._replies.error_reply(request, ErrorReply(409, f"{problem} Nothing was changed."))
         answer, text = await self._actions.perform(change, request.state.who.name)
         return as_json({"done": text, "answer": dict(answer)})
 
@@ -387,7 +387,7 @@ class Changing(Views):
         figures = await compat.dry_run_keys(self._node, change.action, change.params, change.node)
         return as_json({**dataclasses.asdict(preview), **figures})
 
-    async def _look(self, request: Request, form: Form) -> tuple[Change, Preview, str]:
+    async def _prepare(self, request: Request, form: Form) -> tuple[Change, Preview, str]:
         """Parse and preview a request. Return the change, its preview, and the reason why it cannot be made, which is
         empty if it can.
         """
@@ -396,11 +396,11 @@ class Changing(Views):
         change = replace(change, typed_name=change.typed_name or typed_name)
         preview = await self._actions.preview(change)
         is_typed = hashing.same(form.text("typed").strip(), preview.typed_name.strip())
-        lacking = "" if is_typed or not preview.typed_name else f"To confirm, type {preview.typed_name!r}."
-        return change, preview, preview.refusal or lacking
+        prompt = "" if is_typed or not preview.typed_name else f"To confirm, type {preview.typed_name!r}."
+        return change, preview, preview.refusal or prompt
 
     async def _confirm(self, request: Request, form: Form, problem: str = "") -> Response:
-        change, preview, _lacking = await self._look(request, form)
+        change, preview, _problem = await self._prepare(request, form)
         if wants_json(request):
             return await self._dry_run(change, preview)
         return self._replies.page(

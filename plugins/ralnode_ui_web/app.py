@@ -22,7 +22,7 @@ from starlette.types import ASGIApp
 from ralnode.api import Metric, NodeApi, RalnodeError
 from ralnode.api.safety import is_safe
 from ralnode_ui_web import metrics
-from ralnode_ui_web.actions import Changing
+from ralnode_ui_web.actions import ActionViews
 from ralnode_ui_web.auth_views import AuthViews
 from ralnode_ui_web.compat import OldRoutes
 from ralnode_ui_web.content import Contents
@@ -31,13 +31,13 @@ from ralnode_ui_web.guard import Guard, log_failure
 from ralnode_ui_web.hosts import Hosts
 from ralnode_ui_web.json_api import JsonApi
 from ralnode_ui_web.key_views import KeyViews
-from ralnode_ui_web.link_admin_views import Linking
+from ralnode_ui_web.link_admin_views import LinkAdminViews
 from ralnode_ui_web.link_views import LinkViews
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.pages import make_templates
-from ralnode_ui_web.replies import NO_STORE, Replies, Trouble, trouble_of
+from ralnode_ui_web.replies import NO_STORE, ErrorReply, Replies, error_reply_of
 from ralnode_ui_web.status_views import StatusViews
-from ralnode_ui_web.upload_views import Uploading
+from ralnode_ui_web.upload_views import UploadViews
 from ralnode_ui_web.visitors import Authenticator
 from ralnode_ui_web.watched import WatchedFolders
 
@@ -62,10 +62,10 @@ class Site:
             self._status_views,
             AuthViews(node, auth, self._replies, password_changed),
             KeyViews(node, self._replies),
-            Linking(node, self._replies),
+            LinkAdminViews(node, self._replies),
             LinkViews(node, self._replies, options.files_shown),
-            Uploading(node, self._replies),  # before the pattern /actions/{action}
-            Changing(node, self._replies),
+            UploadViews(node, self._replies),  # before the pattern /actions/{action}
+            ActionViews(node, self._replies),
             self._contents,
             Files(node, self._status_views, self._replies, options.files_shown),
             WatchedFolders(node, self._replies),
@@ -83,8 +83,8 @@ class Site:
         ]
         handlers: Mapping[Any, Any] = {
             RalnodeError: self._refused,
-            HTTPException: self._not_there,
-            Exception: self._broken,
+            HTTPException: self._http_error,
+            Exception: self._internal_error,
         }
         inner = Starlette(routes=self.routes, exception_handlers=handlers)
         inner.router.redirect_slashes = False
@@ -130,14 +130,14 @@ class Site:
         return Response(text, headers=NO_STORE | {"Content-Type": metrics.CONTENT_TYPE})
 
     def _refused(self, request: Request, error: RalnodeError) -> Response:
-        return self._replies.trouble(request, trouble_of(error))
+        return self._replies.error_reply(request, error_reply_of(error))
 
-    def _not_there(self, request: Request, error: HTTPException) -> Response:
+    def _http_error(self, request: Request, error: HTTPException) -> Response:
         text = "This page does not exist." if error.status_code == 404 else error.detail
         headers = dict(error.headers) if error.headers else None
-        return self._replies.trouble(request, Trouble(error.status_code, text, headers, "NotFoundError", 66))
+        return self._replies.error_reply(request, ErrorReply(error.status_code, text, headers, "NotFoundError", 66))
 
-    def _broken(self, request: Request, error: Exception) -> Response:
+    def _internal_error(self, request: Request, error: Exception) -> Response:
         log_failure(request, error)
         text = f"This is a bug in ralnode ({type(error).__name__}). The log of this machine has the details."
-        return self._replies.trouble(request, Trouble(500, text, None, type(error).__name__, 70))
+        return self._replies.error_reply(request, ErrorReply(500, text, None, type(error).__name__, 70))

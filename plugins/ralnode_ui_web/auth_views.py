@@ -59,7 +59,7 @@ class AuthViews(Views):
         return self._form(request, safe_path(request.query_params.get("next", "")))
 
     async def sign_in(self, request: Request) -> Response:
-        form, who = _asked(request)
+        form, who = _form_and_visitor(request)
         role, where = form.text("role", "admin"), safe_path(form.text("next"))
         group, now = group_of(who.address), time.monotonic()
         if not self._tries.take(group, now) or not (group in self._known or self._all_tries.take("", now)):
@@ -77,7 +77,7 @@ class AuthViews(Views):
         return self._replies.page(request, "link.html", code=request.query_params.get("code", "")[:200], problem="")
 
     async def use_link(self, request: Request) -> Response:
-        form, who = _asked(request)
+        form, who = _form_and_visitor(request)
         if not await self._auth.accounts.use_link(form.text("code")):
             self._warn_once(f"{who.address} tried a sign-in link that was already used or has expired")
             problem = "This link was already used, or it is more than 15 minutes old."
@@ -93,7 +93,7 @@ class AuthViews(Views):
         return self._account(request)
 
     async def set_password(self, request: Request) -> Response:
-        form, who = _asked(request)
+        form, who = _form_and_visitor(request)
         role, password = form.text("role", "admin"), form.text("password")
         if password != form.text("again"):
             return self._account(request, 400, problem="The passwords do not match. Nothing was changed.")
@@ -103,12 +103,12 @@ class AuthViews(Views):
             return self._account(request, status_of(error), problem=sentence(str(error)))
         self._auth.sessions.end_role(role, but=who.session)
         self._node.note("info", f"{who.name} set the {role} password")
-        who.tell(f"The {role} password is set.")
+        who.flash(f"The {role} password is set.")
         self._password_changed()
         return go_to("/account")
 
     async def add_token(self, request: Request) -> Response:
-        form, who = _asked(request)
+        form, who = _form_and_visitor(request)
         days = form.text("days", str(bounds.TOKEN_DAYS))
         try:
             secret = await self._auth.accounts.add_token(
@@ -120,10 +120,10 @@ class AuthViews(Views):
         return self._account(request, new_token=secret)
 
     async def remove_token(self, request: Request) -> Response:
-        form, who = _asked(request)
+        form, who = _form_and_visitor(request)
         removed = await self._auth.accounts.remove_token(form.text("id"))
         self._node.note("info", f"{who.name} removed the key {removed.name}")
-        who.tell(f"The key {removed.name} was removed.")
+        who.flash(f"The key {removed.name} was removed.")
         return go_to("/account")
 
     def _warn_once(self, text: str) -> None:
@@ -156,5 +156,5 @@ class AuthViews(Views):
         )  # fmt: skip
 
 
-def _asked(request: Request) -> tuple[Form, Visitor]:
+def _form_and_visitor(request: Request) -> tuple[Form, Visitor]:
     return request.state.form, request.state.who

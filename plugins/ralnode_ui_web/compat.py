@@ -124,9 +124,9 @@ async def dry_run_keys(node: NodeApi, action: str, params: Mapping[str, Any], ta
     """Return the figures of a dry run, for the actions of 5bd0c8b; none when the target node runs 636bb0d."""
     if action not in ("capacity", "drain", "undrain", "stop"):
         return dict.fromkeys(_FIGURES, 0) if action in ("remove", "scrub") else {}  # as 5bd0c8b answered
-    asked = {key: params[key] for key in ("capacity_bytes", "away_minutes") if key in params}
+    arguments = {key: params[key] for key in ("capacity_bytes", "away_minutes") if key in params}
     try:
-        found = await node.command("foresee", {"action": action, **asked}, target)
+        found = await node.command("foresee", {"action": action, **arguments}, target)
     except NotFoundError:
         return {}
     return {key: found[key] for key in _FIGURES}

@@ -29,7 +29,7 @@ from ralnode_ui_web.media import DECODED, PDF, type_of
 from ralnode_ui_web.replies import NO_STORE
 from ralnode_ui_web.thumbnails import Thumbnails
 
-_ALWAYS: Final = {
+_COMMON_HEADERS: Final = {
     "Content-Security-Policy": "default-src 'none'; sandbox; frame-ancestors 'none'",
     "X-Content-Type-Options": "nosniff",
     "Cache-Control": "private, no-cache",
@@ -90,8 +90,8 @@ class Contents:
             elif kind.startswith("image/") and found.size_bytes <= SMALL_PICTURE_BYTES_MAX:
                 data = b"".join([piece async for piece in found.read(0, found.size_bytes)])
         if not data:
-            return RedirectResponse("/static/picture.svg", 302, {**_ALWAYS, **NO_STORE})
-        headers = {**_ALWAYS, "Cache-Control": "private, max-age=604800"}  # its address changes with the file
+            return RedirectResponse("/static/picture.svg", 302, {**_COMMON_HEADERS, **NO_STORE})
+        headers = {**_COMMON_HEADERS, "Cache-Control": "private, max-age=604800"}  # its address changes with the file
         return Response(data, 200, headers, kind)
 
 
@@ -102,7 +102,7 @@ async def send_file(request: Request, found: Reading, tag: str = "") -> Response
     etag = f'"{tag or cid.to_text(found.cid)}"'
     shown = type_of(found.name) if "show" in request.query_params else ""
     how = disposition(found.name, "inline" if shown else "attachment")
-    headers = {**_ALWAYS, "ETag": etag, "Accept-Ranges": "bytes", "Content-Disposition": how}
+    headers = {**_COMMON_HEADERS, "ETag": etag, "Accept-Ranges": "bytes", "Content-Disposition": how}
     if shown == PDF:
         headers["Content-Security-Policy"] = _FOR_PDF
     if status_of(request.headers, etag) == 304:
@@ -119,31 +119,31 @@ async def send_file(request: Request, found: Reading, tag: str = "") -> Response
     status, kind = 206 if is_part else 200, shown or "application/octet-stream"
     if request.method == "HEAD":
         return Response(None, status, headers, kind)
-    return StreamingResponse(await _begun(found.read(start, stop - start)), status, headers, kind)
+    return StreamingResponse(await _prefetch_first(found.read(start, stop - start)), status, headers, kind)
 
 
 async def send_tar(found: Reading, remark: str = "") -> Response:
     """Stream a folder as a tar archive, with `remark` added to its name. An error in the first piece becomes an error
     response; a later one can only cut the download off.
     """
-    headers = {**_ALWAYS, "Content-Disposition": disposition(f"{found.name}{remark}.tar")}
-    pieces = _in_words(write_tar(found, safe_name(found.name)))
-    return StreamingResponse(await _begun(pieces), 200, headers, "application/x-tar")
+    headers = {**_COMMON_HEADERS, "Content-Disposition": disposition(f"{found.name}{remark}.tar")}
+    pieces = _explain_errors(write_tar(found, safe_name(found.name)))
+    return StreamingResponse(await _prefetch_first(pieces), 200, headers, "application/x-tar")
 
 
-async def _begun(pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+async def _prefetch_first(pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
     """Read the first piece now, so that an error in it can still become an error page."""
     first = await anext(pieces, b"")
 
-    async def all_of_it() -> AsyncIterator[bytes]:
+    async def chained() -> AsyncIterator[bytes]:
         yield first
         async for piece in pieces:
             yield piece
 
-    return all_of_it()
+    return chained()
 
 
-async def _in_words(pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+async def _explain_errors(pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
     """Pass on the pieces of a tar archive, and turn a DagError into a RefusedError that tells the user what to do."""
     try:
         async for piece in pieces:

@@ -29,7 +29,7 @@ class Copies:
     """The content of the panel: a summary sentence, the backlogs, and two sparklines of the last hour."""
 
     def __init__(self, status: ClusterStatus, history: History) -> None:
-        lacking = sorted(
+        backlogged = sorted(
             (node for node in status.nodes if node.missing_bytes and node.liveness in UP),
             key=lambda node: (-node.missing_bytes, node.name),
         )
@@ -37,7 +37,7 @@ class Copies:
         self.is_well = status.stored_health in WELL
         self.queues = tuple(
             Queue(node.name, missing(node), percent(node.planned_count - node.missing_count, node.planned_count))
-            for node in lacking
+            for node in backlogged
         )
         """The backlogs of the online machines that lack blocks, largest first."""
         self.deficit_spark = history.deficit(status.unix_ms)

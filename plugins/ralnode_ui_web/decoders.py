@@ -127,7 +127,7 @@ class Decoders:
         decoder = self._take()
         self._busy.add(decoder)
         try:
-            made = await decoder.thumbnail(file)
+            encoded = await decoder.thumbnail(file)
         except BaseException:
             await decoder.close()
             raise
@@ -138,7 +138,7 @@ class Decoders:
             self._idle[decoder] = loop.call_later(bounds.DECODER_IDLE_SECONDS, self._retire, decoder)
         else:
             await decoder.close()
-        return made
+        return encoded
 
     def _take(self) -> Decoder:
         if not self._is_open:

@@ -19,7 +19,7 @@ from ralnode_ui_web.text_format import address, counted, natural
 
 _RANK: Final = {health: rank for rank, health in enumerate(reversed(Health))}
 _SHORT_MAX: Final = 100
-_WORDS: Final[Mapping[Health, str]] = {
+_HEALTH_LABELS: Final[Mapping[Health, str]] = {
     Health.HEALTHY: "{}",
     Health.FULL: "{}",
     Health.MOVING: "{}",
@@ -185,7 +185,9 @@ def short(status: ClusterStatus) -> tuple[State, ...]:
 def state(entry: EntryStatus) -> State:
     """Return the health label of a top-level file or folder."""
     fewest, *more = sorted({entry.copies, *entry.other_copies})
-    text = _WORDS[entry.health].format(f"{fewest} to {more[-1]} copies" if more else counted(fewest, "copy", "copies"))
+    text = _HEALTH_LABELS[entry.health].format(
+        f"{fewest} to {more[-1]} copies" if more else counted(fewest, "copy", "copies")
+    )
     if entry.is_folder and entry.health is Health.UNAVAILABLE:
         text = "not all can be opened"
     return State(entry.name, text, entry.health.value.replace(" ", "-"))

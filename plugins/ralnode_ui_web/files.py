@@ -26,7 +26,7 @@ from ralnode_ui_web.damaged import DamagedList
 from ralnode_ui_web.filelist import ORDER_NAMES, Query, is_listed, page_of, row_of, state
 from ralnode_ui_web.fragments import View
 from ralnode_ui_web.media import TEXT, type_of
-from ralnode_ui_web.replies import Replies, Views, go_to, trouble_of
+from ralnode_ui_web.replies import Replies, Views, error_reply_of, go_to
 from ralnode_ui_web.status_views import StatusViews
 from ralnode_ui_web.text_format import address, clock, listed, natural, sentence, version
 
@@ -168,7 +168,7 @@ class Files(Views):
             case _:
                 raise UsageError("tick some files first, and give a name to a new folder. Nothing was changed")
         self._node.note("info", f"{who.name}: {text}")
-        who.tell(sentence(text))
+        who.flash(sentence(text))
         return go_to(address("files", path))
 
     async def _check_has_trash(self, path: str) -> None:
@@ -186,18 +186,18 @@ class Files(Views):
         except NotFoundError:  # the file is inside a folder that was added by CID, or is an earlier version
             return go_to(address("content", path))
         versions = (await self._node.tree.history(path)).versions
-        before, mtime_ms, after = await self._beside(path)
-        asked = {holder.node for holder in found.holders}
+        before, mtime_ms, after = await self._neighbours(path)
+        answered = {holder.node for holder in found.holders}
         entries = {entry.name: entry for entry in self._node.status().entries}
         return self._status_views.tab(
             request, "file.html", View("files", path.partition("/")[0]), path=path, above=above(path), file=found, versions=versions,
             before=before, after=after, changed_ms=mtime_ms or found.changed_unix_ms,
             state=state(entries[path]) if path in entries else None, type=type_of(path), text=await self._text(path),
             map=blockmap.rows(found.holders),
-            silent=listed([node.name for node in self._node.status().nodes if node.id not in asked]),
+            silent=listed([node.name for node in self._node.status().nodes if node.id not in answered]),
         )  # fmt: skip
 
-    async def _beside(self, path: str) -> tuple[str, int, str]:
+    async def _neighbours(self, path: str) -> tuple[str, int, str]:
         """Return the previous file in the folder, this file's modification time in milliseconds, and the next file. The
         neighbours let users page through photos.
         """
@@ -249,7 +249,7 @@ class Files(Views):
                 raise UsageError("The block must be a number, 0 or higher.")
             answer = await self._node.command("plan_why", {"path": path, "index": int(index)})
         except RalnodeError as error:
-            problem, code = sentence(str(error)), trouble_of(error).status
+            problem, code = sentence(str(error)), error_reply_of(error).status
         return self._replies.page(
             request, "why.html", code, tab="files", answer=answer, problem=problem, path=path, index=index
         )

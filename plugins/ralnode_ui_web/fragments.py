@@ -34,13 +34,13 @@ class View(NamedTuple):
     may_change: bool = False
 
 
-class Seen:
+class SentFragments:
     """A hash of each fragment that one browser shows, so that only changes are sent to it."""
 
     def __init__(self) -> None:
         self._hashes: dict[str, int] = {}
 
-    def news(self, fragments: Fragments) -> Iterator[tuple[str, Markup]]:
+    def take_changed(self, fragments: Fragments) -> Iterator[tuple[str, Markup]]:
         """Yield the name and HTML of each fragment that has changed, and record it as shown."""
         for name, html in fragments.items():
             if self._hashes.get(name) != hash(html):

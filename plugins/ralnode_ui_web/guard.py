@@ -22,7 +22,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from ralnode.api import RalnodeError, UsageError
 from ralnode_ui_web.bounds import BODY_BYTES_MAX, BODY_SECONDS_MAX, FIELDS_MAX, SEND_SECONDS_MAX
 from ralnode_ui_web.hosts import Hosts
-from ralnode_ui_web.replies import Replies, Trouble, trouble_of
+from ralnode_ui_web.replies import ErrorReply, Replies, error_reply_of
 from ralnode_ui_web.visitors import Authenticator, Visitor
 
 HEADERS: Final = {
@@ -150,8 +150,8 @@ def log_failure(request: Request, error: Exception) -> None:
     """
     reason = error.__cause__ if isinstance(error, RuntimeError) else error  # Starlette wraps errors after the headers
     if request.state.has_answer_begun and isinstance(reason, (RalnodeError, OSError)):
-        asked = "a shared link" if request.url.path.startswith(SHARED) else request.url.path[:200]
-        _LOG.warning("the answer to %s was cut off: %s", asked, reason)
+        target = "a shared link" if request.url.path.startswith(SHARED) else request.url.path[:200]
+        _LOG.warning("the answer to %s was cut off: %s", target, reason)
     else:
         _LOG.error("internal error in the status page", exc_info=error)
 
@@ -174,46 +174,48 @@ class Guard:
         if scope["type"] != "http":
             await self._app(scope, receive, send)
             return
-        passage = _Passage(self._auth, scope, receive, send)
+        connection = _GuardedConnection(self._auth, scope, receive, send)
         request = Request(scope)
         request.state.who = Visitor("somebody", "")
         try:
-            trouble = await self._check(request, passage)
+            error_reply = await self._check(request, connection)
         except BodyError as error:
-            trouble = Trouble(error.status, str(error), {"Connection": "close"})
+            error_reply = ErrorReply(error.status, str(error), {"Connection": "close"})
         except RalnodeError as error:
-            trouble = trouble_of(error)
-        if trouble is None:
-            await self._app(scope, passage.receive, passage.send)
+            error_reply = error_reply_of(error)
+        if error_reply is None:
+            await self._app(scope, connection.receive, connection.send)
         else:
-            answer = self._replies.trouble(request, trouble) if isinstance(trouble, Trouble) else trouble
-            await answer(scope, receive, passage.send)
+            answer = (
+                self._replies.error_reply(request, error_reply) if isinstance(error_reply, ErrorReply) else error_reply
+            )
+            await answer(scope, receive, connection.send)
 
-    async def _check(self, request: Request, passage: _Passage) -> Any:
-        """Return None if the request may pass, or else the `Trouble` or response to send instead."""
+    async def _check(self, request: Request, connection: _GuardedConnection) -> Any:
+        """Return None if the request may pass, or else the `ErrorReply` or response to send instead."""
         method = request.method
         if not self._hosts.is_ours(request.headers.get("host", "")):
             text = "ralnode does not accept this host name. Use the IP address, or add the name to [ui.web] hosts."
-            return Trouble(421, text, links=())
+            return ErrorReply(421, text, links=())
         if method not in (*_SAFE, "POST", "PUT"):
-            return Trouble(405, "Only GET, HEAD, POST and PUT.", {"Allow": "GET, HEAD, POST, PUT"})
+            return ErrorReply(405, "Only GET, HEAD, POST and PUT.", {"Allow": "GET, HEAD, POST, PUT"})
         who = self._auth.recognise(request.scope)
         if who is None:
-            return Trouble(401, "This key does not exist or has expired.", {"WWW-Authenticate": "Bearer"})
-        request.state.who = passage.who = who
-        if method not in _SAFE and not who.by_token and (text := self._foreign(request)):
-            return Trouble(403, f"{text} Nothing was changed.")
+            return ErrorReply(401, "This key does not exist or has expired.", {"WWW-Authenticate": "Bearer"})
+        request.state.who = connection.who = who
+        if method not in _SAFE and not who.by_token and (text := self._cross_site_reason(request)):
+            return ErrorReply(403, f"{text} Nothing was changed.")
         needed = needed_scope(method, request.url.path)
         if not who.may(needed):
             if needed == "admin" and who.is_signed_in:
-                return Trouble(403, "Only an admin can do that, and you are signed in as a viewer.")
-            lacking = Trouble(403, "This key does not have permission for that.")
-            return lacking if who.by_token else self._replies.sign_in_first(request)
+                return ErrorReply(403, "Only an admin can do that, and you are signed in as a viewer.")
+            forbidden = ErrorReply(403, "This key does not have permission for that.")
+            return forbidden if who.by_token else self._replies.sign_in_first(request)
         if method in _SAFE or request.url.path in _UPLOADS:  # upload_views.py takes those bodies
             return None
-        return await _take_body(request, passage.receive)
+        return await _take_body(request, connection.receive)
 
-    def _foreign(self, request: Request) -> str:
+    def _cross_site_reason(self, request: Request) -> str:
         """Return the reason why a request does not come from this site's own pages, or "" if it does."""
         headers = request.headers
         origin = headers.get("origin") or headers.get("referer", "")
@@ -223,14 +225,14 @@ class Guard:
         return "" if is_same else "This came from another site."
 
 
-async def _take_body(request: Request, receive: Receive) -> Trouble | None:
-    """Parse a form or JSON body into `request.state.form`. Return a `Trouble` for any other content type. Raises
+async def _take_body(request: Request, receive: Receive) -> ErrorReply | None:
+    """Parse a form or JSON body into `request.state.form`. Return a `ErrorReply` for any other content type. Raises
     BodyError for a bad body.
     """
     kind = request.headers.get("content-type", "").partition(";")[0].strip().lower()
     body = await read_body(receive, request.headers.get("content-length"))
     if body and kind not in _PARSERS:
-        return Trouble(415, f"Send a form or JSON ({', '.join(_PARSERS)}).")
+        return ErrorReply(415, f"Send a form or JSON ({', '.join(_PARSERS)}).")
     request.state.form = _PARSERS[kind](body) if kind in _PARSERS else Form()
     return None
 
@@ -238,7 +240,7 @@ async def _take_body(request: Request, receive: Receive) -> Trouble | None:
 _PARSERS: Final = {"application/x-www-form-urlencoded": parse_form, "application/json": parse_json}
 
 
-class _Passage:
+class _GuardedConnection:
     """The wrapper around one request's ASGI `receive` and `send`. It adds the security headers, disconnects a client
     that stops reading, and ends a live stream when its session ends.
     """

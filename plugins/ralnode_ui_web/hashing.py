@@ -51,7 +51,7 @@ def parse_record(known: Mapping[str, Any]) -> tuple[int, int, int, bytes, bytes]
     return n, r, p, salt, wanted
 
 
-NOBODY: Final = {"n": _N, "r": _R, "p": _P, "salt": "00" * 16, "hash": "00" * 32}
+DUMMY_RECORD: Final = {"n": _N, "r": _R, "p": _P, "salt": "00" * 16, "hash": "00" * 32}
 """A dummy record that is checked when a role has no password, so that the response time does not reveal this."""
 
 

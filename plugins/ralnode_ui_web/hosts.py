@@ -69,11 +69,11 @@ class Hosts:
             return False
         if (name, port) in self._configured:
             return True
-        asked, asked_port = split_host(host_header)
-        if name == asked and self.is_ours(host_header):
+        host, host_port = split_host(host_header)
+        if name == host and self.is_ours(host_header):
             # A proxy that terminates TLS passes on a Host header without a port, whichever scheme it uses towards this
             # page.
-            return port == (asked_port or _PORTS.get(scheme, 0)) or (asked_port == 0 and port == _PORTS[parts.scheme])
+            return port == (host_port or _PORTS.get(scheme, 0)) or (host_port == 0 and port == _PORTS[parts.scheme])
         return port == _PORTS[parts.scheme] and (name, 0) in self._configured
 
 

@@ -128,13 +128,13 @@ class JsonApi:
         return self._status
 
 
-def _fits(entry: EntryStatus, words: str, health: str) -> bool:
-    """Tell whether an entry's name contains `words` and its health is `health`. An empty filter matches everything."""
-    if len(words) > QUERY_CHARS_MAX:
+def _fits(entry: EntryStatus, search: str, health: str) -> bool:
+    """Tell whether an entry's name contains `search` and its health is `health`. An empty filter matches everything."""
+    if len(search) > QUERY_CHARS_MAX:
         raise UsageError(f"q has more than {QUERY_CHARS_MAX} characters")
     if health and entry.health.value != health:
         return False
-    return words.casefold() in entry.name.casefold()
+    return search.casefold() in entry.name.casefold()
 
 
 def _line(event: EventLine) -> str:

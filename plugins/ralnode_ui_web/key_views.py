@@ -38,23 +38,23 @@ class KeyViews(Views):
             return self._page(request, 400, "Choose whether it may write or only read. Nothing was changed.")
         params = {"action": "add", "name": name, "scopes": [scope], "folder": folder}
         try:
-            made = await self._node.command("token", params)
+            created = await self._node.command("token", params)
         except RalnodeError as error:
             return self._page(request, status_of(error), sentence(str(error)))
         self._node.note("info", f"{request.state.who.name} created the key {name}")
-        return self._page(request, made=made)
+        return self._page(request, created=created)
 
     async def remove(self, request: Request) -> Response:
         name, who = request.state.form.text("name"), request.state.who
         await self._node.command("token", {"action": "remove", "name": name})
         self._node.note("info", f"{who.name} removed the key {name}")
-        who.tell(f"The key {name} was removed.")
+        who.flash(f"The key {name} was removed.")
         return go_to("/account/keys")
 
     def _page(
-        self, request: Request, status: int = 200, problem: str = "", made: Mapping[str, Any] | None = None
+        self, request: Request, status: int = 200, problem: str = "", created: Mapping[str, Any] | None = None
     ) -> Response:
         keys = sorted((key.name, key.scope, key.folder) for key in self._node.program_keys().values())
         return self._replies.page(
-            request, "keys.html", status, tab="files", keys=keys, scopes=_SCOPES, problem=problem, made=made
+            request, "keys.html", status, tab="files", keys=keys, scopes=_SCOPES, problem=problem, created=created
         )

@@ -25,7 +25,7 @@ _DURATIONS: Final = {"1h": "an hour", "1d": "a day", "7d": "a week", "30d": "30 
 _USUAL: Final = "7d"
 
 
-class Linking(Views):
+class LinkAdminViews(Views):
     """The routes under /account/links. The guard admits only admins there."""
 
     def routes(self) -> list[Route]:
@@ -45,38 +45,38 @@ class Linking(Views):
         except ValueError as error:
             return await self._page(request, 400, path=path, problem=sentence(f"{error}. Nothing was changed"))
         try:
-            made = await self._node.command("link_add", {"path": path, "expires_seconds": seconds})
+            created = await self._node.command("link_add", {"path": path, "expires_seconds": seconds})
         except RalnodeError as error:
             return await self._page(request, status_of(error), path=path, problem=sentence(str(error)))
-        self._node.note("info", f"{who.name} created the link {made['id']}")
-        return await self._page(request, made={**made, **_as_reached(request, who, made)})
+        self._node.note("info", f"{who.name} created the link {created['id']}")
+        return await self._page(request, created={**created, **_as_reached(request, who, created)})
 
     async def remove(self, request: Request) -> Response:
         who = request.state.who
         removed = await self._node.command("link_remove", {"link": request.state.form.text("link")})
         self._node.note("info", f"{who.name} revoked the link {removed['id']}")
-        who.tell(f"The link to {removed['path']} was revoked.")
+        who.flash(f"The link to {removed['path']} was revoked.")
         return go_to("/account/links")
 
     async def _page(self, request: Request, status: int = 200, **values: Any) -> Response:
         links = (await self._node.command("link_list", {}))["links"]
         return self._replies.page(
             request, "links.html", status, tab="files", links=links, durations=_DURATIONS, usual=_USUAL,
-            **{"path": "", "problem": "", "made": None, **values},
+            **{"path": "", "problem": "", "created": None, **values},
         )  # fmt: skip
 
 
-def _as_reached(request: Request, who: Visitor, made: Mapping[str, Any]) -> dict[str, str]:
+def _as_reached(request: Request, who: Visitor, created: Mapping[str, Any]) -> dict[str, str]:
     """Return the fields that rewrite a new link to the origin that the admin's browser used, or nothing to keep the
     node's own URL.
 
     For a browser on another device, that origin is known to work and may belong to a proxy. The guard has checked it.
     An IP address never replaces the name in the certificate.
     """
-    origin, own = request.headers.get("origin", ""), urlsplit(made["url"])
+    origin, own = request.headers.get("origin", ""), urlsplit(created["url"])
     if who.is_local or who.by_token or not origin:
         return {}
-    is_certified = own.scheme == "https" and not made["warning"] and not is_ip(own.hostname or "")
+    is_certified = own.scheme == "https" and not created["warning"] and not is_ip(own.hostname or "")
     if is_certified and is_ip(urlsplit(origin).hostname or ""):
         return {}
     return {"url": origin + own.path, "warning": ""}

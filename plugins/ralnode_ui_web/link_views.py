@@ -63,12 +63,12 @@ class LinkViews(Views):
             return self._problem(request, 503)
 
     async def _answer(self, request: Request, found: Reading, secret: str, rest: str) -> Response:
-        asked, is_folder = request.query_params, found.kind == "directory"
-        if "download" in asked and is_folder:
+        arguments, is_folder = request.query_params, found.kind == "directory"
+        if "download" in arguments and is_folder:
             return await send_tar(found)
-        if "download" in asked:  # hide the CID: an IPFS gateway would serve it after the link has ended
+        if "download" in arguments:  # hide the CID: an IPFS gateway would serve it after the link has ended
             return await send_file(request, found, hashing.digest(secret + found.cid.hex()))
-        number = parse_number(asked.get("page", "1"), "page", 1, _PAGES_MAX)
+        number = parse_number(arguments.get("page", "1"), "page", 1, _PAGES_MAX)
         entries = await self._page_of(found, number) if is_folder else []
         here = SHARED + quoted(f"{secret}/{rest}" if rest else secret)
         return self._replies.page(

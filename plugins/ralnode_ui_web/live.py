@@ -39,7 +39,7 @@ class Live:
         """The number of open streams of each visitor."""
         self._node = node
         self._log = log
-        self._looked = asyncio.Event()
+        self._refreshed = asyncio.Event()
         self._arrived = asyncio.Event()
 
     @contextlib.contextmanager
@@ -56,7 +56,7 @@ class Live:
     async def after(self, version: int) -> int:
         """Wait for a sample later than `version`, and return its number."""
         while self.version <= version:
-            await self._looked.wait()
+            await self._refreshed.wait()
         return self.version
 
     async def run(self) -> None:
@@ -71,7 +71,7 @@ class Live:
                 await asyncio.sleep(IDLE_SECONDS)
 
     async def _idle(self) -> None:
-        self._look()
+        self._refresh()
         self._arrived.clear()
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(self._arrived.wait(), IDLE_SECONDS)
@@ -82,7 +82,7 @@ class Live:
             try:
                 while self.viewers:
                     began = time.monotonic()
-                    self._look()
+                    self._refresh()
                     await asyncio.sleep(max(REST_SECONDS_MIN, _REST_FACTOR * (time.monotonic() - began)))
                     await asyncio.wait({change}, timeout=TICK_SECONDS)
                     if change.done():
@@ -92,9 +92,9 @@ class Live:
                 change.cancel()
                 await asyncio.gather(change, return_exceptions=True)
 
-    def _look(self) -> None:
+    def _refresh(self) -> None:
         self.status = self._node.status()
         self.history.note(self.status)
         self.version += 1
-        looked, self._looked = self._looked, asyncio.Event()
-        looked.set()
+        refreshed, self._refreshed = self._refreshed, asyncio.Event()
+        refreshed.set()

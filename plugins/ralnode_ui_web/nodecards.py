@@ -72,9 +72,9 @@ def online_summary(status: ClusterStatus) -> str:
         return f"{up} of {len(status.nodes)} {unit}s online, on one machine"
     machines = by_host(status.nodes)
     online = [each for each in machines if each.online_count]
-    said = f"{len(online)} of {counted(len(machines), 'machine', 'machines')} online"
+    summary = f"{len(online)} of {counted(len(machines), 'machine', 'machines')} online"
     missing_count = sum(len(each.nodes) - each.online_count for each in online)
-    return f"{said}, {counted(missing_count, 'disk', 'disks')} offline" if missing_count else said
+    return f"{summary}, {counted(missing_count, 'disk', 'disks')} offline" if missing_count else summary
 
 
 def _page_url(node: NodeStatus, status: ClusterStatus) -> str:

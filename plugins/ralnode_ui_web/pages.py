@@ -30,7 +30,7 @@ _ICONS: Final = {
 }
 
 
-class Truth:
+class Headline:
     """The headline at the top of each tab: the pool's health in one sentence."""
 
     def __init__(self, status: ClusterStatus) -> None:
@@ -53,7 +53,7 @@ class Page:
     def __init__(self, status: ClusterStatus, history: History) -> None:
         self.status = status
         self.me = next((node for node in status.nodes if node.is_me), None)
-        self.truth = Truth(status)
+        self.truth = Headline(status)
         self.nodes = cards(status)
         self.copies = Copies(status, history)
         self.short = short(status)
@@ -66,16 +66,16 @@ class Page:
 
 def make_templates() -> Environment:
     """Return the Jinja environment, with autoescaping and the filters for numbers, times and URLs."""
-    made = Environment(
+    environment = Environment(
         loader=FileSystemLoader(Path(__file__).parent / "templates"), autoescape=True, undefined=StrictUndefined,
         trim_blocks=True,
     )  # fmt: skip
-    made.filters.update(
+    environment.filters.update(
         size=format_size, counted=counted, clock=clock, day=day, iso=iso, moved=moved, marked=marked, quoted=quoted
     )
-    made.filters.update(keep=format_keep, quota_use=format_quota_use, change=format_change)
-    made.globals.update(address=address, version=version)
-    return made
+    environment.filters.update(keep=format_keep, quota_use=format_quota_use, change=format_change)
+    environment.globals.update(address=address, version=version)
+    return environment
 
 
 def moved(change: PlanChange) -> str:

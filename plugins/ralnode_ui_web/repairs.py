@@ -53,12 +53,12 @@ def _unreadable(status: ClusterStatus) -> Iterator[Repair]:
     if not lost:
         return
     is_any_away = any(node.liveness is Liveness.DEAD for node in status.nodes)
-    hope = (
+    advice = (
         "The top of this page says which machine to switch on"
         if is_any_away
         else "If you still have the file, add it again"
     )
-    text = f"{listed([entry.name for entry in lost])}: parts are on no machine that is online. {hope}."
+    text = f"{listed([entry.name for entry in lost])}: parts are on no machine that is online. {advice}."
     yield Repair("error", "Some files cannot be opened", text, "/damaged", "Show them")
 
 
@@ -102,14 +102,18 @@ def _room(status: ClusterStatus) -> Iterator[Repair]:
             text = f"{format_size(status.storable_bytes)} more can be stored. Raise a capacity, add a machine, or remove files."
             yield Repair("warning", "Almost no free space", text)
         return
-    lacking = status.deficit_bytes - left_bytes(status)
-    title = f"No room for {format_size(lacking)} of copies"
+    shortfall_bytes = status.deficit_bytes - left_bytes(status)
+    title = f"No room for {format_size(shortfall_bytes)} of copies"
     # More capacity helps only on a node that does not hold everything yet, because two replicas on one node count as
     # one.
-    fit = [node for node in _up(status) if node.copy_bytes + lacking <= kept_bytes and _spare_bytes(node) >= lacking]
+    fit = [
+        node
+        for node in _up(status)
+        if node.copy_bytes + shortfall_bytes <= kept_bytes and _spare_bytes(node) >= shortfall_bytes
+    ]
     if fit:
         node = max(fit, key=_spare_bytes)
-        text = f"The disk of {node.name} has room: raise its capacity to at least {format_size(node.capacity_bytes + lacking)}."
+        text = f"The disk of {node.name} has room: raise its capacity to at least {format_size(node.capacity_bytes + shortfall_bytes)}."
         yield _capacity_repair(node, title, text)
     else:
         yield Repair("warning", title, "Add a machine, free up disk space, or remove files.")

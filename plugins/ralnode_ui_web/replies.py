@@ -59,7 +59,7 @@ _TITLES: Final = {
 
 
 @dataclass(frozen=True, slots=True)
-class Trouble:
+class ErrorReply:
     """An error response that is not rendered yet. `kind` and `exit_code` go into the JSON form. `links` are pairs of
     path and label for the HTML form.
     """
@@ -80,9 +80,9 @@ def status_of(error: RalnodeError) -> int:
     return next((status for kind, status in _STATUS if isinstance(error, kind)), 500)
 
 
-def trouble_of(error: RalnodeError) -> Trouble:
+def error_reply_of(error: RalnodeError) -> ErrorReply:
     headers = {"Retry-After": "5"} if isinstance(error, UnavailableError) else None
-    return Trouble(status_of(error), f"{error}", headers, type(error).__name__, error.exit_code)
+    return ErrorReply(status_of(error), f"{error}", headers, type(error).__name__, error.exit_code)
 
 
 def wants_json(request: Request) -> bool:
@@ -116,14 +116,14 @@ class Replies:
         html = self._templates.get_template(template).render({"tab": "", **values, "who": request.state.who})
         return HTMLResponse(html.encode("utf-8", "backslashreplace"), http_status, NO_STORE)
 
-    def trouble(self, request: Request, trouble: Trouble) -> Response:
-        headers = {**NO_STORE, **(trouble.headers or {})}
+    def error_reply(self, request: Request, error_reply: ErrorReply) -> Response:
+        headers = {**NO_STORE, **(error_reply.headers or {})}
         if wants_json(request):
-            table = {"error": trouble.text, "class": trouble.kind, "exit_code": trouble.exit_code}
-            return as_json(table, trouble.status, headers)
+            table = {"error": error_reply.text, "class": error_reply.kind, "exit_code": error_reply.exit_code}
+            return as_json(table, error_reply.status, headers)
         answer = self.page(
-            request, "message.html", trouble.status, status=trouble.status, title=trouble.title,
-            text=sentence(trouble.text), level="error", links=trouble.links,
+            request, "message.html", error_reply.status, status=error_reply.status, title=error_reply.title,
+            text=sentence(error_reply.text), level="error", links=error_reply.links,
         )  # fmt: skip
         answer.headers.update(headers)
         return answer
@@ -132,12 +132,12 @@ class Replies:
         """Redirect a browser to the sign-in form. Programs and attempted changes get status 401 instead."""
         if wants_json(request) or request.method not in ("GET", "HEAD") or request.url.path == "/metrics":
             text = "Sign in, or send a key (ralnode key add): Authorization: Bearer ral_…"
-            return self.trouble(
+            return self.error_reply(
                 request,
-                Trouble(401, text, {"WWW-Authenticate": 'Bearer realm="ralnode"'}, links=(("/sign-in", "Sign in"),)),
+                ErrorReply(401, text, {"WWW-Authenticate": 'Bearer realm="ralnode"'}, links=(("/sign-in", "Sign in"),)),
             )
-        asked = request.url.path + (f"?{request.url.query}" if request.url.query else "")
-        return go_to(f"/sign-in?next={quote(asked, safe='')}")
+        target = request.url.path + (f"?{request.url.query}" if request.url.query else "")
+        return go_to(f"/sign-in?next={quote(target, safe='')}")
 
 
 class Views:

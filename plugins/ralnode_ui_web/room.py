@@ -58,23 +58,23 @@ def _reasons(status: ClusterStatus, live: list[Machine], copies: int) -> list[st
     are = "is" if len(live) == 1 else "are"
     if copies < status.default_copies:
         return [f"Each copy needs its own {unit}, and only {machines} {are} online."]
-    said = [f"{machines} {are} online, with room for {format_size(free)}."]
+    sentences = [f"{machines} {are} online, with room for {format_size(free)}."]
     if copies > 1:
         differs = any(entry.other_copies or entry.copies != status.default_copies for entry in status.entries)
         subject = "By default a file" if differs else "Each file"
         times = "twice" if copies == 2 else f"{copies} times"
-        said.append(f"{subject} takes up {times} its size: it is stored on {copies} {unit}s.")
+        sentences.append(f"{subject} takes up {times} its size: it is stored on {copies} {unit}s.")
         unpaired = live[0].free_bytes - status.storable_bytes - status.deficit_bytes
         if unpaired > 0:
             which = "the second copy" if copies == 2 else "the other copies"
-            said.append(
+            sentences.append(
                 f"{format_size(unpaired)} on {live[0].name} can't be used: no other {unit} has room for {which}."
             )
     if status.upload_bytes:
-        said.append(f"Unfinished uploads take {format_size(status.upload_bytes)}.")
+        sentences.append(f"Unfinished uploads take {format_size(status.upload_bytes)}.")
     if status.deficit_bytes:
-        said.append(f"Copies still to be made need {format_size(status.deficit_bytes)}.")
-    said += [
+        sentences.append(f"Copies still to be made need {format_size(status.deficit_bytes)}.")
+    sentences += [
         f"The disk of {node.name} has only {format_size(node.disk_free_bytes)} free, although its capacity allows another "
         f"{format_size(left)}."
         for machine in live
@@ -86,15 +86,15 @@ def _reasons(status: ClusterStatus, live: list[Machine], copies: int) -> list[st
         offline = "that is offline is" if len(gone) == 1 else "that are offline are"
         is_shared = len(by_host(status.nodes)) < len(status.nodes)
         what = "disk" if is_shared and unit == "machine" else unit
-        said.append(f"{counted(len(gone), what, f'{what}s')} {offline} not counted.")
-    return said
+        sentences.append(f"{counted(len(gone), what, f'{what}s')} {offline} not counted.")
+    return sentences
 
 
 def _shares(live: list[Machine]) -> tuple[Share, ...]:
-    free, made, at = max(1, sum(machine.free_bytes for machine in live)), [], 0
+    free, shares, at = max(1, sum(machine.free_bytes for machine in live)), [], 0
     for number, machine in enumerate(live):
         width = 1000 * machine.free_bytes // free
         if width:
-            made.append(Share(machine.name, format_size(machine.free_bytes), at, width, number % 4))
+            shares.append(Share(machine.name, format_size(machine.free_bytes), at, width, number % 4))
             at += width
-    return tuple(made)
+    return tuple(shares)

@@ -91,7 +91,7 @@ class WebUi:
         self._moving: asyncio.Task[None] | None = None
         self._following: asyncio.Task[None] | None = None
         self._move_lock = asyncio.Lock()
-        self._complaints: dict[str, str] = {}
+        self._adoption_errors: dict[str, str] = {}
         """For each role, the last error in adopting the pool's password, so that each error is logged only once."""
 
     @property
@@ -203,13 +203,13 @@ class WebUi:
         for role in ROLES:
             try:
                 await self._accounts.adopt(role, self._password_adopted)
-                self._complaints.pop(role, None)
+                self._adoption_errors.pop(role, None)
             except UnavailableError:
                 return  # the node is starting or stopping
             except RalnodeError as error:
-                if self._complaints.get(role) != str(error):
+                if self._adoption_errors.get(role) != str(error):
                     self._context.node.note("error", f"the status page: {error}")
-                self._complaints[role] = str(error)
+                self._adoption_errors[role] = str(error)
 
     def _password_adopted(self, role: str) -> None:
         self._auth.sessions.end_role(role)

@@ -40,9 +40,9 @@ class Sessions:
         self._expire(now)
         while len(self._open) >= SESSIONS_MAX:
             self._end(min(self._open, key=lambda key: self._open[key].used_at))
-        made = hashing.new_secret()
-        self._open[hashing.digest(made)] = Session(role, now, now)
-        return made
+        session_id = hashing.new_secret()
+        self._open[hashing.digest(session_id)] = Session(role, now, now)
+        return session_id
 
     def find(self, session_id: str, now: float) -> Session | None:
         """Return the open session with this id, if any, and mark it as used."""

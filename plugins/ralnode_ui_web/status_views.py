@@ -22,7 +22,7 @@ from starlette.routing import Route
 
 from ralnode.api import NodeApi, NotFoundError, qr
 from ralnode_ui_web.bounds import STREAMS_PER_VISITOR_MAX
-from ralnode_ui_web.fragments import Fragments, Seen, View, fragments_of
+from ralnode_ui_web.fragments import Fragments, SentFragments, View, fragments_of
 from ralnode_ui_web.live import Live
 from ralnode_ui_web.nodecards import cards
 from ralnode_ui_web.options import WebOptions
@@ -45,7 +45,7 @@ class StatusViews(Views):
         super().__init__(node, replies)
         self._options = options
         self._templates = templates
-        self._shown: OrderedDict[str, Seen] = OrderedDict()
+        self._shown: OrderedDict[str, SentFragments] = OrderedDict()
         self._rendered: tuple[int, dict[View, Fragments]] = (0, {})
         self._task: asyncio.Task[None] | None = None
 
@@ -101,9 +101,9 @@ class StatusViews(Views):
         """Return the URL of a page's stream. Its ticket identifies the fragments that the page already shows, so the
         stream sends only later changes.
         """
-        seen, ticket = Seen(), secrets.token_urlsafe(9)
-        list(seen.news(part))
-        self._shown[ticket] = seen
+        sent, ticket = SentFragments(), secrets.token_urlsafe(9)
+        list(sent.take_changed(part))
+        self._shown[ticket] = sent
         while len(self._shown) > _REMEMBERED_PAGES_MAX:
             self._shown.popitem(last=False)
         given = {"since": ticket, "tab": view.tab, "entry": view.entry}
@@ -117,12 +117,12 @@ class StatusViews(Views):
         if viewers.total() >= self._options.viewers_max or viewers[who.name] >= STREAMS_PER_VISITOR_MAX:
             return PlainTextResponse("Too many browsers have this page open.\n", 503, {"Retry-After": "30"})
         # A ticket is valid once. A browser that reconnects with it may have missed events, so it gets every fragment.
-        seen = self._shown.pop(query.get("since", ""), None) or Seen()
+        sent = self._shown.pop(query.get("since", ""), None) or SentFragments()
         view = View(query.get("tab", ""), query.get("entry", ""), may_change=who.may_change)
         headers = {**NO_STORE, "X-Accel-Buffering": "no"}
-        return StreamingResponse(self._follow(who.name, view, seen), media_type="text/event-stream", headers=headers)
+        return StreamingResponse(self._follow(who.name, view, sent), media_type="text/event-stream", headers=headers)
 
-    async def _follow(self, who: str, view: View, seen: Seen) -> AsyncIterator[str]:
+    async def _follow(self, who: str, view: View, sent: SentFragments) -> AsyncIterator[str]:
         with self.live.viewer(who):
             version = self.live.version
             yield "retry: 2000\n\n"
@@ -132,7 +132,7 @@ class StatusViews(Views):
                 except TimeoutError:
                     pass
                 else:
-                    for name, html in seen.news(self._fragments(view)):
+                    for name, html in sent.take_changed(self._fragments(view)):
                         yield _event(name, html)
                 yield _event("beat", "")
 

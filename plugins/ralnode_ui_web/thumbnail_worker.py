@@ -83,9 +83,9 @@ def thumbnail(data: bytes, pixels_max: int) -> bytes:
     image.info = {}
     image.getexif()[ExifTags.Base.Orientation] = orientation
     ImageOps.exif_transpose(image, in_place=True)
-    made = io.BytesIO()
-    image.save(made, "WEBP", quality=_QUALITY, method=2, exif=b"")
-    return made.getvalue()
+    encoded = io.BytesIO()
+    image.save(encoded, "WEBP", quality=_QUALITY, method=2, exif=b"")
+    return encoded.getvalue()
 
 
 def _decoded(data: bytes, pixels_max: int) -> Image.Image:

@@ -31,7 +31,7 @@ class Thumbnails:
     def __init__(self, node: NodeApi) -> None:
         self._node = node
         self.decoders = Decoders()
-        self._turns = asyncio.Semaphore(bounds.DECODERS_MAX)
+        self._decoder_slots = asyncio.Semaphore(bounds.DECODERS_MAX)
         self._locks: WeakValueDictionary[bytes, asyncio.Lock] = WeakValueDictionary()
         self._waiting_count = 0
         self._failed: dict[bytes, None] = {}
@@ -51,22 +51,22 @@ class Thumbnails:
             if cached := await self._node.load_cached(_OWNER, file.cid):
                 return cached
             try:
-                made = await self._make(file, is_abandoned)
+                encoded = await self._make(file, is_abandoned)
             except PictureError as error:
                 _LOG.info("no thumbnail for %r: %s", file.name[:200], error)
                 self._failed[file.cid] = None
                 if len(self._failed) > bounds.FAILED_PICTURES_MAX:
                     del self._failed[next(iter(self._failed))]
                 return b""
-            await self._node.save_cached(_OWNER, file.cid, made)
-            return made
+            await self._node.save_cached(_OWNER, file.cid, encoded)
+            return encoded
 
     async def _make(self, file: Reading, is_abandoned: Callable[[], Awaitable[bool]]) -> bytes:
         if self._waiting_count >= bounds.PICTURES_WAITING_MAX:
             raise UnavailableError("too many pictures are waiting")
         self._waiting_count += 1
         try:
-            async with self._turns:
+            async with self._decoder_slots:
                 if await is_abandoned():
                     raise UnavailableError("nobody waits for this picture any more")
                 return await self.decoders.thumbnail(file)

@@ -33,7 +33,16 @@ from ralnode.api.limits import FORBIDDEN_IN_NAMES
 from ralnode.api.quantities import format_size
 from ralnode_ui_web.bounds import DRAIN_BYTES_MAX, DRAIN_SECONDS_MAX, UPLOAD_STALL_SECONDS, UPLOADS_MAX
 from ralnode_ui_web.multipart import MultipartReader, boundary_of
-from ralnode_ui_web.replies import ForbiddenError, Replies, Trouble, Views, as_json, go_to, trouble_of, wants_json
+from ralnode_ui_web.replies import (
+    ErrorReply,
+    ForbiddenError,
+    Replies,
+    Views,
+    as_json,
+    error_reply_of,
+    go_to,
+    wants_json,
+)
 from ralnode_ui_web.visitors import Visitor
 
 _FOLDER: Final = "there is a folder called {}. Nothing was stored. Give the file another name"
@@ -42,7 +51,7 @@ _REFUSAL_SECONDS: Final = 120.0
 _BOTH: Final = "Another file is called {}, so this one is kept as {}."
 
 
-class Uploading(Views):
+class UploadViews(Views):
     """The routes /actions/upload and /api/v1/upload."""
 
     def __init__(self, node: NodeApi, replies: Replies) -> None:
@@ -65,7 +74,7 @@ class Uploading(Views):
         shows no reason.
         """
         content = _content(request.query_params)
-        if await self._is_there(content):
+        if await self._is_stored(content):
             return as_json({"offset": content.size_bytes, "refusal": "", "is_there": True})
         offset = await self._node.resume_offset(content)
         refusal = await self._refusal(request.state.who, content, offset)
@@ -80,7 +89,7 @@ class Uploading(Views):
         """
         length = request.headers.get("content-length", "")
         if not length.isdigit():
-            return self._replies.trouble(request, Trouble(411, "The request needs a Content-Length."))
+            return self._replies.error_reply(request, ErrorReply(411, "The request needs a Content-Length."))
         query, pieces = request.query_params, _pieces(request)
         content = None
         try:
@@ -91,7 +100,7 @@ class Uploading(Views):
                 now = time.monotonic()
                 self._refusals = {key: each for key, each in self._refusals.items() if each[0] > now}
                 self._refusals[_attempt(content)] = now + _REFUSAL_SECONDS, str(error)
-            return self._replies.trouble(request, trouble_of(error))
+            return self._replies.error_reply(request, error_reply_of(error))
         return as_json(answer, 201)
 
     async def form(self, request: Request) -> Response:
@@ -101,12 +110,12 @@ class Uploading(Views):
             return await self._form(request, pieces)
         except RalnodeError as error:
             await _drain(pieces)
-            return self._replies.trouble(request, trouble_of(error))
+            return self._replies.error_reply(request, error_reply_of(error))
 
     async def _form(self, request: Request, pieces: AsyncIterator[bytes]) -> Response:
         length = request.headers.get("content-length", "")
         if not length.isdigit():
-            return self._replies.trouble(request, Trouble(411, "The request needs a Content-Length."))
+            return self._replies.error_reply(request, ErrorReply(411, "The request needs a Content-Length."))
         reader = MultipartReader(pieces, boundary_of(request.headers.get("content-type", "")))
         fields: dict[str, str] = {}
         while (part := await reader.next_part()) is not None:
@@ -123,7 +132,9 @@ class Uploading(Views):
             added = await self._add(request.state.who, _content(query), _only_file(reader))
             if wants_json(request):
                 return as_json({"added": [added]}, 201)
-            request.state.who.tell(added["note"] or f"Added {added['name']} ({format_size(int(added['size_bytes']))}).")
+            request.state.who.flash(
+                added["note"] or f"Added {added['name']} ({format_size(int(added['size_bytes']))})."
+            )
             return go_to(fields.get("back", "/files"))
         raise UsageError("no file was chosen. Nothing was stored")
 
@@ -138,7 +149,7 @@ class Uploading(Views):
         if time.monotonic() < until:
             return reason
         try:
-            _check_allowed(who, content, await self._there(_path(content)))
+            _check_allowed(who, content, await self._stat_or_none(_path(content)))
             with suppress(EOFError):
                 await self._node.tree.stage(
                     _no_content(), is_part=True, path=_path(content), size_bytes=content.size_bytes - offset
@@ -147,18 +158,21 @@ class Uploading(Views):
             return str(error)
         return ""
 
-    async def _is_there(self, content: Content) -> bool:
+    async def _is_stored(self, content: Content) -> bool:
         """Tell whether a file with this size and modification time is already stored, under its own name or a numbered
         name from an earlier upload.
         """
         paths = numbered_paths(_path(content._replace(folder=await self._node.tree.resolve(content.folder))))
-        while there := await self._there(next(paths)):
-            is_same = (there.size_bytes, there.facts.mtime_ms * 1_000_000) == (content.size_bytes, content.mtime_ns)
-            if is_same or there.is_folder or not content.keeps_both:
+        while existing := await self._stat_or_none(next(paths)):
+            is_same = (existing.size_bytes, existing.facts.mtime_ms * 1_000_000) == (
+                content.size_bytes,
+                content.mtime_ns,
+            )
+            if is_same or existing.is_folder or not content.keeps_both:
                 return is_same
         return False
 
-    async def _there(self, path: str) -> Item | None:
+    async def _stat_or_none(self, path: str) -> Item | None:
         """Return the item at a path, or None."""
         try:
             return await self._node.tree.stat(path)
@@ -170,7 +184,7 @@ class Uploading(Views):
             raise UnavailableError(f"{UPLOADS_MAX} uploads are running; try again when one has finished")
         self._running += 1
         try:
-            _check_allowed(who, content, await self._there(_path(content)))
+            _check_allowed(who, content, await self._stat_or_none(_path(content)))
             if who.only_adds:  # another file may take the name during the upload
                 content = content._replace(keeps_both=True)
             added = await self._node.add(content, pieces)
@@ -181,11 +195,11 @@ class Uploading(Views):
         return {**added, "note": "" if name == content.name else _BOTH.format(content.name, name)}
 
 
-def _check_allowed(who: Visitor, content: Content, there: Item | None) -> None:
-    """Raise RefusedError if this visitor may not make this upload. `there` is the item that is at its path now."""
-    if there and there.is_folder:
+def _check_allowed(who: Visitor, content: Content, existing: Item | None) -> None:
+    """Raise RefusedError if this visitor may not make this upload. `existing` is the item that is at its path now."""
+    if existing and existing.is_folder:
         raise RefusedError(_FOLDER.format(content.name))
-    if who.only_adds and there and not content.keeps_both:
+    if who.only_adds and existing and not content.keeps_both:
         raise ForbiddenError(f"replacing {content.name} needs a key with the scope admin. Nothing was stored")
     if who.only_adds and content.copies is not None:  # the setting would also govern the trash and later files there
         raise ForbiddenError("setting copies needs a key with the scope admin; leave copies out. Nothing was stored")

@@ -53,7 +53,7 @@ class Visitor:
     def may_change(self) -> bool:
         return "admin" in self.scopes
 
-    def tell(self, text: str) -> None:
+    def flash(self, text: str) -> None:
         """Queue a message for the visitor's next page. Without a session, the message is dropped."""
         if self.session is not None:
             self.session.flashes = [*self.session.flashes, text][-FLASHES_MAX:]
