@@ -62,7 +62,7 @@ class Fetcher:
             if wanted is not None:  # otherwise another peer has already sent it
                 peer.last_block_at = now()
                 wanted.on_block(peer, block)
-        for cid in message.on_have:
+        for cid in message.have:
             if wanted := self._wanted.get(cids.to_key(cid)):
                 wanted.on_have(peer)
         for cid in message.dont_have:

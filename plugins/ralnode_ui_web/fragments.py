@@ -57,7 +57,7 @@ def fragments_of(templates: Environment, page: Page, view: View) -> Fragments:
         # The template has autoescape on, so its output is safe to mark as HTML.
         return Markup(templates.get_template(f"parts/{name}.html").render(page=page, may_change=view.may_change))  # noqa: S704
 
-    found = {"truth": part("truth"), "spoken": escape(page.truth.spoken)}
+    found = {"truth": part("truth"), "spoken": escape(page.headline.spoken)}
     found |= {name: part(name) for name in _PARTS.get(view.tab, ())}
     if view.tab == "files":
         entries = (each for each in page.status.entries if view.entry in ("", each.name))

@@ -53,7 +53,7 @@ class Page:
     def __init__(self, status: ClusterStatus, history: History) -> None:
         self.status = status
         self.me = next((node for node in status.nodes if node.is_me), None)
-        self.truth = Headline(status)
+        self.headline = Headline(status)
         self.nodes = cards(status)
         self.copies = Copies(status, history)
         self.short = short(status)

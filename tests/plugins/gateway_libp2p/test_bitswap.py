@@ -77,7 +77,7 @@ async def test_many_blocks_come_from_several_peers_at_once(lab: Lab, monkeypatch
 
     async def when_all_have_answered(prefix: bytes, block: bytes) -> bytes:
         """Or the quickest peer would be the only one known when all the rest is asked for."""
-        await until(lambda: len(client._fetching._wanted[keys[0]]._having) == len(givers), pause_seconds=0.01)
+        await until(lambda: len(client._fetching._wanted[keys[0]]._holders) == len(givers), pause_seconds=0.01)
         return await key_of(prefix, block)
 
     with monkeypatch.context() as patch:
@@ -127,10 +127,10 @@ async def test_a_peer_that_names_bitswap_only_later_is_asked_from_then_on(lab: L
     """As Kubo does while it starts."""
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     (key,) = attic.node.put(b"hello")
-    every, attic._identify._spoken = attic._identify._spoken, [identify.IDENTIFY]
+    every, attic._identify._supported = attic._identify._supported, [identify.IDENTIFY]
     connection = await reader.host.dial(attic.address)
     await connection.wait_identified()
-    attic._identify._spoken = every
+    attic._identify._supported = every
     back = attic.host.connections[0]
     stream = await back.open(identify.PUSH)
     await stream.send(with_length(attic._identify.message(back)))
@@ -156,7 +156,7 @@ async def test_hundreds_of_streams_at_once_are_all_answered(lab: Lab) -> None:
 
 
 async def test_what_nobody_has_ends_with_a_word_that_says_so(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(limits, "LOOKING_SECONDS_MAX", 0.3)
+    monkeypatch.setattr(limits, "SEARCH_SECONDS_MAX", 0.3)
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     with pytest.raises(UnavailableError, match="none of the 1 IPFS nodes"):
         await reader.fetch(cids.make(cids.RAW, b"?"), attic.address)
@@ -198,12 +198,12 @@ async def test_a_named_peer_that_is_off_at_first_is_asked_when_it_is_back(
 ) -> None:
     monkeypatch.setattr(limits, "RECONNECT_SECONDS", 0.02)
     attic, cellar, reader = await lab.start("attic"), await lab.start("cellar"), await lab.start("reader", "members")
-    (here,), (have,) = attic.node.put(b"here"), cellar.node.put(b"there")
+    (here,), (there,) = attic.node.put(b"here"), cellar.node.put(b"there")
     cellar.host._may_connect = lambda _host: False
     client = reader.client(here, [str(attic.address), str(cellar.address)])
     assert await client.block(here) == b"here"
     cellar.host._may_connect = lambda _host: True
-    assert await client.block(have) == b"there"
+    assert await client.block(there) == b"there"
     await client.close()
 
 
@@ -252,7 +252,7 @@ async def test_nobody_reads_from_a_node_that_shares_with_members_alone(
     assert await client.block(other) == b"open"
     assert private.host.port == 0
     await until(lambda: stranger.fetcher.peers, pause_seconds=0.01)
-    monkeypatch.setattr(limits, "LOOKING_SECONDS_MAX", 0.5)
+    monkeypatch.setattr(limits, "SEARCH_SECONDS_MAX", 0.5)
     with pytest.raises(UnavailableError):
         await stranger.fetch(key)
     await client.close()

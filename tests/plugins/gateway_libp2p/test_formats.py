@@ -17,8 +17,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ralnode.dag import cid as cids
-from ralnode_gateway_libp2p import discovery, kad, message, multiaddr, multistream, noise, peerid
-from ralnode_gateway_libp2p import identify as services
+from ralnode_gateway_libp2p import discovery, identify, kad, message, multiaddr, multistream, noise, peerid
 from ralnode_gateway_libp2p.fields import Fields, WireError, put_number, put_part
 from ralnode_gateway_libp2p.inbox import EndedError, Inbox
 from ralnode_gateway_libp2p.message import Want
@@ -78,8 +77,8 @@ class Nowhere:
 
 
 async def _identify(data: bytes) -> None:
-    identify = services.Identify(None, (), list, lambda _connection: None)  # type: ignore[arg-type]
-    await identify._take(SimpleNamespace(identified=asyncio.Event(), protocols=frozenset()), Cut(data))  # type: ignore[arg-type]
+    handler = identify.Identify(None, (), list, lambda _connection: None)  # type: ignore[arg-type]
+    await handler._read_identity(SimpleNamespace(identified=asyncio.Event(), protocols=frozenset()), Cut(data))  # type: ignore[arg-type]
 
 
 async def _yamux(data: bytes) -> None:

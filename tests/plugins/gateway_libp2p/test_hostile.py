@@ -240,7 +240,7 @@ async def test_who_pings_and_never_reads_gets_no_more_than_fits_the_buffer(
 
 
 async def test_whoever_we_dial_reads_only_if_it_is_near(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(limits, "LOOKING_SECONDS_MAX", 0.5)
+    monkeypatch.setattr(limits, "SEARCH_SECONDS_MAX", 0.5)
     far, attic = await lab.start("far"), await lab.start("attic")
     (key,) = attic.node.put(b"private")
     monkeypatch.setattr(attic, "_may_connect", lambda _host: False)

@@ -13,7 +13,7 @@ from ralnode_ui_web import hashing
 
 @pytest.fixture
 async def web(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Web]:
-    monkeypatch.setattr(hashing, "_N", 1 << 10)  # what a password really costs is tried in test_signing.py
+    monkeypatch.setattr(hashing, "_N", 1 << 10)  # what a password really costs is tried in test_sign_in.py
     made = Web(tmp_path, hosts=("nas.example",))
     await made.ui.start()
     yield made
