@@ -30,7 +30,7 @@ CACHE = [
     "bafkreicysg23kiwv34eg2d7qweipxwosdo2py4ldv42nbauguluen5v6am",
 ]
 FILES = "bafybeihchr7vmgjaasntayyatmp5sv6xza57iy2h4xj7g46bpjij6yhrmy"
-LACKING = "bafybeiez7wpycgofbnbb5duh24ch625xzrgu2xh6z2tfqe73jp7pkbe3pe"
+ABSENT = "bafybeiez7wpycgofbnbb5duh24ch625xzrgu2xh6z2tfqe73jp7pkbe3pe"
 RAW_DIR = "bafybeie72edlprgtlwwctzljf6gkn2wnlrddqjbkxo3jomh4n7omwblxly"
 SYMLINK = "bafybeid7rpbh2clkm6tj2zuq6oq4lyvmo5b6y7mf23h4kaqlfq4ulz4zje"
 PERCENT = "bafybeig675grnxcmshiuzdaz2xalm6ef4thxxds6o6ypakpghm5kghpc34"
@@ -188,15 +188,15 @@ async def test_a_range_counts_only_for_the_etag_it_was_made_for(client) -> None:
     ("bytes=997-1000", "bytes 997-1000/3072"), ("bytes=2200-2201", "bytes 2200-2201/3072"),
 ])  # fmt: skip
 async def test_a_range_needs_only_its_own_blocks(client, wanted, says) -> None:
-    answer = await client.ask(f"/ipfs/{LACKING}", Range=wanted)
+    answer = await client.ask(f"/ipfs/{ABSENT}", Range=wanted)
     assert (answer.status, answer.headers["content-range"]) == (206, says)
 
 
 async def test_a_range_whose_block_is_missing_is_503_and_a_whole_file_is_not_passed_off(client) -> None:
     wanted = "bytes=1100-1101"
-    assert (await client.ask(f"/ipfs/{LACKING}", Range=wanted)).status == 503
-    assert (await client.ask(f"/ipfs/{LACKING}", Range=wanted, Cache_Control="only-if-cached")).status == 412
-    answer = await client.ask(f"/ipfs/{LACKING}?filename=x.bin")
+    assert (await client.ask(f"/ipfs/{ABSENT}", Range=wanted)).status == 503
+    assert (await client.ask(f"/ipfs/{ABSENT}", Range=wanted, Cache_Control="only-if-cached")).status == 412
+    answer = await client.ask(f"/ipfs/{ABSENT}?filename=x.bin")
     assert answer.status == 503 or not answer.is_whole
 
 
@@ -360,5 +360,5 @@ async def test_other_origins_may_read(client, method) -> None:
     (b' {"a": [1]}\n', "application/json"), (b"[1]", "application/json"), (b"[1] and more", "text/plain; charset=utf-8"),
     (b"1", "text/plain; charset=utf-8"), (b"[" * 500, "text/plain; charset=utf-8"),
 ])  # fmt: skip
-def test_a_nameless_file_is_told_by_its_first_bytes(start, kind) -> None:
+def test_a_nameless_file_is_typed_by_its_first_bytes(start, kind) -> None:
     assert sniff(start, is_whole=True) == kind

@@ -8,7 +8,7 @@ import pytest
 from ralnode.api import Address, NodeInfo
 from ralnode.dag import cid as cids
 
-HERE, THERE = (cids.peer_id(bytes([n]) * 32) for n in (1, 2))
+HERE, PRESENT = (cids.peer_id(bytes([n]) * 32) for n in (1, 2))
 DATA = b"a file of the cluster"
 ROOT = cids.to_text(cids.make(cids.RAW, DATA))
 NOBODY = cids.to_text(cids.make(cids.RAW, b"nothing"))
@@ -30,7 +30,7 @@ async def test_every_live_node_with_blocks_is_named(client) -> None:
     assert answer.headers["content-type"] == "application/json"
     records = json.loads(answer.body)["Providers"]
     assert [(r["Schema"], r["ID"], r["Protocols"]) for r in records] == [
-        ("peer", HERE, ["transport-ipfs-gateway-http"]), ("peer", THERE, ["transport-ipfs-gateway-http"]),
+        ("peer", HERE, ["transport-ipfs-gateway-http"]), ("peer", PRESENT, ["transport-ipfs-gateway-http"]),
     ]  # fmt: skip
     assert records[0]["Addrs"] == [f"/ip4/127.0.0.1/tcp/{client.port}/http"]
     assert records[1]["Addrs"] == ["/ip4/192.168.1.11/tcp/8080/http"]
@@ -67,7 +67,7 @@ async def test_filters_leave_what_was_asked_for(client, query, count) -> None:
 async def test_one_record_a_line_for_kubo(client) -> None:
     answer = await client.ask(f"/routing/v1/providers/{ROOT}", Accept="application/x-ndjson")
     assert answer.headers["content-type"] == "application/x-ndjson"
-    assert [json.loads(line)["ID"] for line in answer.body.splitlines()] == [HERE, THERE]
+    assert [json.loads(line)["ID"] for line in answer.body.splitlines()] == [HERE, PRESENT]
 
 
 async def test_another_node_whose_gateway_is_unknown_has_no_address(client, node) -> None:

@@ -68,9 +68,7 @@ async def test_the_same_is_served_over_tls_and_a_new_certificate_counts_at_once(
     running.cancel()
 
 
-async def test_trouble_with_tls_leaves_the_plain_port_alone_is_told_once_and_ends(
-    again, gateway, files, caplog
-) -> None:
+async def test_a_tls_error_leaves_the_plain_port_alone_is_logged_once_and_ends(again, gateway, files, caplog) -> None:
     caplog.set_level(logging.WARNING)
     taken = gateway.listening().tls_port
     made = again(IpfsOptions(port=0, tls_port=taken, tls_certificate=str(files[0]), tls_key=str(files[1])))

@@ -36,7 +36,7 @@ PARTS = [
     "bafkreicll3huefkc3qnrzeony7zcfo7cr3nbx64hnxrqzsixpceg332fhe",
     "bafkreifst3pqztuvj57lycamoi7z34b4emf7gawxs74nwrc2c7jncmpaqm",
 ]
-LACKING = "bafybeiez7wpycgofbnbb5duh24ch625xzrgu2xh6z2tfqe73jp7pkbe3pe"
+ABSENT = "bafybeiez7wpycgofbnbb5duh24ch625xzrgu2xh6z2tfqe73jp7pkbe3pe"
 DOCUMENT, DOCUMENT_DIR = (
     "bafyreidy4q6mmetut5jzc54ambsfnatbyoujmwbfzyyolqw24majazwgha",
     "bafybeia264q44a3kmfc2otctzu4egp2k235o3t7mslz2yjraymp4nv6asi",
@@ -66,14 +66,14 @@ CAR_CASES: list[tuple[str, str, list[str]]] = [
     (MULTI, "dag-scope=entity&entity-bytes=-9999:-3", [MULTI, *PARTS[:4]]),
     (MULTI, "dag-scope=entity&entity-bytes=0:0", [MULTI, PARTS[0]]),
     (
-        LACKING,
+        ABSENT,
         "dag-scope=entity&entity-bytes=0:1000",
-        [LACKING, "bafybeiaovfcinf44ijwunnzkbxy63zkjmoyeh4syjfdlt3e7qcukvyxlya"],
+        [ABSENT, "bafybeiaovfcinf44ijwunnzkbxy63zkjmoyeh4syjfdlt3e7qcukvyxlya"],
     ),
     (
-        LACKING,
+        ABSENT,
         "dag-scope=entity&entity-bytes=2200:*",
-        [LACKING, "bafybeidzu5oa3o4nuxilvizbqjub2ouy4zb3up4jkef4afb7rsgnprprai"],
+        [ABSENT, "bafybeidzu5oa3o4nuxilvizbqjub2ouy4zb3up4jkef4afb7rsgnprprai"],
     ),
 ]
 
@@ -235,10 +235,10 @@ class TestNoFetch:
 
 
 async def test_a_car_ends_early_when_a_child_is_missing(client) -> None:
-    answer = await client.ask(f"/ipfs/{LACKING}?format=car")
+    answer = await client.ask(f"/ipfs/{ABSENT}?format=car")
     assert answer.status == 200
     assert not answer.is_whole
-    assert answer.cids[0] == LACKING
+    assert answer.cids[0] == ABSENT
 
 
 @pytest.mark.parametrize("form", ["raw", "car"])
@@ -309,7 +309,7 @@ class TestBusy:
         assert [answer.status for answer in await asyncio.gather(*waiting)] == [200, 200]
 
 
-async def test_a_port_that_is_taken_is_told_and_does_not_keep_the_node_from_starting(gateway, again) -> None:
+async def test_a_port_that_is_taken_is_reported_and_does_not_keep_the_node_from_starting(gateway, again) -> None:
     second = again(IpfsOptions(port=int(gateway.url.rsplit(":", 1)[1])))
     await second.start()
     with pytest.raises(LocalError, match="leave 'ipfs' out of"):

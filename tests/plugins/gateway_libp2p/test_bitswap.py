@@ -67,17 +67,17 @@ async def test_a_member_that_is_busy_for_a_moment_is_asked_again(lab: Lab, monke
 
 
 async def test_many_blocks_come_from_several_peers_at_once(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-    givers = [await lab.start(name) for name in ("attic", "cellar", "garage")]
+    providers = [await lab.start(name) for name in ("attic", "cellar", "garage")]
     reader = await lab.start("reader", "members")
     blocks = [DICE.randbytes(100_000) for _ in range(120)]
-    for giver in givers:
-        keys = giver.node.put(*blocks)
-    client = reader.client(keys[0], [str(giver.address) for giver in givers])
+    for provider in providers:
+        keys = provider.node.put(*blocks)
+    client = reader.client(keys[0], [str(provider.address) for provider in providers])
     key_of = bitswap_client._key_of
 
     async def when_all_have_answered(prefix: bytes, block: bytes) -> bytes:
         """Or the quickest peer would be the only one known when all the rest is asked for."""
-        await until(lambda: len(client._fetching._wanted[keys[0]]._holders) == len(givers), pause_seconds=0.01)
+        await until(lambda: len(client._fetching._wanted[keys[0]]._holders) == len(providers), pause_seconds=0.01)
         return await key_of(prefix, block)
 
     with monkeypatch.context() as patch:
@@ -85,7 +85,7 @@ async def test_many_blocks_come_from_several_peers_at_once(lab: Lab, monkeypatch
         assert await client.block(keys[0]) == blocks[0]
     assert await asyncio.gather(*map(client.block, keys)) == blocks
     await client.close()
-    served = [giver.node.read_bytes for giver in givers]
+    served = [provider.node.read_bytes for provider in providers]
     assert sum(served) < 1.2 * 120 * 100_000, "hardly a block is sent twice"
     assert min(served) > 1_000_000, "all take part"
 

@@ -77,7 +77,7 @@ def test_what_peers_provide_is_bounded_and_forgotten_in_time() -> None:
     assert [peer.id[0] for peer in providers.of(b"key", PROVIDERS_SECONDS_MAX + 23.5)] == [24]
 
 
-async def test_the_lan_s_server_names_itself_and_who_has_told_it(lab: Lab) -> None:
+async def test_the_lan_s_server_names_itself_and_those_who_announced_to_it(lab: Lab) -> None:
     attic, other = await lab.start("attic"), await lab.start("other")
     (key,) = attic.node.put(b"hello")
     connection = await other.host.dial(attic.address)

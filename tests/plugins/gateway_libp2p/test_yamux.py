@@ -132,7 +132,7 @@ def test_pings_are_answered_and_what_comes_for_forgotten_streams_is_thrown_away(
     assert link.frames() == [(PING, ACK, 0, 77), (PING, ACK, 0, 78)]
 
 
-async def test_who_reads_is_told_of_a_reset_and_who_writes_too() -> None:
+async def test_who_reads_learns_of_a_reset_and_who_writes_too() -> None:
     accepted = list[Stream]()
     mux, _ = listener(accepted.append)
     mux.feed(frame(DATA, SYN, 1, 3, b"abc"))

@@ -238,7 +238,7 @@ class TestRefusals:
             await service.gateway.stop()
 
 
-async def test_the_token_and_the_book_are_for_this_user_only(service, tmp_path) -> None:
+async def test_the_token_and_the_database_are_for_this_user_only(service, tmp_path) -> None:
     for path in (service.gateway.token_path, tmp_path / DATABASE_FILE):
         assert path.stat().st_mode & 0o777 == 0o600
     service.gateway.token_path.chmod(0o644)

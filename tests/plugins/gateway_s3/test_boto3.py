@@ -172,7 +172,7 @@ async def test_old_versions_are_read_and_copied_back(s3) -> None:
     assert await refusal(s3.get_object(Bucket="b", Key="k", VersionId="none")) == ("NoSuchVersion", 404)
 
 
-async def test_a_key_for_one_folder_sees_no_uploads_beside_it(connect, node) -> None:
+async def test_a_key_for_one_folder_sees_no_uploads_outside_it(connect, node) -> None:
     everything, part = connect(), connect(2)
     await node.tree.make_folder("backups")
     for bucket, key in (("backups", "nas/a"), ("backups", "nas-old/b")):

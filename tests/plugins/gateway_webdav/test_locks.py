@@ -55,7 +55,7 @@ async def test_a_name_that_cannot_be_is_not_locked(drive: Drive) -> None:
     assert (await lock(drive, "/a", user="eve")).status == 200
 
 
-async def test_a_condition_that_fails_is_told_before_a_lock(drive: Drive) -> None:
+async def test_a_condition_that_fails_is_reported_before_a_lock(drive: Drive) -> None:
     await lock(drive, "/a")
     assert (await drive.ask("PUT", "/a", b"x", user="eve", **{"if": '(["other"])'})).status == 412
 

@@ -104,7 +104,7 @@ async def test_fewer_copies_have_to_be_accepted(web: Web) -> None:
     assert performed(web) == [("drain", {"draining": True, "one_copy": True}, CELLAR)]
 
 
-async def test_programs_do_the_same_with_json_and_can_only_look(web: Web) -> None:
+async def test_programs_do_the_same_with_json_and_can_only_view(web: Web) -> None:
     token = await web.token("admin")
     for action, fields, typed, command in cases():
         web.node.calls.clear()

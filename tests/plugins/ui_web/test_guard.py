@@ -108,7 +108,7 @@ async def test_a_change_needs_an_origin_of_ours(web: Web) -> None:
     assert len(web.node.changing_calls) == 2
 
 
-async def test_whoever_is_not_signed_in_may_look_on_loopback_but_change_nothing(web: Web) -> None:
+async def test_whoever_is_not_signed_in_may_view_on_loopback_but_change_nothing(web: Web) -> None:
     nobody = web.client()
     assert (await nobody.get("/machines")).status == 200
     await nobody.get("/sign-in")
@@ -127,7 +127,7 @@ async def test_only_an_admin_sees_and_changes_keys(web: Web) -> None:
     assert not web.node.calls
 
 
-async def test_a_viewer_may_look_and_change_nothing(web: Web) -> None:
+async def test_a_viewer_may_view_and_change_nothing(web: Web) -> None:
     viewer = await web.viewer()
     for path in ("/machines", "/api/v1/status", "/metrics"):
         assert (await viewer.get(path)).status == 200, path

@@ -102,7 +102,7 @@ async def test_only_what_has_changed_since_the_page_was_made_is_sent(told: tuple
     assert len(sent) < 8_000
 
 
-async def test_a_stream_without_news_gives_signs_of_life(told: tuple[ScriptedNode, Client]) -> None:
+async def test_a_stream_without_changes_gives_signs_of_life(told: tuple[ScriptedNode, Client]) -> None:
     """By them the page knows that its node still answers."""
     _node, client = told
     reader = await client.stream(await client.page())
@@ -189,7 +189,7 @@ async def test_one_visitor_cannot_take_all_streams(tmp_path: Path) -> None:
         ("/why/x?index=" + "9" * 5000, 400, "must be a number, 0 or higher"),
     ],
 )
-async def test_what_cannot_be_looked_at_is_refused_in_words(tmp_path: Path, path: str, code: int, said: str) -> None:
+async def test_what_cannot_be_viewed_is_refused_with_a_reason(tmp_path: Path, path: str, code: int, said: str) -> None:
     ui = page_of(ScriptedNode(status(3)), tmp_path)
     await ui.start()
     client = Client(int(ui.url.split(":")[2].split("/")[0]))

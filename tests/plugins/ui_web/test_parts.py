@@ -56,7 +56,7 @@ def test_all_machines_are_drawn_to_one_scale() -> None:
     assert [card.bar for card in shown] == [Bar(250, 750), Bar(125, 125), Bar(4, 4)]
 
 
-def test_what_other_data_take_of_a_disk_is_told_and_not_drawn_as_free() -> None:
+def test_what_other_data_take_of_a_disk_is_stated_and_not_drawn_as_free() -> None:
     tight = node(
         "attic",
         capacity_bytes=TB,
@@ -290,7 +290,7 @@ def test_a_machine_that_is_drained_can_be_switched_off() -> None:
     assert repair.link == f"/actions/stop?node={left.id}"
 
 
-def test_copies_without_room_are_told_with_the_disk_that_would_cure_it() -> None:
+def test_copies_without_room_are_reported_with_the_disk_that_would_cure_it() -> None:
     """More room on a machine that has everything already would be of no use."""
     well = status(3)
     entries = tuple(replace(each, size_bytes=100 * GB, health=Health.NO_ROOM) for each in well.entries)
@@ -313,7 +313,7 @@ def test_copies_without_room_are_told_with_the_disk_that_would_cure_it() -> None
     assert repair.text == "Add a machine, free up disk space, or remove files."
 
 
-def test_each_trouble_is_named_with_its_remedy() -> None:
+def test_each_problem_is_named_with_its_remedy() -> None:
     lost = entry(1, health=Health.UNAVAILABLE)
     found = titles(
         entries=(lost,),

@@ -52,7 +52,7 @@ async def test_a_link_signs_in_as_admin_once(web: Web) -> None:
     assert (await second.get("/account")).status == 303
 
 
-async def test_a_look_at_a_link_does_not_use_it_up(web: Web) -> None:
+async def test_opening_a_link_does_not_use_it_up(web: Web) -> None:
     link = (await web.ui.administer("link", {}))["link"]
     for _ in range(3):
         assert (await web.client().get(link.partition(str(web.port))[2])).status == 200
@@ -302,7 +302,7 @@ async def test_the_page_leaves_this_machine_only_with_a_password(tmp_path: Path)
         await web.ui.stop()
 
 
-async def test_a_page_told_to_listen_elsewhere_without_a_password_shows_nothing_there(tmp_path: Path) -> None:
+async def test_a_page_configured_to_listen_elsewhere_without_a_password_shows_nothing_there(tmp_path: Path) -> None:
     web = Web(tmp_path, listen_host="0.0.0.0")
     await web.ui.start()
     try:

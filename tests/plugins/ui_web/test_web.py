@@ -70,7 +70,7 @@ async def page() -> AsyncIterator[tuple[FakeNode, Browser]]:
     await ui.stop()
 
 
-async def test_the_sentence_of_truth_and_every_node_and_file_are_on_the_page(page: tuple[FakeNode, Browser]) -> None:
+async def test_the_headline_and_every_node_and_file_are_on_the_page(page: tuple[FakeNode, Browser]) -> None:
     _fake, browser = page
     there = {
         "/files": ("film", "book"),
