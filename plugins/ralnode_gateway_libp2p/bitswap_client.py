@@ -276,7 +276,7 @@ class BitswapClient:
         """Create a client. `begin` connects to peers before the first block, and `end` is called once when the client
         closes.
         """
-        self._fetching = fetcher
+        self._fetcher = fetcher
         self._begin: asyncio.Future[None] | None = None
         self._connect = begin
         self._end = end
@@ -286,7 +286,7 @@ class BitswapClient:
         if self._begin is None:
             self._begin = asyncio.ensure_future(self._connect())
         await asyncio.shield(self._begin)
-        return await self._fetching.fetch(key, self._session)
+        return await self._fetcher.fetch(key, self._session)
 
     def car(self, _root: BlockKey) -> None:
         """Return None, because Bitswap cannot deliver a CAR."""

@@ -77,7 +77,7 @@ async def test_many_blocks_come_from_several_peers_at_once(lab: Lab, monkeypatch
 
     async def when_all_have_answered(prefix: bytes, block: bytes) -> bytes:
         """Or the quickest peer would be the only one known when all the rest is asked for."""
-        await until(lambda: len(client._fetching._wanted[keys[0]]._holders) == len(providers), pause_seconds=0.01)
+        await until(lambda: len(client._fetcher._wanted[keys[0]]._holders) == len(providers), pause_seconds=0.01)
         return await key_of(prefix, block)
 
     with monkeypatch.context() as patch:
