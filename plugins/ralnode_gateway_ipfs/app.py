@@ -87,15 +87,13 @@ class App:
         """Answer a request under /ipfs/. With `only-if-cached`, content that is not on this node yields 412."""
         local_only = request.only_cached or self._options.no_fetch
         try:
-            found = await self._answer_in_format(request, local_only)
+            if request.format in (ResponseFormat.RAW, ResponseFormat.CAR):
+                found = await answer_trustless(self._node, request, local_only=local_only)
+            else:
+                found = await answer_path(self._node, request, local_only=local_only, converts=self._options.convert)
             return await not_modified(found) if request.matches_any_etag and found.status in (200, 206) else found
         except (GatewayError, UnavailableError) as error:
             is_miss = isinstance(error, UnavailableError) or error.status in (404, 503)
             if request.only_cached and is_miss:
                 raise GatewayError(412, "not on this node, and only-if-cached was asked for") from None
             raise
-
-    async def _answer_in_format(self, request: ContentRequest, local_only: bool) -> Answer:
-        if request.format in (ResponseFormat.RAW, ResponseFormat.CAR):
-            return await answer_trustless(self._node, request, local_only=local_only)
-        return await answer_path(self._node, request, local_only=local_only, converts=self._options.convert)

@@ -80,11 +80,8 @@ class ContentRequest:
     def wants_page(self) -> bool:
         """Whether the client is a browser that accepts HTML and asks for no format or download."""
         is_explicit = "format" in self.query or self.query.get("download") == "true"
-        return (
-            self.format is ResponseFormat.FILE
-            and not is_explicit
-            and "text/html" in _accepted(self.headers.get("accept", ""))
-        )
+        accepts_html = "text/html" in _accepted(self.headers.get("accept", ""))
+        return self.format is ResponseFormat.FILE and not is_explicit and accepts_html
 
     @property
     def accepts_any_type(self) -> bool:

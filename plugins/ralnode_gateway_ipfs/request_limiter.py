@@ -1,6 +1,6 @@
 """Admission control for the IPFS gateway: the limit on concurrent requests, and the queue of those that wait.
 
-`app.py` takes a turn for each request. One client may use at most half of the slots and half of the queue.
+`app.py` passes each request through it. One client may use at most half of the slots and half of the queue.
 """
 
 from __future__ import annotations

@@ -250,10 +250,8 @@ class _WantedBlock:
         and a late peer is asked again if no other has the block.
         """
         for peer, requested_at in list(self._requested_at.items()):
-            is_busy = (
-                now() - peer.last_block_at < limits.SILENT_SECONDS_MAX
-                and now() - requested_at < limits.LATE_SECONDS_MAX
-            )
+            is_sending = now() - peer.last_block_at < limits.SILENT_SECONDS_MAX
+            is_busy = is_sending and now() - requested_at < limits.LATE_SECONDS_MAX
             if requested_at and not is_busy:
                 session.late.add(peer)
                 self._forget(peer)

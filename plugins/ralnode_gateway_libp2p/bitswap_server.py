@@ -17,7 +17,6 @@ from ralnode.dag import varint
 from ralnode_gateway_libp2p import limits
 from ralnode_gateway_libp2p.connection import Connection
 from ralnode_gateway_libp2p.inbox import EndedError
-from ralnode_gateway_libp2p.limits import WANTS_PER_PEER_MAX
 from ralnode_gateway_libp2p.message import PROTOCOL, Message, Want, block_head, encode_presence
 from ralnode_gateway_libp2p.yamux import Stream
 
@@ -47,7 +46,7 @@ class Ledger:
                 each.pop(want.cid, None)
             if not want.is_cancel:
                 self._new[want.cid] = want
-                while len(self) > WANTS_PER_PEER_MAX:
+                while len(self) > limits.WANTS_PER_PEER_MAX:
                     oldest = self._remembered or self._ready or self._new
                     del oldest[next(iter(oldest))]
 

@@ -148,12 +148,8 @@ class MdnsDiscovery:
     def _cached(self, name: str) -> list[Multiaddr]:
         if self._zeroconf is None:
             return []
-        records = self._zeroconf.zeroconf.cache.get_all_by_details(name, _TXT, _IN)
-        return [
-            address
-            for record in records[: limits.ADDRESSES_MAX]
-            for address in addresses_of(getattr(record, "text", b""))
-        ]
+        records = self._zeroconf.zeroconf.cache.get_all_by_details(name, _TXT, _IN)[: limits.ADDRESSES_MAX]
+        return [address for record in records for address in addresses_of(getattr(record, "text", b""))]
 
     def _send_query(self) -> None:
         """Send an mDNS query. js-libp2p announces itself only when asked, and zeroconf asks often only just after its

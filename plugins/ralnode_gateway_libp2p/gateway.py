@@ -267,16 +267,16 @@ class Libp2pGateway:
 
     # --- blocks from others
 
-    def client(self, root: bytes, addresses: Sequence[str]) -> BitswapClient:
-        """Return a block client for one pull. `addresses` are the multiaddrs of the peers to dial. Without any, peers are
+    def client(self, root: bytes, places: Sequence[str]) -> BitswapClient:
+        """Return a block client for one pull. `places` are the multiaddrs of the peers to dial. Without any, peers are
         sought on the LAN and, if enabled, in the public DHT.
         """
         self._client_count += 1
         tasks: list[asyncio.Task[None]] = []
 
         async def begin() -> None:
-            if addresses:
-                for text, connection in zip(addresses, await self._connect(addresses), strict=True):
+            if places:
+                for text, connection in zip(places, await self._connect(places), strict=True):
                     tasks.append(self._spawn(self._stay_connected(text, connection), "libp2p reconnect"))
                 return
             if not self._is_discovering:

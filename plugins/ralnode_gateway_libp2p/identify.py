@@ -84,11 +84,7 @@ class Identify:
             if message is None:
                 break
             fields = Fields(message)
-            addresses += [
-                address
-                for part in fields.parts(2)[: limits.ADDRESSES_MAX]
-                if (address := multiaddr.decode(bytes(part)))
-            ]
+            addresses += multiaddr.decode_all(fields.parts(2))
             protocols |= {bytes(part).decode("utf-8", "replace") for part in fields.parts(3)[: limits.PROTOCOLS_MAX]}
         connection.listen_addresses = tuple(addresses[: limits.ADDRESSES_MAX])
         connection.protocols = frozenset(protocols) or connection.protocols

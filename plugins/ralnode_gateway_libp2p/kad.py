@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from ralnode_gateway_libp2p import multiaddr, peerid
 from ralnode_gateway_libp2p.fields import Fields, WireError, put_number, put_part
-from ralnode_gateway_libp2p.limits import ADDRESSES_MAX, CACHED_MAX, DHT_KEY_BYTES_MAX, DHT_PEERS_MAX
+from ralnode_gateway_libp2p.limits import CACHED_MAX, DHT_KEY_BYTES_MAX, DHT_PEERS_MAX
 from ralnode_gateway_libp2p.multiaddr import Multiaddr
 from ralnode_gateway_libp2p.peerid import PeerId
 
@@ -89,7 +89,7 @@ def _peers(fields: Fields, number: int) -> list[Peer]:
 
 
 def _peer(fields: Fields) -> Peer:
-    addresses = [address for part in fields.parts(2)[:ADDRESSES_MAX] if (address := multiaddr.decode(bytes(part)))]
+    addresses = multiaddr.decode_all(fields.parts(2))
     return Peer(peerid.check(fields.part(1)), tuple(address._replace(peer=b"") for address in addresses))
 
 

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import ipaddress
 import re
+from collections.abc import Sequence
 from functools import lru_cache
 from typing import Final, NamedTuple
 
 from ralnode.dag import varint
 from ralnode_gateway_libp2p import peerid
-from ralnode_gateway_libp2p.fields import WireError, read_number
-from ralnode_gateway_libp2p.limits import CACHED_MAX
+from ralnode_gateway_libp2p.fields import Buffer, WireError, read_number
+from ralnode_gateway_libp2p.limits import ADDRESSES_MAX, CACHED_MAX
 from ralnode_gateway_libp2p.peerid import PeerId
 
 _IP4, _TCP, _IP6, _P2P = 4, 6, 41, 421
@@ -57,7 +58,7 @@ def parse(text: str) -> Multiaddr:
 
 @lru_cache(CACHED_MAX)
 def encode(address: Multiaddr) -> bytes:
-    """Return the binary form of a place, whose host must be an IP address."""
+    """Return the binary form of an address, whose host must be an IP address."""
     ip = ipaddress.ip_address(address.host.partition("%")[0])
     head = bytes((_IP4 if ip.version == 4 else _IP6,)) + ip.packed + bytes((_TCP,)) + address.port.to_bytes(2, "big")
     return head + (varint.encode(_P2P) + varint.encode(len(address.peer)) + address.peer if address.peer else b"")
@@ -100,3 +101,8 @@ def is_public(host: str) -> bool:
 
 def _cut_off() -> Multiaddr:
     raise WireError("an address is cut off")
+
+
+def decode_all(parts: Sequence[Buffer]) -> list[Multiaddr]:
+    """Decode the first ADDRESSES_MAX of a peer's addresses, omitting those for which `decode` returns None."""
+    return [address for part in parts[:ADDRESSES_MAX] if (address := decode(bytes(part)))]

@@ -30,7 +30,7 @@ class Provider:
     def __init__(
         self, dht: PublicDht, node: NodeApi, me: PeerId, addresses: Sequence[Multiaddr], log: logging.Logger
     ) -> None:
-        """Create an announcer. `addresses` are the addresses at which the internet can reach this node."""
+        """Create an announcer. The internet can reach this node at `addresses`."""
         self._dht = dht
         self._node = node
         self._own = Peer(me, tuple(addresses))

@@ -97,11 +97,8 @@ def _without(facts: Facts, *beginnings: str) -> Facts:
 
 def checksums_of(facts: Facts) -> dict[str, str]:
     """Return the stored checksums as headers."""
-    return {
-        name.removeprefix(_RESERVED_PREFIX): value
-        for name, value in facts.meta.items()
-        if name.startswith(_RESERVED_PREFIX + CHECKSUM)
-    }
+    prefix = _RESERVED_PREFIX + CHECKSUM
+    return {name.removeprefix(_RESERVED_PREFIX): value for name, value in facts.meta.items() if name.startswith(prefix)}
 
 
 def parts_of(facts: Facts) -> dict[str, str]:

@@ -40,9 +40,7 @@ class Lists:
         about: list[Node] = [("Marker", params.text(marker))]
         if page.is_truncated:
             about.append(("NextMarker", params.text(page.entries[-1].key)))
-        return answer(
-            "ListBucketResult", [*params.head(page), *about, *params.contents(page, OWNER), *params.folders(page)]
-        )
+        return params.listing(page, about, OWNER)
 
     async def objects_v2(self, call: Call) -> Response:
         query = call.request.query
@@ -58,9 +56,7 @@ class Lists:
             about.append(("ContinuationToken", query["continuation-token"]))
         if page.is_truncated:
             about.append(("NextContinuationToken", quote(page.entries[-1].key)))
-        return answer(
-            "ListBucketResult", [*params.head(page), *about, *params.contents(page, *owner), *params.folders(page)]
-        )
+        return params.listing(page, about, *owner)
 
     async def versions(self, call: Call) -> Response:
         params = await self._read_params(call, "key-marker", "version-id-marker")
@@ -121,15 +117,8 @@ class Lists:
     async def _page(self, params: _ListParams, after: str, limit: int, *, with_deleted: bool = False) -> Page:
         if not limit:
             return Page((), False)
-        return await keys(
-            self._tree,
-            params.bucket,
-            params.prefix,
-            after,
-            limit,
-            delimiter=params.delimiter,
-            with_deleted=with_deleted,
-        )
+        bucket, prefix, delimiter = params.bucket, params.prefix, params.delimiter
+        return await keys(self._tree, bucket, prefix, after, limit, delimiter=delimiter, with_deleted=with_deleted)
 
 
 class _ListParams:
@@ -152,8 +141,10 @@ class _ListParams:
         given = {"Delimiter": self.text(self.delimiter), "EncodingType": self._encoding}
         return found + [(name, text) for name, text in given.items() if text]
 
-    def contents(self, page: Page, *more: Node) -> Sequence[Node]:
-        return [("Contents", [*self.facts(key, item), *more]) for key, item in page.entries if item]
+    def listing(self, page: Page, about: Sequence[Node], *more: Node) -> Response:
+        """Return the response of ListObjects. `about` holds its paging elements, and `more` is added to each object."""
+        contents = [("Contents", [*self.facts(key, item), *more]) for key, item in page.entries if item]
+        return answer("ListBucketResult", [*self.head(page), *about, *contents, *self.folders(page)])
 
     def folders(self, page: Page) -> Sequence[Node]:
         return [("CommonPrefixes", [("Prefix", self.text(key))]) for key, item in page.entries if not item]

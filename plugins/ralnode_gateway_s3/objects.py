@@ -100,11 +100,8 @@ class Objects:
         }
         status, span = 200, Span(0, item.size_bytes)
         spans = [_part(call, parts or [span])] if "partNumber" in query else _spans(headers, item)
-        if (
-            parts
-            and wants_checksums
-            and (own := part_checksums(item, call.request.number("partNumber", 0, len(parts))))
-        ):
+        number = call.request.number("partNumber", 0, len(parts)) if parts else 0
+        if parts and wants_checksums and (own := part_checksums(item, number)):
             about |= own | {name: kind for name, kind in with_type(checksums_of(item.facts)).items() if name == _TYPE}
         if len(spans) == 1 and spans[0].start == spans[0].stop:  # an empty part, which no range can name
             span, about["content-length"] = spans[0], "0"
@@ -470,9 +467,8 @@ def _deletable(headers: Mapping[str, str], item: Item) -> Condition:
     """
     if not _has_conditions(headers):
         return Condition()
-    _check_condition(
-        headers, replace(item, facts=replace(item.facts, etag=item.facts.etag or _EMPTY_MD5)), is_read=False
-    )
+    facts = replace(item.facts, etag=item.facts.etag or _EMPTY_MD5)
+    _check_condition(headers, replace(item, facts=facts), is_read=False)
     size, time = headers.get(_IF_SIZE), headers.get(_IF_TIME)
     if (size and size != str(item.size_bytes)) or (time and _seconds(time) != modified_ms(item) // 1000):
         raise _precondition_failed()

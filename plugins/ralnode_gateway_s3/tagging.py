@@ -63,9 +63,8 @@ class Tagging:
                 item = await self._retagged(item, tags)
             except ChangedError:
                 raise S3Error("OperationAborted", "The file was replaced meanwhile. Nothing was changed") from None
-        return Response(
-            None, 200 if call.request.method == "PUT" else 204, {"x-amz-version-id": item.version or "null"}
-        )
+        status = 200 if call.request.method == "PUT" else 204
+        return Response(None, status, {"x-amz-version-id": item.version or "null"})
 
     async def _retagged(self, item: Item, tags: Mapping[str, str]) -> Item:
         facts = with_tags(item.facts, tags)

@@ -87,10 +87,8 @@ class Uploads:
             raise S3Error("SlowDown", f"{UPLOADS_MAX} uploads have begun and not ended; abort some, or wait a day")
         name = f"{time.time_ns():016x}{secrets.token_urlsafe(24)}"  # listings sort by id, oldest first
         headers = call.request.headers
-        checksum_scheme, conditions = (
-            ChecksumScheme.of(headers),
-            {each: headers[each] for each in CONDITIONS if each in headers},
-        )
+        checksum_scheme = ChecksumScheme.of(headers)
+        conditions = {each: headers[each] for each in CONDITIONS if each in headers}
         self._uploads[name] = Upload(
             path, facts, call.program.name, time.time_ns() // 1_000_000, time.monotonic(), checksum_scheme, conditions
         )
@@ -107,20 +105,15 @@ class Uploads:
             raise S3Error("InvalidArgument", f"partNumber must be from 1 to {PARTS_MAX}")
         source = await self._objects.source(call) if "x-amz-copy-source" in call.request.headers else None
         earlier_bytes = sum(part.staged.size_bytes for other, part in upload.parts.items() if other != number)
+        upload_id = call.request.query["uploadId"]
         if source:
             new = await self._copied(call, source, upload.checksum_scheme.algorithm, earlier_bytes)
         else:
             call.body.include(upload.checksum_scheme.algorithm)
-            staged = await self._objects.stage(
-                call, is_part=True, earlier_bytes=earlier_bytes, upload_id=call.request.query["uploadId"]
-            )
+            staged = await self._objects.stage(call, is_part=True, earlier_bytes=earlier_bytes, upload_id=upload_id)
             new = Part(staged, call.body.checksums)
         async with upload.lock:  # not while its parts become a file
-            if (
-                upload.done
-                or self._uploads.get(call.request.query["uploadId"]) is not upload
-                or self._has_ended(upload)
-            ):
+            if upload.done or self._uploads.get(upload_id) is not upload or self._has_ended(upload):
                 await self._tree.forget(new.staged)
                 raise _no_such_upload()
             before = upload.parts.get(number)
@@ -238,12 +231,8 @@ class Uploads:
         for name, upload in self._uploads.items():
             bucket, _, key = upload.path.partition("/")
             is_open = not upload.done and not self._has_ended(upload)
-            if (
-                is_open
-                and bucket == call.request.bucket
-                and key.startswith(prefix)
-                and call.program.allows(upload.path)
-            ):
+            matches = bucket == call.request.bucket and key.startswith(prefix)
+            if is_open and matches and call.program.allows(upload.path):
                 common = common_prefix(key, prefix, query.get("delimiter", ""))
                 found.add((common, "") if common else (key, name))
         return sorted(each for each in found if (each > (marker, marked_id) if marked_id else each[0] > marker))

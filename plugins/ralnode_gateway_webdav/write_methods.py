@@ -155,7 +155,7 @@ class WriteMethods:
             lock = self._locks.refresh(call.path, call.tokens, call.key.name, call.lock_seconds)
         else:
             _check_depth(call, existing, "0", "infinity")
-            requested, is_deep = documents.read_lockinfo(body), call.depth != "0"
+            wanted, is_deep = documents.read_lockinfo(body), call.depth != "0"
             if existing is None:
                 await self._check_parent(call, call.path)
                 self._locks.check(call.path, call.tokens, call.key.name, with_all=True)
@@ -163,9 +163,9 @@ class WriteMethods:
                 call.path,
                 call.key.name,
                 call.lock_seconds,
-                requested.owner,
+                wanted.owner,
                 is_deep=is_deep,
-                is_exclusive=requested.is_exclusive,
+                is_exclusive=wanted.is_exclusive,
             )
             if existing is None:
                 try:

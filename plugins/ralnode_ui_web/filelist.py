@@ -185,9 +185,8 @@ def short(status: ClusterStatus) -> tuple[State, ...]:
 def state(entry: EntryStatus) -> State:
     """Return the health label of a top-level file or folder."""
     fewest, *more = sorted({entry.copies, *entry.other_copies})
-    text = _HEALTH_LABELS[entry.health].format(
-        f"{fewest} to {more[-1]} copies" if more else counted(fewest, "copy", "copies")
-    )
+    copies = f"{fewest} to {more[-1]} copies" if more else counted(fewest, "copy", "copies")
+    text = _HEALTH_LABELS[entry.health].format(copies)
     if entry.is_folder and entry.health is Health.UNAVAILABLE:
         text = "not all can be opened"
     return State(entry.name, text, entry.health.value.replace(" ", "-"))

@@ -178,17 +178,15 @@ class Guard:
         request = Request(scope)
         request.state.who = Visitor("somebody", "")
         try:
-            error_reply = await self._check(request, connection)
+            refusal = await self._check(request, connection)
         except BodyError as error:
-            error_reply = ErrorReply(error.status, str(error), {"Connection": "close"})
+            refusal = ErrorReply(error.status, str(error), {"Connection": "close"})
         except RalnodeError as error:
-            error_reply = error_reply_of(error)
-        if error_reply is None:
+            refusal = error_reply_of(error)
+        if refusal is None:
             await self._app(scope, connection.receive, connection.send)
         else:
-            answer = (
-                self._replies.error_reply(request, error_reply) if isinstance(error_reply, ErrorReply) else error_reply
-            )
+            answer = self._replies.error_reply(request, refusal) if isinstance(refusal, ErrorReply) else refusal
             await answer(scope, receive, connection.send)
 
     async def _check(self, request: Request, connection: _GuardedConnection) -> Any:

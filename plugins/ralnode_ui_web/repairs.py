@@ -102,18 +102,15 @@ def _room(status: ClusterStatus) -> Iterator[Repair]:
             text = f"{format_size(status.storable_bytes)} more can be stored. Raise a capacity, add a machine, or remove files."
             yield Repair("warning", "Almost no free space", text)
         return
-    shortfall_bytes = status.deficit_bytes - left_bytes(status)
-    title = f"No room for {format_size(shortfall_bytes)} of copies"
+    short_bytes = status.deficit_bytes - left_bytes(status)
+    title = f"No room for {format_size(short_bytes)} of copies"
     # More capacity helps only on a node that does not hold everything yet, because two replicas on one node count as
     # one.
-    fit = [
-        node
-        for node in _up(status)
-        if node.copy_bytes + shortfall_bytes <= kept_bytes and _spare_bytes(node) >= shortfall_bytes
-    ]
+    roomy = (node for node in _up(status) if _spare_bytes(node) >= short_bytes)
+    fit = [node for node in roomy if node.copy_bytes + short_bytes <= kept_bytes]
     if fit:
         node = max(fit, key=_spare_bytes)
-        text = f"The disk of {node.name} has room: raise its capacity to at least {format_size(node.capacity_bytes + shortfall_bytes)}."
+        text = f"The disk of {node.name} has room: raise its capacity to at least {format_size(node.capacity_bytes + short_bytes)}."
         yield _capacity_repair(node, title, text)
     else:
         yield Repair("warning", title, "Add a machine, free up disk space, or remove files.")

@@ -164,10 +164,8 @@ class UploadViews(Views):
         """
         paths = numbered_paths(_path(content._replace(folder=await self._node.tree.resolve(content.folder))))
         while existing := await self._stat_or_none(next(paths)):
-            is_same = (existing.size_bytes, existing.facts.mtime_ms * 1_000_000) == (
-                content.size_bytes,
-                content.mtime_ns,
-            )
+            mtime_ns = existing.facts.mtime_ms * 1_000_000
+            is_same = (existing.size_bytes, mtime_ns) == (content.size_bytes, content.mtime_ns)
             if is_same or existing.is_folder or not content.keeps_both:
                 return is_same
         return False
