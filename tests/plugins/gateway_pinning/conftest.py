@@ -1,19 +1,20 @@
 """The service on a real socket, over a node in memory whose pulls are scripted."""
 
-from collections.abc import AsyncIterator
-from collections.abc import Callable
-from dataclasses import replace
-from memory_node import MemoryNode
-from pathlib import Path
-from ralnode_gateway_pinning import worker
-from ralnode_gateway_pinning.options import PinningOptions
-from ralnode_gateway_pinning.server import PinningGateway
-from typing import Any
-from waits import until
 import asyncio
 import http.client
 import json
+from collections.abc import AsyncIterator, Callable
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
 import pytest
+from memory_node import MemoryNode
+from waits import until
+
+from ralnode_gateway_pinning import worker
+from ralnode_gateway_pinning.options import PinningOptions
+from ralnode_gateway_pinning.server import PinningGateway
 
 GATEWAY = "http://192.0.2.7:8080"
 

@@ -95,7 +95,7 @@ async def test_a_pin_is_replaced(service, node) -> None:
 
 
 async def test_places_are_asked_in_turn_until_one_has_it(service, node, quick) -> None:
-    node.failure = lambda url: None if "192.0.2.7" in url else UnavailableError("not there")
+    node.trouble = lambda url: None if "192.0.2.7" in url else UnavailableError("not there")
     peers = ["/ip4/10.0.0.6/tcp/4001/p2p/12D3y", "/ip4/10.0.0.7/tcp/4001/p2p/12D3y"]
     origins = ["/ip4/10.0.0.5/tcp/8080/http/p2p/12D3x", *peers, "/ip4/10.0.0.6/udp/4001/quic-v1/p2p/12D3y"]
     await service.until(await service.pin(A, origins=origins), "pinned")
@@ -109,7 +109,7 @@ async def test_places_are_asked_in_turn_until_one_has_it(service, node, quick) -
 
 async def test_what_is_nowhere_now_is_looked_for_again(service, node, quick) -> None:
     tries = iter([True, True, False])
-    node.failure = lambda _url: UnavailableError("nobody has it") if next(tries) else None
+    node.trouble = lambda _url: UnavailableError("nobody has it") if next(tries) else None
     found = await service.until(await service.pin(A), "pinned")
     assert len(node.pulled) == 3
     assert found["info"] == {}
@@ -117,7 +117,7 @@ async def test_what_is_nowhere_now_is_looked_for_again(service, node, quick) -> 
 
 
 async def test_what_does_not_fit_has_failed_and_says_why(service, node) -> None:
-    node.failure = lambda _url: StorageFullError("no room for 5 GB")
+    node.trouble = lambda _url: StorageFullError("no room for 5 GB")
     found = await service.until(await service.pin(A), "failed")
     assert "no room for 5 GB" in found["info"]["status_details"]
     assert "no room for 5 GB" in node.notes[0]
@@ -141,7 +141,7 @@ async def test_unfinished_pins_go_on_after_a_restart(service, node, again) -> No
 class TestListing:
     @pytest.fixture(autouse=True)
     async def three(self, service, node) -> list[str]:
-        node.failure = lambda _url: None
+        node.trouble = lambda _url: None
         ids = []
         for cid, name, meta in ((A, "Summer", {"app": "x"}), (FOLDER_V0, "summer house", {"app": "y"}), (C, "", {})):
             ids.append(await service.pin(cid, name=name, meta=meta))
