@@ -106,7 +106,7 @@ async def test_a_planner_that_hangs_is_given_up_and_not_called_again_meanwhile(b
     go.set()
     while slow._thread is not None and slow._thread.is_alive():
         time.sleep(0.001)
-    slow._seconds_max = 20  # on a busy machine, even a planner that returns at once takes longer than 20 ms
+    slow.seconds_max = 20  # on a busy machine, even a planner that returns at once takes longer than 20 ms
     slow.begin(ComputePlan(3, VIEW, TASK))
     assert is_taken((await bench.until(PlanComputed))[0])
 
