@@ -123,18 +123,64 @@ if TYPE_CHECKING:
     from ralnode.api.roles.versioned_tree import VersionedTree as VersionedTree
 
 _LAZY_NAMES = {
-    "hooks": "API_VERSION ENTRY_POINT_GROUP NodeCommand NoOptions Provider hookimpl hookspec",
-    "model": "Keys",
-    "roles": "ANY NO_FACTS BlockClient BlockSource Condition Content Context Discovery Document Door "
-    "ExplainingPlanner Facts Gateway GaugingGossip Gossip GossipOutput Hint Identity Item KeyScope Listed "
-    "Listening ListsHeld ManagedUi Member MemberChanged Metric NodeApi PeerService Planner ProgramKey "
-    "Reading Reservation Room ScalingPlanner SendDatagram Service Settings SignIn Staged Storage "
-    "Transport Tree Ui VerifyProgress VersionHeard joined_etag numbered_paths with_remark",
-    "roles.pool_tree": "PoolTree",
-    "roles.versioned_tree": "FileVersion VersionedTree",
+    "hooks": ["API_VERSION", "ENTRY_POINT_GROUP", "NodeCommand", "NoOptions", "Provider", "hookimpl", "hookspec"],
+    "model": ["Keys"],
+    "roles": [
+        "ANY",
+        "NO_FACTS",
+        "BlockClient",
+        "BlockSource",
+        "Condition",
+        "Content",
+        "Context",
+        "Discovery",
+        "Document",
+        "Door",
+        "ExplainingPlanner",
+        "Facts",
+        "Gateway",
+        "GaugingGossip",
+        "Gossip",
+        "GossipOutput",
+        "Hint",
+        "Identity",
+        "Item",
+        "KeyScope",
+        "Listed",
+        "Listening",
+        "ListsHeld",
+        "ManagedUi",
+        "Member",
+        "MemberChanged",
+        "Metric",
+        "NodeApi",
+        "PeerService",
+        "Planner",
+        "ProgramKey",
+        "Reading",
+        "Reservation",
+        "Room",
+        "ScalingPlanner",
+        "SendDatagram",
+        "Service",
+        "Settings",
+        "SignIn",
+        "Staged",
+        "Storage",
+        "Transport",
+        "Tree",
+        "Ui",
+        "VerifyProgress",
+        "VersionHeard",
+        "joined_etag",
+        "numbered_paths",
+        "with_remark",
+    ],
+    "roles.pool_tree": ["PoolTree"],
+    "roles.versioned_tree": ["FileVersion", "VersionedTree"],
 }
 """The names that only type checkers import above, by the module that supplies them on first use."""
-_MODULE_OF = {name: module for module, names in _LAZY_NAMES.items() for name in names.split()}
+_MODULE_OF = {name: module for module, names in _LAZY_NAMES.items() for name in names}
 
 if not TYPE_CHECKING:  # type checkers go by the `as` imports; given a `__getattr__`, they would take any name
     __all__ = [name for name in dir() if name[0].isupper() and name != "TYPE_CHECKING"]
