@@ -11,10 +11,10 @@ from __future__ import annotations
 import asyncio
 import os
 from collections import deque
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import aclosing
 from dataclasses import replace
-from itertools import islice
+from itertools import chain, islice
 from typing import Final, TypeAlias, TypeVar
 
 from ralnode.api import LocalError, UsageError
@@ -89,10 +89,11 @@ async def linked_work(
 
 async def _work_for(
     item: Item, profile: Profile, checkpoints: Checkpoints | None, lent: PassedFile | None = None
-) -> Sequence[Span | Part]:
+) -> Iterable[Span | Part]:
+    """Return the known parts of an item, and then the spans of the rest. The spans are made lazily, since they may be many."""
     known = await _known(item, checkpoints)
     offset = sum(part.content_bytes for part in known)
-    return known if known and known[-1].is_last else [*known, *_spans(item, offset, _job_bytes(profile), lent)]
+    return known if known and known[-1].is_last else chain(known, _spans(item, offset, _job_bytes(profile), lent))
 
 
 def _verified_item(entry: UploadEntry) -> Item:
