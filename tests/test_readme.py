@@ -24,6 +24,7 @@ def planner_code() -> str:
 
 
 class TestThePlannerOfTheGuide(PlannerContract):
+    seconds_max = 60.0  # the tests share their cores, so speed is left to the benchmarks
     never_exceeds_copies = False
 
     def build(self) -> Planner:

@@ -58,6 +58,7 @@ def drop(home: Home, module: str, text: str) -> Path:
 
 @pytest.mark.slow
 class TestMirror(PlannerContract):
+    seconds_max = 60.0  # the tests share their cores, so speed is left to the benchmarks
     never_exceeds_copies = False
 
     def build(self) -> Any:

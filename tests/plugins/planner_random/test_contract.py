@@ -3,6 +3,7 @@ from ralnode_planner_random import RandomPlanner
 
 
 class TestRandom(PlannerContract):
+    seconds_max = 60.0  # the tests share their cores, so speed is left to the benchmarks
     never_exceeds_copies = False
 
     def build(self) -> RandomPlanner:

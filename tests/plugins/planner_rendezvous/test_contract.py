@@ -3,6 +3,8 @@ from ralnode_planner_rendezvous import RendezvousPlanner, provide_planner
 
 
 class TestRendezvous(PlannerContract):
+    seconds_max = 60.0  # the tests share their cores, so speed is left to the benchmarks
+
     def build(self) -> RendezvousPlanner:
         return RendezvousPlanner()
 
