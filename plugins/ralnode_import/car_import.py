@@ -29,7 +29,7 @@ ROOTS_MAX: Final = 1000
 """The most roots in one CAR file. Each root becomes a name in the pool."""
 
 
-@dataclass
+@dataclass(eq=False)
 class CarImport:
     """The import of one CAR file. `size_bytes` is the size of the file, or 0 if that is unknown; then no room is
     reserved beforehand.

@@ -47,7 +47,7 @@ Progress: TypeAlias = Callable[[int, int], object]
 """A callback that takes the bytes done and the total bytes."""
 
 
-@dataclass
+@dataclass(eq=False)
 class SegmentScan:
     """One pass over segments with `_total_bytes` to read. With `skips_unreadable`, a bad spot on the disk costs only the
     blocks in it. Otherwise it raises StorageError, since another attempt may succeed.

@@ -68,7 +68,7 @@ class _Directory(NamedTuple):
     excludes: Excludes
 
 
-@dataclass
+@dataclass(eq=False)
 class Scanner:
     """An incremental scan of one folder. It adds each directory to the inotify monitor, and must be replaced together
     with that monitor.

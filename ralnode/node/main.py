@@ -44,7 +44,7 @@ FAULT_EXIT_CODE: Final = 1
 STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
 
-@dataclass
+@dataclass(eq=False, repr=False)  # a repr would show the join code
 class NodeProcess:
     """The process of `ralnode run`, which runs one `Node` after another until a node ends without asking to be reopened."""
 

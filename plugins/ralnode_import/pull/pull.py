@@ -55,7 +55,7 @@ _INLINE_BYTES: Final = 4096
 T = TypeVar("T")
 
 
-@dataclass
+@dataclass(eq=False)
 class Pull:
     """One pull of one DAG. The caller owns `client` and closes it."""
 

@@ -27,7 +27,7 @@ KUBO: Final = "kubo+"
 PLACES_MAX: Final = 64
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False)
 class Puller:
     """The starter of pulls for one node. `services` are the node's gateways, of which one may be a `BlockSource` that
     reaches IPFS nodes.
