@@ -43,11 +43,11 @@ def pull_from(
     for name in ("move", "checksum", "exclude", "no_ralignore"):
         if places and ctx.params[name]:
             raise UsageError(f"--from and {_flag(name)} do not go together; leave one of them out. Nothing was added")
+    if not places and not insecure:
+        return None
     client = node_client(ctx)
     if not places:
-        if insecure:
-            raise UsageError("--insecure works with --from only; leave it out")
-        return None
+        raise UsageError("--insecure works with --from only; leave it out")
     # Options that say how files are chunked have no meaning for a DAG that exists already.
     named = [name for name in ("chunk_size", "max_links", "raw_leaves") if name in params]
     named += ["profile"] if params["profile"] != V1_2025.name else []

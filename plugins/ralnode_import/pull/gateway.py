@@ -72,8 +72,9 @@ def _join_pieces(pieces: Iterator[bytes]) -> Iterator[bytes]:
         for piece in pieces:
             joined += piece
             if len(joined) >= PIECES_BYTES:
-                yield bytes(joined)
-                joined.clear()
+                large_piece = bytes(joined)
+                joined.clear()  # or the data would be held twice while the caller works
+                yield large_piece
     except PeerError:
         if joined:
             yield bytes(joined)
