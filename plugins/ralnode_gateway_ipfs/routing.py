@@ -112,7 +112,7 @@ def _host_multiaddr(host: str) -> str:
 
 def _filtered(record: Record, query: Mapping[str, str]) -> Record | None:
     """Apply the query's filters (IPIP-484), and return None if the record is dropped. `x` keeps matches, `!x` drops
-    matching addresses, and `unknown` keeps a record without addresses or protocols.
+    matching addresses, and `unknown` keeps a record without addresses.
     """
     protocols = _split_terms(query.get("filter-protocols", ""))
     if protocols and not set(protocols) & {p.lower() for p in record["Protocols"]}:

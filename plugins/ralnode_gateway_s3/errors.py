@@ -21,25 +21,51 @@ from ralnode.api import (
 )
 
 _CODES_BY_STATUS: Final = {
-    400: "AuthorizationHeaderMalformed BadDigest BadRequest EntityTooLarge IncompleteBody InvalidArgument "
-    "InvalidBucketName InvalidObjectName InvalidPart InvalidPartOrder InvalidRequest InvalidTag MalformedXML "
-    "MetadataTooLarge XAmzContentSHA256Mismatch",
-    403: "AccessDenied AccessForbidden InvalidAccessKeyId RequestTimeTooSkewed SignatureDoesNotMatch",
-    404: "NoSuchBucket NoSuchBucketPolicy NoSuchCORSConfiguration NoSuchKey NoSuchLifecycleConfiguration "
-    "NoSuchPublicAccessBlockConfiguration NoSuchTagSet NoSuchUpload NoSuchVersion NoSuchWebsiteConfiguration "
-    "ObjectLockConfigurationNotFoundError OwnershipControlsNotFoundError ReplicationConfigurationNotFoundError "
-    "ServerSideEncryptionConfigurationNotFoundError",
-    405: "MethodNotAllowed",
-    409: "BucketAlreadyOwnedByYou BucketNotEmpty NameConflict OperationAborted",
-    411: "MissingContentLength",
-    412: "PreconditionFailed",
-    416: "InvalidRange",
-    500: "InternalError",
-    501: "NotImplemented",
-    503: "ServiceUnavailable SlowDown",
-    507: "XMinioStorageFull",
+    400: (
+        "AuthorizationHeaderMalformed",
+        "BadDigest",
+        "BadRequest",
+        "EntityTooLarge",
+        "IncompleteBody",
+        "InvalidArgument",
+        "InvalidBucketName",
+        "InvalidObjectName",
+        "InvalidPart",
+        "InvalidPartOrder",
+        "InvalidRequest",
+        "InvalidTag",
+        "MalformedXML",
+        "MetadataTooLarge",
+        "XAmzContentSHA256Mismatch",
+    ),
+    403: ("AccessDenied", "AccessForbidden", "InvalidAccessKeyId", "RequestTimeTooSkewed", "SignatureDoesNotMatch"),
+    404: (
+        "NoSuchBucket",
+        "NoSuchBucketPolicy",
+        "NoSuchCORSConfiguration",
+        "NoSuchKey",
+        "NoSuchLifecycleConfiguration",
+        "NoSuchPublicAccessBlockConfiguration",
+        "NoSuchTagSet",
+        "NoSuchUpload",
+        "NoSuchVersion",
+        "NoSuchWebsiteConfiguration",
+        "ObjectLockConfigurationNotFoundError",
+        "OwnershipControlsNotFoundError",
+        "ReplicationConfigurationNotFoundError",
+        "ServerSideEncryptionConfigurationNotFoundError",
+    ),
+    405: ("MethodNotAllowed",),
+    409: ("BucketAlreadyOwnedByYou", "BucketNotEmpty", "NameConflict", "OperationAborted"),
+    411: ("MissingContentLength",),
+    412: ("PreconditionFailed",),
+    416: ("InvalidRange",),
+    500: ("InternalError",),
+    501: ("NotImplemented",),
+    503: ("ServiceUnavailable", "SlowDown"),
+    507: ("XMinioStorageFull",),
 }
-_STATUS: Final = {code: status for status, codes in _CODES_BY_STATUS.items() for code in codes.split()}
+_STATUS: Final = {code: status for status, codes in _CODES_BY_STATUS.items() for code in codes}
 
 _CODES: Final[Mapping[type[RalnodeError], str]] = {
     BadNameError: "InvalidObjectName",

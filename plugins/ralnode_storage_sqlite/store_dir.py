@@ -11,7 +11,6 @@ foreign index.
 from __future__ import annotations
 
 import fcntl
-import itertools
 import os
 import re
 from bisect import bisect_left
@@ -181,5 +180,9 @@ class StoreDir:
 
 def unused_path(path: Path) -> Path:
     """Return `path`, or the first of `path.2`, `path.3` and so on that does not exist."""
-    numbered = (path.with_name(f"{path.name}.{number}") for number in itertools.count(2))
-    return next(each for each in itertools.chain([path], numbered) if not each.exists())
+    number = 1
+    found = path
+    while found.exists():
+        number += 1
+        found = path.with_name(f"{path.name}.{number}")
+    return found

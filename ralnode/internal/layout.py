@@ -18,25 +18,11 @@ DISK_HEAD: Final = "# Made by `ralnode disk add`. To undo: ralnode disk remove."
 """The first line of a configuration whose unit is started and purged with the main one."""
 
 
-@dataclass(unsafe_hash=True)
+@dataclass(frozen=True, slots=True)
 class Layout:
     """The paths of an installation below `root`, which is `/` or the tree of a disk image that is being built."""
 
     root: Path = Path("/")
-
-    def __post_init__(self) -> None:
-        self.program_dir = self.at("/opt/ralnode")
-        self.program = self.program_dir / "ralnode"
-        self.installed_share_dir = self.program_dir / "_internal/share"
-        """The folder with the unit files and other text files of the installed program."""
-        self.link = self.at("/usr/local/bin/ralnode")
-        self.config_dir = self.at("/etc/ralnode")
-        self.config = self.config_dir / "ralnode.toml"
-        self.plugins_dir = self.config_dir / "plugins"
-        self.reader_socket = self.at("/run/ralnode.reader")
-        self.debian_program = self.at("/usr/lib/ralnode/ralnode")
-        """The Debian package's executable, which exists while that package is installed."""
-        self.debian_share_dir = self.debian_program.parent / "_internal/share"
 
     def at(self, path: str) -> Path:
         """Return the location of an absolute path below `root`."""
@@ -46,6 +32,48 @@ class Layout:
     def is_running_system(self) -> bool:
         """Tell whether `root` is this machine's own root and systemd is running."""
         return self.root == Path("/") and Path("/run/systemd/system").is_dir()
+
+    @property
+    def program_dir(self) -> Path:
+        return self.at("/opt/ralnode")
+
+    @property
+    def program(self) -> Path:
+        return self.program_dir / "ralnode"
+
+    @property
+    def installed_share_dir(self) -> Path:
+        """Return the folder with the unit files and other text files of the installed program."""
+        return self.program_dir / "_internal/share"
+
+    @property
+    def link(self) -> Path:
+        return self.at("/usr/local/bin/ralnode")
+
+    @property
+    def config_dir(self) -> Path:
+        return self.at("/etc/ralnode")
+
+    @property
+    def config(self) -> Path:
+        return self.config_dir / "ralnode.toml"
+
+    @property
+    def plugins_dir(self) -> Path:
+        return self.config_dir / "plugins"
+
+    @property
+    def reader_socket(self) -> Path:
+        return self.at("/run/ralnode.reader")
+
+    @property
+    def debian_program(self) -> Path:
+        """Return the path of the Debian package's executable, which exists while that package is installed."""
+        return self.at("/usr/lib/ralnode/ralnode")
+
+    @property
+    def debian_share_dir(self) -> Path:
+        return self.debian_program.parent / "_internal/share"
 
     @property
     def configs(self) -> list[Path]:

@@ -441,7 +441,9 @@ class NamespaceStore:
         conflicts: dict[str, Entry] = {}
         query = "SELECT shown, size, born, root, kind FROM rows WHERE parent = '' AND name = ? AND shown != name"
         for shown, size, at, root, kind in self.table.db.execute(query, (name,)):
-            conflicts[shown] = Entry(shown, size, 1, copies, at, kind == Kind.DAG, root, priority)
+            conflicts[shown] = Entry(
+                shown, size, 1, copies, at, is_folder=kind == Kind.DAG, root=root, priority=priority
+            )
         gone = self._conflict_copies.pop(number, set()) - conflicts.keys()
         if conflicts:
             self._conflict_copies[number] = set(conflicts)
@@ -501,10 +503,19 @@ class NamespaceStore:
         self._writer = self._writer[:32] + token
         new = self.table.local_id_of(self._writer, self.machine)
         values = {"old": old, "new": new, "since": since}
-        for name, prefix in (("changes", "row_"), ("changes", ""), ("entries", ""), ("rows", "")):
-            writer, number = f"{prefix}writer", f"{prefix}number"
-            where = f"{writer} = :old AND {number} > :since"
-            db.execute(f"UPDATE {name} SET {writer} = :new, {number} = {number} - :since WHERE {where}", values)
+        db.execute(
+            "UPDATE changes SET row_writer = :new, row_number = row_number - :since WHERE row_writer = :old AND row_number > :since",
+            values,
+        )
+        db.execute(
+            "UPDATE changes SET writer = :new, number = number - :since WHERE writer = :old AND number > :since", values
+        )
+        db.execute(
+            "UPDATE entries SET writer = :new, number = number - :since WHERE writer = :old AND number > :since", values
+        )
+        db.execute(
+            "UPDATE rows SET writer = :new, number = number - :since WHERE writer = :old AND number > :since", values
+        )
         db.execute("UPDATE writers SET seen = ? WHERE id = ?", (since, old))
         db.execute("UPDATE writers SET seen = ? WHERE id = ?", (last - since, new))
         self._number_at_start = self._sent_number = 0

@@ -26,15 +26,8 @@ from ralnode.engine.pool_view import PoolView
 async def plan(node: ControlAccess, _params: parameters.Nothing) -> answers.PlanAnswer:
     engine, active_plan = node.engine, _plan_in_force(node.engine)
     share, status = _share(active_plan), node.status()
-    machine_count, lines = len(host_rooms(active_plan.view.nodes)), []
-    for entry, (leaf_count, planned_count, *counts) in await _count_by_entry(engine):
-        why = _reason(entry, planned_count, leaf_count, share, machine_count)
-        planned_bytes, missing_count, extra_count = counts
-        lines.append(
-            answers.PlanLine(
-                entry.name, leaf_count, entry.copies, planned_count, planned_bytes, missing_count, extra_count, why
-            )
-        )
+    machine_count = len(host_rooms(active_plan.view.nodes))
+    lines = [_line(entry, counts, share, machine_count) for entry, counts in await _count_by_entry(engine)]
     return answers.PlanAnswer(
         node=engine.me.name,
         planner=status.planner,
@@ -110,6 +103,20 @@ async def _count_by_entry(engine: PoolView) -> list[tuple[Entry, list[int]]]:
             sums[:, column] += np.bincount(pairs & 0xFFFFFFFF, weights, len(entries)).astype(np.int64)
         await asyncio.sleep(0)
     return list(zip(entries, sums.tolist(), strict=True))
+
+
+def _line(entry: Entry, counts: list[int], share: float, node_count: int) -> answers.PlanLine:
+    leaf_count, planned_count, planned_bytes, missing_count, extra_count = counts
+    return answers.PlanLine(
+        name=entry.name,
+        leaf_count=leaf_count,
+        copies=entry.copies,
+        planned_count=planned_count,
+        planned_bytes=planned_bytes,
+        missing_count=missing_count,
+        extra_count=extra_count,
+        why=_reason(entry, planned_count, leaf_count, share, node_count),
+    )
 
 
 def _reason(entry: Entry, planned_count: int, block_count: int, share: float, node_count: int) -> str:

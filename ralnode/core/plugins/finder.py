@@ -108,7 +108,9 @@ def find(where: Where) -> tuple[list[Candidate], list[Refused]]:
             refused.append(Refused(directory.name, str(directory), reason))
         elif reason == "":
             safe.append(directory)
-    sys.path.extend(each for each in map(str, safe) if each not in sys.path)
+    for entry in map(str, safe):
+        if entry not in sys.path:
+            sys.path.append(entry)
     importlib.invalidate_caches()
     candidates = _from_entry_points(safe)
     modules = {each.package for each in candidates if not (each.is_builtin and each.package in _BUNDLED_PACKAGES)}
