@@ -63,6 +63,7 @@ def _examine(ctx: typer.Context) -> Diagnosis:
     status, running = _running(client)
     target = Target(config, client, status)
     findings = [*_check_configuration(config, is_running=status is not None)]
+    plugins = load_plugins()  # before the checks, which use the plugins' words for their problems
     parts = list(CHECK_MODULES)
     if _may_disk_hang(status):
         parts = [part for part in parts if part not in _USING_DATA_FOLDER]
@@ -71,7 +72,6 @@ def _examine(ctx: typer.Context) -> Diagnosis:
     with ThreadPoolExecutor(len(parts)) as pool:  # several of them wait for the network
         for found in pool.map(lambda part: _run_check(part.check, target), parts):
             findings += found
-    plugins = load_plugins()
     findings += _plugin_findings(plugins, status)
     rows = running.rows if running else _local_rows(plugins, config)
     return Diagnosis(tuple(findings), rows, is_running=status is not None)

@@ -1,13 +1,15 @@
 """`ralnode doctor` runs the checks that drop-in plugins offer through the hook `provide_checks`."""
 
 import sys
+from types import SimpleNamespace
 
 import pytest
 
 from ralnode.api.checks import Finding, Level
+from ralnode.api.problems import Problem
 from ralnode.cli.client import NodeClient
 from ralnode.core.config.effective import load
-from ralnode_doctor import command, software
+from ralnode_doctor import command, problems, software
 
 PLUGIN = """
 import sys
@@ -69,3 +71,18 @@ def test_a_plugin_that_cannot_be_imported_is_reported_once_and_other_plugins_sti
     (failure,) = [each for each in findings if each.about == "plugins"]
     assert failure.level is Level.WARNING and "faulty" in failure.found and "was refused" in failure.found
     assert TAPE_FINDING in findings
+
+
+def test_a_problem_of_a_plugin_is_shown_with_its_own_words_and_advice(diagnose, monkeypatch):
+    node = SimpleNamespace(name="attic", is_me=True, liveness=None, problems=[Problem("reel full", 2)])
+    monkeypatch.setattr(command, "_running", lambda _: (SimpleNamespace(nodes=[node], health=None), None))
+    monkeypatch.setattr(command, "CHECK_MODULES", (problems,))
+    provider = """[]
+from ralnode.api import Provider
+from ralnode.api.problems import ProblemKind
+
+@hookimpl
+def provide_service():
+    return Provider("reel", print, problem_kinds=(ProblemKind("reel full", "reel is full", "reels are full", "swap"),))
+"""
+    assert Finding(Level.WARNING, "reel full", "on attic, 2 reels are full", "swap") in diagnose(reel=provider).findings
