@@ -22,6 +22,7 @@ from ralnode.api.ballast import BALLAST_FILES
 from ralnode.api.files import atomic_write
 from ralnode.core.config.effective import Config
 from ralnode.core.plugins.host import PluginSet
+from ralnode.core.plugins.selection import choose
 from ralnode.dag import cid
 from ralnode.identity.data_dir import LOCK_FILE, DataDir
 from ralnode.identity.identity import KEY_FILE, SECRET_BYTES, SECRET_FILE
@@ -58,6 +59,7 @@ async def restore(
     assert folder is not None, "config.load fills it in"
     me = _identity_of(contents)
     _check_cluster(contents, config, environ)
+    _check_storage(config, plugins)
     with DataDir(folder):
         key_file = next((name for name in (KEY_FILE, SECRET_FILE) if (folder / name).exists()), "")
         if key_file and not force:
@@ -97,6 +99,13 @@ def _check_cluster(contents: Contents, config: Config, environ: Mapping[str, str
             "the join code or secret that is configured here belongs to another pool than this backup. Nothing was "
             "changed. Take it out of the configuration (join_code, secret_file, the service's credential)"
         )
+
+
+def _check_storage(config: Config, plugins: PluginSet) -> None:
+    """Raise PluginError if a plugin that the node needs is missing, and ConfigError if the store's options are wrong."""
+    offer = choose(plugins, config).one("storage")
+    if offer.is_loaded:
+        config.provider_options(offer.role, offer.provider.name, offer.provider.options)
 
 
 def _entries(folder: Path) -> list[Path]:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from ralnode.api import ConfigError, LocalError, RefusedError, UnavailableError, UsageError
+from ralnode.api import ConfigError, LocalError, PluginError, RefusedError, UnavailableError, UsageError
 from ralnode.core.config.effective import Config, load
 from ralnode.core.plugins.finder import Where
 from ralnode.core.plugins.host import PluginSet
@@ -148,3 +148,18 @@ async def test_what_root_restores_belongs_to_whom_the_folder_belongs(
     os.chown(folder, 65534, 65534)
     await restore(backup, config(folder), plugins, {}, force=False)
     assert {path.stat().st_uid for path in folder.rglob("*")} == {65534}
+
+
+async def test_a_restore_without_a_storage_plugin_changes_nothing(backup: Contents, tmp_path: Path) -> None:
+    with pytest.raises(PluginError):
+        await restore(backup, config(tmp_path / "new"), load_plugins(Where({"RALNODE_PLUGINS": ""})), {}, force=False)
+    assert not (tmp_path / "new").exists()
+
+
+async def test_a_restore_with_a_wrong_storage_option_changes_nothing(
+    backup: Contents, plugins: PluginSet, tmp_path: Path
+) -> None:
+    (tmp_path / "wrong.toml").write_text("[storage.sqlite]\nno_such_option = 1\n")
+    with pytest.raises(ConfigError):
+        await restore(backup, config(tmp_path / "new", tmp_path / "wrong.toml"), plugins, {}, force=False)
+    assert not (tmp_path / "new").exists()
