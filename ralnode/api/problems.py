@@ -31,6 +31,7 @@ NAMES_MISSING: Final = "names missing"
 NAMES_DIFFERED: Final = "names differed"
 NAMES_TOO_LARGE: Final = "names too large"
 CLOCK_WRONG: Final = "clock wrong"
+SERVICE_FAILING: Final = "service failing"
 OFFSITE_OVERDUE: Final = "off-site copy overdue"
 """A problem of the whole pool. Each node works it out and shows it as its own, and does not publish it."""
 RUNNING_KINDS: Final = (*DISK_KINDS, UNREACHABLE, NAMES_STUCK, COPIES_LOST, NAMES_DAMAGED, NAMES_TOO_LARGE, CLOCK_WRONG)
@@ -58,6 +59,7 @@ _TEXTS: Final = {
     NAMES_TOO_LARGE: ("list of files does not fit the capacity", "lists of files do not fit the capacity", "share more of that machine's disk with `ralnode capacity`"),
     NAMES_DIFFERED: ("file differed from another machine's list", "files differed from another machine's list", f"bring back what you miss from `ralnode ls --deleted`, then run {_ACCEPT}"),
     CLOCK_WRONG: ("clock is wrong", "clocks are wrong", "set it right on that machine: timedatectl set-ntp true"),
+    SERVICE_FAILING: ("service cannot report its problems", "services cannot report their problems", "fix its plugin, or remove it"),
     OFFSITE_OVERDUE: ("off-site copy is overdue", "off-site copies are overdue", "see `ralnode offsite`, and `journalctl -u ralnode-offsite` on the machine that makes it; `ralnode offsite off` ends this warning"),
 }  # fmt: skip
 """The singular wording, the plural wording and the advice for each built-in kind."""

@@ -2,9 +2,11 @@
 
 import logging
 import sys
+from types import SimpleNamespace
 
 import pytest
 
+from ralnode.api import Metric
 from ralnode.api.problems import DISK_GONE, Problem
 from ralnode.core.loop.tasks import Tasks
 from ralnode.core.plugins.construction import Named
@@ -13,6 +15,8 @@ from ralnode.core.plugins.host import load
 from ralnode.core.plugins.selection import _with_always_on
 from ralnode.core.supervision.background import BackgroundService
 from ralnode.core.supervision.services import OptionalServices
+from ralnode.engine.cluster import problem_records
+from ralnode_ui_web.metrics import exposition
 
 PLUGIN = """
 from ralnode.api import Metric, Provider, hookimpl
@@ -63,14 +67,66 @@ def test_a_plugin_describes_its_own_problems_only(drop_in):
     assert Problem(DISK_GONE).summary == "1 disk has gone"
 
 
-def test_a_service_reports_problems_and_metrics_and_a_failure_is_skipped(drop_in):
+def test_a_service_reports_problems_and_metrics(drop_in):
     worker = BackgroundService(object)
     worker.current = drop_in().offers[0].provider.build(None, None)
     services = OptionalServices((), (), (), [Named("service watch", worker)], Tasks(print), logging.getLogger("test"))
     assert list(services.problems()) == [Problem("tape full", 2)]
     assert [each.name for each in services.metrics()] == ["tapes"]
-    worker.current.problems = sys.exit
-    assert list(services.problems()) == []
+
+
+def services_with(**methods):
+    worker = BackgroundService(object)
+    worker.current = SimpleNamespace(**methods)
+    return OptionalServices((), (), (), [Named("service tape", worker)], Tasks(print), logging.getLogger("test"))
+
+
+@pytest.mark.parametrize("method", [sys.exit, lambda: 1 / 0, lambda: None])
+def test_a_failing_method_is_logged_once_and_failing_problems_are_a_problem(method, caplog):
+    services = services_with(problems=method, metrics=method)
+    for _ in range(3):
+        (problem,) = services.problems()
+        assert list(services.metrics()) == []
+    assert problem.summary == "1 service cannot report its problems"
+    assert "service tape" in problem.text and not problem.is_transient
+    assert [each.levelname for each in caplog.records] == ["WARNING", "WARNING"]
+
+
+def test_an_attribute_that_only_has_the_name_of_a_method_is_ignored():
+    assert list(services_with(problems=["of an older plugin"]).problems()) == []
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"value": None},
+        {"value": 10**400},
+        {"name": "a b"},
+        {"name": None},
+        {"kind": "histogram"},
+        {"kind": "dial"},
+        {"help": None},
+        {"help": "\ud800"},
+        {"labels": {"slot": 3}},
+        {"labels": {"a b": ""}},
+        {"labels": 3},
+    ],
+)
+def test_a_malformed_sample_is_logged_and_left_out(fields, caplog):
+    good = Metric("tapes", "gauge", "Tapes", 2, {"slot": "3"})
+    services = services_with(metrics=lambda: [good._replace(**fields), good])
+    assert exposition(services.metrics()) == exposition([good])
+    assert "service tape" in caplog.text
+
+
+@pytest.mark.parametrize(
+    "bad", [Problem(None), Problem([]), Problem("x", None), Problem("x", -1), Problem("x", 1.5), Problem("x", 1, 5)]
+)
+def test_a_malformed_problem_is_replaced_and_the_record_stays_readable(bad):
+    services = services_with(problems=lambda: [bad, Problem("tape full", True, "\ud800", 1, None)])
+    found = problem_records.bounded(problem_records.merge(services.problems()))
+    assert {each.kind for each in found} == {"tape full", "service failing"}
+    assert problem_records.unpack(problem_records.pack(found)) == found
 
 
 @pytest.mark.parametrize(("module", "file"), [("", ".py"), ("", "/__init__.py"), (".hooks", "/hooks.py")])

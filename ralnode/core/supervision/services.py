@@ -12,16 +12,20 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from ralnode.api import Discovery, Gateway, Hint, Metric, RalnodeError, Service, Ui, UnavailableError
-from ralnode.api.problems import Problem
-from ralnode.api.roles.service import MetricService, ProblemService
+from ralnode.api.problems import SERVICE_FAILING, Problem
+from ralnode.core.clock import clock
 from ralnode.core.limits import SERVICES_START_SECONDS, SERVICES_STOP_SECONDS
 from ralnode.core.loop.tasks import Tasks
 from ralnode.core.plugins.construction import Named
 from ralnode.core.supervision.background import BackgroundService, plugin_errors
+from ralnode.core.supervision.report_checks import checked_metric, checked_problem
 from ralnode.core.supervision.supervisor import ServiceState, SupervisedService, bounded, guarded_start
+
+_LOG_INTERVAL_SECONDS: Final = 600.0
+"""The least time between two log lines about failures of the same method of a service."""
 
 
 @dataclass(eq=False)
@@ -38,6 +42,7 @@ class OptionalServices:
     def __post_init__(self) -> None:
         self.states: list[ServiceState] = []
         self._listeners = [*self.gateways, *self.pages]
+        self._next_log_seconds: dict[tuple[str, str], float] = {}
 
     async def start(self, report: Callable[[Hint], None], transport_port: int) -> None:
         """Start all services, and wait briefly for the first start of each background service. Discovery passes its
@@ -82,28 +87,47 @@ class OptionalServices:
         return "; ".join(filter(None, lines))
 
     def problems(self) -> Iterator[Problem]:
-        """Yield the problems of the running services that report any."""
-        return self._collect(ProblemService, "problems", Problem)
-
-    def metrics(self) -> Iterator[Metric]:
-        """Yield the samples of the running services that have any."""
-        return self._collect(MetricService, "metrics", Metric)
-
-    def _collect(self, protocol: type, method: str, kind: type) -> Iterator[Any]:
-        """Yield the results of an optional method of each running background service.
-
-        Skip failures and items that are not of type `kind`, since an older plugin may use the method's name for
-        something else.
+        """Yield the problems of the running services. A failure to report them is a problem too, since it may hide
+        others.
         """
         for each in self.background:
-            if isinstance(service := each.service.current, protocol) and not self._outage(each.name):
-                try:
-                    with plugin_errors():
-                        found = [item for item in getattr(service, method)() if isinstance(item, kind)]
-                except RalnodeError as error:
-                    self.log.debug("the %s cannot report its %s: %s", each.name, method, error)
-                else:
-                    yield from found
+            found, failure = self._collect(each, "problems", Problem, checked_problem)
+            yield from found
+            if failure:
+                yield checked_problem(Problem(SERVICE_FAILING, text=f"{each.name}: {failure}"))
+
+    def metrics(self) -> Iterator[Metric]:
+        """Yield the well-formed samples of the running services."""
+        for each in self.background:
+            yield from self._collect(each, "metrics", Metric, checked_metric)[0]
+
+    def _collect(
+        self, worker: Named[BackgroundService], method: str, kind: type, check: Callable[[Any], Any]
+    ) -> tuple[list[Any], str]:
+        """Call an optional method of a running service. Return the items that pass `check`, and the last failure or "".
+
+        Items that are not of type `kind` are ignored, since an older plugin may use the method's name for something
+        else.
+        """
+        if self._outage(worker.name):
+            return [], ""
+        found, failure = [], ""
+        try:
+            with plugin_errors():
+                report = getattr(worker.service.current, method, None)
+                items = [item for item in report() if isinstance(item, kind)] if callable(report) else []
+        except RalnodeError as error:
+            items, failure = [], str(error) or type(error).__name__
+        for item in items:
+            try:
+                with plugin_errors(f"malformed {kind.__name__}: "):
+                    found.append(check(item))
+            except RalnodeError as error:
+                failure = str(error)
+        if failure and (now := clock().seconds) >= self._next_log_seconds.get((worker.name, method), float("-inf")):
+            self._next_log_seconds[worker.name, method] = now + _LOG_INTERVAL_SECONDS
+            self.log.warning("the %s cannot report its %s: %s", worker.name, method, failure)
+        return found, failure
 
     def _outage(self, name: str) -> str:
         """Describe why the named service is down, or return an empty string if it is not."""
