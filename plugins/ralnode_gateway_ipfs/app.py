@@ -22,7 +22,7 @@ from ralnode_gateway_ipfs.options import IpfsOptions
 from ralnode_gateway_ipfs.path_gateway import answer_path
 from ralnode_gateway_ipfs.request import ContentRequest, ResponseFormat, read_content_request
 from ralnode_gateway_ipfs.request_limiter import RequestLimiter
-from ralnode_gateway_ipfs.routing import PREFIX, Routing
+from ralnode_gateway_ipfs.routing import PREFIX, RoutingHandler
 from ralnode_gateway_ipfs.trustless import answer_trustless
 
 _METHODS: Final = ("GET", "HEAD", "OPTIONS")
@@ -35,7 +35,7 @@ class App:
         self._node = context.node
         self._log = context.log
         self._options = options
-        self._routing = Routing(context.node, options, listening)
+        self._routing = RoutingHandler(context.node, options, listening)
         self._limiter = RequestLimiter(options.requests_max, options.requests_waiting_max)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:

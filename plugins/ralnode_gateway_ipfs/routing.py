@@ -31,7 +31,7 @@ _NDJSON: Final = "application/x-ndjson"
 Record = dict[str, Any]
 
 
-class Routing:
+class RoutingHandler:
     """The handler of provider and peer lookups."""
 
     def __init__(self, node: NodeApi, options: IpfsOptions, listening: Callable[[], GatewayStatus]) -> None:

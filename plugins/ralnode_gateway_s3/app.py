@@ -34,7 +34,7 @@ from ralnode_gateway_s3.lists import Lists
 from ralnode_gateway_s3.objects import Objects
 from ralnode_gateway_s3.request import S3Request, read_request
 from ralnode_gateway_s3.signature import Signed, Signer, check, read_claim
-from ralnode_gateway_s3.tagging import Tagging
+from ralnode_gateway_s3.tagging import TagOperations
 from ralnode_gateway_s3.uploads import Uploads
 
 Operation: TypeAlias = Callable[[Call], Awaitable[Response]]
@@ -63,7 +63,7 @@ class App:
         tree, buckets, cors = self._node.tree, self._buckets, self._cors
         objects = Objects(tree, buckets)
         uploads, lists = Uploads(tree, objects), Lists(tree, buckets)
-        tagging = Tagging(tree, buckets, objects)
+        tagging = TagOperations(tree, buckets, objects)
         return {
             "pool": {"GET": buckets.list_all},
             "bucket": {

@@ -22,7 +22,7 @@ from ralnode_gateway_s3.tags import BUCKET_TAGS_MAX, FILE_TAGS_MAX, tags_in_xml,
 _XML_BYTES_MAX: Final = 64 * 1024
 
 
-class Tagging:
+class TagOperations:
     """The operations on the `tagging` subresource."""
 
     def __init__(self, tree: Tree, buckets: Buckets, objects: Objects) -> None:

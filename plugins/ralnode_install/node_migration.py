@@ -101,7 +101,7 @@ def record_node(layout: Layout, unit: str, data_dir: Path) -> None:
     _record(layout, state, DEFAULT_SLOT, data_dir)
     if node := stored_id(data_dir):
         with _records_folder(layout, state) as folder:
-            DataDirRecord(data_dir, state).note(node, folder)
+            DataDirRecord(data_dir, state).save(node, folder)
 
 
 def _record(layout: Layout, state: Path, slot: str, data_dir: Path) -> None:
@@ -176,7 +176,7 @@ def _choose_user_node(layout: Layout, found: Path | None, choice: Choice, plan: 
 
 
 def _is_in_home(node: UserNode) -> bool:
-    return access.is_hidden(node.folder) or node.user.home.resolve() in node.folder.parents
+    return access.needs_bind_mount(node.folder) or node.user.home.resolve() in node.folder.parents
 
 
 def _is_service_owned(layout: Layout, folder: Path) -> bool:

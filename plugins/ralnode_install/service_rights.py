@@ -16,9 +16,9 @@ from ralnode.internal import account
 from ralnode.internal.access import (
     configured_path,
     has_links,
-    is_hidden,
     links_in,
     may_expose,
+    needs_bind_mount,
     plain_path,
     watched_paths,
 )
@@ -43,7 +43,7 @@ def unreadable_notes(layout: Layout) -> Iterator[str]:
     for config in layout.configs:
         paths, granted = watched_paths(config), read_grants(layout.reader_grants(config))
         data_dir = configured_path(config, "data_dir") or layout.state_dir(layout.unit_of(config))
-        if not paths and (folder := remembered_folder(data_dir)) and is_hidden(folder):
+        if not paths and (folder := remembered_folder(data_dir)) and needs_bind_mount(folder):
             yield f"the node watches {folder}, which is hidden from it. If you want that stored, set sources_dir in {config}"
         for link, target in links_in(paths[0]).items() if paths else ():
             if not may_expose(link, target):
@@ -73,7 +73,7 @@ def entry_commands(layout: Layout, path: Path) -> list[str]:
     """List the commands that let the service pass through the folders above `path`. The list is empty if the service
     already can.
     """
-    above = [] if is_hidden(path) else [each for each in reversed(path.parents) if each.is_dir()]
+    above = [] if needs_bind_mount(path) else [each for each in reversed(path.parents) if each.is_dir()]
     closed = [each for each in above if not _passes(layout, each, ["test", "-x", "."])]
     return [f"sudo setfacl -m u:{USER}:x {shlex.quote(str(each))}" for each in closed]
 

@@ -43,7 +43,7 @@ class Notifications:
         while True:
             await self._load()
             self._observe()
-            await self._tend_couriers()
+            await self._update_couriers()
             await asyncio.sleep(self._options.step_seconds)
 
     async def stop(self) -> None:
@@ -72,7 +72,7 @@ class Notifications:
         else:
             self._incidents.observe(self._node.status(), time.monotonic())
 
-    async def _tend_couriers(self) -> None:
+    async def _update_couriers(self) -> None:
         for target_id, (_, task) in list(self._couriers.items()):
             if task.done():
                 task.result()  # a bug: the node reports it and rebuilds the service

@@ -14,7 +14,7 @@ from ralnode.api.limits import MIB
 from ralnode_storage_sqlite.changes import EvictCache
 from ralnode_storage_sqlite.parts import Parts
 from ralnode_storage_sqlite.reclaim import Reclaimer
-from ralnode_storage_sqlite.space_account import LackingError
+from ralnode_storage_sqlite.space_account import SpaceShortageError
 from ralnode_storage_sqlite.writer import Writer
 
 T = TypeVar("T")
@@ -39,14 +39,14 @@ class Evictor:
         self._round_count = 0
 
     async def with_eviction(self, attempt: Callable[[], Awaitable[T]]) -> T:
-        """Run `attempt`, evicting and retrying whenever it raises `LackingError`. Re-raise that error if eviction
+        """Run `attempt`, evicting and retrying whenever it raises `SpaceShortageError`. Re-raise that error if eviction
         cannot help.
         """
         while True:
             round_count = self._round_count
             try:
                 return await attempt()
-            except LackingError as error:
+            except SpaceShortageError as error:
                 if not await self._evict(error.shortfall_bytes, round_count):
                     raise
 

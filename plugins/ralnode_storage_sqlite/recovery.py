@@ -201,7 +201,7 @@ class _Reconciler:
         self._dir = store_dir
         self._disk = disk
         self._log = log
-        self._say = announce
+        self._announce = announce
 
     def run(self) -> list[BlockKey]:
         """Forget what short or missing segments have lost, index unknown records, and return the keys that stay
@@ -209,7 +209,7 @@ class _Reconciler:
         """
         sizes = _segment_sizes(self._dir, self._disk)
         with closing(schema.connect(self._dir.index)) as index:
-            schema.prepare(index, self._dir.index, self._say)
+            schema.prepare(index, self._dir.index, self._announce)
             index.execute(f"PRAGMA wal_autocheckpoint = {_CHECKPOINT_PAGES}")
             checkpoint_old_wal(index)
             schema.set_owner(index, self._dir.owner)
@@ -255,7 +255,7 @@ class _Reconciler:
         ends = dict(_ends(index))
         tails = {segment: ends.get(segment, 0) for segment, size in sizes.items() if size > ends.get(segment, 0)}
         total_bytes = sum(sizes[segment] - start for segment, start in tails.items())
-        progress = _throttled_progress("reading blocks that index.db does not name", self._say)
+        progress = _throttled_progress("reading blocks that index.db does not name", self._announce)
         scan = SegmentScan(self._dir, self._disk, self._log, progress, total_bytes, skips_unreadable=False)
         count = _live_count(index)
         if tails:

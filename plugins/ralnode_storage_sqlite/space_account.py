@@ -45,7 +45,7 @@ _RECORD_EXTRA_BYTES: Final = 39
 """The framing of one record, for blocks of 16 KiB and more."""
 
 
-class LackingError(StorageFullError):
+class SpaceShortageError(StorageFullError):
     """A refusal for lack of space. `shortfall_bytes` tells the evictor how much to free."""
 
     def __init__(self, message: str, shortfall_bytes: int) -> None:
@@ -224,7 +224,7 @@ class SpaceAccount:
         return min(self.room_bytes(), self.disk_free_bytes - self.disk_floor_bytes)
 
     def admit(self, cost: Cost, disk_free_bytes: int, own_bytes: int = 0) -> int:
-        """Count a cost as in flight and return its bytes, or raise `LackingError` and change nothing. `own_bytes` is
+        """Count a cost as in flight and return its bytes, or raise `SpaceShortageError` and change nothing. `own_bytes` is
         the reserved space that this change may use.
         """
         needed = self.needed_bytes(cost)
@@ -242,7 +242,7 @@ class SpaceAccount:
         return needed
 
     def reserve(self, size_bytes: int, disk_free_bytes: int) -> Reservation:
-        """Reserve space for `size_bytes` of blocks, or raise `LackingError` and change nothing."""
+        """Reserve space for `size_bytes` of blocks, or raise `SpaceShortageError` and change nothing."""
         self._check(_backing(size_bytes), 0, disk_free_bytes)
         self.reserved_bytes += _backing(size_bytes)
         return Reservation(self, size_bytes)
@@ -251,13 +251,13 @@ class SpaceAccount:
         room = self.room_bytes() + own
         above_floor = disk_free_bytes - self.disk_floor_bytes - self.reserved_bytes - self.in_flight_bytes + own
         if needed > room:
-            raise LackingError(
+            raise SpaceShortageError(
                 f"no room for {needed} B: {max(0, room)} B are left of the capacity of {self.capacity_bytes} B. "
                 "Nothing was stored. Raise the capacity (`ralnode capacity`) or remove sources (`ralnode rm`).",
                 needed - room,
             )
         if needed > above_floor:
-            raise LackingError(
+            raise SpaceShortageError(
                 f"no room for {needed} B: the disk has {disk_free_bytes} B free and {self.disk_floor_bytes} B of them "
                 "stay free. Nothing was stored. Make room on the disk or remove sources (`ralnode rm`).",
                 needed - above_floor,

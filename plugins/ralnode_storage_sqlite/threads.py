@@ -73,7 +73,7 @@ class Threads:
         self._reading = _Pool("storage-read", max(1, read_threads))
         self._background_reading = _Pool("storage-scrub", prepare=partial(_lower_priority, log))
         self._reading_linked = _Pool("storage-linked", max(1, read_threads))
-        self._looking_up = _Pool("storage-lookup")
+        self._lookups = _Pool("storage-lookup")
         self._scanning = _Pool("storage-scan")
         self._timeout_seconds = timeout_seconds
         self._busy_count = 0
@@ -115,7 +115,7 @@ class Threads:
 
     async def look_up(self, work: Callable[[], T]) -> T:
         """Run a short query of the index."""
-        return await self._looking_up.run(work)
+        return await self._lookups.run(work)
 
     async def scan(self, work: Callable[[], T]) -> T:
         """Run a long query of the index."""
@@ -124,13 +124,13 @@ class Threads:
     def advance(self, seconds: float) -> CallAges:
         """Age the running calls, and return the oldest ages. A scrub read does not age while it yields to other calls."""
         self._reading_linked.advance(seconds)
-        reads = [pool.advance(seconds) for pool in (self._reading, self._looking_up, self._scanning)]
+        reads = [pool.advance(seconds) for pool in (self._reading, self._lookups, self._scanning)]
         reads.append(self._background_reading.advance(0.0 if self.is_busy else seconds))
         return CallAges(max(reads), max(self._writing.advance(seconds), self._syncing.advance(seconds)))
 
     def stop(self) -> None:
         """Stop all pools. Submitted work for which somebody still waits runs to its end."""
-        readers = (self._reading, self._background_reading, self._reading_linked, self._looking_up, self._scanning)
+        readers = (self._reading, self._background_reading, self._reading_linked, self._lookups, self._scanning)
         for pool in (self._writing, self._syncing, *readers):
             pool.workers.stop()
 

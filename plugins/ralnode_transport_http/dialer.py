@@ -1,5 +1,5 @@
 """The client's connections to peers. `Dialer` connects, checks that the intended node answers, and pools idle
-connections (`Link`). `Exchanger` (exchange.py) sends requests over them.
+connections (`PeerConnection`). `Exchanger` (exchange.py) sends requests over them.
 
 The sockets block and are used in worker threads. That is faster than the event loop, because decryption, hashing and
 copying release the GIL, and it leaves the loop free for gossip.
@@ -33,7 +33,7 @@ class CancelToken:
         self._wake: Callable[[], object] | None = None
         self.is_set = False
 
-    def when_set(self, wake: Callable[[], object]) -> None:
+    def on_cancel(self, wake: Callable[[], object]) -> None:
         """Have `set` also call `wake`, for a thread that waits for something other than its socket."""
         self._wake = wake
 
@@ -48,7 +48,7 @@ class CancelToken:
         if self.is_set:
             raise UnavailableError("the request was cancelled")
 
-    def forget(self) -> None:
+    def unwatch(self) -> None:
         with self._lock:
             self._socket = None
 
@@ -90,7 +90,7 @@ class _Response(http.client.HTTPResponse):
         return size_bytes
 
 
-class Link:
+class PeerConnection:
     """One TLS connection to one node, used by one thread at a time."""
 
     def __init__(self, node: NodeId, address: Address, tls: ssl.SSLSocket) -> None:
@@ -142,42 +142,42 @@ class Dialer:
         self._connect_seconds = connect_seconds
         self._stall_seconds = stall_seconds
         self._lock = threading.Lock()
-        self._idle: list[Link] = []
+        self._idle: list[PeerConnection] = []
         """The idle links, the longest idle first."""
 
-    def take(self, peer: Peer, cancel: CancelToken, *, fresh: bool = False) -> Link:
+    def take(self, peer: Peer, cancel: CancelToken, *, fresh: bool = False) -> PeerConnection:
         """Return an idle link to the peer, or dial a new one. Raise UnavailableError if the node answers at none of its
         addresses.
 
         With `fresh`, always dial: an idle link may prove dead only after the request has been sent.
         """
-        while not fresh and peer.id is not None and (link := self._take_idle(peer.id)) is not None:
-            if link.is_alive:
+        while not fresh and peer.id is not None and (connection := self._take_idle(peer.id)) is not None:
+            if connection.is_alive:
                 try:
-                    cancel.watch(link.socket)
+                    cancel.watch(connection.socket)
                 except UnavailableError:
-                    self.put(link)
+                    self.put(connection)
                     raise
-                link.is_reused = True
-                return link
-            link.close()
+                connection.is_reused = True
+                return connection
+            connection.close()
         return self._dial(peer, cancel)
 
-    def put(self, link: Link) -> None:
-        link.idle_since = time.monotonic()
+    def put(self, connection: PeerConnection) -> None:
+        connection.idle_since = time.monotonic()
         with self._lock:
-            self._idle.append(link)
-            surplus = self._surplus(link.node)
+            self._idle.append(connection)
+            surplus = self._surplus(connection.node)
         for old in surplus:
             old.close()
 
     def close_idle(self) -> None:
         with self._lock:
             surplus, self._idle = self._idle, []
-        for link in surplus:
-            link.close()
+        for connection in surplus:
+            connection.close()
 
-    def _take_idle(self, node: NodeId) -> Link | None:
+    def _take_idle(self, node: NodeId) -> PeerConnection | None:
         """Take the node's most recently used link, which is the likeliest to be alive."""
         with self._lock:
             for position in range(len(self._idle) - 1, -1, -1):
@@ -185,27 +185,27 @@ class Dialer:
                     return self._idle.pop(position)
         return None
 
-    def _surplus(self, node: NodeId) -> set[Link]:
+    def _surplus(self, node: NodeId) -> set[PeerConnection]:
         """Remove and return the idle links that are too old or too many. The caller holds the lock."""
         oldest = time.monotonic() - bounds.CLIENT_IDLE_SECONDS
-        same = [link for link in self._idle if link.node == node]
-        surplus = {link for link in self._idle if link.idle_since < oldest}
+        same = [connection for connection in self._idle if connection.node == node]
+        surplus = {connection for connection in self._idle if connection.idle_since < oldest}
         surplus.update(same[: -bounds.IDLE_PER_PEER_MAX], self._idle[: -bounds.IDLE_CONNECTIONS_MAX])
-        self._idle = [link for link in self._idle if link not in surplus]
+        self._idle = [connection for connection in self._idle if connection not in surplus]
         return surplus
 
-    def _dial(self, peer: Peer, cancel: CancelToken) -> Link:
+    def _dial(self, peer: Peer, cancel: CancelToken) -> PeerConnection:
         failures: list[str] = []
         for address in peer.addresses[: bounds.ADDRESSES_MAX]:
             cancel.check()  # each address that does not answer holds this thread for seconds
             try:
                 return self._connect(peer.id, address, cancel)
             except (OSError, ValueError, http.client.HTTPException, PeerError) as error:  # not all hosts are host names
-                cancel.forget()
+                cancel.unwatch()
                 failures.append(f"{address}: {explain(error)}")
         raise UnavailableError(f"cannot reach the peer: {'; '.join(failures) or 'no address of it is known'}")
 
-    def _connect(self, expected: NodeId | None, address: Address, cancel: CancelToken) -> Link:
+    def _connect(self, expected: NodeId | None, address: Address, cancel: CancelToken) -> PeerConnection:
         tls = self._tls.wrap_socket(
             socket.create_connection(address, timeout=self._connect_seconds), do_handshake_on_connect=False
         )
@@ -220,7 +220,7 @@ class Dialer:
         except BaseException:
             tls.close()
             raise
-        return Link(node, address, tls)
+        return PeerConnection(node, address, tls)
 
 
 def explain(error: Exception) -> str:

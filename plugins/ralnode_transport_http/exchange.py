@@ -16,7 +16,7 @@ from ralnode.api import Peer, PeerError, RalnodeError, UnavailableError
 from ralnode.dag import cid as cids
 from ralnode_transport_http import bounds
 from ralnode_transport_http.admission import Traffic
-from ralnode_transport_http.dialer import CancelToken, Dialer, Link, explain
+from ralnode_transport_http.dialer import CancelToken, Dialer, PeerConnection, explain
 
 _BROKEN: Final = (OSError, HTTPException, ValueError)
 """The exceptions that mean a failed connection or a response that is not HTTP. http.client lets some ValueErrors
@@ -48,88 +48,90 @@ class Exchanger:
 
     def fetch_body(
         self, peer: Peer, request: OutgoingRequest, bytes_max: int, cancel: CancelToken
-    ) -> tuple[Link, bytes]:
+    ) -> tuple[PeerConnection, bytes]:
         """Send a request, and return the link that answered and the whole body. Raise NotHeldError, PeerError or
         UnavailableError on failure.
         """
-        with self.opened(peer, request, cancel) as (link, response):
-            data = _read_all(link, response, bytes_max)
-            self._traffic.add(link.node, received_bytes=len(data))
-            return link, data
+        with self.opened(peer, request, cancel) as (connection, response):
+            data = _read_all(connection, response, bytes_max)
+            self._traffic.add(connection.node, received_bytes=len(data))
+            return connection, data
 
     @contextmanager
-    def opened(self, peer: Peer, request: OutgoingRequest, cancel: CancelToken) -> Iterator[tuple[Link, HTTPResponse]]:
+    def opened(
+        self, peer: Peer, request: OutgoingRequest, cancel: CancelToken
+    ) -> Iterator[tuple[PeerConnection, HTTPResponse]]:
         """Send a request, and yield the link and a response with status 200, whose body the caller reads. Raise the
         same errors as `fetch_body`. The connection is reused if the body was read to its end.
         """
-        link, response = self._begin(peer, request, cancel)
+        connection, response = self._begin(peer, request, cancel)
         is_broken = False
         try:
-            _check_status(link, response)
-            yield link, response
+            _check_status(connection, response)
+            yield connection, response
         except _BROKEN as error:
             is_broken = True
-            raise _failure(link, error) from error
+            raise _failure(connection, error) from error
         finally:
-            cancel.forget()
+            cancel.unwatch()
             if response.isclosed() and not response.will_close and not is_broken:
-                self._dialer.put(link)
+                self._dialer.put(connection)
             else:
-                link.abort()
+                connection.abort()
                 response.close()
 
-    def _begin(self, peer: Peer, request: OutgoingRequest, cancel: CancelToken) -> tuple[Link, HTTPResponse]:
+    def _begin(self, peer: Peer, request: OutgoingRequest, cancel: CancelToken) -> tuple[PeerConnection, HTTPResponse]:
         """Send a request. If an idle link proves dead, send it once more over a fresh link."""
         fresh = not request.is_repeatable
         while True:
-            link = self._dialer.take(peer, cancel, fresh=fresh)
+            connection = self._dialer.take(peer, cancel, fresh=fresh)
             try:
-                response = link.request(request.method, request.target, request.body)
+                response = connection.request(request.method, request.target, request.body)
             except _BROKEN as error:
-                link.close()
-                if not link.is_reused or isinstance(error, TimeoutError):
-                    raise _failure(link, error) from error
+                connection.close()
+                if not connection.is_reused or isinstance(error, TimeoutError):
+                    raise _failure(connection, error) from error
                 fresh = True
             else:
-                self._traffic.add(link.node, sent_bytes=len(request.body))
-                return link, response
+                self._traffic.add(connection.node, sent_bytes=len(request.body))
+                return connection, response
 
 
-def _read_all(link: Link, response: HTTPResponse, bytes_max: int) -> bytes:
+def _read_all(connection: PeerConnection, response: HTTPResponse, bytes_max: int) -> bytes:
     """Read the whole body. Raise PeerError if it is cut short, or as soon as it is known to exceed `bytes_max`."""
     if (response.length or 0) > bytes_max:
-        raise PeerError(f"{name_of(link)} announces {response.length} bytes where {bytes_max} are allowed")
+        raise PeerError(f"{name_of(connection)} announces {response.length} bytes where {bytes_max} are allowed")
     data = response.read(bytes_max + 1)
     if len(data) > bytes_max:
-        raise PeerError(f"{name_of(link)} sends more than {bytes_max} bytes")
+        raise PeerError(f"{name_of(connection)} sends more than {bytes_max} bytes")
     if response.length:
-        raise PeerError(f"{name_of(link)} sent {response.length} bytes less than it announced")
+        raise PeerError(f"{name_of(connection)} sent {response.length} bytes less than it announced")
     return data
 
 
-def _check_status(link: Link, response: HTTPResponse) -> None:
+def _check_status(connection: PeerConnection, response: HTTPResponse) -> None:
     if response.length is None and not response.chunked:
         # Then only the end of the connection would end the body, and a cut off one would look whole.
-        raise PeerError(f"{name_of(link)} answered without saying how long its answer is")
+        raise PeerError(f"{name_of(connection)} answered without saying how long its answer is")
     if response.status == HTTPStatus.OK:
         return
     reason = _printable(response.read(bounds.ERROR_BODY_BYTES_MAX).decode(errors="replace"))
     if response.status == HTTPStatus.NOT_FOUND:
-        raise NotHeldError(f"{name_of(link)} does not have it: {reason}")
+        raise NotHeldError(f"{name_of(connection)} does not have it: {reason}")
     if response.status in {HTTPStatus.TOO_MANY_REQUESTS, HTTPStatus.SERVICE_UNAVAILABLE}:
-        raise UnavailableError(f"{name_of(link)} cannot answer now: {reason}")
-    raise PeerError(f"{name_of(link)} answered with status {response.status}: {reason}")
+        raise UnavailableError(f"{name_of(connection)} cannot answer now: {reason}")
+    raise PeerError(f"{name_of(connection)} answered with status {response.status}: {reason}")
 
 
-def _failure(link: Link, error: Exception) -> RalnodeError:
+def _failure(connection: PeerConnection, error: Exception) -> RalnodeError:
     if isinstance(error, TimeoutError):
-        return UnavailableError(f"{name_of(link)} does not answer")
-    return PeerError(f"{name_of(link)} broke off: {_printable(explain(error))}")
+        return UnavailableError(f"{name_of(connection)} does not answer")
+    return PeerError(f"{name_of(connection)} broke off: {_printable(explain(error))}")
 
 
-def name_of(link: Link) -> str:
+def name_of(connection: PeerConnection) -> str:
     """Name a peer for messages, by its address and the end of its peer id."""
-    return f"peer {link.address} (…{cids.peer_id(link.node)[-6:]})"
+    return f"peer {connection.address} (…{cids.peer_id(connection.node)[-6:]})"
 
 
 def _printable(text: str) -> str:

@@ -25,7 +25,7 @@ class Handover(Generic[T]):
         self._loop = asyncio.get_running_loop()
         self._wanted = threading.Semaphore(0)
         self._arrived: asyncio.Queue[T | None] = asyncio.Queue()
-        cancel.when_set(self._wanted.release)
+        cancel.on_cancel(self._wanted.release)
 
     @property
     def is_awaited(self) -> bool:

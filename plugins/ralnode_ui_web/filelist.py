@@ -15,7 +15,7 @@ from ralnode.api.damaged import format_unreadable
 from ralnode.api.tree_answers import DeletedLine, ListingLine
 from ralnode_ui_web.bounds import QUERY_CHARS_MAX
 from ralnode_ui_web.media import type_of
-from ralnode_ui_web.text_format import address, counted, natural
+from ralnode_ui_web.text_format import address, counted, natural_sort_key
 
 _RANK: Final = {health: rank for rank, health in enumerate(reversed(Health))}
 _SHORT_MAX: Final = 100
@@ -73,9 +73,9 @@ class Row:
 
 
 _ORDERS: Final[Mapping[str, Callable[[Row], Any]]] = {
-    "name": lambda row: (not row.is_folder, natural(row.name)),
-    "new": lambda row: (-row.changed_unix_ms, natural(row.name)),
-    "size": lambda row: (-row.size_bytes, natural(row.name)),
+    "name": lambda row: (not row.is_folder, natural_sort_key(row.name)),
+    "new": lambda row: (-row.changed_unix_ms, natural_sort_key(row.name)),
+    "size": lambda row: (-row.size_bytes, natural_sort_key(row.name)),
 }
 ORDER_NAMES: Final = {"name": "By name", "new": "Latest first", "size": "Largest first"}
 
@@ -177,7 +177,7 @@ def short(status: ClusterStatus) -> tuple[State, ...]:
     """Return the labels of the top-level files and folders that need attention, the least safe first."""
     found = sorted(
         (entry for entry in status.entries if entry.needs_attention),
-        key=lambda entry: (_RANK[entry.health], natural(entry.name)),
+        key=lambda entry: (_RANK[entry.health], natural_sort_key(entry.name)),
     )
     return tuple(map(state, found[:_SHORT_MAX]))
 

@@ -28,7 +28,7 @@ from ralnode_ui_web.fragments import View
 from ralnode_ui_web.media import TEXT, type_of
 from ralnode_ui_web.replies import Replies, Views, error_reply_of, go_to
 from ralnode_ui_web.status_views import StatusViews
-from ralnode_ui_web.text_format import address, clock, listed, natural, sentence, version
+from ralnode_ui_web.text_format import address, clock, listed, natural_sort_key, sentence, version
 
 _CALENDAR_MS: Final = range(-62_135_510_400_000, 253_402_214_400_000)
 """The Unix times that can be shown as dates: the years 1 to 9999, less a day at each end for time zones."""
@@ -206,7 +206,7 @@ class Files(Views):
         if found.next and name not in {line.path for line in found.entries}:  # a large folder: find only the next file
             found = await self._node.tree.browse(folder, name, 2)
         rows = [row_of(folder, line, None) for line in found.entries if line.kind == "file" and is_listed(line)]
-        rows.sort(key=lambda row: natural(row.name))
+        rows.sort(key=lambda row: natural_sort_key(row.name))
         at = next((number for number, row in enumerate(rows) if row.path == path), None)
         if at is None:  # a link, or just deleted
             return "", 0, ""

@@ -13,7 +13,7 @@ from jinja2 import Environment
 from markupsafe import Markup, escape
 
 from ralnode_ui_web.pages import Page
-from ralnode_ui_web.text_format import key
+from ralnode_ui_web.text_format import short_hash
 
 Fragments: TypeAlias = Mapping[str, Markup]
 _PARTS: Final = {
@@ -62,5 +62,5 @@ def fragments_of(templates: Environment, page: Page, view: View) -> Fragments:
     if view.tab == "files":
         entries = (each for each in page.status.entries if view.entry in ("", each.name))
         facts = [(each.name, each.size_bytes, each.file_count, each.changed_unix_ms, each.health) for each in entries]
-        found["mark"] = escape(key(repr(facts)))
+        found["mark"] = escape(short_hash(repr(facts)))
     return found

@@ -45,7 +45,7 @@ def marked(text: str) -> Markup:
     return Markup(re.sub("`([^`]+)`", r"<code>\1</code>", str(escape(text))))  # noqa: S704
 
 
-def natural(name: str) -> tuple[object, ...]:
+def natural_sort_key(name: str) -> tuple[object, ...]:
     """Return a sort key that ignores case and puts `photo 9` before `photo 10`."""
     parts = _DIGITS.split(name.casefold())
     return (*((part, int(number or 0)) for part, number in zip(parts[::2], [*parts[1::2], ""], strict=True)), name)
@@ -86,6 +86,6 @@ def _moment(unix_ms: int) -> datetime:
         return datetime.fromtimestamp(0, UTC)
 
 
-def key(text: str) -> str:
+def short_hash(text: str) -> str:
     """Return a short hash of a text."""
     return hashlib.sha256(text.encode("utf-8", "surrogatepass")).hexdigest()[:_KEY_CHARS]

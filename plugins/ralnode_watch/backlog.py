@@ -31,7 +31,7 @@ _BATCH_BYTES: Final = 256 * MIB
 
 
 @dataclass(slots=True)
-class _Waiting:
+class _QueuedEntry:
     """A queued entry, with the time when it began to wait, the time of its next attempt, and its last failure."""
 
     candidate: Candidate
@@ -44,7 +44,7 @@ class Backlog:
     """The entries that wait to be stored, and the entries that the scanner has skipped. Times are monotonic seconds."""
 
     def __init__(self) -> None:
-        self._waiting: dict[bytes, _Waiting] = {}
+        self._waiting: dict[bytes, _QueuedEntry] = {}
         self._skipped: dict[bytes, dict[bytes, LeftOut]] = {}
         """The entries that the scanner has left out, by directory and then by path."""
         self._skipped_counts = Counter[Reason]()
@@ -131,17 +131,17 @@ class Backlog:
             yield from skipped.values()
 
 
-def _schedule(candidate: Candidate, old: _Waiting | None, now: float, wall_ns: int) -> _Waiting:
+def _schedule(candidate: Candidate, old: _QueuedEntry | None, now: float, wall_ns: int) -> _QueuedEntry:
     """Decide when a candidate is due. A change restarts its settling time, and `old` is its earlier place in the
     queue.
     """
     stamp = candidate.item.stamp
     if old is None:
         age_seconds = (wall_ns - max(stamp.mtime_ns, stamp.ctime_ns)) / 1e9
-        return _Waiting(candidate, now, now + SETTLE_SECONDS - min(max(age_seconds, 0), SETTLE_SECONDS))
+        return _QueuedEntry(candidate, now, now + SETTLE_SECONDS - min(max(age_seconds, 0), SETTLE_SECONDS))
     if old.candidate == candidate or candidate.item.kind == DIRECTORY:
-        return _Waiting(candidate, old.since, old.due, old.left_out)
+        return _QueuedEntry(candidate, old.since, old.due, old.left_out)
     if old.left_out is not None and old.left_out.reason is not Reason.BUSY:
-        return _Waiting(candidate, now, now + SETTLE_SECONDS, old.left_out)
+        return _QueuedEntry(candidate, now, now + SETTLE_SECONDS, old.left_out)
     busy = LeftOut(candidate.path, Reason.BUSY, "it keeps changing; it is stored when the writing pauses")
-    return _Waiting(candidate, old.since, now + SETTLE_SECONDS, busy if now - old.since > BUSY_SECONDS else None)
+    return _QueuedEntry(candidate, old.since, now + SETTLE_SECONDS, busy if now - old.since > BUSY_SECONDS else None)

@@ -79,7 +79,7 @@ class BandwidthLimit:
         self._streams_left = min(_STREAMS_MAX, int(bytes_per_second * _SILENCE_SECONDS_MAX / BLOCK_BYTES_MAX))
 
     @property
-    def sentence(self) -> str:
+    def status_text(self) -> str:
         """Return a sentence for the status, or an empty string unless the limit is slowing replication now."""
         if not (self._receiving.is_slowing or self._sending.is_slowing):
             return ""

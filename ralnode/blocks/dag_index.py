@@ -35,7 +35,7 @@ from ralnode.engine.events import Listed
 CACHE_BYTES: Final = 32 * MIB
 """The size of the cache, enough to list about 800 GiB in 1 MiB leaves. A larger DAG is kept only while it is in use."""
 
-STRANGE_REVISITS_MAX: Final = 1 << 15
+UNTRUSTED_REVISITS_MAX: Final = 1 << 15
 """The most repeated visits to interior nodes in the walk of an untrusted DAG. This allows 0.7 TiB of zeros in Kubo's
 nodes of 22 MiB, and takes about ten seconds.
 """
@@ -278,7 +278,7 @@ def untrusted_bounds(capacity_bytes: int) -> Bounds:
     The limits allow enough blocks of 128 KiB to fill the capacity, and a million more.
     """
     count = (1 << 20) + capacity_bytes // (128 * KIB)
-    return Bounds(count, count, revisit_count=STRANGE_REVISITS_MAX)
+    return Bounds(count, count, revisit_count=UNTRUSTED_REVISITS_MAX)
 
 
 def bounds_of(source: Source) -> Bounds:

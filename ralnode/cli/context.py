@@ -12,7 +12,7 @@ import typer
 from ralnode.cli.arguments import GlobalOptions
 from ralnode.cli.client import NodeClient
 from ralnode.cli.lazy import load
-from ralnode.control.protocol.socket_path import VARIABLE, checked, client_sockets
+from ralnode.control.protocol.socket_path import VARIABLE, check_length, client_sockets
 
 if TYPE_CHECKING:
     from ralnode.core.config.effective import Config
@@ -46,7 +46,7 @@ def node_client(ctx: typer.Context) -> NodeClient:
     """Return a client for the node on this machine. With `--node`, that node forwards commands to the named one."""
     options = global_options(ctx)
     if options.socket:
-        return NodeClient([checked(options.socket)], options.node)
+        return NodeClient([check_length(options.socket)], options.node)
     if os.environ.get(VARIABLE):
-        return NodeClient([checked(Path(os.environ[VARIABLE]))], options.node)
+        return NodeClient([check_length(Path(os.environ[VARIABLE]))], options.node)
     return NodeClient(client_sockets(None, os.environ, data_dir(ctx)), options.node)

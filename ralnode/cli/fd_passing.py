@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api.errors import UnavailableError
-from ralnode.control.protocol.socket_path import TAKEN, TOKEN_BYTES, lending_path
+from ralnode.control.protocol.socket_path import TAKEN, TOKEN_BYTES, fd_socket_path
 
 ANSWER_SECONDS_MAX: Final = 30.0
 _WAIT_SECONDS: Final = 0.02
@@ -30,7 +30,7 @@ class FdSender:
         self._connection: socket.socket | None = None
 
     def __enter__(self) -> FdSender:
-        for path in filter(None, map(lending_path, self._control_sockets)):
+        for path in filter(None, map(fd_socket_path, self._control_sockets)):
             connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
             connection.settimeout(ANSWER_SECONDS_MAX)
             with contextlib.suppress(OSError):

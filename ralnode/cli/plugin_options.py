@@ -22,15 +22,17 @@ not None.
 """
 
 
-def with_plugin_options(word: str, command: Callable[..., None], line: Sequence[str] | None) -> Callable[..., None]:
+def with_plugin_options(
+    command_name: str, command: Callable[..., None], argv: Sequence[str] | None
+) -> Callable[..., None]:
     """Return `command` with the plugins' options in place of its parameter `plugin_options`.
 
-    Plugins are searched only if `line` has a flag that is not the command's own, such as `--help`, or if it is None.
+    Plugins are searched only if `argv` has a flag that is not the command's own, such as `--help`, or if it is None.
     """
     own = inspect.signature(command, eval_str=True).parameters
-    flags = {each.partition("=")[0] for each in line or () if each.startswith("-") and each != "-"}
-    needs_plugins = line is None or any(flag[2:].replace("-", "_") not in own for flag in flags)
-    handlers = load("ralnode.cli.plugin_commands", "find_option_handlers")(word, flags) if needs_plugins else []
+    flags = {each.partition("=")[0] for each in argv or () if each.startswith("-") and each != "-"}
+    needs_plugins = argv is None or any(flag[2:].replace("-", "_") not in own for flag in flags)
+    handlers = load("ralnode.cli.plugin_commands", "find_option_handlers")(command_name, flags) if needs_plugins else []
     options = {handler: _list_options(handler) for handler in handlers}
 
     @wraps(command)

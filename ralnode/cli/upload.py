@@ -19,7 +19,7 @@ from ralnode.cli.client import NodeClient
 from ralnode.cli.context import node_client
 from ralnode.cli.lazy import load
 from ralnode.cli.progress import Meter, read_results
-from ralnode.cli.upload_frames import LENT_BYTES_MIN, Offsets, Survey, pack, survey
+from ralnode.cli.upload_frames import LENT_BYTES_MIN, Offsets, UploadTotals, count_upload, pack
 from ralnode.control.protocol.answers import AddedAnswer, SkippedFile
 from ralnode.localfs.excludes import Excludes
 from ralnode.localfs.file_identity import with_lineage
@@ -48,7 +48,7 @@ class Sender:
         """Add the path. With `excludes` the answer lists what cannot be stored; without, that raises RalnodeError."""
         params = self._params | ({"link": True} if link else {})
         offsets = _no_offsets if link else self._offsets
-        found = survey(self._top, offsets, hidden=hidden, selection=self._selection(excludes))
+        found = count_upload(self._top, offsets, hidden=hidden, selection=self._selection(excludes))
         if not fits_unmeasured(self._client, asdict(found) | params):
             params |= self._measure(found, offsets, excludes, hidden=hidden)
         selection = self._selection(excludes, keeps_sent=lists_stored)
@@ -76,7 +76,9 @@ class Sender:
         ]
         return replace(answer, left_out=(*left_out.values(), *links))
 
-    def _measure(self, found: Survey, offsets: Offsets, excludes: Excludes | None, *, hidden: bool) -> dict[str, int]:
+    def _measure(
+        self, found: UploadTotals, offsets: Offsets, excludes: Excludes | None, *, hidden: bool
+    ) -> dict[str, int]:
         """Hash the source, and return the parameters that tell the node how much of it is new."""
         measuring = load("ralnode.cli.source_measurement")
         items = with_lineage(scan(self._top, hidden=hidden, selection=self._selection(excludes)))

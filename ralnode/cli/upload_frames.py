@@ -41,7 +41,7 @@ _COARSE_TICK_SECONDS: Final = 2.02
 
 
 @dataclass(frozen=True, slots=True)
-class Survey:
+class UploadTotals:
     """The totals of an upload, counted before it is sent."""
 
     content_bytes: int
@@ -50,7 +50,7 @@ class Survey:
     entry_count: int
 
 
-def survey(top: Path, offsets_of: Offsets, *, hidden: bool, selection: Selection | None = None) -> Survey:
+def count_upload(top: Path, offsets_of: Offsets, *, hidden: bool, selection: Selection | None = None) -> UploadTotals:
     """Count the tree without reading its files. Raise LocalError or UsageError for an entry that cannot be added."""
     content = here = entries = 0
     for batch in batches(with_lineage(scan(top, hidden=hidden, selection=selection))):
@@ -58,7 +58,7 @@ def survey(top: Path, offsets_of: Offsets, *, hidden: bool, selection: Selection
         content += sum(item.stamp.size_bytes for item in files)
         here += sum(offsets_of(files)) if files else 0
         entries += len(batch)
-    return Survey(content, here, entries)
+    return UploadTotals(content, here, entries)
 
 
 def pack(

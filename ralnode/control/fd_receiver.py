@@ -19,7 +19,7 @@ from typing import Final
 from weakref import WeakSet
 
 from ralnode.api.serve import BACKLOG
-from ralnode.control.protocol.socket_path import REFUSED, TAKEN, TOKEN_BYTES, lending_path
+from ralnode.control.protocol.socket_path import REFUSED, TAKEN, TOKEN_BYTES, fd_socket_path
 from ralnode.control.server import CONNECTIONS_MAX, bind
 from ralnode.localfs.model import PassedFile
 
@@ -34,7 +34,7 @@ class FdReceiver:
     """
 
     def __init__(self, control_socket: Path) -> None:
-        self._path = lending_path(control_socket)
+        self._path = fd_socket_path(control_socket)
         self._listener: socket.socket | None = None
         self._lent: dict[socket.socket, WeakSet[PassedFile]] = {}
         """The open files that each connection has lent."""

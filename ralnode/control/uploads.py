@@ -112,7 +112,7 @@ class AddQuery:
             self.name, profile, self.link, to=self.to, origin=f"{machine}{self.origin}" if self.origin else "",
             replaces=self.replace, mirrors=self.mirror, keeps_both=self.keep_both, rereads=self.checksum,
             is_explicit=True, skips_failed=True,
-            asked={name: value for name in ("copies", "priority") if (value := getattr(self, name)) is not None},
+            requested_policy={name: value for name in ("copies", "priority") if (value := getattr(self, name)) is not None},
         )  # fmt: skip
 
 

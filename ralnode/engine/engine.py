@@ -137,8 +137,8 @@ class Engine(PoolView):
         state.me = replace(state.me, started_unix_ms=max(0, now.unix_ms))
         state.anti_entropy.start(state.rng.getrandbits(32), now)
         records = {name: document for name, document in saved.items() if name != _ABSENCES}
-        for unread in state.node_records.load(records)[:3]:
-            state.log.add(now, "warning", f"ignored a stored record: {unread}")
+        for unreadable in state.node_records.load(records)[:3]:
+            state.log.add(now, "warning", f"ignored a stored record: {unreadable}")
         state.cached_machines = None
         state.content_set.is_loading = is_loading
         state.indexer.ask(state.content_set.take(names).new, is_old=True)
@@ -215,7 +215,7 @@ class Engine(PoolView):
         if state.record_schedule.is_due(version, now):
             effects += self._cluster.apply_gossip(state.gossip.announce(state.me.id, version, now), now)
             self._act_on_changes(now)  # the gossip plugin may report members with any call
-        return self._saved() + effects + state.log.take_reports()
+        return self._take_documents() + effects + state.log.take_reports()
 
     def _act_on_changes(self, now: Instant) -> None:
         """Wake the schedulers that the noted changes concern."""
@@ -225,11 +225,11 @@ class Engine(PoolView):
         state.changes = Change.NOTHING
         self._replicator.is_due |= bool(changes & _AFFECTS_REPLICATION)
         if Change.AVAILABILITY in changes or Change.CACHE in changes:
-            state.fetcher.retry_now(for_nowhere=Change.AVAILABILITY in changes)
+            state.fetcher.retry_now(with_postponed=Change.AVAILABILITY in changes)
         if Change.CONTENTS in changes:
-            state.planning.soon(now)
+            state.planning.schedule_urgent(now)
         elif Change.PLAN_INPUTS in changes or Change.SPACE_OFFER in changes:
-            state.planning.again(now)
+            state.planning.schedule(now)
         if Change.START_CHECK in changes or Change.SPACE_OFFER in changes:
             state.record_schedule.record_soon(now, 0.0)
         elif Change.FIGURES in changes:  # running fetches keep changing the figures, so then the usual interval applies
@@ -282,7 +282,7 @@ class Engine(PoolView):
         state.changes |= Change.AVAILABILITY
         state.record_schedule.record_soon(now, _REPORT_SECONDS)
 
-    def _saved(self) -> list[Effect]:
+    def _take_documents(self) -> list[Effect]:
         if not self._state.documents:
             return []
         effect = ev.SaveState(dict(self._state.documents))

@@ -59,7 +59,7 @@ class SyncAnswered:
     peer: NodeId
     seen_at: Address
     body: bytes
-    question: int = 0
+    have_request: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +68,7 @@ class SyncFailed:
 
     asked: Peer
     reason: str
-    question: int = 0
+    have_request: int = 0
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -400,11 +400,11 @@ Event: TypeAlias = (
 
 @dataclass(frozen=True, slots=True)
 class SyncWith:
-    """POST this body to the peer; `SyncAnswered` or `SyncFailed` follows, with the same `question`."""
+    """POST this body to the peer; `SyncAnswered` or `SyncFailed` follows, with the same `have_request`."""
 
     peer: Peer
     body: bytes
-    question: int = 0
+    have_request: int = 0
     """The number of the have request (replication/have.py) in the body, or 0 for anti-entropy."""
 
 

@@ -18,7 +18,7 @@ _HIDDEN: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S1
 """The folders that the units' ProtectHome= and PrivateTmp= hide from the service."""
 
 
-def is_hidden(path: Path) -> bool:
+def needs_bind_mount(path: Path) -> bool:
     """Tell whether the service sees this path only through a bind mount."""
     return any(path.is_relative_to(each) for each in _HIDDEN)
 
@@ -91,4 +91,4 @@ def links_in(folder: Path) -> dict[Path, Path]:
 
 def may_expose(link: Path, target: Path) -> bool:
     """Tell whether a link may show its target to the service. A bind mount skips the permissions of folders above."""
-    return not is_hidden(target) or link.lstat().st_uid in (0, target.stat().st_uid)
+    return not needs_bind_mount(target) or link.lstat().st_uid in (0, target.stat().st_uid)

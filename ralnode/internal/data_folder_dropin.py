@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
-from ralnode.internal.access import configured_path, is_hidden, read_acl_grants, watched_paths
+from ralnode.internal.access import configured_path, needs_bind_mount, read_acl_grants, watched_paths
 from ralnode.internal.layout import Layout
 from ralnode.internal.step import Step, write_step
 
@@ -30,7 +30,7 @@ def steps(layout: Layout) -> Iterator[tuple[str, Step]]:
             place, head = layout.drop_in_dir(unit) / DROP_IN, _HEAD.format(config=config.relative_to(layout.root))
             stale = [each for each in stale if each != place]
             yield unit, write_step(place, "\n".join([head, *lines, ""]))
-        if any(map(is_hidden, read_acl_grants(config))):
+        if any(map(needs_bind_mount, read_acl_grants(config))):
             stale = [each for each in stale if each != layout.drop_in_dir(unit) / _GRANTS_DROP_IN]
             yield unit, grants_step(layout, config)
     for place in stale:
@@ -79,14 +79,16 @@ def _lines(layout: Layout, config: Path) -> list[str]:
     if folder is not None and not folder.is_relative_to(Layout().state_dir(layout.unit_of(config))):
         unit = ["[Unit]", f'RequiresMountsFor="{_escape(folder)}"', ""]
         service = [f'ReadWritePaths="-{_escape(folder)}"']
-        binds += [f'BindPaths="-{_escape(path)}"' for path in sorted({folder, folder.resolve()}) if is_hidden(path)]
+        binds += [
+            f'BindPaths="-{_escape(path)}"' for path in sorted({folder, folder.resolve()}) if needs_bind_mount(path)
+        ]
     if binds:
         service += ["ProtectHome=tmpfs", *binds]  # home folders are empty, except for these
     return [*unit, "[Service]", *service] if service else []
 
 
 def _read_only_binds(paths: Iterable[Path]) -> list[str]:
-    return [f'BindReadOnlyPaths="-{_escape(path)}"' for path in paths if is_hidden(path)]
+    return [f'BindReadOnlyPaths="-{_escape(path)}"' for path in paths if needs_bind_mount(path)]
 
 
 def _escape(path: Path) -> str:

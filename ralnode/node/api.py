@@ -264,7 +264,9 @@ class Api:
             raise UsageError(f"{content.name[:80]!r} cannot be the name of a file or folder. Nothing was stored")
         if content.size_bytes < 0 or not 0 <= content.offset <= content.size_bytes:
             raise UsageError("the sizes of this upload make no sense. Nothing was stored")
-        options = AddOptions(content.name, to=content.folder, replaces=True, asked={"copies": copies} if copies else {})
+        options = AddOptions(
+            content.name, to=content.folder, replaces=True, requested_policy={"copies": copies} if copies else {}
+        )
         return options.at(await self._node.namespace.reader.resolve_new(options.target.path, replaces=False))
 
     # --- commands ---------------------------------------------------------------------------------------------------

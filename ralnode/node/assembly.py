@@ -58,7 +58,7 @@ from ralnode.files.ingest.ingest import Ingest
 from ralnode.files.ingest.model import Added
 from ralnode.files.ingest.previous_adds import PreviousAdds
 from ralnode.files.ingest.resume import forget_stale_checkpoints
-from ralnode.files.ingest.staging import Staging
+from ralnode.files.ingest.staging import StagingArea
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.browser import Browser
 from ralnode.files.tree.keys import ProgramKeys
@@ -131,7 +131,7 @@ def _open_data_folder(node: Node, stack: AsyncExitStack) -> None:
     node.data = stack.enter_context(DataDir(options.data_dir, options.disk_timeout_seconds))
     code = find_join_code(options, node.environ)
     node.identity = open_identity(node.data.path, code.secret if code else None)
-    DataDirRecord.of(options.data_dir, node.environ).note(node.identity.id)
+    DataDirRecord.of(options.data_dir, node.environ).save(node.identity.id)
     record_start(node.config, node.environ)
     wanted_bytes = node.data.wanted_capacity(options.capacity_bytes)
     for note in node.data.notes:
@@ -316,10 +316,10 @@ def open_files(node: Node, stack: AsyncExitStack) -> None:
     node.finder = BlockFinder(node.storage, node.transport, engine, node.folders)
     node.namespace = NamespaceAccess(database, engine, node.finder, clock, node.check_clock)
     node.program_keys = ProgramKeys(node.identity, engine, node.namespace)
-    node.trash = Trash(database, engine, clock, lambda wanted: node.writes.copies.confirmed(wanted))  # noqa: PLW0108 - `writes` is built below
+    node.trash = Trash(database, engine, clock, lambda wanted: node.writes.copies.with_enough_replicas(wanted))  # noqa: PLW0108 - `writes` is built below
     node.policies = PathPolicies(node.namespace, engine, clock, default_copies, node.admin.require_feature)
     node.writes = WritePath(
-        storage=node.storage, index=node.dag, engine=engine, names=database, finder=node.finder,
+        storage=node.storage, index=node.dag, engine=engine, namespace_db=database, finder=node.finder,
         guard=node.gc_guard, trash=node.trash,
         destinations=Destinations(database, default_copies, node.policies.prepare),
         log_event=partial(node.log_event, "info"),
@@ -327,7 +327,7 @@ def open_files(node: Node, stack: AsyncExitStack) -> None:
     node.file_index = FileIndex(node.data.path, node.data.monitor)
     previous_adds = partial(PreviousAdds, node.file_index, database, node.namespace.copies.whole)
     node.ingest = Ingest(node.writes, previous_adds)
-    node.staging = Staging(node.writes, node.namespace.reader, node.namespace.check_write)
+    node.staging = StagingArea(node.writes, node.namespace.reader, node.namespace.check_write)
     browser = Browser(node.namespace, node.policies, engine, node.finder, node.status)
     node.tree = NodeTree(node.namespace, node.staging, node.writes, browser, node.policies, clock)
     node.verify_job = VerifyJob(

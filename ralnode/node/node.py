@@ -66,7 +66,7 @@ from ralnode.files.ingest.file_index import FileIndex
 from ralnode.files.ingest.ingest import Ingest
 from ralnode.files.ingest.model import Added
 from ralnode.files.ingest.publish import publish
-from ralnode.files.ingest.staging import Staging
+from ralnode.files.ingest.staging import StagingArea
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.keys import ProgramKeys
 from ralnode.files.tree.node_tree import NodeTree
@@ -149,7 +149,7 @@ class Node:
     tree: NodeTree
     program_keys: ProgramKeys
     ingest: Ingest
-    staging: Staging
+    staging: StagingArea
     names_guard: IntegrityGuard
     file_index: FileIndex
     finder: BlockFinder

@@ -32,7 +32,7 @@ def build_status(node: Node) -> ClusterStatus:
     advice = "" if is_healthy else node.upgrade_advice(node.engine.ever_met())
     status = replace(
         status,
-        sentence=" ".join(filter(None, (status.sentence, limit.sentence if limit else "", advice))),
+        sentence=" ".join(filter(None, (status.sentence, limit.status_text if limit else "", advice))),
         nodes=tuple(replace(n, warning=warning) if n.is_me else n for n in status.nodes),
         gateways=node.open_gateways(),
         check=node.verify_job.state.status,

@@ -37,7 +37,7 @@ class SimulatedExchanges:
         world, node = self._node.world, self._node
         machine, reason, seconds = world.dial(node, effect.peer)
         if machine is None:
-            node.later(seconds, node.send_event, ev.SyncFailed(effect.peer, reason, effect.question))
+            node.later(seconds, node.send_event, ev.SyncFailed(effect.peer, reason, effect.have_request))
             return
         number = world.number()
         self._asked[number] = (effect, machine.transport_address)
@@ -57,14 +57,14 @@ class SimulatedExchanges:
         effect, address = self._asked.pop(number)
         self._node.world.counters["exchange_bytes"] += len(body)
         if refusal:
-            self._node.send_event(ev.SyncFailed(effect.peer, refusal, effect.question))
+            self._node.send_event(ev.SyncFailed(effect.peer, refusal, effect.have_request))
         else:
-            self._node.send_event(ev.SyncAnswered(effect.peer, answerer.id, address, body, effect.question))
+            self._node.send_event(ev.SyncAnswered(effect.peer, answerer.id, address, body, effect.have_request))
 
     def _give_up(self, number: int) -> None:
         if number in self._asked:
             effect, _ = self._asked.pop(number)
-            self._node.send_event(ev.SyncFailed(effect.peer, "no answer in time", effect.question))
+            self._node.send_event(ev.SyncFailed(effect.peer, "no answer in time", effect.have_request))
 
     # --- answering --------------------------------------------------------------------------------------------------
 

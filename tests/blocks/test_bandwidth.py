@@ -86,12 +86,12 @@ async def test_the_lowest_limit_lets_no_stream_fall_silent_and_turns_further_one
 
 async def test_the_limit_is_named_and_reckoned_with_only_while_it_slows_copying():
     clock = Clock()
-    assert clock.limit.sentence == ""
+    assert clock.limit.status_text == ""
     await clock.run(clock.limit.send(Store(MIB), keys_of(3)))
-    assert clock.limit.sentence == "This machine limits copying to 500 kB/s."
+    assert clock.limit.status_text == "This machine limits copying to 500 kB/s."
     assert clock.limit.steady((7, 9)) == (7, RATE)
     clock.now += 10
-    assert (clock.limit.sentence, clock.limit.steady((7, 9))) == ("", (7, 9))
+    assert (clock.limit.status_text, clock.limit.steady((7, 9))) == ("", (7, 9))
 
 
 def limit_of(text, home):

@@ -364,7 +364,7 @@ class ControlNode:
         self.program_keys = ProgramKeys(self.identity, self.engine, self.namespace)
         self.writes = WritePath(
             log_event=print,
-            storage=self.storage, index=self.dag, engine=self.engine, names=self.namespace_db, finder=self.finder,
+            storage=self.storage, index=self.dag, engine=self.engine, namespace_db=self.namespace_db, finder=self.finder,
             guard=self.gc_guard, trash=NoTrash(), destinations=Destinations(self.namespace_db, 2, self.policies.prepare),
         )  # fmt: skip
         self.tree = NodeTree(self.namespace, AsyncMock(), self.writes, browser, self.policies, lambda: self.now)
@@ -446,9 +446,9 @@ class ControlNode:
                 replies = peer.engine.handle(request, peer.now)
                 body = next(e.body for e in replies if isinstance(e, ev.ReplySync))
                 peer._carry(replies)
-                self.handle(ev.SyncAnswered(effect.peer, peer.identity.id, peer.address, body, effect.question))
+                self.handle(ev.SyncAnswered(effect.peer, peer.identity.id, peer.address, body, effect.have_request))
                 return
-        self.handle(ev.SyncFailed(effect.peer, "nobody is there", effect.question))
+        self.handle(ev.SyncFailed(effect.peer, "nobody is there", effect.have_request))
 
     def status(self) -> ClusterStatus:
         return self.engine.status(self.now)

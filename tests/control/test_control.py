@@ -27,7 +27,7 @@ from ralnode.api import (
 )
 from ralnode.cli.client import NodeClient, UnixConnection
 from ralnode.cli.local_cid import hash_path
-from ralnode.cli.upload_frames import pack, survey
+from ralnode.cli.upload_frames import count_upload, pack
 from ralnode.control.protocol.frames import Entry, Frame, Tag, encode
 from ralnode.control.protocol.jsonable import from_jsonable
 from ralnode.dag import cid, pb, varint
@@ -87,7 +87,7 @@ def tree(folder: Path) -> Path:
 
 
 async def upload(client: NodeClient, top: Path, **params: Any) -> list[dict[str, Any]]:
-    found = survey(top, zero_offsets, hidden=False)
+    found = count_upload(top, zero_offsets, hidden=False)
     sums = {"content_bytes": found.content_bytes, "entry_count": found.entry_count}
     params = {"name": top.name, **sums, **params}
     return await off_loop(
@@ -527,7 +527,7 @@ def bad_cars() -> dict[str, bytes]:
 async def test_a_bad_car_is_refused_and_publishes_nothing(
     client: NodeClient, node: ControlNode, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("ralnode.blocks.dag_index.STRANGE_REVISITS_MAX", 2000)
+    monkeypatch.setattr("ralnode.blocks.dag_index.UNTRUSTED_REVISITS_MAX", 2000)
     before = list(node.engine.content_set.all())
     with pytest.raises(UsageError):
         await import_car(client, bad_cars()[name])

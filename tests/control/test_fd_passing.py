@@ -20,10 +20,10 @@ from ralnode.api import LocalError, UsageError
 from ralnode.cli.client import NodeClient
 from ralnode.cli.fd_passing import FdSender
 from ralnode.cli.local_cid import hash_path
-from ralnode.cli.upload_frames import LENT_BYTES_MIN, Survey, pack, survey
+from ralnode.cli.upload_frames import LENT_BYTES_MIN, UploadTotals, count_upload, pack
 from ralnode.control.fd_receiver import LENT_MAX, FdReceiver
 from ralnode.control.protocol.frames import Entry, Frame, Tag, encode
-from ralnode.control.protocol.socket_path import REFUSED, TAKEN, TOKEN_BYTES, lending_path
+from ralnode.control.protocol.socket_path import REFUSED, TAKEN, TOKEN_BYTES, fd_socket_path
 from ralnode.dag import cid
 from ralnode.dag.profile import V1_2025
 
@@ -53,7 +53,7 @@ def opened(path: Path, flags: int = os.O_RDONLY) -> Iterator[int]:
         os.close(descriptor)
 
 
-def send(client: NodeClient, frames: Iterator[bytes], found: Survey) -> dict[str, Any]:
+def send(client: NodeClient, frames: Iterator[bytes], found: UploadTotals) -> dict[str, Any]:
     """The result."""
     params = {"name": "x", "content_bytes": found.content_bytes, "entry_count": found.entry_count}
     return dict(list(client.upload("/v1/add", params, frames))[-1]["result"])
@@ -70,7 +70,7 @@ def send_lent(client: NodeClient, top: Path, offset: int = 0) -> tuple[dict[str,
             yield piece
 
     with client.lender() as lender:
-        found = survey(top, zero_offsets, hidden=False)
+        found = count_upload(top, zero_offsets, hidden=False)
         body = pack(top, lambda items: [offset] * len(items), lender.lend, hidden=False)
         return send(client, counted(body), found), sent_bytes
 
@@ -113,7 +113,7 @@ async def test_an_upload_goes_on_with_a_lent_file(
 ) -> None:
     top = tmp_path / "f"
     top.write_bytes(Random(5).randbytes(130 * MIB))
-    found = survey(top, zero_offsets, hidden=False)
+    found = count_upload(top, zero_offsets, hidden=False)
 
     def broken() -> Iterator[bytes]:
         with closing(pack(top, zero_offsets, lambda _: "", hidden=False)) as whole:
@@ -138,7 +138,7 @@ async def test_an_upload_goes_on_with_a_lent_file(
 def link(client: NodeClient, top: Path, lend: Callable[[int], str] | None = None) -> dict[str, Any]:
     """As `ralnode add --link` does it."""
     with client.lender() as lender:
-        found = survey(top, zero_offsets, hidden=False)
+        found = count_upload(top, zero_offsets, hidden=False)
         body = pack(top, zero_offsets, lend or lender.prove, hidden=False, lent_bytes_min=0)
         params = {"name": "x", "link": True, "content_bytes": found.content_bytes, "entry_count": found.entry_count}
         return dict(list(client.upload("/v1/add", params, body))[-1]["result"])
@@ -214,7 +214,7 @@ async def test_the_file_that_was_opened_is_read_whatever_lies_at_its_name_now(
         token = bytes.fromhex(await off_loop(lambda: lender.lend(descriptor)))
         mine.unlink()
         mine.symlink_to(secret)
-        result = await off_loop(lambda: send(client, one_file(MIB, token, mtime_ns), Survey(MIB, 0, 1)))
+        result = await off_loop(lambda: send(client, one_file(MIB, token, mtime_ns), UploadTotals(MIB, 0, 1)))
     assert result["root"] == root
 
 
@@ -229,7 +229,7 @@ async def test_a_lent_file_that_is_not_what_was_announced_is_refused(
     with client.lender() as lender, opened(top) as descriptor:
         token = bytes.fromhex(await off_loop(lambda: lender.lend(descriptor)))
         with pytest.raises(LocalError, match="changed"):
-            await off_loop(lambda: send(client, one_file(size, token, mtime_ns), Survey(size, 0, 1)))
+            await off_loop(lambda: send(client, one_file(size, token, mtime_ns), UploadTotals(size, 0, 1)))
     assert list(node.engine.content_set.all()) == before
 
 
@@ -244,7 +244,7 @@ async def test_what_is_no_file_is_not_read(
     with client.lender() as lender, opened(short_folder / what) as descriptor:
         token = bytes.fromhex(await off_loop(lambda: lender.lend(descriptor)))
         with pytest.raises(LocalError, match="not a file"):
-            await off_loop(lambda: send(client, one_file(MIB, token, 0), Survey(MIB, 0, 1)))
+            await off_loop(lambda: send(client, one_file(MIB, token, 0), UploadTotals(MIB, 0, 1)))
     os.close(writer)
 
 
@@ -256,13 +256,13 @@ async def test_a_ticket_is_good_for_one_entry_of_an_upload(
     with client.lender() as lender, opened(top) as descriptor:
         token = bytes.fromhex(await off_loop(lambda: lender.lend(descriptor)))
         mtime_ns = top.stat().st_mtime_ns
-        await off_loop(lambda: send(client, one_file(MIB, token, mtime_ns), Survey(MIB, 0, 1)))
+        await off_loop(lambda: send(client, one_file(MIB, token, mtime_ns), UploadTotals(MIB, 0, 1)))
         for again in (one_file(MIB, token, mtime_ns), one_file(MIB, b"?" * TOKEN_BYTES, 0)):
             with pytest.raises(UsageError, match="did not receive"):
-                await off_loop(lambda frames=again: send(client, frames, Survey(MIB, 0, 1)))  # type: ignore[misc]
+                await off_loop(lambda frames=again: send(client, frames, UploadTotals(MIB, 0, 1)))  # type: ignore[misc]
         not_hex = encode(Frame(Tag.ENTRY, b'{"path": "", "kind": "file", "size_bytes": 1, "token": "zz"}'))
         with pytest.raises(UsageError, match="did not receive"):
-            await off_loop(lambda: send(client, iter([not_hex]), Survey(1, 0, 1)))
+            await off_loop(lambda: send(client, iter([not_hex]), UploadTotals(1, 0, 1)))
 
 
 async def test_what_was_lent_is_closed_when_the_client_hangs_up(
@@ -275,7 +275,7 @@ async def test_what_was_lent_is_closed_when_the_client_hangs_up(
     async with asyncio.timeout(5):
         while True:
             with pytest.raises((UsageError, LocalError)) as refusal:  # LocalError: it has not noticed yet
-                await off_loop(lambda: send(client, one_file(9, token, 0), Survey(9, 0, 1)))
+                await off_loop(lambda: send(client, one_file(9, token, 0), UploadTotals(9, 0, 1)))
             if "did not receive" in str(refusal.value):
                 return
 
@@ -322,7 +322,7 @@ async def test_no_more_are_taken_than_the_node_may_have_open(
 
 
 async def test_whoever_speaks_another_language_is_hung_up_on(control_socket: Path, tmp_path: Path) -> None:
-    path = str(lending_path(control_socket))
+    path = str(fd_socket_path(control_socket))
     (tmp_path / "f").write_bytes(b"x")
 
     def send_token(token: bytes, count: int) -> bytes:
@@ -340,7 +340,7 @@ async def test_whoever_speaks_another_language_is_hung_up_on(control_socket: Pat
 
 
 async def test_the_same_people_may_lend_as_may_command(client: NodeClient, control_socket: Path) -> None:
-    path = lending_path(control_socket)
+    path = fd_socket_path(control_socket)
     assert path is not None
     assert stat.S_IMODE(path.stat().st_mode) == stat.S_IMODE(control_socket.stat().st_mode)
 

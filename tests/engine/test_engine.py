@@ -492,10 +492,10 @@ def fetching(driven: DrivenEngine) -> ev.FetchBlocks:
     meet_ann(driven)
     driven.add(held=ABSENT)
     driven.plan(range(10))
-    (asked,) = [each for each in driven.of(ev.SyncWith) if each.question]
+    (asked,) = [each for each in driven.of(ev.SyncWith) if each.have_request]
     question = decode_request(asked.body)
     answer = encode_response(HaveResponse(np.ones(len(question.keys), bool), np.ones(len(question.keys), bool)))
-    effects = driven.send_event(ev.SyncAnswered(asked.peer, ANN.id, Address("10.0.0.2", 5), answer, asked.question))
+    effects = driven.send_event(ev.SyncAnswered(asked.peer, ANN.id, Address("10.0.0.2", 5), answer, asked.have_request))
     (fetch,) = driven.of(ev.FetchBlocks, effects)
     assert isinstance(fetch, ev.FetchBlocks)
     return fetch

@@ -158,7 +158,7 @@ def test_what_a_peer_claims_and_does_not_send_is_asked_for_less_and_less_often_a
         setting.end(only(tasks).task, now=now)
     assert all(0.8 * usual <= wait <= 1.2 * usual for wait, usual in zip(waits, (0, 5, 10, 20), strict=True))
     take_plan(setting.table, Plan(np.array([key in (1, 2, 3) for key in ALL], np.uint8)))
-    setting.fetcher.retry_now(for_nowhere=False)
+    setting.fetcher.retry_now(with_postponed=False)
     assert fetched(setting.schedule(now)) == {ANN: {2, 3}}
 
 

@@ -38,7 +38,7 @@ class Machine:
         book.check()
         self.data_dir.mkdir(exist_ok=True)
         me = open_identity(self.data_dir).id
-        book.note(me)
+        book.save(me)
         return me
 
     def unmount(self) -> None:
@@ -137,11 +137,11 @@ def test_temporary_folders_and_the_state_folder_itself_are_not_noted(
     data_dir, state = tmp_path / "data", tmp_path / "state"
     data_dir.mkdir()
     me = open_identity(data_dir).id
-    DataDirRecord(data_dir, state).note(me)
+    DataDirRecord(data_dir, state).save(me)
     assert not state.exists(), "this folder of tests is temporary"
-    DataDirRecord(data_dir, data_dir, temporary=()).note(me)
+    DataDirRecord(data_dir, data_dir, temporary=()).save(me)
     assert not (data_dir / FOLDER).exists()
-    DataDirRecord(data_dir, state, temporary=()).note(me)
+    DataDirRecord(data_dir, state, temporary=()).save(me)
     assert len(list((state / FOLDER).iterdir())) == 1
 
 

@@ -72,7 +72,7 @@ def played(steps: list[tuple[str, int, str, int]]) -> list[object]:
 def test_bulk_and_single_rows_give_the_same_table(steps: list[tuple[str, int, str, int]]) -> None:
     in_bulk = played(steps)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(bulk_move, "is_plain", lambda *_arguments: False)
+        patch.setattr(bulk_move, "can_move_in_bulk", lambda *_arguments: False)
         patch.setattr(merge, "_FRAME_ROWS", 1)
         assert played(steps) == in_bulk
 

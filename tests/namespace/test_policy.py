@@ -26,7 +26,7 @@ def node(pool):
 
 
 def add_file(node, path, label, **asked):
-    node.change(lambda w: add(w, [NewFile("", content(label))], AddTarget(path, replaces=True, asked=asked)))
+    node.change(lambda w: add(w, [NewFile("", content(label))], AddTarget(path, replaces=True, requested_policy=asked)))
 
 
 def test_copies_that_were_asked_for_count_at_any_depth_and_on_every_node(pool, node):

@@ -117,7 +117,7 @@ def test_nobody_but_root_may_write_where_plugins_lie() -> None:
 
 
 @needs_analyze
-def test_the_relay_is_where_the_nodes_look_and_is_as_closed_as_they_are(tmp_path: Path) -> None:
+def test_the_relay_is_where_the_nodes_expect_it_and_is_as_closed_as_they_are(tmp_path: Path) -> None:
     (path,) = [line.partition("=")[2] for line in settings("ralnode-notify.socket") if line.startswith("Listen")]
     wanted = {"Wants=ralnode-notify.socket", f"Environment={RELAY_VARIABLE}={path}", "IPAddressDeny=any"}
     assert wanted <= set(settings("ralnode.service"))
@@ -132,7 +132,7 @@ def test_the_relay_is_where_the_nodes_look_and_is_as_closed_as_they_are(tmp_path
 
 @needs_analyze
 @pytest.mark.needs_plugin("watch")
-def test_the_reader_is_where_the_nodes_look_and_has_no_network(tmp_path: Path) -> None:
+def test_the_reader_is_where_the_nodes_expect_it_and_has_no_network(tmp_path: Path) -> None:
     from ralnode_watch.reader.client import GRANTS_VARIABLE, SOCKET_VARIABLE  # noqa: PLC0415 - the plugin may be absent
 
     layout, names = Layout(), ("ralnode-reader.service", "ralnode-reader.socket", "ralnode-watch-upgrade.service")

@@ -74,7 +74,7 @@ class Liar:
         if isinstance(event, ev.SyncRequested):
             return ev.SyncRequested(number, event.peer, event.seen_at, self.bent(event.body))
         assert isinstance(event, ev.SyncAnswered)
-        return ev.SyncAnswered(event.asked, event.peer, event.seen_at, self.bent(event.body), event.question)
+        return ev.SyncAnswered(event.asked, event.peer, event.seen_at, self.bent(event.body), event.have_request)
 
     def bent(self, data: bytes) -> bytes:
         """CBOR with one element changed, at any depth and inside of byte strings too; now and then merely noise."""

@@ -18,7 +18,7 @@ from waits import wait_for
 from webdav_drive import sign_in
 
 from ralnode.api import RalnodeError, StorageFullError, UnavailableError
-from ralnode.cli.upload_frames import pack, survey
+from ralnode.cli.upload_frames import count_upload, pack
 from ralnode.dag import cid
 from ralnode.dag.profile import V0_2015, V1_2025
 from ralnode_gateway_s3.signature import UNSIGNED, Claim, Signed, Signer, canonical_request
@@ -60,7 +60,7 @@ class Entrances:
     def _cli(self, path, data, halfway):
         file = self._folder / "upload"
         file.write_bytes(data)
-        found = survey(file, lambda items: [0] * len(items), hidden=False)
+        found = count_upload(file, lambda items: [0] * len(items), hidden=False)
         body = b"".join(pack(file, lambda items: [0] * len(items), None, hidden=False, lent_bytes_min=len(data) + 1))
         list(self.client.upload("/v1/add", _placed(path) | asdict(found), _halves(body, halfway)))
 

@@ -34,6 +34,6 @@ def lone_writes(storage, index, names=None):
         nodes=list,
     )
     return WritePath(
-        storage=storage, index=index, engine=engine, names=names, finder=None, guard=GcGuard(), trash=NoTrash(),
+        storage=storage, index=index, engine=engine, namespace_db=names, finder=None, guard=GcGuard(), trash=NoTrash(),
         destinations=NoSettings(), log_event=print,
     )  # fmt: skip

@@ -16,7 +16,7 @@ SYSTEM_SOCKET: Final = Path("/run/ralnode") / FILE_NAME
 PATH_BYTES_MAX: Final = 107
 """sun_path of unix(7) has 108 bytes, the last a NUL."""
 
-LENDING_SUFFIX: Final = ".files"
+FD_SOCKET_SUFFIX: Final = ".files"
 TOKEN_BYTES: Final = 16
 TAKEN: Final = b"\x01"
 REFUSED: Final = b"\x00"
@@ -30,11 +30,11 @@ def node_socket(explicit: Path | None, environ: Mapping[str, str], data_dir: Pat
     the data folder. Raise ConfigError if it is too long for a socket.
     """
     if explicit:
-        return checked(explicit)
+        return check_length(explicit)
     if environ.get(VARIABLE):
-        return checked(Path(environ[VARIABLE]))
+        return check_length(Path(environ[VARIABLE]))
     runtime = environ.get("RUNTIME_DIRECTORY", "").split(":")[0]
-    return checked((Path(runtime) if runtime else data_dir) / FILE_NAME)
+    return check_length((Path(runtime) if runtime else data_dir) / FILE_NAME)
 
 
 def client_sockets(explicit: Path | None, environ: Mapping[str, str], data_dir: Path) -> list[Path]:
@@ -43,10 +43,10 @@ def client_sockets(explicit: Path | None, environ: Mapping[str, str], data_dir: 
     """
     if explicit or environ.get(VARIABLE):
         return [node_socket(explicit, environ, data_dir)]
-    return [checked(data_dir / FILE_NAME), SYSTEM_SOCKET]
+    return [check_length(data_dir / FILE_NAME), SYSTEM_SOCKET]
 
 
-def checked(path: Path) -> Path:
+def check_length(path: Path) -> Path:
     if len(str(path).encode()) > PATH_BYTES_MAX:
         raise ConfigError(
             f"the path of the control socket is too long ({len(str(path).encode())} of {PATH_BYTES_MAX} bytes): {path}. "
@@ -55,7 +55,7 @@ def checked(path: Path) -> Path:
     return path
 
 
-def lending_path(control_socket: Path) -> Path | None:
+def fd_socket_path(control_socket: Path) -> Path | None:
     """Return the path of the socket for lent files, or None if that path would be too long."""
-    path = control_socket.with_name(control_socket.name + LENDING_SUFFIX)
+    path = control_socket.with_name(control_socket.name + FD_SOCKET_SUFFIX)
     return path if len(str(path).encode()) <= PATH_BYTES_MAX else None

@@ -39,11 +39,11 @@ class PeerExchanges:
                 peer, seen_at, body = await self._transport.sync(effect.peer, effect.body)
         except TimeoutError:
             reason = f"no answer within {SYNC_SECONDS_MAX:.0f} s"
-            await self._inbox.put(SyncFailed(effect.peer, reason, effect.question))
+            await self._inbox.put(SyncFailed(effect.peer, reason, effect.have_request))
         except (RalnodeError, OSError) as error:
-            await self._inbox.put(SyncFailed(effect.peer, str(error), effect.question))
+            await self._inbox.put(SyncFailed(effect.peer, str(error), effect.have_request))
         else:
-            await self._inbox.put(SyncAnswered(effect.peer, peer, seen_at, body, effect.question))
+            await self._inbox.put(SyncAnswered(effect.peer, peer, seen_at, body, effect.have_request))
 
     async def answer(self, peer: NodeId, seen_at: Address, body: bytes) -> bytes:
         """Pass a peer's request to the engine, and return the engine's reply.

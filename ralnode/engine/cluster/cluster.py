@@ -194,7 +194,7 @@ class Cluster:
 
     def sync_answered(self, event: ev.SyncAnswered, now: Instant) -> list[Effect]:
         state = self._state
-        if event.question:
+        if event.have_request:
             self._replicator.have_answered(event, now)
             return []
         state.sync_scheduler.answered(event.asked, event.peer, now.seconds)
@@ -213,8 +213,8 @@ class Cluster:
         return effects
 
     def sync_failed(self, event: ev.SyncFailed, now: Instant) -> None:
-        if event.question:
-            self._replicator.have_ended(event.question, now)
+        if event.have_request:
+            self._replicator.have_ended(event.have_request, now)
             return
         self._state.anti_entropy.failed(event.asked, now)
         if (peer := event.asked.id) is not None and self._state.membership.is_live(peer):

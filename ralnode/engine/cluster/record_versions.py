@@ -37,9 +37,9 @@ def unpack_digest(data: bytes) -> Digest:
         raise ValueError("the digest has a wrong length")
     digest: dict[NodeId, int] = {}
     last = b""
-    for author, number in _ENTRY.iter_unpack(data):
-        if author <= last or number > fields.INT_MAX:
+    for node, number in _ENTRY.iter_unpack(data):
+        if node <= last or number > fields.INT_MAX:
             raise ValueError("the digest is not sorted, or a number is out of range")
-        digest[author] = number
-        last = author
+        digest[node] = number
+        last = node
     return digest

@@ -125,17 +125,17 @@ class PlanScheduler:
         """Postpone planning briefly, because the block table is not ready for it."""
         self._put_off_until = now.seconds + self._options.urgent_seconds
 
-    def again(self, now: Instant) -> None:
+    def schedule(self, now: Instant) -> None:
         """Schedule a plan, because one of its inputs may have changed."""
         self._due_at = min(self._due_at, now.seconds + self._options.debounce_seconds)
 
-    def soon(self, now: Instant) -> None:
+    def schedule_urgent(self, now: Instant) -> None:
         """Schedule a plan with the shorter delay, because a user is waiting for a file.
 
         Plans for files stay `debounce_seconds` apart unless `hurry` was called; a plan made for another reason does not
         delay them. The first plan is never brought forward, since a node that has just started knows no peers yet.
         """
-        self.again(now)
+        self.schedule(now)
         self._is_for_files = True
         if self.active_plan is not None:
             settled_at = self._files_at + self._options.debounce_seconds
@@ -147,7 +147,7 @@ class PlanScheduler:
         """Plan for new files at once, now and for a moment. Planning still takes at most a quarter of the time."""
         self._hurried_until = now.seconds + self._options.debounce_seconds
         if self._is_for_files and self._due_at < _NEVER:
-            self.soon(now)
+            self.schedule_urgent(now)
 
     def is_urgent(self) -> bool:
         """Tell whether so many planned nodes are absent that a replicated block may have only one replica left."""

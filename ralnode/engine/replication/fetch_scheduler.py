@@ -119,12 +119,12 @@ class FetchScheduler:
 
     # --- what has happened ------------------------------------------------------------------------------------------
 
-    def retry_now(self, *, for_nowhere: bool = True) -> None:
-        """Look for missing blocks again, because the plan or the store has changed. With `for_nowhere`, also retry the
+    def retry_now(self, *, with_postponed: bool = True) -> None:
+        """Look for missing blocks again, because the plan or the store has changed. With `with_postponed`, also retry the
         postponed blocks.
         """
         self._is_new = True
-        if for_nowhere:
+        if with_postponed:
             self._not_now, self._postponed_count, self._retry_at = self.nowhere[:0], 0, float("inf")
 
     def usage_measured(self, usage: Usage) -> None:

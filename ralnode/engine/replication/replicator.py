@@ -105,7 +105,7 @@ class Replicator:
         return effects
 
     def have_answered(self, event: ev.SyncAnswered, now: Instant) -> None:
-        peer, request = self._have_requests.get(event.question, (event.asked, None))
+        peer, request = self._have_requests.get(event.have_request, (event.asked, None))
         if request is None or peer.id is None:
             return
         try:
@@ -116,7 +116,7 @@ class Replicator:
         else:
             self._sender_of(request).answered(peer.id, request, answer)
             self._state.losses.census.answered(request, answer, now.seconds)
-        self.have_ended(event.question, now)
+        self.have_ended(event.have_request, now)
 
     def have_ended(self, number: int, now: Instant) -> None:
         peer, request = self._have_requests.pop(number, (None, None))

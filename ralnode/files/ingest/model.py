@@ -37,7 +37,7 @@ class AddOptions:
     copies: int | None = None
     priority: int = 0
     """`copies` and `priority` are defaults for a new top-level name, in place of the node's. Settings that the user
-    demands go in `asked`.
+    demands go in `requested_policy`.
     """
     to: str = ""
     """The destination folder in the pool. An empty string is the top."""
@@ -51,7 +51,7 @@ class AddOptions:
     """
     checkpoints_small_files: bool = True
     """Whether small files get checkpoints too, and not only files that take long to read again."""
-    asked: PolicyChange = field(default_factory=dict)
+    requested_policy: PolicyChange = field(default_factory=dict)
     """Settings that the user has given with this write."""
     keeps_both: bool = False
     is_explicit: bool = False
@@ -78,7 +78,7 @@ class AddOptions:
             self.replaces,
             self.mirrors,
             self.keeps_both,
-            self.asked,
+            self.requested_policy,
             self.is_explicit,
         )
 

@@ -132,7 +132,7 @@ class _SpooledPublisher:
         self._published_count = 0
 
     async def publish(self) -> AddOutcome:
-        files, names = self._files, self._writes.names
+        files, namespace_db = self._files, self._writes.namespace_db
         try:
             async with self._transaction.committing():
                 await self._check()
@@ -142,7 +142,7 @@ class _SpooledPublisher:
                         for part in parts:
                             await self._write(part, not_kept)
                 await asyncio.to_thread(self._large_add.end_parts)
-                while not await names.change(self._large_add.settle):
+                while not await namespace_db.change(self._large_add.settle):
                     pass
         except RalnodeError as error:
             if self._published_count:
@@ -152,11 +152,11 @@ class _SpooledPublisher:
         return self._large_add.outcome
 
     async def _check(self) -> None:
-        if await self._writes.names.read(self._large_add.needs_check):
+        if await self._writes.namespace_db.read(self._large_add.needs_check):
             for page in (pages := self._files.pages):
                 files = await asyncio.to_thread(new_files, await asyncio.to_thread(self._files.files_of, page))
                 check = partial(self._large_add.check, files=files, is_last=page is pages[-1])
-                await self._writes.names.change(check)
+                await self._writes.namespace_db.change(check)
         if self._added.previous_adds is not None:
             await asyncio.to_thread(self._added.previous_adds.compare, self._added)
             await asyncio.to_thread(self._added.previous_adds.forget_refilled)

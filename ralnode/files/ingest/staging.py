@@ -45,7 +45,7 @@ _HELD_BYTES_MAX: Final = 16 * MIB
 """The most content that all uploads together have gathered and not yet written."""
 
 
-class Staging:
+class StagingArea:
     """The staged uploads of one node. `check_write` raises if nothing may be written at a path now."""
 
     def __init__(self, writes: WritePath, reader: Reader, check_write: Callable[[str], Awaitable[None]]) -> None:

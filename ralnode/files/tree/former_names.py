@@ -29,7 +29,7 @@ _HARMFUL_SHARE: Final = 0.1
 """Former names are dropped even while a node is offline if they take this share of a quota, of the smallest node or of
 the row limit.
 """
-_CONFIRMING_SECONDS: Final = 15.0
+_CONFIRM_TIMEOUT_SECONDS: Final = 15.0
 
 
 class FormerNames:
@@ -71,7 +71,7 @@ class FormerNames:
     async def _is_known_to_all(self) -> bool:
         """Wait until the members that are online have merged all changes so far, and tell whether every member has."""
         engine, version_vector = self._engine, dict(self._engine.version_vector())
-        deadline = time.monotonic() + _CONFIRMING_SECONDS
+        deadline = time.monotonic() + _CONFIRM_TIMEOUT_SECONDS
         unaware = {each.id for each in engine.nodes() if engine.liveness(each.id) is not Liveness.LEFT} - {engine.me.id}
         while unaware.intersection(engine.live()) and time.monotonic() < deadline:
             answers = await self._finder.who_has(np.zeros(1, np.uint64), version_vector, is_urgent=True)

@@ -2,7 +2,7 @@
 
 It implements `ralnode.api.PoolTree`, which documents the methods. Lookups and changes of rows, such as put, copy, move
 and delete, are implemented here; each change is one transaction of the namespace. The content of uploads is stored by
-`Staging` (ingest/staging.py). Listings, history and policies are delegated to the other modules of this package.
+`StagingArea` (ingest/staging.py). Listings, history and policies are delegated to the other modules of this package.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from ralnode.api.limits import MIB
 from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import MovedAnswer
 from ralnode.blocks.reader import Reader
-from ralnode.files.ingest.staging import Staging
+from ralnode.files.ingest.staging import StagingArea
 from ralnode.files.tree.access import NamespaceAccess, check_not_hidden
 from ralnode.files.tree.browser import Browser
 from ralnode.files.tree.history import History
@@ -80,7 +80,7 @@ class NodeTree:
     def __init__(
         self,
         namespace: NamespaceAccess,
-        staging: Staging,
+        staging: StagingArea,
         writes: WritePath,
         browser: Browser,
         policies: PathPolicies,

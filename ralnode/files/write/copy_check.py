@@ -40,7 +40,7 @@ class CopyCheck(ReplicaCounter):
         has_leaves = all(found.get(root, 0) >= copies for root, copies in wanted.items())
         return least, has_leaves and await self._have_interiors(wanted)
 
-    async def confirmed(
+    async def with_enough_replicas(
         self, wanted: Mapping[Root, int], version_vector: Mapping[bytes, int] | None = None
     ) -> set[Root]:
         """Return the contents that have their `wanted` replicas, including their interior nodes. Passing `version_vector` marks

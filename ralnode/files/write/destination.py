@@ -21,11 +21,11 @@ from ralnode.namespace.write.add_rules import AddTarget
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """The path of a write and the policy there, with the settings that the user has `asked` for already applied."""
+    """The path of a write and the policy there, with the settings that the user has `requested_policy` for already applied."""
 
     path: str
     policy: Policy = field(default_factory=Policy)
-    asked: PolicyChange = field(default_factory=dict)
+    requested_policy: PolicyChange = field(default_factory=dict)
     has_sync: bool = False
     """Whether `sync` is in force at the path or anywhere below it."""
     quota_folders: tuple[str, ...] = ()
@@ -55,7 +55,7 @@ class Destinations:
 
     async def resolve(self, target: AddTarget) -> Destination:
         """Return the destination of a write. Raise UsageError or RefusedError for settings that cannot be honoured."""
-        path, requested = target.path, target.asked
+        path, requested = target.path, target.requested_policy
         await self._prepare(path, requested)
 
         def read(txn: ReadTransaction) -> Destination:
@@ -118,7 +118,7 @@ class Destinations:
                 if policy.sync and content.root:
                     is_own = len(policy.set_at.get("copies", "")) > len(destination.path)
                     copies = policy.copies if is_own else destination.policy.copies
-                    found[content] = max(copies, destination.asked.get("copies") or 0, found.get(content, 0))
+                    found[content] = max(copies, destination.requested_policy.get("copies") or 0, found.get(content, 0))
             return found
 
         return await self._namespace_db.read(read)

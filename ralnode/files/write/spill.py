@@ -41,7 +41,7 @@ _PART_LEAVES: Final = 16_384
 _SPARE_BYTES: Final = 1 * MIB
 """The space that is reserved for the interior nodes of the next part, which take 46 bytes for each leaf."""
 _AGREEMENT_SECONDS: Final = 600.0
-_TEND_SECONDS: Final = 60.0
+_CLEANUP_SECONDS: Final = 60.0
 _ABANDONED_MS: Final = 24 * 3_600_000
 
 
@@ -195,7 +195,7 @@ class Spiller:
                 with suppress(RalnodeError):  # a wrong clock, a full disk: it is tried again
                     await self._namespace_db.remove(partial(WriteBatch.erase, path=name))
             with suppress(TimeoutError):
-                async with asyncio.timeout(_TEND_SECONDS):
+                async with asyncio.timeout(_CLEANUP_SECONDS):
                     await self._closed.wait()
             self._closed.clear()
 

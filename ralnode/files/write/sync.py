@@ -114,7 +114,7 @@ class ReplicaAcks:
         most: dict[Root, int] = {}
         for waiter in group:
             most.update({root: max(copies, most.get(root, 0)) for root, copies in waiter.wanted.items()})
-        confirmed = await self._copies.confirmed(most, version_vector)
+        confirmed = await self._copies.with_enough_replicas(most, version_vector)
         for waiter in group:
             if not waiter.done.done() and confirmed.issuperset(waiter.wanted):
                 waiter.done.set_result(None)
@@ -136,7 +136,7 @@ class SyncCommitter:
     """Runs the synchronous commits of one node."""
 
     acks: ReplicaAcks
-    names: NamespaceDb
+    namespace_db: NamespaceDb
     copies: CopyCheck
     committer: Committer
     spiller: Spiller
@@ -184,7 +184,7 @@ class SyncCommitter:
             result = await self.committer.commit(path, dags, publish)
         except BaseException:
             with suppress(RalnodeError):  # else the spiller erases them
-                await self.names.remove(unhide)
+                await self.namespace_db.remove(unhide)
             raise
         finally:
             for spill in spills:

@@ -57,7 +57,7 @@ from ralnode.namespace.write.batch import WriteBatch
 T = TypeVar("T")
 UNCOMMITTED_SECONDS: Final = 86_400.0
 """The time for which stored content waits for its commit before it is discarded."""
-_TEND_SECONDS: Final = 10.0
+_MAINTENANCE_SECONDS: Final = 10.0
 _SYNCED_ENTRIES_MAX: Final = 16
 _RESERVED_GROUP_BYTES: Final = 8 * MIB
 """The size of a group of blocks if the write has a reservation. Groups of half this size took a tenth longer."""
@@ -420,7 +420,7 @@ class WritePath:
         storage: Storage,
         index: DagIndex,
         engine: PoolView,
-        names: NamespaceDb,
+        namespace_db: NamespaceDb,
         finder: BlockFinder,
         guard: GcGuard,
         trash: Trash,
@@ -428,21 +428,21 @@ class WritePath:
         log_event: Callable[[str], None],
     ) -> None:
         self.storage = storage
-        self.names = names
+        self.namespace_db = namespace_db
         self.index = index
         self.engine = engine
         self.finder = finder
         self.trash = trash
         self.destinations = destinations
         self.copies = CopyCheck(engine, finder, index)
-        self.committer = Committer(storage, guard, names, engine, self.copies)
-        self.spiller = Spiller(storage, index, engine, names, self.committer)
+        self.committer = Committer(storage, guard, namespace_db, engine, self.copies)
+        self.spiller = Spiller(storage, index, engine, namespace_db, self.committer)
         self.uploads = UnfinishedUploads()
         upload_evictor = UploadEvictor(self.uploads, destinations, self.spiller, engine, log_event)
         self.admission = Admission(storage, engine, self.spiller, trash, self.committer, upload_evictor)
         acks = ReplicaAcks(self.copies, engine.version_vector)
-        self.sync = SyncCommitter(acks, names, self.copies, self.committer, self.spiller, self.admission)
-        self.group_commit = GroupCommit(storage, guard, names)
+        self.sync = SyncCommitter(acks, namespace_db, self.copies, self.committer, self.spiller, self.admission)
+        self.group_commit = GroupCommit(storage, guard, namespace_db)
         self.open: dict[str, WriteTransaction] = {}
         """The open transactions, by id."""
         self._synced_entries: deque[str] = deque(maxlen=_SYNCED_ENTRIES_MAX)
@@ -518,7 +518,7 @@ class WritePath:
             self.sync.check_machines(path, destination.policy.copies)
         yield
         if destination.has_sync:
-            files = await self.names.read(lambda txn: [(row.path, row.content) for _, row in txn.below(path)])
+            files = await self.namespace_db.read(lambda txn: [(row.path, row.content) for _, row in txn.below(path)])
             destination = await self.destinations.resolve(AddTarget(path))  # a move brings settings along
             await self.sync.confirm(path, await self.destinations.under_sync(destination, files))
 
@@ -559,14 +559,16 @@ class WritePath:
         `announce` tells the peers how many bytes are held by uploads that have paused.
         """
         while True:
-            await asyncio.sleep(_TEND_SECONDS)
+            await asyncio.sleep(_MAINTENANCE_SECONDS)
             self.admission.note_offers()
             for transaction in [each for each in self.open.values() if each.expires_at < time.monotonic()]:
                 await transaction.abort()
             await self.uploads.expire()
             with suppress(RalnodeError):  # the disk: it is tried again
-                await self.names.compact()
-            paused_bytes = sum(each.size_bytes for each in self.unfinished() if each.idle_seconds >= _TEND_SECONDS // 2)
+                await self.namespace_db.compact()
+            paused_bytes = sum(
+                each.size_bytes for each in self.unfinished() if each.idle_seconds >= _MAINTENANCE_SECONDS // 2
+            )
             if paused_bytes != self.engine.me.upload_bytes:
                 await announce(paused_bytes)
             if self.admission.interrupted:

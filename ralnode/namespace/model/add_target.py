@@ -31,7 +31,7 @@ class AddTarget:
     """Whether existing files that the source lacks go to the trash."""
     keeps_both: bool = False
     """Whether a new file gets a numbered name instead of replacing different content."""
-    asked: PolicyChange = field(default_factory=dict)
+    requested_policy: PolicyChange = field(default_factory=dict)
     """The settings that the user has given with this write."""
     is_explicit: bool = False
     """Whether a user requested this add directly. Unchanged files then also survive earlier removals; see

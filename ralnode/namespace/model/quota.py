@@ -80,11 +80,11 @@ def has_more_rows_than(table: Table, limit: int) -> bool:
     bound that usually saves counting.
     """
     (numbers,) = table.db.execute("SELECT total(seen) FROM writers").fetchone()
-    count, numbers_then = table.counted
+    count, numbers_then = table.row_count_cache
     if count + numbers - numbers_then <= limit:
         return False
-    table.counted = (table.db.execute("SELECT count(*) FROM rows").fetchone()[0], numbers)
-    return table.counted[0] > limit
+    table.row_count_cache = (table.db.execute("SELECT count(*) FROM rows").fetchone()[0], numbers)
+    return table.row_count_cache[0] > limit
 
 
 def admit_blank_deletion(table: Table, now_ms: int) -> bool:

@@ -77,7 +77,7 @@ class Table:
 
     def __init__(
         self,
-        place: Path | str,
+        path: Path | str,
         *,
         is_reader: bool = False,
         defers_check: bool = False,
@@ -93,25 +93,25 @@ class Table:
         """Whether `check_all` has passed. Until then the node must send no delta and free no block."""
         self.ages: Callable[[int], Ages] = Ages
         """Maps the present date to an `Ages`. The default trusts that date; a node installs `ClockGuard.ages` instead."""
-        self.folder = Path(place).parent
-        self._wal = None if str(place) == MEMORY else Path(f"{place}-wal")
+        self.folder = Path(path).parent
+        self._wal = None if str(path) == MEMORY else Path(f"{path}-wal")
         try:
-            if not is_reader and str(place) != MEMORY:
-                Path(place).touch(0o600)  # others on this machine need not know what files there are
+            if not is_reader and str(path) != MEMORY:
+                Path(path).touch(0o600)  # others on this machine need not know what files there are
             self.db = sqlite3.connect(
-                database_uri(place), uri=True, isolation_level=None, check_same_thread=False, cached_statements=256
+                database_uri(path), uri=True, isolation_level=None, check_same_thread=False, cached_statements=256
             )
         except (sqlite3.Error, OSError) as error:
-            raise LocalError(f"cannot open the table of names {place}: {error}") from error
+            raise LocalError(f"cannot open the table of names {path}: {error}") from error
         try:
             checksums.add_functions(self.db)
             if not is_reader:
-                self._prepare(Path(place), report, defers_check=defers_check)
+                self._prepare(Path(path), report, defers_check=defers_check)
             self._page_bytes: int = self.db.execute("PRAGMA page_size").fetchone()[0]
             self.db.execute(f"PRAGMA cache_size = -{4096 if is_reader else 8192}")
         except (sqlite3.Error, UnicodeDecodeError) as error:
             self.db.close()
-            what, damage = f"cannot open the table of names {place}", damage_in(error)
+            what, damage = f"cannot open the table of names {path}", damage_in(error)
             raise DamagedError(damage.finding, what) if damage else LocalError(f"{what}: {error}") from error
         except LocalError:
             self.db.close()
@@ -122,7 +122,7 @@ class Table:
         """The cache of policy.py: a revision, and that revision's settings by top-level name and path."""
         self.usage_bounds: dict[str, int] = {}
         """An upper bound of the usage of each folder with a quota, so that few writes have to sum up its rows."""
-        self.counted: tuple[int, float] = (0, 0)
+        self.row_count_cache: tuple[int, float] = (0, 0)
         """The cache of quota.py: the last count of rows, and the sum of the version vector at that time."""
         self.blank_deletions: tuple[int, int] | None = None
         """The cache of quota.py: the last count of blank deletions plus those admitted since, and the time of that
@@ -202,7 +202,7 @@ class Table:
         """Forget what was read in a transaction that is rolled back."""
         self.policy_cache = (-1, {})
         self.usage_bounds.clear()
-        self.counted = (0, 0)
+        self.row_count_cache = (0, 0)
         self._writers.clear()
         self._writer_of.clear()
 

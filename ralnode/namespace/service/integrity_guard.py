@@ -22,7 +22,7 @@ from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.service.folder_dags import FolderDags
 from ralnode.namespace.service.peer_sync import NamespaceSync
 
-_LOOK_SECONDS: Final = 5.0
+_CHECK_SECONDS: Final = 5.0
 """The interval between checks for peers that have restarted, and the first pause before a failed repair is retried."""
 _RETRY_SECONDS: Final = 60.0
 """The pause before a comparison is retried, or before recurring damage is repaired again."""
@@ -104,7 +104,7 @@ class IntegrityGuard:
 
     async def _retry(self, step: Callable[[], Awaitable[None]]) -> None:
         """Repeat a step, with growing pauses, while the disk fails. The node stays up so that its status can say so."""
-        pause_seconds, last_error = _LOOK_SECONDS, ""
+        pause_seconds, last_error = _CHECK_SECONDS, ""
         while True:
             try:
                 return await step()
@@ -128,7 +128,7 @@ class IntegrityGuard:
         starts: dict[NodeId, int] = {}
         retry_at: dict[NodeId, float] = {}
         while True:
-            await asyncio.sleep(_LOOK_SECONDS)
+            await asyncio.sleep(_CHECK_SECONDS)
             for node in self._engine.live():
                 info = self._engine.node(node)
                 if info is None or node == self._engine.me.id or starts.get(node) == info.started_unix_ms:

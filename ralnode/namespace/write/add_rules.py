@@ -110,7 +110,7 @@ class _Add:
 
     def run(self) -> AddOutcome:
         batch, target, path, counts = self._batch, self._target, self._path, self._counts
-        if path.startswith(HIDDEN) or not ("/" in path or target.asked or batch.policies.along(path)):
+        if path.startswith(HIDDEN) or not ("/" in path or target.requested_policy or batch.policies.along(path)):
             batch.claim(entry_of(path), target.copies, target.priority)
         self._check()
         self._clear_other_kind()
@@ -257,11 +257,13 @@ class _Add:
         return parents.union(*map(folders_above, parents))
 
     def _apply_settings(self) -> None:
-        if copies := self._target.asked.get("copies"):  # for every file of this write, whatever its folders had
+        if copies := self._target.requested_policy.get(
+            "copies"
+        ):  # for every file of this write, whatever its folders had
             for below, settings in self._batch.policies.within(self._path).items():
                 if below != self._path and settings.get("copies", copies) < copies:
                     self._batch.set_policy(below, {"copies": None})
-        self._batch.set_policy(self._path, self._target.asked)
+        self._batch.set_policy(self._path, self._target.requested_policy)
 
 
 def _empty_mirror_error(target: AddTarget) -> RefusedError:

@@ -327,16 +327,16 @@ class WriteBatch:
             self._charge(new, Content(Kind.FOLDER), top_bytes + bulk_move.listed_name_bytes(self.table, old, new))
         self.carry_options(old, new, may_shorten=may_shorten)
         self.unlink(old)  # holds stay, since the file is not deleted
-        is_plain = has_below and bulk_move.is_plain(self.table, self.policies, old, new)
+        is_bulk = has_below and bulk_move.can_move_in_bulk(self.table, self.policies, old, new)
         if top is not None:
             self.put(new, top.content, top.facts, keeps=True)
-        if is_plain:
-            path, row = next(bulk_move.listed(self.table, old, new))
+        if is_bulk:
+            path, row = next(bulk_move.rows_to_move(self.table, old, new))
             self._check_folders_above(path)
             self._admit(path, row.content, row.facts)  # what this does for one row holds for all
             self.rows.insert_moved(old, new)
         elif has_below:
-            for path, row in bulk_move.listed(self.table, old, new):
+            for path, row in bulk_move.rows_to_move(self.table, old, new):
                 self.put(path, row.content, row.facts, keeps=True)
         is_folder = top is None or top.content.kind in (Kind.FOLDER, Kind.DAG)
         for path, settings in self.policies.within(old).items():

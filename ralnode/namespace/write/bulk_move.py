@@ -30,7 +30,7 @@ def list_below(table: Table, folder: str) -> bool:
     return table.db.execute(query, {"path": folder}).rowcount > 0
 
 
-def listed(table: Table, old: str, new: str) -> Iterator[tuple[str, Row]]:
+def rows_to_move(table: Table, old: str, new: str) -> Iterator[tuple[str, Row]]:
     """Yield the listed rows with their new paths. The caller may write meanwhile."""
     query, place = f"SELECT m.shown, {COLUMNS} {_LISTED} WHERE m.place > ? ORDER BY m.place LIMIT {_PAGE}", 0
     while page := table.db.execute(query, (place,)).fetchall():
@@ -45,7 +45,7 @@ def listed_name_bytes(table: Table, old: str, new: str) -> int:
     return int(size_bytes + count * PATH_COPIES * (len(new.encode()) - len(old.encode())))
 
 
-def is_plain(table: Table, policies: Policies, old: str, new: str) -> bool:
+def can_move_in_bulk(table: Table, policies: Policies, old: str, new: str) -> bool:
     """Tell whether the listed rows can move in bulk: none replaces anything, meets a setting or a new quota, or gets an
     invalid path.
     """
@@ -57,13 +57,13 @@ def is_plain(table: Table, policies: Policies, old: str, new: str) -> bool:
         return False
     if new.count("/") > old.count("/") and is_too_deep(new + _deepest(table)[len(old) :]):
         return False
-    doubtful = table.db.execute(
+    to_check = table.db.execute(
         f"SELECT r.parent, m.shown {_LISTED} WHERE m.shown != r.name OR length(CAST(r.parent || m.shown AS BLOB)) >= ?",
         (PATH_BYTES_MAX - len(new.encode()) + len(old.encode()),),
     )
     try:
         check_path(new)
-        for parent, shown in doubtful:
+        for parent, shown in to_check:
             check_path(joined(new + parent[len(old) :], shown))
     except ValueError:
         return False

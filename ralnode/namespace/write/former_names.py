@@ -65,5 +65,5 @@ def _drop(batch: WriteBatch, where: str, values: dict[str, str | int]) -> int:
     keys = f"SELECT r.writer, r.number FROM rows r WHERE {where}"
     db.execute(f"DELETE FROM changes WHERE (row_writer, row_number) IN ({keys})", values)
     db.execute(f"DELETE FROM rows AS r WHERE {where}", values)
-    batch.table.counted = (NEVER, 0)  # count the rows anew
+    batch.table.row_count_cache = (NEVER, 0)  # count the rows anew
     return count

@@ -131,7 +131,7 @@ class LargeAdd:
             path = next(each for each in numbered_paths(target.path) if table.kind_at(each) in (None, Kind.FOLDER))
             target = self._target = replace(target, path=path)
             self._stored_as = {} if path == self._requested_path else {self._requested_path: path}
-        if not ("/" in target.path or target.asked or batch.policies.along(target.path)):
+        if not ("/" in target.path or target.requested_policy or batch.policies.along(target.path)):
             batch.claim(entry_of(target.path), target.copies, target.priority)
         if not table.exists(target.path):
             batch.check_free(target.path, Kind.FOLDER, None)

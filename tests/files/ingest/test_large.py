@@ -11,7 +11,7 @@ from home_nodes import Home, whole
 from ralnode.api import Held, LocalError, OccupiedError, RefusedError, StorageFullError
 from ralnode.api.quantities import format_size
 from ralnode.cli.client import NodeClient
-from ralnode.cli.upload_frames import pack, survey
+from ralnode.cli.upload_frames import count_upload, pack
 from ralnode.control.app import control_app
 from ralnode.control.server import serve_control
 from ralnode.core.process.logs import logger
@@ -43,7 +43,7 @@ class Lab:
         top = top or self.top
 
         def send():
-            found = survey(top, lambda items: [0] * len(items), hidden=False)
+            found = count_upload(top, lambda items: [0] * len(items), hidden=False)
             selection = Selection(Excludes.of(excludes))
             body = pack(top, lambda items: [0] * len(items), lambda _: "", hidden=False, selection=selection)
             query = {"name": name, "origin": str(top), "chunk_size": 64, "content_bytes": found.content_bytes}
@@ -54,7 +54,7 @@ class Lab:
         return [answer[what] for what in COUNTS]
 
     async def rows(self, name):
-        rows = await self.node.writes.names.read(lambda names: list(names.everything(name)))
+        rows = await self.node.writes.namespace_db.read(lambda names: list(names.everything(name)))
         return {path.removeprefix(f"{name}/"): (row.content, row.facts) for path, row in rows}
 
     async def texts(self, name):

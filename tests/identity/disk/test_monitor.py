@@ -28,7 +28,7 @@ from ralnode.namespace.service import database, integrity_guard
 @pytest.fixture
 def home(tmp_path, monkeypatch):
     monkeypatch.setattr(limits, "PROBE_SECONDS", 0.05)
-    monkeypatch.setattr(integrity_guard, "_LOOK_SECONDS", 0.05)
+    monkeypatch.setattr(integrity_guard, "_CHECK_SECONDS", 0.05)
     monkeypatch.setattr(monitor, "_SLOW_CALL_SECONDS", 0.0)
     return Home(tmp_path / "home")
 

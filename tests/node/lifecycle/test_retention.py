@@ -39,7 +39,7 @@ async def test_a_version_is_held_while_a_member_that_is_off_lacks_its_successor(
 
 
 async def test_trash_older_than_a_week_gives_way_to_a_repair(tmp_path, monkeypatch):
-    monkeypatch.setattr(trash, "_LOOK_SECONDS", 0.5)
+    monkeypatch.setattr(trash, "_CHECK_SECONDS", 0.5)
     monkeypatch.setattr(retention, "STALE_MS", 0)
     home = Home(tmp_path)
     async with home.node("a", "60 MB", **QUICK) as a, home.node("b", "60 MB", **QUICK) as b:

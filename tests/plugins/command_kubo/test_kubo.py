@@ -114,7 +114,7 @@ def random_file(seed: int, size: int) -> MemoryDag:
     return file_of(random.Random(seed).randbytes(size))
 
 
-def test_files_and_pins_come_over_and_what_cannot_is_told(node: Any, serve: Any, tmp_path: Path) -> None:
+def test_files_and_pins_come_over_and_what_cannot_is_reported(node: Any, serve: Any, tmp_path: Path) -> None:
     film, letter, torn, song = (
         random_file(1, 50_000),
         random_file(2, 3000),

@@ -219,7 +219,7 @@ class TestLies:
         self, origin, store, monkeypatch
     ) -> None:
         """60 nodes, each with two links to the one before: 2^60 leaves."""
-        monkeypatch.setattr("ralnode.blocks.dag_index.STRANGE_REVISITS_MAX", 2000)
+        monkeypatch.setattr("ralnode.blocks.dag_index.UNTRUSTED_REVISITS_MAX", 2000)
         key, block = cids.make(cids.RAW, b"x"), b"x"
         origin.blocks[key] = block
         for _ in range(60):

@@ -183,7 +183,7 @@ async def test_a_change_from_outside_is_not_covered_up_by_what_the_store_writes_
     assert await store.get_many(keys_of([changed, added])) == [None, added.data]
 
 
-async def test_own_writes_beside_a_read_are_no_changes_from_outside(open_store: Open, tmp_path: Path) -> None:
+async def test_own_writes_during_a_read_are_no_changes_from_outside(open_store: Open, tmp_path: Path) -> None:
     store = await open_store()
     first, *others = make_blocks(200, 9000)
     await store.put([first])

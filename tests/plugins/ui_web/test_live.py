@@ -109,7 +109,7 @@ async def test_a_stream_without_changes_gives_signs_of_life(told: tuple[Scripted
     assert events(await until(reader, "data: beat")) == []
 
 
-async def test_a_change_of_files_sends_a_mark_to_those_who_look_at_them(told: tuple[ScriptedNode, Client]) -> None:
+async def test_a_change_of_files_sends_a_change_mark_to_their_viewers(told: tuple[ScriptedNode, Client]) -> None:
     node, client = told
     files, details = [await client.stream(await client.page(path)) for path in ("/files", "/details")]
     for each in (files, details):

@@ -12,7 +12,7 @@ from waits import wait_for
 from webdav_drive import sign_in
 
 from ralnode.api import NotFoundError, RalnodeError, UnavailableError
-from ralnode.cli.upload_frames import pack, survey
+from ralnode.cli.upload_frames import count_upload, pack
 from ralnode.control.protocol.frames import Tag
 
 REFUSALS = (RalnodeError, OSError, HTTPException)
@@ -93,7 +93,9 @@ class Workload:
 
     def _add(self, name, files):
         top = self._sources / name
-        params = {"name": name, "replace": True, "origin": str(top)} | asdict(survey(top, _no_offsets, hidden=False))
+        params = {"name": name, "replace": True, "origin": str(top)} | asdict(
+            count_upload(top, _no_offsets, hidden=False)
+        )
         body = b"".join(pack(top, _no_offsets, None, hidden=False, lent_bytes_min=1 << 30))
         self._change(lambda state: state | files, lambda: list(self._node.client.upload("/v1/add", params, [body])))
 
