@@ -25,6 +25,7 @@ def backup_keys(ctx: typer.Context, contents: Contents) -> dict[str, int]:
         return {"source_count": contents.about.file_count}
     delta = read_delta(contents.names, max(contents.about.made_unix_ms, time.time_ns() // 1_000_000))
     rows = [row for row, _ in delta.rows() if row.ended == NEVER]
+    # the files of format 1 that have no row yet
     unmigrated_count = contents.about.file_count - sum(row.content.kind is not Kind.FOLDER for row in rows)
     names = {entry_of(row.path) for row in rows}
     return {"source_count": unmigrated_count + sum(not name.startswith(HIDDEN) for name in names)}

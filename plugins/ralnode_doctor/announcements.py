@@ -1,4 +1,5 @@
-"""The doctor's mDNS check. It listens for two seconds to the announcements of nodes on the LAN.
+"""The doctor's mDNS check. It listens for two seconds to the announcements of nodes on the LAN, and then looks up each
+name.
 
 Unlike discovery, it also counts nodes of other clusters, which reveals a wrong secret. The constants repeat those of
 the plugin discovery_mdns, and a test compares them.
@@ -54,8 +55,8 @@ def instance_of(identity: NodeIdentity) -> str:
 def judge_announcements(
     announced: Mapping[str, tuple[bytes, str]], identity: NodeIdentity | None, *, is_running: bool
 ) -> Iterator[Finding]:
-    """Yield findings about the announcements in `announced`, which maps each instance name to its cluster tag and address.
-    An announcement does not name its host, so this counts nodes.
+    """Yield findings about the announcements in `announced`, which maps each instance name to its cluster tag and
+    address. They count nodes, not machines, since an announcement does not name its host.
     """
     mine, tag = (instance_of(identity), tag_of(identity)) if identity else ("", b"")
     others = [each for instance, each in announced.items() if instance != mine]

@@ -20,7 +20,7 @@ from ralnode.dag.path import Crossing, Resolved, next_link
 from ralnode.dag.trustless import GatewayError
 
 _WINDOW_BYTES: Final = 4 * MIB
-"""How much of a file one request fetches at a time. It is small, because many requests run at once."""
+"""The bytes of a file that one request fetches at a time. It is small, because many requests run at once."""
 _FOLLOWED = (cids.RAW, cids.DAG_PB, *document.LINKED)
 
 

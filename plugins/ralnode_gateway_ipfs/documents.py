@@ -29,7 +29,7 @@ _DOCUMENTS: Final[Mapping[int, tuple[str, tuple[ResponseFormat, ...]]]] = {
     cids.JSON: ("application/json", (ResponseFormat.JSON,)),
     cids.CBOR: ("application/cbor", (ResponseFormat.CBOR,)),
 }
-"""For each codec, its media type and the requested formats that return the block unchanged (IPIP-524)."""
+"""The media type of each codec, and the requested formats that return the block unchanged (IPIP-524)."""
 _TARGETS: Final[Mapping[ResponseFormat, int]] = {
     ResponseFormat.DAG_JSON: cids.DAG_JSON,
     ResponseFormat.DAG_CBOR: cids.DAG_CBOR,

@@ -31,7 +31,7 @@ differently.
 """
 INSPECTED_ENTRIES_MAX: Final = 5000
 _AT_ONCE: Final = 16
-"""How many child blocks are read at a time, which takes at most 32 MiB."""
+"""The number of child blocks that are read at a time, which takes at most 32 MiB."""
 _STYLE: Final = (
     ":root{color-scheme:light dark;--soft:#6b6b6b}@media(prefers-color-scheme:dark){:root{--soft:#a0a0a0}}"
     "body{font:16px/1.5 sans-serif;margin:2em;overflow-wrap:anywhere}h1{font-size:1.3em}td{padding:.1em 1em .1em 0}"

@@ -78,19 +78,19 @@ class ContentRequest:
 
     @property
     def wants_page(self) -> bool:
-        """Whether the client is a browser that accepts HTML and asks for no format or download."""
+        """Tell whether the client is a browser that accepts HTML and asks for no format or download."""
         is_explicit = "format" in self.query or self.query.get("download") == "true"
         accepts_html = "text/html" in _accepted(self.headers.get("accept", ""))
         return self.format is ResponseFormat.FILE and not is_explicit and accepts_html
 
     @property
     def accepts_any_type(self) -> bool:
-        """Whether the Accept header chose the format but also allows `*/*` as a fallback."""
+        """Tell whether the Accept header chose the format but also allows `*/*` as a fallback."""
         return self.by_accept and "*/*" in _accepted(self.headers.get("accept", ""))
 
     @property
     def matches_any_etag(self) -> bool:
-        """Whether the request has `If-None-Match: *`, which asks for 304 if the content exists at all."""
+        """Tell whether the request has `If-None-Match: *`, which asks for 304 if the content exists at all."""
         return self.headers.get("if-none-match", "").strip() == "*"
 
     def matches_etag(self, etag: str) -> bool:

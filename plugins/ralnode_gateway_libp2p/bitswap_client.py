@@ -227,7 +227,7 @@ class _WantedBlock:
 
     @property
     def _is_requested(self) -> bool:
-        """Whether the block itself is currently requested from some peer."""
+        """Tell whether the block itself is currently requested from some peer."""
         return any(self._requested_at.values())
 
     def _request_next(self, peers: dict[Connection, _Peer], session: FetchSession) -> None:

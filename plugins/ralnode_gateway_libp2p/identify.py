@@ -26,7 +26,7 @@ _PING_BYTES: Final = 32
 
 
 class Identify:
-    """Both sides of the identify protocol. `supported` lists this node's protocols. `addresses` returns its current
+    """The two sides of the identify protocol. `supported` lists this node's protocols. `addresses` returns its current
     addresses, private ones first, because Kubo asks only peers that it considers local for blocks.
     """
 

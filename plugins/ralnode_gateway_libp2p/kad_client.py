@@ -1,7 +1,7 @@
 """The client of the public IPFS DHT, which finds the providers of a block and announces this node as a provider.
 
 This node never acts as a server in that DHT. Addresses learnt from it are dialled only if they are public, so that a
-stranger cannot make this node probe its own network. `Lookup` decides which servers to ask.
+remote peer cannot make this node probe its own network. `Lookup` decides which servers to ask.
 """
 
 from __future__ import annotations

@@ -92,7 +92,7 @@ WANT_BYTES: Final = 45
 CHANGE_PAUSE_SECONDS: Final = 2.0
 """The shortest time between two rechecks of the peers' unmet wants."""
 BLOCKS_PER_TURN: Final = 4
-"""How many blocks are read for one peer at a time. They are sent before more are read."""
+"""The number of blocks that are read for one peer at a time. They are sent before more are read."""
 PEERS_READING_MANY: Final = 8
 """While at least this many peers are being served, each gets only one block in its turn."""
 MEMBER_DELAY_SECONDS: Final = 0.2
@@ -111,11 +111,11 @@ ANSWER_BYTES: Final = 256 * KIB
 # --- fetching
 
 QUICK_BYTES: Final = 64 * KIB
-"""From this size on, messages are parsed and blocks are hashed in a thread."""
+"""The size from which messages are parsed and blocks are hashed in a thread."""
 BLOCKS_AT_ONCE: Final = 32
-"""How many blocks one pull requests at a time, which takes at most 64 MiB."""
+"""The number of blocks that one pull requests at a time, which takes at most 64 MiB."""
 SEARCH_SECONDS_MAX: Final = 30.0
-"""How long to wait for any peer to offer a block, before it counts as unavailable."""
+"""The longest wait for any peer to offer a block, before it counts as unavailable."""
 RECONNECT_SECONDS: Final = 5.0
 """The pause before a pull redials a lost peer. Kubo accepts connections from one address no more often."""
 SILENT_SECONDS_MAX: Final = 10.0
@@ -123,7 +123,7 @@ SILENT_SECONDS_MAX: Final = 10.0
 LATE_SECONDS_MAX: Final = 30.0
 """The longest wait for one block from a peer that is sending others. It allows for 64 MiB over poor Wi-Fi."""
 BROADCASTS_MAX: Final = 16
-"""For this many blocks of a DAG, all peers are asked, in order to find all its holders."""
+"""The number of blocks of a DAG for which all peers are asked, in order to find all its holders."""
 
 # --- neighbours
 
@@ -166,7 +166,7 @@ DHT_SECONDS_MAX: Final = 10.0
 DHT_DIALS_PER_PEER: Final = 2
 DHT_PROVIDERS_ENOUGH: Final = 10
 DHT_SEEDS_MAX: Final = 128
-"""How many responsive servers are remembered as starting points for lookups."""
+"""The number of responsive servers that are remembered as starting points for lookups."""
 PROVIDE_AGAIN_SECONDS: Final = 22 * 3600.0
 """The interval at which a root is announced again. Servers forget records after 48 h, and addresses after 24 h."""
 PROVIDE_PAUSE_SECONDS: Final = 1.0

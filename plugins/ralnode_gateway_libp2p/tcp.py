@@ -110,7 +110,7 @@ class Wire(asyncio.BufferedProtocol):
 
     @property
     def is_full(self) -> bool:
-        """Whether the write buffer is full, because the peer reads too slowly."""
+        """Tell whether the write buffer is full, because the peer reads too slowly."""
         return not self._writable.is_set()
 
     def hand_over(self, sink: Sink) -> None:

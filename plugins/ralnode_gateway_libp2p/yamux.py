@@ -39,7 +39,7 @@ class Link(Protocol):
 
     @property
     def is_full(self) -> bool:
-        """Whether the write buffer is full, because the peer reads too slowly."""
+        """Tell whether the write buffer is full, because the peer reads too slowly."""
         ...
 
     def write_frame(self, frame: bytes) -> None: ...

@@ -25,7 +25,7 @@ class PinningOptions:
     client_port: int = 8080
     """Ask the machine that sent the request, too: this is where its Kubo has its gateway. 0: do not."""
     origins: str = "lan"
-    """Which addresses in a request's `origins` are asked: those of the `lan`, `any`, or `none`."""
+    """The addresses in a request's `origins` that are asked: those of the `lan`, `any`, or `none`."""
     pulls_max: int = 2
     """The limit on concurrent pulls. Further requests are queued."""
     pins_max: int = 10_000

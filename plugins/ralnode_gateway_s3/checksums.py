@@ -107,16 +107,14 @@ class Checksums:
             self._hashes.setdefault("sha256", hashlib.sha256())
 
     def include(self, algorithm: str) -> None:
-        """Also compute this algorithm's checksum; an empty name is ignored. Call this only before the first
-        `update`.
-        """
+        """Compute this algorithm's checksum too; an empty name is ignored. Call this only before the first `update`."""
         if algorithm:
             self._hashes[algorithm] = ALGORITHMS[algorithm]()
             self._reported.add(algorithm)
 
     @property
     def is_free(self) -> bool:
-        """Whether there is nothing to compute."""
+        """Tell whether there is nothing to compute."""
         return not self._hashes
 
     def update(self, data: bytes) -> None:

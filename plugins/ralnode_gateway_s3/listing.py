@@ -21,8 +21,8 @@ _AFTER_SLASH: Final = "0"
 _AFTER_ALL: Final = "\U0010ffff" * 64
 """A suffix that sorts after every possible rest of a name, since a name has at most 255 bytes."""
 _READ_AFTER_JUMP: Final = 8
-"""How many names to read after skipping a common prefix that outlasted a read. It is small, because the next prefix may
-cover as many names.
+"""The number of names to read after skipping a common prefix that outlasted a read. It is small, because the next
+prefix may cover as many names.
 """
 
 

@@ -63,7 +63,7 @@ _DELETED_MAX: Final = 1000
 _DELETE_BYTES_MAX: Final = 2 * 1024 * 1024
 """The largest DeleteObjects body. It fits 1,000 escaped keys of 1,024 bytes."""
 _AT_ONCE: Final = 32
-"""How many deletions of one request run concurrently, so that they can share disk syncs."""
+"""The number of deletions of one request that run concurrently, so that they can share disk syncs."""
 _COPY_SOURCE: Final = "x-amz-copy-source"
 SOURCE_VERSION: Final = f"{_COPY_SOURCE}-version-id"
 _TYPE: Final = f"{PREFIX}type"

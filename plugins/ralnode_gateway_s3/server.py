@@ -14,10 +14,10 @@ from ralnode_gateway_s3.app import App
 from ralnode_gateway_s3.options import S3Options
 
 _CLOSE_SECONDS: Final = 1.0
-"""How long running responses may continue when the node stops."""
+"""The time for which running responses may continue when the node stops."""
 _IDLE_SECONDS: Final = 90
-"""How long an idle connection stays open. Clients keep connections for reuse, and some do not notice that one was
-closed.
+"""The time for which an idle connection stays open. Clients keep connections for reuse, and some do not notice that one
+was closed.
 """
 
 

@@ -34,9 +34,9 @@ from ralnode_gateway_s3.parts import ChecksumScheme, Part, recorded
 UPLOADS_MAX: Final = 1000
 """The most unfinished uploads of each access key."""
 KEPT_SECONDS: Final = 86_400.0
-"""How long an upload survives after its last part. The tree keeps staged parts for the same time."""
+"""The time for which an upload survives after its last part. The tree keeps staged parts for the same time."""
 _DONE_SECONDS: Final = 300.0
-"""How long a completed upload is remembered, so that a client that missed the response can retry."""
+"""The time for which a completed upload is remembered, so that a client that missed the response can retry."""
 PARTS_MAX: Final = 10_000
 _COMPLETE_BYTES_MAX: Final = 4 * 1024 * 1024
 """The largest body of a completing request. It fits 10,000 parts with checksums."""

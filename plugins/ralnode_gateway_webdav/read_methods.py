@@ -23,7 +23,9 @@ from ralnode_gateway_webdav.preconditions import check_if, check_preconditions, 
 from ralnode_gateway_webdav.properties import QUOTA, content_type, described
 
 PAGE: Final = 250
-"""How many entries PROPFIND describes at once. That blocks the event loop for 10 ms, or 50 ms on a slow machine."""
+"""The number of entries that PROPFIND describes at once. That blocks the event loop for 10 ms, or 50 ms on a slow
+machine.
+"""
 XML: Final = "application/xml; charset=utf-8"
 _TO_END: Final = "x-ralnode-to-end"
 """The header with which a client says that its range ends where the file ended when it was listed. That length is

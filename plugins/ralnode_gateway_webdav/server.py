@@ -17,8 +17,8 @@ from ralnode_gateway_webdav.options import WebdavOptions
 
 CLOSE_SECONDS: Final = 1.0
 IDLE_SECONDS: Final = 75
-"""How long an idle connection stays open. Clients keep connections for reuse, and some report an error if one was
-closed.
+"""The time for which an idle connection stays open. Clients keep connections for reuse, and some report an error if one
+was closed.
 """
 
 

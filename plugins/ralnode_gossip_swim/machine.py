@@ -114,7 +114,7 @@ class Swim:
         self._renewed_at = -inf
         self._started = False
         self._differs = True
-        """True if the last exchange showed a different fingerprint. Whole tables are sent until a peer's fingerprint
+        """Whether the last exchange showed a different fingerprint. Whole tables are sent until a peer's fingerprint
         agrees.
         """
 

@@ -231,8 +231,8 @@ class Membership:
             self._publish(entry)
 
     def _note_echo(self, entry: Entry | None) -> None:
-        """In a large cluster, count hearing a known record as one of this node's own transmissions of it. That saves
-        half of the traffic of a mass join.
+        """Count hearing a known record as one of this node's own transmissions of it, if the cluster is large. That
+        saves half of the traffic of a mass join.
         """
         scale = self.roster.retransmit_scale
         if entry is not None and scale > 2 and entry.liveness is Liveness.ALIVE and len(self.rumours):

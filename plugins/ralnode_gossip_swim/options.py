@@ -79,7 +79,7 @@ class SwimOptions:
     gossip_interval_seconds: float = 0.2
     gossip_nodes: int = 3
     dead_kept_seconds: float = 24 * 3600.0
-    """How long a dead or departed node is remembered, so that a long partition heals."""
+    """The time for which a dead or departed node is remembered, so that a long partition heals."""
     late_tick_seconds: float = 0.25
     """A tick later than this means that this machine is slow: its deadlines move on and its local health worsens."""
     renew_pause_seconds: float = 30.0

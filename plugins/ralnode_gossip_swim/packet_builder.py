@@ -119,8 +119,8 @@ class PacketBuilder:
         self.versions.put(author, packets.version_rumour(author[:PREFIX_BYTES] if known else author, version))
 
     def version_echoed(self, author: NodeId) -> None:
-        """In a large cluster, count hearing a version that this node is spreading as one transmission. That saves half
-        of the traffic.
+        """Count hearing a version that this node is spreading as one transmission, if the cluster is large. That saves
+        half of the traffic.
         """
         if self._roster.retransmit_scale > 2:
             self.versions.echoed(author, self._limit)

@@ -84,9 +84,9 @@ class Packet(NamedTuple):
     number: int
     """The sequence number that matches an ack or nack to its probe. It is 0 in a gossip packet."""
     target: bytes
-    """In a ping, the prefix of the id that should answer. In a ping request, the whole id of the node to probe."""
+    """The prefix of the id that should answer a ping, or the whole id of the node that a ping request asks to probe."""
     address: Address
-    """In a ping request, the address of the node to probe."""
+    """The address of the node that a ping request asks to probe."""
     rumours: list[Rumour]
 
 

@@ -34,7 +34,7 @@ class Entry:
     left: Signed | None = None
     suspicion: Suspicion | None = None
     disputed: bool = False
-    """True if this node has met the node although it was suspect or dead in this incarnation, and it has not refuted
+    """Whether this node has met the node although it was suspect or dead in this incarnation, and it has not refuted
     that yet.
     """
     member: Member | None = None

@@ -26,7 +26,7 @@ class Suspicion:
     accusers: list[bytes] = field(default_factory=list)
     """The id prefixes of the accusers, beginning with the node that started the suspicion."""
     is_warned: bool = False
-    """True once this node has told the suspect directly. Gossip of an earlier refutation may have missed this node."""
+    """Whether this node has told the suspect directly. Gossip of an earlier refutation may have missed this node."""
 
     def confirm(self, accuser: bytes) -> bool:
         """Add an accuser. Return True if it is new and still shortens the wait, and is therefore worth spreading."""

@@ -210,7 +210,9 @@ class Follower:
         raise UnavailableError("; ".join(failures))
 
     async def _drop_unlisted(self, in_folder: Mapping[str, Root]) -> None:
-        """With `mirror`, trash this list's files that it no longer names. An empty or damaged list removes nothing."""
+        """Trash this list's files that it no longer names, if `mirror` is set. An empty or damaged list removes
+        nothing.
+        """
         if not self.followed.mirror or not self._listed.files or self._listed.problems:
             return
         listed, owned = {each.name for each in self._listed.files}, await self._load()

@@ -45,7 +45,7 @@ class ListStatus:
     removed_count: int
     """The number of files that a user removed. They are not fetched again until the list has another version."""
     missing: tuple[Missing, ...]
-    """At most 20 of the files that could not be fetched and the lines that could not be parsed."""
+    """The files that could not be fetched and the lines that could not be parsed, at most 20 in all."""
     missing_count: int
     unread_count: int
     """The number of lines that could not be parsed."""

@@ -28,7 +28,7 @@ class NotifyOptions:
     """`[service.notify]` in the configuration."""
 
     delay_seconds: float = 600.0
-    """How long a problem must last before it is told. Longer than a reboot."""
+    """The time for which a problem must last before it is reported. The default is longer than a reboot."""
     heartbeat_seconds: float = 300.0
     """Between two calls of a heartbeat URL."""
 

@@ -37,7 +37,7 @@ FEW_KEYS: Final = 64
 """The most keys that are looked up directly in a reading thread."""
 SHORT_BYTES: Final = 8
 _JOINS_BYTES: Final = sqlite3.sqlite_version_info >= (3, 40)
-"""True if SQLite can concatenate blobs. Version 3.34 ends a concatenation at its first zero byte."""
+"""Whether SQLite can concatenate blobs. Version 3.34 ends a concatenation at its first zero byte."""
 _KINDS: Final = ("until > 0 AND file > 0", "file < 0", "until <= 0 AND file > 0")
 """The conditions for `Entry.kind` 1, 2 and 3."""
 _AFTER: Final = (
@@ -128,7 +128,7 @@ class Index:
     def __init__(self, path: Path, threads: Threads, faults: DiskHealth) -> None:
         self.path = path
         self.has_failed = False
-        """True if a query has failed since the index was opened."""
+        """Whether a query has failed since the index was opened."""
         self._threads = threads
         self._faults = faults
         self._writer: sqlite3.Connection | None = None

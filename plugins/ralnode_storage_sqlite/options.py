@@ -16,8 +16,9 @@ class SqliteOptions:
     group_bytes: int = 64 * MIB
     """Blocks made durable by one fsync and one commit, at most. As many more may be written meanwhile."""
     group_milliseconds: int = 0
-    """How long an idle writer lets the first block of a group wait for company, at most 50. While it is busy, blocks
-    gather anyway, so waiting only helps many tiny puts on a disk with a slow fsync."""
+    """The time for which an idle writer lets the first block of a group wait for company, at most 50. While it is busy,
+    blocks gather anyway, so waiting only helps many tiny puts on a disk with a slow fsync.
+    """
     read_threads: int = 3
     """The number of threads that read and hash blocks."""
     verified_seconds: int = 600

@@ -46,7 +46,7 @@ class ReadFailure(NamedTuple):
     error: OSError
     linked: LinkedFile | None = None
     is_isolated: bool = False
-    """True if only these blocks fail: the rest of their file can be read, or that file alone is missing."""
+    """Whether only these blocks fail: the rest of their file can be read, or that file alone is missing."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -43,7 +43,7 @@ class Rebuild:
         self._new = store_dir.data_dir / "index.new"
         self._is_old_broken = False
         self.has_documents = False
-        """True after `run` if any of the node's state documents could be taken over."""
+        """Whether, after `run`, any of the node's state documents could be taken over."""
 
     def run(self, *, is_old_damaged: bool = False) -> int:
         """Return the count of blocks. Raises StorageError, OSError or sqlite3.Error; the old index is as it was then."""

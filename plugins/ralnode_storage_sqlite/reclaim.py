@@ -45,8 +45,8 @@ _HOLE_COST_BYTES: Final = 64
 _WASTE_BYTES_MIN: Final = 256 * KIB
 """The least waste for which a segment is compacted."""
 _WASTE_DIVISOR: Final = 8
-"""Where holes free nothing, a segment is compacted when more than one part in this many is waste. So at most 7 bytes
-are copied to free one.
+"""The threshold for compaction. Where holes free nothing, a segment is compacted when more than one part in this many
+is waste. So at most 7 bytes are copied to free one.
 """
 _WASTE_DIVISOR_WHEN_FULL: Final = 64
 _SPARE_BYTES: Final = 2 * MIB
@@ -77,7 +77,7 @@ class Reclaimer:
         self._wake = asyncio.Event()
         self._page_bytes = 4096
         self._is_behind = False
-        """True if a full or failing disk has interrupted `reclaim`."""
+        """Whether a full or failing disk has interrupted `reclaim`."""
         self._damaged: set[int] = set()
         """Segments that are left as they are, since the bytes of damaged blocks lie there."""
 

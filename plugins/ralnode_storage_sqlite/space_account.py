@@ -117,7 +117,7 @@ class SpaceAccount:
     """The length at which segments are closed."""
     cache: Cache = field(default_factory=Cache)
     holes_free_space: bool = True
-    """False if punching holes frees nothing. Deleted blocks then count as used until their segment is compacted."""
+    """Whether punching holes frees space. If not, deleted blocks count as used until their segment is compacted."""
     segment_bytes: int = 0
     """The disk space of all segments."""
     index_bytes: int = 0

@@ -6,9 +6,10 @@ Only puts and saved documents overlap like that. Any other change waits until al
 up later ones until it is committed itself. So what admission found out about a put's blocks is still true when the put
 is applied.
 
-A full disk fails only the changes that need space. Another passing condition, such as a lack of file descriptors,
-pauses writing until it is over. Any other failed write, and every failed fsync, makes the store read-only until the
-next start, because the state of the disk is then unknown and a retry could report false success.
+When a segment does not fit on the disk, only puts and compactions fail; when index.db does not, all changes under way
+do. Any other temporary condition, such as a lack of file descriptors, pauses writing until it is over. Any other failed
+write, and every failed fsync, makes the store read-only until the next start, because the state of the disk is then
+unknown and a retry could report false success.
 """
 
 from __future__ import annotations
@@ -72,7 +73,7 @@ class Writer:
         self._remedy = CHECK_DISK
         self._task: asyncio.Task[None] | None = None
 
-    # --- life
+    # --- start and stop
 
     def start(self) -> None:
         self._task = asyncio.create_task(self._run(), name="storage-writer")
@@ -182,7 +183,7 @@ class Writer:
 
     def _take_batch(self) -> list[PendingChange]:
         """Take waiting changes in order, as many as fit into the group being gathered. The first change of an empty
-        group may exceed a group's limits.
+        group may exceed a group's limits. Ranks other than `ANY_RANK` never decrease within a batch.
         """
         batch: list[PendingChange] = []
         size_bytes, row_count, rank = self._gathered.size_bytes, self._gathered.row_count, ANY_RANK
@@ -241,7 +242,8 @@ class Writer:
 
     def _refuse(self, error: NoRoomError) -> None:
         for entry in self._batch:
-            if isinstance(entry.change, PutBlocks | CompactBlocks):  # one without new blocks may rely on another's
+            # even a put without new blocks fails, since it may rely on those of a failed one
+            if isinstance(entry.change, PutBlocks | CompactBlocks):
                 entry.fail(StorageFullError(f"the disk is full ({error.strerror}). Nothing was stored. Make room."))
                 entry.change.blocks = ()
         self._admission.settle([entry for entry in self._batch if entry.has_failed])

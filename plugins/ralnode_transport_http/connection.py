@@ -37,7 +37,7 @@ class ServerState:
     stall_seconds: float
     connections: set[Connection] = field(default_factory=set)
     is_closing: bool = False
-    """True once the node is stopping. Connections then close after their present response."""
+    """Whether the node is stopping. Connections then close after their present response."""
 
 
 class Connection(asyncio.Protocol):

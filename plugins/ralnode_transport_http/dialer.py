@@ -134,7 +134,7 @@ class PeerConnection:
 
 
 class Dialer:
-    """A thread-safe pool of connections. Return a link from `take` with `put`, or close it."""
+    """A thread-safe pool of connections. Return a connection from `take` with `put`, or close it."""
 
     def __init__(self, identity: Identity, connect_seconds: float, stall_seconds: float) -> None:
         self._identity = identity
@@ -143,13 +143,13 @@ class Dialer:
         self._stall_seconds = stall_seconds
         self._lock = threading.Lock()
         self._idle: list[PeerConnection] = []
-        """The idle links, the longest idle first."""
+        """The idle connections, the longest idle first."""
 
     def take(self, peer: Peer, cancel: CancelToken, *, fresh: bool = False) -> PeerConnection:
-        """Return an idle link to the peer, or dial a new one. Raise UnavailableError if the node answers at none of its
-        addresses.
+        """Return an idle connection to the peer, or dial a new one. Raise UnavailableError if the node answers at none
+        of its addresses.
 
-        With `fresh`, always dial: an idle link may prove dead only after the request has been sent.
+        With `fresh`, always dial: an idle connection may prove dead only after the request has been sent.
         """
         while not fresh and peer.id is not None and (connection := self._take_idle(peer.id)) is not None:
             if connection.is_alive:
@@ -178,7 +178,7 @@ class Dialer:
             connection.close()
 
     def _take_idle(self, node: NodeId) -> PeerConnection | None:
-        """Take the node's most recently used link, which is the likeliest to be alive."""
+        """Take the node's most recently used connection, which is the likeliest to be alive."""
         with self._lock:
             for position in range(len(self._idle) - 1, -1, -1):
                 if self._idle[position].node == node:
@@ -186,7 +186,7 @@ class Dialer:
         return None
 
     def _surplus(self, node: NodeId) -> set[PeerConnection]:
-        """Remove and return the idle links that are too old or too many. The caller holds the lock."""
+        """Remove and return the idle connections that are too old or too many. The caller holds the lock."""
         oldest = time.monotonic() - bounds.CLIENT_IDLE_SECONDS
         same = [connection for connection in self._idle if connection.node == node]
         surplus = {connection for connection in self._idle if connection.idle_since < oldest}
@@ -200,7 +200,8 @@ class Dialer:
             cancel.check()  # each address that does not answer holds this thread for seconds
             try:
                 return self._connect(peer.id, address, cancel)
-            except (OSError, ValueError, http.client.HTTPException, PeerError) as error:  # not all hosts are host names
+            except (OSError, ValueError, http.client.HTTPException, PeerError) as error:
+                # ValueError: a peer's address may not be a valid host name
                 cancel.unwatch()
                 failures.append(f"{address}: {explain(error)}")
         raise UnavailableError(f"cannot reach the peer: {'; '.join(failures) or 'no address of it is known'}")

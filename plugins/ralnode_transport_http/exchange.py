@@ -36,7 +36,7 @@ class OutgoingRequest:
     target: str
     body: bytes = b""
     is_repeatable: bool = True
-    """True if the request may be sent twice. Otherwise it always gets a fresh connection."""
+    """Whether the request may be sent twice. Otherwise it always gets a fresh connection."""
 
 
 class Exchanger:
@@ -49,7 +49,7 @@ class Exchanger:
     def fetch_body(
         self, peer: Peer, request: OutgoingRequest, bytes_max: int, cancel: CancelToken
     ) -> tuple[PeerConnection, bytes]:
-        """Send a request, and return the link that answered and the whole body. Raise NotHeldError, PeerError or
+        """Send a request, and return the connection that answered and the whole body. Raise NotHeldError, PeerError or
         UnavailableError on failure.
         """
         with self.opened(peer, request, cancel) as (connection, response):
@@ -61,8 +61,8 @@ class Exchanger:
     def opened(
         self, peer: Peer, request: OutgoingRequest, cancel: CancelToken
     ) -> Iterator[tuple[PeerConnection, HTTPResponse]]:
-        """Send a request, and yield the link and a response with status 200, whose body the caller reads. Raise the
-        same errors as `fetch_body`. The connection is reused if the body was read to its end.
+        """Send a request, and yield the connection and a response with status 200, whose body the caller reads. Raise
+        the same errors as `fetch_body`. The connection is reused if the body was read to its end.
         """
         connection, response = self._begin(peer, request, cancel)
         is_broken = False
@@ -81,7 +81,7 @@ class Exchanger:
                 response.close()
 
     def _begin(self, peer: Peer, request: OutgoingRequest, cancel: CancelToken) -> tuple[PeerConnection, HTTPResponse]:
-        """Send a request. If an idle link proves dead, send it once more over a fresh link."""
+        """Send a request. If an idle connection proves dead, send it once more over a fresh connection."""
         fresh = not request.is_repeatable
         while True:
             connection = self._dialer.take(peer, cancel, fresh=fresh)

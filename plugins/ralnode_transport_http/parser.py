@@ -27,7 +27,7 @@ class Stage(Enum):
     """The progress of parsing one request."""
 
     EMPTY = auto()
-    """No byte of a request has arrived."""
+    """The stage before the first byte of a request."""
     HEAD = auto()
     BODY = auto()
     """The headers are complete and accepted, but the body is not complete."""

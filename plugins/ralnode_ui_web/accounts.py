@@ -105,7 +105,7 @@ class Accounts:
 
     @property
     def has_own_password(self) -> bool:
-        """Whether a password was set on this machine itself, even if another machine has changed it since."""
+        """Tell whether a password was set on this machine itself, even if another machine has changed it since."""
         return any(role not in self._adopted for role in self.roles)
 
     async def set_password(self, role: str, password: str) -> None:

@@ -34,7 +34,7 @@ _SCRUB: Final = {
     "resume": ("Resume", "The check continues where it was paused."),
     "stop": ("Stop", "Damage that was found so far is still repaired."),
 }
-"""For each scrub action, the label of its button and the explanation on the confirmation page."""
+"""The label of each scrub action's button, and the explanation on the confirmation page."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -332,7 +332,7 @@ _DONE: Final[Mapping[str, Callable[[Mapping[str, Any]], str]]] = {
     "share": lambda answer: f"{READERS_SHORT[answer['readers']]} {answer['unheard']}".strip(),
     "scrub": lambda answer: f"the check of {answer['node']} is {answer['state']}",
 }
-"""For each action, the function that turns its answer into a sentence for the user and the event log."""
+"""The functions that turn each action's answer into a sentence for the user and the event log."""
 
 
 class ActionViews(Views):

@@ -38,7 +38,7 @@ class AuthViews(Views):
         self._all_tries = Buckets(bounds.SIGN_INS_PER_MINUTE_ALL / 60, bounds.SIGN_INS_PER_MINUTE_ALL)
         self._known: set[str] = set()
         """The address groups from which somebody has signed in. They are exempt from the overall rate limit, so that
-        strangers' guesses cannot lock them out.
+        guesses from other addresses cannot lock them out.
         """
         self._warned_at = float("-inf")
 

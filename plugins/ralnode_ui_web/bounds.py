@@ -22,7 +22,7 @@ FLASHES_MAX: Final = 8
 """The most messages that a session queues for its next page."""
 
 LINK_SECONDS: Final = 15 * 60
-"""How long a one-time sign-in link is valid."""
+"""The time for which a one-time sign-in link is valid."""
 LINKS_MAX: Final = 8
 """The most unused one-time links. A further link replaces the oldest."""
 
@@ -47,7 +47,9 @@ UPLOADS_MAX: Final = 4
 
 DRAIN_BYTES_MAX: Final = 16 * 1024 * 1024
 DRAIN_SECONDS_MAX: Final = 5.0
-"""How much of a refused upload is read and discarded. Otherwise the browser would show a connection error instead of the reason."""
+"""The limits on reading and discarding a refused upload. Otherwise the browser would show a connection error instead of
+the reason.
+"""
 
 SEND_SECONDS_MAX: Final = 60.0
 """A client that reads nothing for this long is disconnected; downloads can be resumed."""
@@ -55,7 +57,7 @@ SEND_SECONDS_MAX: Final = 60.0
 CONNECTIONS_MAX: Final = 160
 
 CLOSE_SECONDS: Final = 0.5
-"""How long running responses may continue when the page stops."""
+"""The time for which running responses may continue when the page stops."""
 
 STREAMS_PER_VISITOR_MAX: Final = 8
 """One visitor's share of the `[ui.web] viewers_max` live streams. A browser opens at most 6 connections, however many
@@ -79,7 +81,7 @@ FOUND_MAX: Final = 1000
 """The most search results that are shown."""
 
 TEXT_BYTES_MAX: Final = 64 * 1024
-"""How much of a text file is shown on its page."""
+"""The most bytes of a text file that are shown on its page."""
 
 SMALL_PICTURE_BYTES_MAX: Final = 300 * 1024
 """An SVG or AVIF picture up to this size serves as its own thumbnail."""
@@ -107,6 +109,8 @@ at once.
 """
 
 FAILED_PICTURES_MAX: Final = 10_000
-"""How many undecodable pictures are remembered, so that they are not tried again. The list takes about 1 MB."""
+"""The number of undecodable pictures that are remembered, so that they are not tried again. The list takes about
+1 MB.
+"""
 
 INDEX_DIGITS_MAX: Final = 12

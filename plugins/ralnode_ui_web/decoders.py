@@ -24,7 +24,7 @@ are withheld, because they may hold secrets.
 
 
 class PictureError(Exception):
-    """No thumbnail can be made from this content."""
+    """The content cannot be made into a thumbnail."""
 
 
 class Decoder:

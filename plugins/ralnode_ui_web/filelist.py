@@ -132,7 +132,7 @@ class Page:
 
     @property
     def is_gallery(self) -> bool:
-        """Whether to show tiles: most rows are photos or videos, and at least one is a photo, since videos have no
+        """Tell whether to show tiles: most rows are photos or videos, and at least one is a photo, since videos have no
         thumbnails.
         """
         icons = [row.icon for row in self.rows]

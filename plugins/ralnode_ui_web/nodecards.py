@@ -48,7 +48,7 @@ class NodeCard:
         self.missing = missing(node)
         self.absence = _absence(node, status)
         self.countdown_percent = _countdown(node) if not self.is_up else None
-        """For an offline node, the percentage of the wait that has passed before other nodes replace its replicas."""
+        """The percentage of the wait that has passed before other nodes replace an offline node's replicas."""
         self.facts = _facts(node, status)
         """Pairs of label and value, such as the zone, version, address and uptime."""
         self.page_url = _page_url(node, status)

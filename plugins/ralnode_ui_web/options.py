@@ -29,7 +29,7 @@ class WebOptions:
     """PEM file with the chain; together with `tls_key` the page speaks HTTPS."""
     tls_key: Path | None = None
     viewers_max: int = 32
-    """How many browsers can have the page open at a time."""
+    """The most browsers that can have the page open at a time."""
     files_shown: int = 200
     """The number of files and folders on one page."""
 

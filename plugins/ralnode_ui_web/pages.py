@@ -61,7 +61,7 @@ class Page:
         self.room = room(status)
         self.repairs = repairs(status)
         self.readers = READERS_SENTENCES[status.readers]
-        """Who may read files without a password, as a sentence."""
+        """A sentence that says who may read files without a password."""
 
 
 def make_templates() -> Environment:

@@ -27,7 +27,9 @@ from ralnode_ui_web.visitors import Authenticator
 
 _LOOPBACK = "127.0.0.1"
 _FOLLOW_SECONDS = 1.0
-"""How often the page looks for a password that was changed on another machine, and for a renewed certificate."""
+"""The interval at which the page looks for a password that was changed on another machine, and for a renewed
+certificate.
+"""
 
 
 class Listener:
@@ -92,7 +94,7 @@ class WebUi:
         self._following: asyncio.Task[None] | None = None
         self._move_lock = asyncio.Lock()
         self._adoption_errors: dict[str, str] = {}
-        """For each role, the last error in adopting the pool's password, so that each error is logged only once."""
+        """The last error in adopting the pool's password for each role, so that each error is logged only once."""
 
     @property
     def url(self) -> str:

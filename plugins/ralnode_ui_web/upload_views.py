@@ -58,7 +58,9 @@ class UploadViews(Views):
         super().__init__(node, replies)
         self._running = 0
         self._refusals: dict[tuple[str, int, int], tuple[float, str]] = {}
-        """For each upload that was refused halfway, an expiry time and the reason. The key is its path, size and date."""
+        """An expiry time and the reason for each upload that was refused halfway. The key is its path, size and
+        date.
+        """
 
     def routes(self) -> list[Route]:
         return [

@@ -18,7 +18,7 @@ class Buckets:
     keys_max: int = 4096
     """The most buckets to remember. The least recently used is dropped, and its key starts again with a full bucket."""
     _levels: OrderedDict[str, tuple[float, float]] = field(default_factory=OrderedDict)
-    """For each key, the tokens left and the time of that count in seconds."""
+    """The tokens left for each key, and the time of that count in seconds."""
 
     def take(self, key: str, now_seconds: float, count: int = 1) -> bool:
         """Take `count` tokens from a key's bucket if it has that many, and return whether it had."""

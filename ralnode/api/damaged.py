@@ -23,7 +23,9 @@ class DamagedFile:
     needs_all: bool = False
     """Whether one of `machines` is not enough to make the file readable."""
     is_certain: bool = True
-    """False if the blocks of the offline machines are unknown, so that `machines` names all of them."""
+    """Whether the machines named are certain. False if the blocks of the offline machines are unknown, so that
+    `machines` names all of them.
+    """
     is_folder: bool = False
     """Whether this is a folder that was added by its CID. Some of the files in it may be readable."""
     last_whole: str = ""
@@ -43,7 +45,9 @@ class DamagedPage:
     next: str = ""
     """The `start` of the following page; empty on the last."""
     is_exact: bool = True
-    """False on the first page while the machines are still being asked: there may be more."""
+    """Whether the list is exact. False on the first page while the machines are still being asked: there may be
+    more.
+    """
 
 
 def format_need(file: DamagedFile) -> str:

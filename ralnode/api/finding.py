@@ -27,7 +27,7 @@ class Search:
     newer_unix_ms: int | None = None
     older_unix_ms: int | None = None
     depth: int | None = None
-    """How many levels to search. 1 means only the folder's own entries."""
+    """The number of levels to search. 1 means only the folder's own entries."""
 
     def __post_init__(self) -> None:
         if len(self.pattern) > PATTERN_CHARS_MAX:
@@ -41,7 +41,7 @@ class Search:
 
     @property
     def has_bounds(self) -> bool:
-        """Whether the search has a condition on size or time."""
+        """Tell whether the search has a condition on size or time."""
         return {self.larger_bytes, self.smaller_bytes, self.newer_unix_ms, self.older_unix_ms} != {None}
 
 

@@ -20,7 +20,7 @@ class Span(NamedTuple):
 
 
 class UnsatisfiableError(Exception):
-    """No byte of the content is in the range: the answer is 416."""
+    """The range contains no byte of the content, so the answer is 416."""
 
     def __init__(self, size_bytes: int) -> None:
         super().__init__(f"the range lies outside of the {size_bytes} bytes")

@@ -77,7 +77,9 @@ class Interfaces(NamedTuple):
     spoken_on: list[str] | InterfaceChoice
     ip_version: IPVersion
     announced: list[str]
-    """At least one address. Loopback appears only if there is no other, when all peers are on this machine."""
+    """The addresses to announce, at least one. Loopback appears only if there is no other, when all peers are on this
+    machine.
+    """
 
 
 def usable(listen_host: str) -> Interfaces:

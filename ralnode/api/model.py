@@ -188,8 +188,9 @@ class Report:
     nowhere_count: int = 0
     """The number of missing blocks that no reachable node has."""
     sums: tuple[int, ...] = ()
-    """For first replicas, second replicas and so on, a sum over the keys planned here. If the sums of all nodes add up
-    to the sum over all blocks, every replica is planned somewhere. Empty if the planner does not number the replicas.
+    """The sums over the keys planned here: one for first replicas, one for second replicas and so on. If the sums of
+    all nodes add up to the sum over all blocks, every replica is planned somewhere. Empty if the planner does not
+    number the replicas.
     """
     missing_files: tuple[Root, ...] = ()
     """A sample of the contents with missing blocks. Contents with blocks that no node has come first."""
@@ -315,7 +316,7 @@ class Plan:
     """
 
     mine: npt.NDArray[np.uint8]
-    """For each block, which replica this node keeps: 0 for none, 1 for the first, 2 for the second and so on, and 255
+    """The replica of each block that this node keeps: 0 for none, 1 for the first, 2 for the second and so on, and 255
     for an unnumbered one. First replicas are fetched first.
     """
     owners: npt.NDArray[np.int16] | None = None

@@ -10,5 +10,7 @@ _SAFE: Final = frozenset({Health.HEALTHY, Health.FULL, Health.MOVING})
 
 
 def is_safe(health: Health) -> bool:
-    """Tell whether every file is known to have all its copies. What is still being checked or copied is not safe."""
+    """Tell whether every file is known to have all its copies. Files that are being checked or still lack a copy are
+    not safe; those whose copies only move are.
+    """
     return health in _SAFE

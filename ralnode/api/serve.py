@@ -95,7 +95,8 @@ class _HeadJoiner:
 
 
 class _HeadLimitedProtocol(HttpToolsProtocol):
-    """An HTTP connection that limits the time and size of a request's head. httpserver.py extends it too.
+    """An HTTP connection that limits the time and size of a request's head. httpserver.py extends it for release
+    5bd0c8b.
 
     It closes if the client sends nothing or sends a head too slowly. A head that is too large gets status 431 first.
     """
@@ -326,13 +327,16 @@ def peer_of(transport: asyncio.Transport) -> str:
 def client_of(address: str) -> str:
     """Return the key under which an address counts for per-client limits; see `group_of`.
 
-    Loopback gives an empty key and so has no limit, because many users or a proxy may be behind it.
+    127.0.0.1, ::1 and Unix sockets give an empty key and so have no limit, because many users or a proxy may be behind
+    them.
     """
     return "" if address in ("", "127.0.0.1", "::1") else group_of(address)
 
 
 def group_of(address: str) -> str:
-    """Return an IPv4 address as it is, and the /64 network of an IPv6 address, since one host may use all of that."""
+    """Return an IPv4 address as it is, and the /64 network of an IPv6 address, since one host may use all of that. An
+    IPv4-mapped address gives its IPv4 address.
+    """
     try:
         ip = ipaddress.ip_address(address.partition("%")[0])
     except ValueError:

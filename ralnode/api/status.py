@@ -157,7 +157,9 @@ class EntryStatus:
 
     @property
     def needs_attention(self) -> bool:
-        """Whether this entry has a fault of its own. A state that affects all files is shown once, in the headline."""
+        """Tell whether this entry has a fault of its own. A state that affects all files is shown once, in the
+        headline.
+        """
         return self.health in (Health.NO_ROOM, Health.REPAIRING, Health.AT_RISK, Health.UNAVAILABLE)
 
 
@@ -258,7 +260,9 @@ class ClusterStatus:
     unreadable_count: int = 0
     """Files that cannot be read now; `ralnode ls --damaged` lists them."""
     is_unreadable_count_exact: bool = True
-    """False while the machines are still being asked, so that `unreadable_count` is a lower bound."""
+    """Whether the count is exact. False while the machines are still being asked, so that `unreadable_count` is a lower
+    bound.
+    """
     offsite: OffsiteStatus | None = None
     """The status of the off-site copy; None in a pool that has none and expects none."""
     upload_bytes: int = 0

@@ -47,7 +47,7 @@ class ReplicaCounter:
         """Return, for each content, how many machines have a replica of its rarest leaf. Leave out contents whose
         leaves are not known here.
 
-        A peer counts only if it answers and has merged the version vector `version_vector`, which defaults to this node's.
+        A peer counts only if it answers and has merged `version_vector`, which defaults to this node's.
         """
         version_vector = self._engine.version_vector() if version_vector is None else version_vector
         table = self._engine.table

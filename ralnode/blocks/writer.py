@@ -62,8 +62,8 @@ class GroupWriter:
     stored: Stored | None = None
     """Awaited with the keys and the size of each group, once the group is durable."""
     documents: Documents | None = None
-    """Returns state documents about blocks that are durable already. They are saved with the next group, so that they
-    need no fsync of their own, and once more at the end.
+    """A function that returns state documents about blocks that are durable already. They are saved with the next
+    group, so that they need no fsync of their own, and once more at the end.
     """
     alongside: Callable[[], Awaitable[None]] | None = None
     """Other work that runs with each group, and that the group waits for."""

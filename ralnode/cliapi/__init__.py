@@ -18,7 +18,9 @@ PLUGINS: Final = "Added by plugins"
 
 @dataclass(frozen=True, slots=True)
 class CommandPlugin:
-    """What an entry point of `COMMAND_GROUP` refers to. Its name is the command: `mount`, `plan.simulate`."""
+    """The object to which an entry point of `COMMAND_GROUP` refers. Its name is the command: `mount`,
+    `plan.simulate`.
+    """
 
     summary: str
     """The line in `ralnode --help`."""

@@ -78,7 +78,7 @@ class FileBuilder:
     def __init__(self, profile: Profile) -> None:
         self._profile = profile
         self._levels: list[list[Built | Leaf]] = [[]]
-        """For each level, the nodes that have no parent yet. Level 0 holds leaves."""
+        """The nodes of each level that have no parent yet. Level 0 holds leaves."""
 
     def add(self, leaf: Leaf) -> list[Block]:
         """Add the next leaf, and return the interior blocks that it completes, children before parents."""

@@ -89,7 +89,9 @@ class GatewayRequest:
 
     @property
     def is_not_modified(self) -> bool:
-        """Whether the client has the response already, so that 304 with the same headers will do (RFC 9110, 13.1.2)."""
+        """Tell whether the client has the response already, so that 304 with the same headers will do (RFC 9110,
+        13.1.2).
+        """
         tags = {tag.strip().removeprefix("W/") for tag in self.if_none_match.split(",")}
         return "*" in tags or self.etag.removeprefix("W/") in tags
 

@@ -143,7 +143,7 @@ class Engine(PoolView):
         state.content_set.is_loading = is_loading
         state.indexer.ask(state.content_set.take(names).new, is_old=True)
         self.clocks.start(saved.get(CLOCK_DOCUMENT, b""), now)
-        # the space offer excludes the contents' interior nodes
+        # after the contents are taken, since the space offer subtracts their interior nodes
         self._replicator.usage_measured(ev.UsageMeasured(usage), now)
         transport_port = state.me.addresses[0].port if state.me.addresses else 0
         member = Member(state.me.id, state.me.name, self._gossip_address, transport_port)
@@ -156,11 +156,11 @@ class Engine(PoolView):
         state.sync_scheduler.start(now.seconds)
         former = state.node_records.node_info(state.me.id)
         self._record.former = former if is_loading else None
-        # a restart mends nothing
+        # keep the last run's problems until they are checked again
         state.me = replace(state.me, problems=former.problems if former else ())
         self._cluster.probe_for_clones(former.addresses if former else (), now)
         state.changes |= Change.PLAN_INPUTS
-        self._act_on_changes(now)  # first, since publishing cancels any request for a new record
+        self._act_on_changes(now)  # before `publish`, which cancels the request for a record that this makes
         self._record.publish(now)
         self._cluster.maintain_at = now.seconds
         return effects + self._advance(now)
@@ -218,7 +218,9 @@ class Engine(PoolView):
         return self._take_documents() + effects + state.log.take_reports()
 
     def _act_on_changes(self, now: Instant) -> None:
-        """Wake the schedulers that the noted changes concern."""
+        """Wake the schedulers that the noted changes concern. Each `elif` is covered by its `if`: `schedule_urgent`
+        calls `schedule`, and the earliest request for a record wins.
+        """
         state, changes = self._state, self._state.changes
         if not changes:
             return

@@ -87,22 +87,22 @@ class PoolView:
 
     @property
     def is_freeing(self) -> bool:
-        """Whether blocks of removed files are still to be deleted or to become cache."""
+        """Tell whether blocks of removed files are still to be deleted or to become cache."""
         return self._contents.is_freeing
 
     @property
     def is_freeing_paused(self) -> bool:
-        """Whether freeing waits for an offline member that may hold missing interior nodes of the trash."""
+        """Tell whether freeing waits for an offline member that may hold missing interior nodes of the trash."""
         return self._contents.is_freeing_paused
 
     @property
     def is_loading(self) -> bool:
-        """Whether the blocks of many contents are still unknown after a start."""
+        """Tell whether the blocks of many contents are still unknown after a start."""
         return self._contents.is_loading
 
     @property
     def is_drained(self) -> bool:
-        """Whether this node is draining and has released all its replicas."""
+        """Tell whether this node is draining and has released all its replicas."""
         return self._record.is_drained
 
     @property
@@ -112,7 +112,7 @@ class PoolView:
 
     @property
     def readers(self) -> Readers:
-        """Who may read the files, as a user last decided on any node."""
+        """The choice of who may read the files, as a user last decided on any node."""
         return "members" if self._state.node_records.members_only else "lan"
 
     @property

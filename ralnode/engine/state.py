@@ -41,15 +41,17 @@ from ralnode.engine.replication.release import ReplicaReleaser
 
 
 class Change(Flag):
-    """What the events of a turn have changed. `Engine` decides at the end of the turn which schedulers to wake."""
+    """The kinds of state that the events of a turn have changed. `Engine` decides at the end of the turn which
+    schedulers to wake.
+    """
 
     NOTHING = 0
     REPLICATION = auto()
     """Something that fetches, releases or have requests may have been waiting for."""
     AVAILABILITY = auto()
-    """Which blocks are missing here, or which peers may have them."""
+    """The blocks that are missing here, or the peers that may have them."""
     CACHE = auto()
-    """Which blocks are in the cache, which affects the room for fetches."""
+    """The blocks in the cache, which affect the room for fetches."""
     FIGURES = auto()
     """The stored bytes or the progress that this node's record reports."""
     START_CHECK = auto()

@@ -41,7 +41,8 @@ def plain_path(value: object) -> Path | None:
 def read_acl_grants(config: Path) -> dict[Path, list[Path]]:
     """Read the folders that 0.2.0 opened to a unit with ACLs, each with its opened parents. Raises ConfigError.
 
-    They are kept beside the configuration, since the service can write its own list of watched folders.
+    They are kept beside the configuration, where the service cannot change them, as it can its own list of watched
+    folders.
     """
     file = config.with_suffix(".folders")
     try:
@@ -80,7 +81,9 @@ def watched_paths(config: Path) -> list[Path]:
 
 
 def has_links(folder: Path) -> bool:
-    """Tell whether a `sources_dir` is or has symbolic links that the node follows. The reader would follow none."""
+    """Tell whether a `sources_dir` is reached through a symbolic link or has one at its top. The node follows these
+    links; the reader does not.
+    """
     return folder != folder.resolve() or any(each.is_symlink() for each in folder.glob("[!.]*"))
 
 

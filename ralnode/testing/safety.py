@@ -8,7 +8,7 @@ names the rule:
 - S3: a node stays within its capacity.
 - S4: stored bytes match their keys.
 - S5: a node claims only replicas that it has.
-- S6: versions and records are never lost, revived or renumbered (see name_rules.py).
+- S6: versions and records are never lost, resurrected or renumbered (see name_rules.py).
 - S7: a live, connected node is not considered dead for long.
 - S8: equal views give equal plans.
 - S9: a foreign, damaged or replayed packet changes nothing.
@@ -116,14 +116,14 @@ class Safety:
         self._sweep_at = SWEEP_EVENTS
         self._check_at = 0.0
         self._missing_since: dict[Root, float] = {}
-        """For each content that lacks replicas, the time since which every check has found it so."""
+        """The time since which every check has found a content to lack replicas, by content."""
         self._copy_seen_at: dict[tuple[NodeId, BlockKey], float] = {}
         """The replicas that a status may still count, because they were seen within TRUTH_SECONDS."""
         self._awake_since: dict[NodeId, float] = {}
         """The time when each paused node resumes. Its status is not checked until TRUTH_SECONDS later."""
         self._needed_when_decided: dict[tuple[NodeId, BlockKey], Mapping[Root, int]] = {}
-        """For each block being released, the replicas that each content had to keep when the node decided to release
-        it.
+        """The replicas that each content had to keep when a node decided to release a block, for each block being
+        released.
         """
         self._names = NameRules()
         self._written: dict[tuple[NodeId, int, int], bytes] = {}

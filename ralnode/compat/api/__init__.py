@@ -31,7 +31,7 @@ _NAMES: Final = {
     "ralnode.api.status": {"api.values": "SourceStatus"},
     "ralnode.testing.planner_views": {"testing.planner_views": "make_source seen_by source_root with_holdings"},
 }
-"""For each public module, the modules below `ralnode.compat` that supply its former names, with those names."""
+"""The modules below `ralnode.compat` that supply each public module's former names, with those names."""
 
 
 class RemovedError(AttributeError):

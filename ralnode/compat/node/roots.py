@@ -23,7 +23,9 @@ second.
 _COMMIT_FILES: Final = 200
 """The fixed cost of recording one folder's CID, expressed as a number of files."""
 _KEPT_SECONDS: Final = 86_400
-"""How long a folder's CID is cached. The namespace remembers how to rebuild the folder's blocks for much longer."""
+"""The time for which a folder's CID is cached. The namespace remembers how to rebuild the folder's blocks for much
+longer.
+"""
 _LOG: Final = logging.getLogger("ralnode")
 
 

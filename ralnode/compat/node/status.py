@@ -35,7 +35,7 @@ class SourcesPageParams:
 
 async def status_keys(node: CompatAccess, status: ClusterStatus) -> Json:
     """Return the keys that only release 5bd0c8b had, and the lists whose items had more keys in that release."""
-    moves = node.engine.plan_moves  # before anything is awaited, so that they belong to this status
+    moves = node.engine.plan_moves  # before anything is awaited, so that they match `status.plan_changes`
     sources = await describe_sources(node, status.entries, LISTING_FILES_MAX)
     census = await node.compat.census.take(node.engine, node.finder)
     certificate = node.config.with_certificate(node.config.tables.get("gateway", {}).get("ipfs", {})).get(

@@ -1,6 +1,7 @@
-"""Handles the control commands that list, search, move, remove and restore files and folders, or set their policies.
+"""Handles the control commands that inspect, search, move, remove and restore files and folders, or set their policies.
 
-Most handlers strip the slashes around a path and pass the parameters on to the tree (files/tree/node_tree.py).
+Most handlers strip the slashes around a path and pass the parameters on to the tree (files/tree/node_tree.py). The
+names of commands are released, so some differ from the methods: `find` calls `search`, and `walk` calls `find`.
 registry.py parses the requests and turns the answers into JSON.
 """
 

@@ -1,4 +1,6 @@
-"""Computes the path of the control socket, on which the node and the command line must agree before they can talk."""
+"""Computes the path of the control socket, on which the node and the command line must agree before they can talk. It
+also holds the path and the constants of the second socket, over which clients pass open files.
+"""
 
 from __future__ import annotations
 
@@ -56,6 +58,6 @@ def check_length(path: Path) -> Path:
 
 
 def fd_socket_path(control_socket: Path) -> Path | None:
-    """Return the path of the socket for lent files, or None if that path would be too long."""
+    """Return the path of the socket for passed files, or None if that path would be too long."""
     path = control_socket.with_name(control_socket.name + FD_SOCKET_SUFFIX)
     return path if len(str(path).encode()) <= PATH_BYTES_MAX else None

@@ -54,7 +54,7 @@ class Candidate:
 
     @property
     def is_standard(self) -> bool:
-        """Whether this is a built-in command or service.
+        """Tell whether this is a built-in command or service.
 
         These load even if `RALNODE_PLUGINS` does not name them, because lists written for earlier releases leave them
         out.
@@ -63,7 +63,7 @@ class Candidate:
 
     @property
     def is_feature(self) -> bool:
-        """Whether this is part of a bundled feature such as backup, which users see as ralnode itself."""
+        """Tell whether this is part of a bundled feature such as backup, which users see as ralnode itself."""
         return self.is_builtin and self.module in _BUNDLED_PACKAGES
 
     @property

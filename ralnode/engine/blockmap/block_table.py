@@ -240,7 +240,7 @@ class BlockTable:
 
     @property
     def is_swept(self) -> bool:
-        """Whether the rows reflect the current files. Until then they may ask for too many or too few replicas."""
+        """Tell whether the rows reflect the current files. Until then they may ask for too many or too few replicas."""
         return not len(self._stale)
 
     def sweep(self) -> None:
@@ -264,7 +264,9 @@ class BlockTable:
 
     @property
     def is_congested(self) -> bool:
-        """Whether more files should wait for the planner: the shards that they would rewrite would be in memory twice."""
+        """Tell whether more files should wait for the planner: the shards that they would rewrite would be in memory
+        twice.
+        """
         return self.is_lent and self._shards.is_recent_filling
 
     def tidy(self) -> None:
@@ -557,7 +559,7 @@ class BlockTable:
 
     @property
     def is_planned(self) -> bool:
-        """Whether the plan in force was made for these very blocks."""
+        """Tell whether the plan in force was made for these very blocks."""
         return self._planned_version == self.version and self.is_swept
 
 

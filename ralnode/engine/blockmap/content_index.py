@@ -59,20 +59,22 @@ class ContentIndex:
 
     @property
     def is_freeing(self) -> bool:
-        """Whether blocks of files that have gone are still to be deleted, or to become cache."""
+        """Tell whether blocks of files that have gone are still to be deleted, or to become cache."""
         is_due = self._has_dropped and not self._state.content_set.is_lost and not self.is_freeing_paused
         return is_due or bool(self._state.releaser.leaving_count)
 
     @property
     def is_freeing_paused(self) -> bool:
-        """Whether the missing interior nodes of some trash may be on a member that is offline, so that any block may be in use."""
+        """Tell whether the missing interior nodes of some trash may be on a member that is offline, so that any block
+        may be in use.
+        """
         return self._lacks_only_unreachable_trash() and any(
             info.id not in self._state.membership.live() and self._state.is_member(info) for info in self._state.nodes()
         )
 
     @property
     def is_loading(self) -> bool:
-        """Whether, after a start, the blocks of many files are not known yet."""
+        """Tell whether, after a start, the blocks of many files are not known yet."""
         return self._state.content_set.is_loading or len(self._state.indexer.unchecked) > ASKED_FILES_MAX
 
     def check_progress(self) -> Activity | None:

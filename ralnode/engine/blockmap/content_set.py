@@ -65,7 +65,7 @@ class ContentSet:
         file.
         """
         self.is_all_lost = False
-        """True if the namespace was lost and has not come back from a peer (`NamesChanged.is_lost`)."""
+        """Whether the namespace was lost and has not come back from a peer (`NamesChanged.is_lost`)."""
         self.is_loading = False
         """Whether the contents are still arriving after a start."""
         self.differing_count = 0
@@ -87,7 +87,7 @@ class ContentSet:
 
     @property
     def is_partial(self) -> bool:
-        """Whether the namespace has contents that the engine has not received yet."""
+        """Tell whether the namespace has contents that the engine has not received yet."""
         return self.is_loading or self._is_changing
 
     def take(self, changed: NamesChanged | ContentsChanged) -> ContentChanges:

@@ -44,12 +44,12 @@ class DagIndexer:
 
     @property
     def is_checking(self) -> bool:
-        """Whether this node has yet to find out what it had before its start."""
+        """Tell whether this node has yet to find out what it had before its start."""
         return self._content_set.is_loading or bool(self.unchecked)
 
     @property
     def is_busy(self) -> bool:
-        """Whether the table has yet to follow the names, apart from files whose interior nodes are missing."""
+        """Tell whether the table has yet to follow the names, apart from files whose interior nodes are missing."""
         return self._content_set.is_partial or bool(self.waiting) or not self._table.is_swept
 
     def follow(self, taken: ContentChanges, known: Sequence[Listed]) -> None:

@@ -95,7 +95,7 @@ class InteriorScheduler:
 
     @property
     def is_refused(self) -> bool:
-        """Whether the store has no room for some."""
+        """Tell whether the store has no room for some."""
         return any(wanted.is_refused for wanted in self._groups.values())
 
     def nowhere(self) -> Numbers:

@@ -118,7 +118,7 @@ class RootSet:
 
     @property
     def flags(self) -> Flags:
-        """Whether each number is in the set. Read the array at once, and do not change it."""
+        """Tell whether each number is in the set. Read the array at once, and do not change it."""
         self._flags = grown(self._flags, len(self._roots))
         return self._flags
 

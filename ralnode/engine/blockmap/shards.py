@@ -99,7 +99,7 @@ class Shards:
 
     @property
     def is_recent_filling(self) -> bool:
-        """Whether a few more batches would push rows into the main shards even if these are to be spared."""
+        """Tell whether a few more batches would push rows into the main shards even if these are to be spared."""
         return len(self.recent.rows) > _BULK_ROWS_MAX * 3 // 4
 
     def tidy(self) -> None:

@@ -344,7 +344,7 @@ class Cluster:
         return self._maintain_records(now) if is_due and state.clocks.is_agreed(now) else []
 
     def report_clock(self, now: Instant) -> None:
-        """Log when this machine's clock begins or ceases to be in doubt."""
+        """Log when this machine's clock begins or ceases to be suspect."""
         state = self._state
         complaint, self.clock_reported_at = state.clocks.fault(now) or state.clocks.describe_jump(now), now.seconds
         if bool(complaint) != self._is_clock_wrong:

@@ -105,7 +105,7 @@ class LocalRecord:
 
     @property
     def is_drained(self) -> bool:
-        """Whether this node is draining and has released all its replicas."""
+        """Tell whether this node is draining and has released all its replicas."""
         return self._state.me.draining and self._activity() == DRAINED
 
     def all_nodes(self) -> Sequence[NodeInfo]:

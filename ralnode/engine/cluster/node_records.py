@@ -131,7 +131,7 @@ class NodeRecords:
 
     @property
     def members_only(self) -> bool:
-        """Whether only members may read the files, as a user has said last."""
+        """Tell whether only members may read the files, as a user has said last."""
         own = self._own
         return own is None or own.sharing.members_only
 

@@ -21,7 +21,7 @@ _DISK_STEPS: Final = 64
 the time.
 """
 _FREE_STEPS: Final = 8
-"""On a fuller disk the step is this fraction of the free bytes, but at least `_USED_HYSTERESIS_BYTES`."""
+"""The divisor of the free bytes that gives the step on a fuller disk. The step is at least `_USED_HYSTERESIS_BYTES`."""
 _STRETCH_FROM_NODES: Final = 50
 """The size of cluster above which the intervals grow, since every node fetches every announced change."""
 

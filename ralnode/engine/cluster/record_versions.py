@@ -17,7 +17,7 @@ _ENTRY: Final = struct.Struct(">32sQ")
 
 
 class PackedDigest(dict[NodeId, int]):
-    """A digest with its bytes: equal bytes mean equal records. Not to be changed."""
+    """A digest that caches its encoding, in which equal bytes mean equal records. Do not mutate it."""
 
     def __init__(self, digest: Digest) -> None:
         super().__init__(digest)

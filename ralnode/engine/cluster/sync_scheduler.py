@@ -1,6 +1,6 @@
 """`SyncScheduler` decides with whom `AntiEntropy` exchanges state, and when.
 
-It picks a peer soon after that peer announces a change (*news*), a random live peer every few seconds, and new hinted
+It picks a peer soon after that peer announces a change, a random live peer every few seconds, and new hinted
 addresses. It retries lost nodes for ever, so that a partition of any length heals. In a large cluster all nodes hear an
 announcement at once, so their exchanges are spread over time, and dropped if another exchange has brought the change by
 then.
@@ -25,10 +25,10 @@ _GAP_SECONDS: Final = 0.2
 """The least time between two exchanges with one peer, so that a burst of changes takes one exchange."""
 _SPREAD_FROM_NODES: Final = 8
 _SPREAD_SECONDS_PER_NODE: Final = 0.05
-"""A node asks, and is asked by, at most 20 others a second because of news."""
+"""A node asks, and is asked by, at most 20 others a second because of announced changes."""
 _RECORDS_SECONDS_PER_NODE: Final = 0.004
-"""The pause, for each live peer, between two exchanges caused by news. An exchange's cost grows with the cluster, and
-it brings the changes of nearly all nodes.
+"""The pause, for each live peer, between two exchanges caused by announced changes. An exchange's cost grows with the
+cluster, and it brings the changes of nearly all nodes.
 """
 _REJOIN_AT_ONCE: Final = (2, 6)
 """Half of the lost nodes in each round, within these bounds: two rounds find a node again among a dozen."""
@@ -66,7 +66,7 @@ class SyncScheduler:
         self._options = options
         self._rng = rng
         self._soon: dict[NodeId, float] = {}
-        """Nodes with news, and when to ask them."""
+        """The nodes that have announced a change, and when to ask them."""
         self._queue: list[tuple[float, NodeId]] = []
         """`_soon` as a heap. Entries that have left `_soon` are skipped, and those under way are pushed again later."""
         self._in_flight: set[Key] = set()

@@ -56,12 +56,14 @@ class BlockCensus:
         self.lost: Keys = NO_KEYS
         """The keys that the last census found nowhere, ascending. The array is replaced, never changed in place."""
         self.is_exact = True
-        """False while there is reason to think that more blocks are lost than `lost` names."""
+        """Whether the census is exact. False while there is reason to think that more blocks are lost than `lost`
+        names.
+        """
         self._run: _Run | None = None
         self._due_at = _NEVER
         self._rested_at = 0.0
         self._is_outdated = False
-        """True if a possible loss was reported after the last census began."""
+        """Whether a possible loss was reported after the last census began."""
 
     def wake_at(self, now_seconds: float) -> float:
         if self._run is not None:

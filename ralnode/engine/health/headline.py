@@ -44,7 +44,7 @@ class HeadlineInputs:
     full_disks: Sequence[str] = ()
     """The machines whose disks other programs have filled."""
     is_one_host: bool = False
-    """True if the pool has several nodes, all on one machine."""
+    """Whether the pool has several nodes, all on one machine."""
     is_crowded: bool = False
     has_trash: bool = False
 

@@ -95,7 +95,7 @@ class HealthInputs:
     names_from: Sequence[str] = ()
     """The machines that have a namespace, as long as this node's is still empty."""
     is_settling: bool = False
-    """True just after this node's start, when peers may answer at any moment."""
+    """Whether this node has just started, so that peers may answer at any moment."""
     alarm: str = ""
     """Sentences that say why this node cannot judge the pool or accept changes, or ""."""
     disagreeing_seconds: float = 0.0
@@ -127,11 +127,11 @@ class _Shortfall:
     nowhere: Set[str]
     """The entries with blocks that no reachable node has."""
     is_unsure: bool
-    """True if some node has not reported yet, or if replicas cannot be counted."""
+    """Whether some node has not reported yet, or if replicas cannot be counted."""
     is_lossy: bool
-    """True if nodes have died or been forgotten since the pool was last whole."""
+    """Whether nodes have died or been forgotten since the pool was last whole."""
     is_after_restart: bool
-    """True if a node that lacks blocks has restarted since the pool was last whole."""
+    """Whether a node that lacks blocks has restarted since the pool was last whole."""
 
 
 class HealthAssessor:

@@ -44,15 +44,15 @@ class ReplicaSummary:
     nowhere_files: frozenset[Root] = frozenset()
     """The contents with blocks that no reachable node has."""
     are_all_named: bool = True
-    """True if `missing_files` is complete, because no report reached `FILES_MAX`."""
+    """Whether `missing_files` is complete, because no report reached `FILES_MAX`."""
     is_nowhere: bool = False
-    """True if some block is on no reachable node, whether or not a report names its file."""
+    """Whether some block is on no reachable node, whether or not a report names its file."""
     is_counted: bool = True
-    """False when a node of release 0.1.0 runs a planner without ranks. Nobody then knows whether all replicas are
-    planned.
+    """Whether the replicas could be counted. False when a node of release 0.1.0 runs a planner without ranks. Nobody
+    then knows whether all replicas are planned.
     """
     is_crowded: bool = False
-    """True if some block lacks a replica because the planner gives it to several nodes of one machine."""
+    """Whether some block lacks a replica because the planner gives it to several nodes of one machine."""
 
     @property
     def is_whole(self) -> bool:

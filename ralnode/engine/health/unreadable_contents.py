@@ -30,9 +30,11 @@ class Damage:
     machines: tuple[str, ...] = ()
     """The names of offline nodes. Empty if no known node has the missing blocks."""
     needs_all: bool = False
-    """True if all of the machines are needed, False if any one is enough."""
+    """Whether all of the machines are needed. Otherwise any one is enough."""
     is_certain: bool = True
-    """False if the machines are a guess, because it is not known which blocks they have."""
+    """Whether the machines named are certain. False if the machines are a guess, because it is not known which blocks
+    they have.
+    """
 
 
 class Damaged(Mapping[Root, Damage]):

@@ -24,8 +24,8 @@ class _Absence:
     since: float
     """The monotonic time, in seconds, from which the grace period counts."""
     is_over: bool = False
-    """True once the node has been dropped from plans. It stays out until it returns, even though the longer grace
-    period applies again when its replicas have been made elsewhere.
+    """Whether the node has been dropped from plans. It stays out until it returns, even though the longer grace period
+    applies again when its replicas have been made elsewhere.
     """
 
 

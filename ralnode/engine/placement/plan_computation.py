@@ -60,7 +60,7 @@ class Outcome(NamedTuple):
     """The positions in the view of the nodes that get blocks."""
     rule: Rule | None = None
     is_whole: bool = True
-    """True if the outcome replaces the active plan, False if it only adds new blocks to it."""
+    """Whether the outcome replaces the active plan. Otherwise it only adds new blocks to it."""
 
 
 def place(planner: Planner, view: View, task: Task, call: Call) -> Outcome:

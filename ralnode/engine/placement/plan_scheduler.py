@@ -44,7 +44,7 @@ class PlanOptions:
     urgent_seconds: float = 0.1
     """The shorter delay after a file is added or removed, if no plan for files began in the last `debounce_seconds`."""
     needs_files: bool = False
-    """True if the planner reads `View.files`, which takes time to fill."""
+    """Whether the planner reads `View.files`, which takes time to fill."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -96,7 +96,7 @@ class PlanScheduler:
         """The nodes to which the active plan gives blocks."""
         self._due_at = _NEVER
         self._is_for_files = False
-        """True if a file was added or removed since the last plan began. The last plan for files began at
+        """Whether a file was added or removed since the last plan began. The last plan for files began at
         `_files_at`.
         """
         self._files_at = -_NEVER

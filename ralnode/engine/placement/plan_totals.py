@@ -32,7 +32,7 @@ class Totals(NamedTuple):
     whole_bytes: int
     """The size of all the replicas that `whole_sums` counts."""
     is_crowded: bool = False
-    """True if some block lacks a replica because the planner gives it to several nodes of one machine."""
+    """Whether some block lacks a replica because the planner gives it to several nodes of one machine."""
     loads: tuple[int, ...] = ()
     """The bytes given to each node. Only a plan made by a rule fills this in."""
 

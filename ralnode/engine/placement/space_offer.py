@@ -64,7 +64,7 @@ class SpaceOffer:
         self._refusing: tuple[float, int] | None = None
         """The time at which the store began to refuse blocks, and the bytes of replicas that it had then."""
         self._is_limited = False
-        """True if a refusal has shown that less fits than the store's figures say."""
+        """Whether a refusal has shown that less fits than the store's figures say."""
         self._closed_until: float | None = None
         self._closed_seconds = _CLOSED_SECONDS[0]
         self._closed_last = float("-inf")

@@ -238,7 +238,7 @@ class FetchScheduler:
 
     @property
     def is_disk_short(self) -> bool:
-        """Whether other data leave less of the disk than the capacity does."""
+        """Tell whether other data leave less of the disk than the capacity does."""
         usage = self._usage
         return usage.disk_total_bytes > 0 and usage.disk_free_bytes < usage.capacity_bytes - usage.used_bytes
 

@@ -17,8 +17,8 @@ from ralnode.engine.pool_view import PoolView
 
 
 class CopyCheck(ReplicaCounter):
-    """Checks contents against a wanted number of replicas. A `version_vector` argument is a version vector that a peer must have
-    merged for its replicas to count.
+    """Checks contents against a wanted number of replicas. A peer's replicas count only if it has merged
+    `version_vector`.
     """
 
     def __init__(self, engine: PoolView, finder: BlockFinder, index: DagIndex) -> None:
@@ -33,7 +33,8 @@ class CopyCheck(ReplicaCounter):
 
     async def count(self, wanted: Mapping[Root, int], version_vector: Mapping[bytes, int]) -> tuple[int, bool]:
         """Return the lowest replica count of any leaf, and whether every content has its `wanted` replicas, including
-        its interior nodes.
+        its interior nodes. A content whose leaves are unknown here counts as 0. Without contents the count is
+        `machine_count`.
         """
         found = await self.of(wanted, version_vector, is_urgent=True)
         least = min((found.get(root, 0) for root in wanted), default=self.machine_count())
@@ -72,7 +73,7 @@ class CopyCheck(ReplicaCounter):
             source = engine.content_set.get(root)
             if source is not None and source.interior_count and copies > 1:
                 interior = (await self._index.dag(source)).interior
-                peers = await self._finder.peers_with(interior[len(interior) - 1])  # the last one sent
+                peers = await self._finder.peers_with(interior[len(interior) - 1])  # the last one stands for all
                 if engine.machines().count([engine.me.id, *peers]) < copies:
                     return False
         return True

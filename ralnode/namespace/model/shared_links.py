@@ -80,7 +80,7 @@ def link_with_id(txn: ReadTransaction, link_id: str) -> SharedLink | None:
 
 def _link_of(row: Row) -> SharedLink | None:
     """Decode a link's row, or return None if it is invalid. The facts repeat the row's birth time, so a row that was
-    written again, as by an undelete, does not revive a link.
+    written again, as by an undelete, does not restore a link.
     """
     meta = decode_facts(row.facts).meta
     with suppress(KeyError, ValueError):

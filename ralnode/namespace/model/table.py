@@ -90,7 +90,9 @@ class Table:
         DamagedError, and LocalError if the file cannot be opened or is of a newer version.
         """
         self.is_checked = True
-        """Whether `check_all` has passed. Until then the node must send no delta and free no block."""
+        """Whether no deferred `check_all` is outstanding. While one is, the node must send no delta and free no
+        block.
+        """
         self.ages: Callable[[int], Ages] = Ages
         """Maps the present date to an `Ages`. The default trusts that date; a node installs `ClockGuard.ages` instead."""
         self.folder = Path(path).parent
@@ -199,7 +201,9 @@ class Table:
         return self._writers[writer]
 
     def clear_caches(self) -> None:
-        """Forget what was read in a transaction that is rolled back."""
+        """Forget what was read in a transaction that is rolled back. `blank_deletions` stays, since too high a count is
+        safe.
+        """
         self.policy_cache = (-1, {})
         self.usage_bounds.clear()
         self.row_count_cache = (0, 0)
@@ -243,11 +247,14 @@ class Table:
             yield self.row(found)
 
     def by_id(self, row: Dot) -> Row | None:
+        """Return the row with this dot, or None. Registers the dot's writer if it is new."""
         where = "r.writer = :writer AND r.number = :number"
         return next(self.rows(where, writer=self.local_id_of(row.writer), number=row.number), None)
 
     def by_numbers(self, writer: Writer, numbers: Sequence[int]) -> Iterator[Row]:
-        """Return the existing rows of a writer among these numbers. Pass at most 500 numbers."""
+        """Return the existing rows of a writer among these numbers. Pass at most 500 numbers. Registers the writer if
+        it is new.
+        """
         query = f"SELECT {COLUMNS} FROM rows r WHERE r.writer = ? AND r.number IN ({','.join('?' * len(numbers))})"
         return map(self.row, self.db.execute(query, (self.local_id_of(writer), *numbers)).fetchall())
 

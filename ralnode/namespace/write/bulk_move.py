@@ -46,8 +46,8 @@ def listed_name_bytes(table: Table, old: str, new: str) -> int:
 
 
 def can_move_in_bulk(table: Table, policies: Policies, old: str, new: str) -> bool:
-    """Tell whether the listed rows can move in bulk: none replaces anything, meets a setting or a new quota, or gets an
-    invalid path.
+    """Tell whether the listed rows can move in bulk: none replaces anything, lands on a path with settings or under a
+    new quota, or gets an invalid path.
     """
     if not table.is_unused(new):
         return False
