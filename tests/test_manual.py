@@ -201,7 +201,7 @@ def nas():
 
 def run_recipe(name, machine, **words):
     """Run a recipe in one shell, in the machine's folder, and return what it prints."""
-    program = shlex.join([*machine.program, "--config", str(machine.config), "--socket", str(machine.folder / "sock")])
+    program = shlex.join([*machine.program, "--config", str(machine.config), "--socket", str(machine.socket)])
     script = "\n".join([f'ralnode() {{ {program} "$@"; }}', *recipe(name)]).replace(":9080", f":{machine.ports.page}")
     script = filled(script, **words)
     environ = {"HOME": str(machine.folder), "PATH": os.environ["PATH"]}
