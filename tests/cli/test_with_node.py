@@ -262,6 +262,7 @@ def test_a_folder_survives_as_a_car_file(here: Cli) -> None:
     assert here("export", "box").code == 64
 
 
+@pytest.mark.needs_plugin("import")
 def test_a_car_file_goes_through_a_pipe(here: Cli) -> None:
     (here.home / "f").write_bytes(Random("pipe").randbytes(2 * MIB))
     here.ok("add", "f", "--name", "through-a-pipe")

@@ -101,12 +101,14 @@ def test_the_nodes_end_even_when_the_demo_is_killed(cli: Cli, place: Path) -> No
     subprocess.run(["rm", "-r", *place.iterdir()], check=True)
 
 
+@pytest.mark.needs_plugin("watch")
 def test_a_disk_that_is_too_small_is_reported_before_anything_is_written(cli: Cli, place: Path) -> None:
     result = cli("demo", "--size", "900TB", "--folder", place)
     assert result.code == 74
     assert "--size" in result.err and result.err.count("\n") == 1
 
 
+@pytest.mark.needs_plugin("watch")
 def test_a_size_without_a_unit_is_megabytes(cli: Cli, place: Path) -> None:
     bare, explicit = (cli("demo", "--size", size, "--folder", place) for size in ("900000000", "900TB"))
     assert bare.code == 74
