@@ -129,6 +129,7 @@ def test_a_malformed_problem_is_replaced_and_the_record_stays_readable(bad):
     assert problem_records.unpack(problem_records.pack(found)) == found
 
 
+@pytest.mark.needs_plugin("watch")
 @pytest.mark.parametrize(("module", "file"), [("", ".py"), ("", "/__init__.py"), (".hooks", "/hooks.py")])
 def test_a_distribution_named_like_a_bundled_plugin_loads_beside_it(tmp_path, monkeypatch, module, file):
     monkeypatch.setattr(sys, "path", list(sys.path))

@@ -101,6 +101,7 @@ async def test_the_routes_and_commands_of_a_missing_plugin_name_it(home_without_
             assert reason in send.call_args.args[0]["body"].decode()
 
 
+@pytest.mark.needs_plugin("watch", "import", "backup", "offsite")
 async def test_every_bundled_route_and_command_is_listed_with_its_plugin(tmp_path):
     async with Home(tmp_path).node("attic") as node:
         loaded = node.extensions.loaded.items()
