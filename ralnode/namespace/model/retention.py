@@ -11,7 +11,7 @@ This module only reads; `WriteBatch` and files/write/trash.py act on its answers
    above.
 5. Eviction blanks rows. It never advances the trash date, which is the pool-wide date up to which rows have expired.
 6. A quota counts a folder's files, its trash and its names, and evicts only within that folder. It never refuses a
-   deletion.
+   deletion. A version that was edited in place counts only by its new leaves; see patches.py.
 
 encodings.py explains how holds and intermediate versions are stored.
 """
@@ -25,6 +25,7 @@ from ralnode.api import Root
 from ralnode.api.paths import path_argument
 from ralnode.api.policy import QuotaError
 from ralnode.api.quantities import format_size
+from ralnode.namespace.model import patches
 from ralnode.namespace.model.encodings import HELD, HELD_UNINDEXED, LIVE_OR_HELD
 from ralnode.namespace.model.hide_markers import marked_row
 from ralnode.namespace.model.name_sizes import NAME_ALLOWANCE_BYTES, NAME_BYTES_SQL, name_bytes
@@ -173,12 +174,14 @@ def usage(table: Table, folder: str) -> QuotaUsage:
 def _totals(table: Table, folder: str) -> tuple[int, int, int]:
     """Return the bytes of the contents at and below a path, of the trash among them, and of all names."""
     where, values = within(folder)
-    content, trash, names = table.db.execute(
-        f"SELECT total(size), total(size * (ended < {NEVER})), total(names) FROM (SELECT max(r.size) AS size, "
-        f"max(r.ended) AS ended, total({NAME_BYTES_SQL}) AS names FROM rows r WHERE {where} GROUP BY +r.root)",
+    content, trash, names, has_patches = table.db.execute(
+        f"SELECT total(size), total(size * (ended < {NEVER})), total(names), max(is_patch) FROM ("
+        f"SELECT max(r.size) AS size, max(r.ended) AS ended, total({NAME_BYTES_SQL}) AS names, "
+        f"max({patches.MAY_BE_PATCH}) AS is_patch FROM rows r WHERE {where} GROUP BY +r.root)",
         values,
     ).fetchone()
-    return int(content), int(trash), int(names)
+    shared_bytes = patches.shared_bytes(table, folder) if has_patches else 0
+    return int(content) - shared_bytes, max(0, int(trash) - shared_bytes), int(names)
 
 
 def room_in_quotas(

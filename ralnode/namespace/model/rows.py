@@ -255,9 +255,13 @@ def shown(
 
 
 def _conflict_copy_name(row: Row, machine: str, count: int) -> str:
-    """Return a name such as `plan (from attic, 2026-12-17 20.15).odt`. The time is UTC, so that all nodes agree."""
-    when = datetime.fromtimestamp(min(row.born, 1 << 47) / 1000, UTC).strftime("%Y-%m-%d %H.%M")
-    return with_remark(split(row.path)[1], f"from {machine}, {when}{f' {count}' if count > 1 else ''}")
+    return conflict_copy_path(split(row.path)[1], machine, row.born, count)
+
+
+def conflict_copy_path(path: str, machine: str, time_ms: int, count: int = 1) -> str:
+    """Return a path such as `plan (from attic, 2026-12-17 20.15).odt`. The time is UTC, so that all nodes agree."""
+    when = datetime.fromtimestamp(min(time_ms, 1 << 47) / 1000, UTC).strftime("%Y-%m-%d %H.%M")
+    return with_remark(path, f"from {machine}, {when}{f' {count}' if count > 1 else ''}")
 
 
 # --- run-length encoding of row numbers -------------------------------------------------------------------------------

@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from ralnode.api import NO_FACTS, BadNameError, Facts, NotFoundError, OccupiedError, RefusedError, Root, UsageError
 from ralnode.api.policy import PolicyChange, check_policy_change
 from ralnode.api.quantities import format_size
-from ralnode.namespace.model import encodings, folders, hide_markers, policy, retention, spelling
+from ralnode.namespace.model import encodings, folders, hide_markers, patches, policy, retention, spelling
 from ralnode.namespace.model.conflicts import resolve_one
 from ralnode.namespace.model.depth import check_depth
 from ralnode.namespace.model.encodings import BLANK, HIDDEN, HIDDEN_ROW, LIVE_OR_HELD, RELEASE_HOLD, until_offset_ms
@@ -97,6 +97,7 @@ class WriteBatch:
         keeps: bool = False,
         is_separate: bool = False,
         is_new: bool = False,
+        may_thin: bool = True,
     ) -> Dot:
         """Write a new version at a path, replacing only what is shown there. Return the dot of the row that is now
         shown.
@@ -105,6 +106,7 @@ class WriteBatch:
         - `is_separate`: the file is unrelated to the other files of this change, so it must not look like a move of one
           of them.
         - `is_new`: a row is written even if an equal one is there.
+        - `may_thin`: today's earlier rewrites of the file become intermediate versions, unless `keeps` is set.
 
         Raises BadNameError, QuotaError and OccupiedError before it changes anything. OccupiedError means that a folder
         is at the path, or a file is where a folder is needed.
@@ -125,7 +127,8 @@ class WriteBatch:
             self.rows.clock += 1
         is_plain = count == 0 if before is None else count == 1 and before.path == path
         if before is not None:
-            self._replace([before] if is_plain else twins_of(self.table, before), content, is_rewrite=not keeps)
+            replaced = [before] if is_plain else twins_of(self.table, before)
+            self._replace(replaced, content, is_rewrite=not keeps, may_thin=may_thin)
         written = self.rows.insert_live(path, content, facts)
         if not is_plain and self.table.live_count(path) > 1:
             self.touched.add_roots(resolve_one(self.table, path))
@@ -183,7 +186,8 @@ class WriteBatch:
         self.has_added |= not (self._is_restoring or path.startswith(HIDDEN))
         along = {} if self._is_restoring else self.policies.along(path)
         if along:
-            self._charge(path, content, 0 if self._are_names_free else name_bytes(path, facts))
+            charged = patches.as_charged(self.table, path, content, facts)
+            self._charge(path, charged, 0 if self._are_names_free else name_bytes(path, facts))
         self.claim(entry_of(path))
         for where, settings in along.items():
             # Settings outlive their folder, for its trash. A new one of that name must not get fewer copies by them.
@@ -529,11 +533,11 @@ class WriteBatch:
 
     # --- rows -------------------------------------------------------------------------------------------------------
 
-    def _replace(self, rows: Sequence[Row], content: Content, *, is_rewrite: bool) -> None:
+    def _replace(self, rows: Sequence[Row], content: Content, *, is_rewrite: bool, may_thin: bool) -> None:
         """End the rows of a file that gets a new version, by rules 3 and 4 of namespace/model/retention.py."""
         old, path = rows[0].content.root, rows[0].path
         is_other = bool(old and content.root) and old != content.root and not path.startswith(HIDDEN)
-        may_thin = is_rewrite and is_other and "keep_seconds" not in self.policies.at(path).set_at
+        may_thin = may_thin and is_rewrite and is_other and "keep_seconds" not in self.policies.at(path).set_at
         # 636bb0d may have moved the date of the trash ahead: a day from now would then be over at once.
         if may_thin and self.rows.expired <= self.clock:
             parent, name = split(path)

@@ -1,0 +1,90 @@
+"""Lets a quota count a version that shares most of its leaves with an earlier one by the leaves that it adds.
+
+Rows do not list their leaves, so a writer that edits a file in place records in the facts how much it changed. The
+versions that descend from one content in this way are a *family*. retention.py counts the oldest version of a family in
+full, and each later one by the bytes written since the one before it. Earlier releases relay the mark and count every
+version in full.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from itertools import pairwise
+from typing import Final, NamedTuple
+
+from ralnode.api import Facts, Root
+from ralnode.namespace.model.rows import Content, Row, decode_facts
+from ralnode.namespace.model.table import Table, within
+
+_NAME: Final = "patch of"
+"""The name of the mark in `Facts.meta`. Its space keeps S3 clients from setting it."""
+_ENCODED_NAME: Final = _NAME.encode()
+MAY_BE_PATCH: Final = f"(r.leaves > 1 AND instr(r.facts, x'{_ENCODED_NAME.hex()}'))"
+"""Selects the `rows r` whose facts may have the mark."""
+
+
+class _Patch(NamedTuple):
+    total_bytes: int
+    """The bytes written since the first content of the family."""
+    new_bytes: int
+    """The bytes written since the version before."""
+    family: Root
+    """The root of the family's first content."""
+
+
+def describe(content: Content, new_bytes: int, base: Row | None) -> dict[str, str]:
+    """Return the metadata for a content that has `new_bytes` of leaves which `base` lacks."""
+    if base is None:
+        return {}
+    earlier = _patch_of(base.content, base.facts) or _Patch(0, 0, base.content.root)
+    return {_NAME: f"{earlier.family.hex()} {earlier.total_bytes + new_bytes} {new_bytes} {content.root[-8:].hex()}"}
+
+
+def mark_in(facts: Facts) -> dict[str, str]:
+    """Return the mark among these facts as metadata, or nothing."""
+    return {_NAME: facts.meta[_NAME]} if _NAME in facts.meta else {}
+
+
+def as_charged(table: Table, path: str, content: Content, facts: bytes) -> Content:
+    """Return a content with the size that it adds to the quotas over a path, given the version that it replaces."""
+    patch = _patch_of(content, facts)
+    if patch is None or (before := table.shown_at(path)) is None:
+        return content
+    earlier = _patch_of(before.content, before.facts) or _Patch(0, 0, before.content.root)
+    if earlier.family != patch.family:
+        return content
+    return replace(content, size_bytes=_added_bytes(earlier, patch, content.size_bytes))
+
+
+def shared_bytes(table: Table, folder: str) -> int:
+    """Return by how much the sizes of the contents at and below a path exceed what their families count."""
+    where, values = within(folder)
+    families: dict[Root, dict[Root, tuple[_Patch, int]]] = {}
+    for row in table.rows(f"{where} AND r.root != x'' AND {MAY_BE_PATCH}", **values):
+        if (patch := _patch_of(row.content, row.facts)) is not None:
+            families.setdefault(patch.family, {})[row.content.root] = patch, row.content.size_bytes
+    first = f"SELECT size FROM rows r INDEXED BY by_root WHERE r.root = :root AND r.root != x'' AND {where} LIMIT 1"
+    for family, members in families.items():
+        if found := table.db.execute(first, {"root": family, **values}).fetchone():
+            members[family] = _Patch(0, 0, family), found[0]
+    return sum(
+        size_bytes - _added_bytes(earlier, patch, size_bytes)
+        for members in families.values()
+        for (earlier, _), (patch, size_bytes) in pairwise(sorted(members.values()))
+    )
+
+
+def _added_bytes(earlier: _Patch, patch: _Patch, size_bytes: int) -> int:
+    return min(size_bytes, max(patch.new_bytes, patch.total_bytes - earlier.total_bytes))
+
+
+def _patch_of(content: Content, facts: bytes) -> _Patch | None:
+    """Decode the mark. Return None if there is none, if it is malformed, or if it was copied from another content."""
+    if _ENCODED_NAME not in facts:
+        return None
+    try:
+        family, total_bytes, new_bytes, root_end = decode_facts(facts).meta[_NAME].split()
+        patch = _Patch(int(total_bytes), int(new_bytes), bytes.fromhex(family))
+    except (KeyError, ValueError):
+        return None
+    return patch if root_end == content.root[-8:].hex() and 0 <= patch.new_bytes <= patch.total_bytes else None
