@@ -92,14 +92,15 @@ class Committer:
             del keys  # up to 18 MiB, which would stay for as long as the caller publishes
             yield not_kept
 
-    async def commit(self, path: str, dags: Dags, change: Callable[[WriteBatch], T]) -> T:
+    async def commit(self, path: str, dags: Dags, change: Callable[[WriteBatch], T], inherited: Keys = NO_KEYS) -> T:
         """Turn the stored blocks of these DAGs into replicas, then apply the change that writes their rows.
 
-        Raise any error of `change`, and UnavailableError if a block is neither here nor on a peer.
+        Raise any error of `change`, and UnavailableError if a block is neither here nor on a peer. The `inherited`
+        leaves are exempt; see `WriteTransaction.inherit`.
         """
         each = [dag for _, dag in dags]
         async with self.keeping(await in_thread_if_many(count_blocks(each), lambda: all_keys(each))) as not_kept:
-            return await self._publish(path, await list_files(self._storage, dags), change, not_kept)
+            return await self._publish(path, await list_files(self._storage, dags), change, not_kept, inherited)
 
     async def commit_kept(
         self, path: str, pages: Iterator[Dags], change: Callable[[WriteBatch], T], not_kept: Keys
@@ -115,9 +116,15 @@ class Committer:
         return result
 
     async def _publish(
-        self, path: str, blocks: Sequence[Listed], change: Callable[[WriteBatch], T], not_kept: Keys
+        self,
+        path: str,
+        blocks: Sequence[Listed],
+        change: Callable[[WriteBatch], T],
+        not_kept: Keys,
+        inherited: Keys = NO_KEYS,
     ) -> T:
         absent = distinct(await in_thread_if_many(len(blocks), partial(_absent, blocks)))
+        absent = absent[~np.isin(absent, inherited)] if len(inherited) else absent
         lacks_interior = (
             len(not_kept) and np.isin(np.concatenate([NO_KEYS, *(b.interior for b in blocks)]), not_kept).any()
         )

@@ -36,7 +36,7 @@ from ralnode.dag import cid as cids
 from ralnode.dag.drive import drive
 from ralnode.dag.walk import Bounds, Dag, enumerate_dag
 from ralnode.engine.blockmap.block_rows import ABSENT
-from ralnode.engine.blockmap.key_sets import Flags
+from ralnode.engine.blockmap.key_sets import NO_KEYS, Flags
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.admission import Admission, InterruptedWrite, SpaceRequest
 from ralnode.files.write.commit import Committer, Dags, UncommittedBlocks
@@ -110,6 +110,7 @@ class WriteTransaction:
         self._put_bytes = 0
         self._limit_bytes = 0
         self._staged_bytes = 0
+        self._inherited = NO_KEYS
         if options.is_resumable and (earlier := writes.admission.interrupted.pop(destination.path, None)):
             self._track(earlier.keys)
             self._staged_bytes = earlier.size_bytes
@@ -209,6 +210,12 @@ class WriteTransaction:
     def expect_whole_file(self, size_bytes: int) -> None:
         """Record the size of the file that this transaction joins from stored parts."""
         self._request.most_charged_bytes, self._is_sized = most_charged_bytes(size_bytes), True
+
+    def inherit(self, keys: Keys) -> None:
+        """Name the leaves that the new content takes over from an earlier version, so that the commit succeeds while
+        their machines are offline. The change must check that a row of that version still exists.
+        """
+        self._inherited = keys
 
     async def put(self, blocks: Sequence[Block], then: Callable[[], None] | None = None) -> None:
         """Store verified blocks. Calls must not overlap. `then` is called once these and all earlier blocks are
@@ -370,7 +377,7 @@ class WriteTransaction:
             charged_bytes = most_charged_bytes(sum(dag.content_bytes for _, dag in dags), len(dags))
             await writes.admission.check_early_copies(destination, await self._unpooled_bytes(dags), charged_bytes)
             return await writes.sync.commit(destination, dags, wanted, change)
-        return await writes.committer.commit(destination.path, dags, change)
+        return await writes.committer.commit(destination.path, dags, change, self._inherited)
 
     async def abort(self) -> None:
         """End the transaction, and free at once the blocks that nothing else needs. Idempotent."""
