@@ -1,0 +1,1 @@
+"""The kernel's FUSE protocol on an event loop, without a C library. This package knows nothing of the pool."""

@@ -1,0 +1,61 @@
+"""Mounts and unmounts a FUSE file system with `fusermount3`, which lets ordinary users do so."""
+
+from __future__ import annotations
+
+import errno
+import os
+import shutil
+import socket
+import subprocess
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from ralnode.api import LocalError, RefusedError, UnavailableError
+from ralnode.cliapi import process
+
+
+def fusermount() -> str:
+    """Return the path of the program that mounts. Raise UnavailableError if it is not installed."""
+    if found := shutil.which("fusermount3") or shutil.which("fusermount"):
+        return found
+    raise UnavailableError(
+        "this needs fuse3, which this machine does not have. On Debian and Ubuntu: sudo apt install fuse3. Nothing was changed"
+    )
+
+
+def prepare_mount_point(folder: Path) -> None:
+    """Create a mount point if needed, clear a dead mount, and check that it is empty. Raise RefusedError or LocalError."""
+    try:
+        with suppress(FileExistsError):  # since Python 3.14, exist_ok hides the error of a dead mount
+            folder.mkdir(parents=True)
+        is_empty = next(folder.iterdir(), None) is None
+    except OSError as error:
+        if error.errno != errno.ENOTCONN:
+            raise LocalError(f"cannot use {folder}: {error.strerror}. Nothing was changed") from None
+        unmount(folder)  # the previous mount was killed
+        is_empty = True
+    if os.path.ismount(folder) or not is_empty:
+        raise RefusedError(f"{folder} is in use: choose an empty folder. Nothing was changed")
+
+
+def mount(folder: Path, options: Sequence[str]) -> int:
+    """Mount at a folder, and return the descriptor from which its requests are read. Raise LocalError."""
+    ours, theirs = socket.socketpair()
+    with ours:
+        with theirs:
+            environment = process.environment() | {"_FUSE_COMMFD": str(theirs.fileno())}
+            command = [fusermount(), "-o", ",".join(options), "--", str(folder)]
+            done = subprocess.run(
+                command, env=environment, pass_fds=[theirs.fileno()], capture_output=True, text=True, check=False
+            )
+        descriptors = socket.recv_fds(ours, 1, 1)[1] if done.returncode == 0 else []
+    if not descriptors:
+        raise LocalError(f"cannot mount the pool at {folder}: {done.stderr.strip() or 'fusermount3 does not say why'}")
+    os.set_inheritable(descriptors[0], False)
+    return descriptors[0]
+
+
+def unmount(folder: Path) -> None:
+    """Unmount lazily, which works even while programs have files open there. It does nothing if nothing is mounted."""
+    process.run([fusermount(), "-u", "-z", folder])

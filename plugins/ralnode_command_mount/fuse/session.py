@@ -1,0 +1,141 @@
+"""Reads the kernel's requests for one mount, calls the file system's handlers, and writes their answers.
+
+A handler has the name of its operation in abi.py, and takes the `Request` and that operation's arguments. It returns the
+body of the answer, or a coroutine for it, and raises OSError to refuse. Requests cannot be interrupted: programs do not
+expect EINTR from a file, and every wait has a limit.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import logging
+import os
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from contextlib import suppress
+from queue import SimpleQueue
+from threading import Thread
+from types import CoroutineType
+from typing import Any, Final, TypeAlias
+
+from ralnode_command_mount.fuse import abi
+from ralnode_command_mount.fuse.abi import Request
+
+Answer: TypeAlias = bytes | list[bytes | memoryview] | None
+Handler: TypeAlias = Callable[..., Answer | Coroutine[Any, Any, Answer]]
+_WANTED_FLAGS: Final = (
+    abi.ASYNC_READ | abi.ATOMIC_O_TRUNC | abi.BIG_WRITES | abi.DO_READDIRPLUS | abi.PARALLEL_DIROPS | abi.MAX_PAGES
+)
+"""The kernel's write-back cache is left off, because it would own the size and the time of a file."""
+_BACKGROUND_MAX, _CONGESTED = 32, 24
+_READS_PER_TURN: Final = 16
+"""The most requests that are read before the event loop may do something else."""
+log = logging.getLogger("ralnode.mount")
+
+
+class Session:
+    """The connection to the kernel. It owns `descriptor`."""
+
+    def __init__(self, descriptor: int) -> None:
+        self.is_ready = asyncio.Event()
+        """Set once the kernel and this process have agreed on the protocol."""
+        self.has_ended = asyncio.Event()
+        """Set once the file system is unmounted and no program uses it any more."""
+        self._descriptor = descriptor
+        self._buffer = memoryview(bytearray(abi.IO_BYTES_MAX + 4096))
+        self._handlers: Mapping[str, Handler] = {}
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._invalidations: SimpleQueue[bytes] = SimpleQueue()
+
+    def start(self, handlers: Mapping[str, Handler]) -> None:
+        """Begin to answer requests on the running event loop."""
+        self._handlers = {**handlers, "init": self._init}
+        os.set_blocking(self._descriptor, False)
+        asyncio.get_running_loop().add_reader(self._descriptor, self._read_requests)
+        Thread(target=self._send_invalidations, name="invalidations", daemon=True).start()
+
+    async def stop(self) -> None:
+        """Take no more requests, and answer those in progress. Programs get ENOTCONN once the process has ended."""
+        asyncio.get_running_loop().remove_reader(self._descriptor)
+        await asyncio.gather(*self._tasks)
+
+    def invalidate_entry(self, parent_id: int, name: bytes) -> None:
+        """Ask the kernel to drop a cached name soon."""
+        body = abi.INVALIDATE_ENTRY_OUT.pack(parent_id, len(name)) + name + b"\0"
+        self._invalidations.put(
+            abi.OUT_HEADER.pack(abi.OUT_HEADER.size + len(body), abi.NOTIFY_INVALIDATE_ENTRY, 0) + body
+        )
+
+    def _send_invalidations(self) -> None:
+        """Write the invalidations. This needs a thread, since a write waits for a lock that a pending request may hold."""
+        while message := self._invalidations.get():
+            with suppress(OSError):  # the kernel has dropped the name already
+                os.write(self._descriptor, message)
+
+    def _init(self, _request: Request, major: int, minor: int, read_ahead_bytes: int, offered: int) -> bytes:
+        if major != abi.MAJOR or minor < abi.MINOR_MIN:
+            log.error("this kernel speaks FUSE %d.%d, which is too old", major, minor)
+            self.has_ended.set()
+            raise OSError(errno.EPROTO, "")
+        self.is_ready.set()
+        pages_max = abi.IO_BYTES_MAX // os.sysconf("SC_PAGE_SIZE")
+        limits = (_BACKGROUND_MAX, _CONGESTED, abi.IO_BYTES_MAX, 1, pages_max)
+        return abi.INIT_OUT.pack(abi.MAJOR, abi.MINOR, read_ahead_bytes, _WANTED_FLAGS & offered, *limits)
+
+    def _read_requests(self) -> None:
+        for _ in range(_READS_PER_TURN):
+            try:
+                size_bytes = os.readv(self._descriptor, [self._buffer])
+            except (BlockingIOError, FileNotFoundError):  # ENOENT: the request was withdrawn
+                return
+            except OSError:  # ENODEV: it is unmounted
+                size_bytes = 0
+            if not size_bytes:
+                asyncio.get_running_loop().remove_reader(self._descriptor)
+                self.has_ended.set()
+                return
+            self.dispatch(self._buffer[:size_bytes])
+
+    def dispatch(self, message: memoryview) -> None:
+        """Handle one message from the kernel. The message may be overwritten as soon as this returns."""
+        try:
+            request = abi.parse_header(message)
+        except abi.MalformedRequestError as error:
+            log.error("%s", error)
+            return
+        if (operation := abi.OPERATIONS.get(request.opcode)) is None:
+            self._send(request, None, errno.ENOSYS)
+            return
+        code, answer = 0, None
+        try:
+            answer = self._handlers[operation.name](request, *abi.parse_arguments(operation, message))
+        except Exception as error:
+            code = _errno_of(error)
+        if isinstance(answer, CoroutineType):
+            task = asyncio.create_task(self._send_later(request, answer))
+            self._tasks.add(task)
+            task.add_done_callback(self._tasks.discard)
+        elif operation.is_answered:
+            self._send(request, answer, code)  # type: ignore[arg-type]
+
+    async def _send_later(self, request: Request, work: Coroutine[Any, Any, Answer]) -> None:
+        try:
+            answer = await work
+        except Exception as error:
+            self._send(request, None, _errno_of(error))
+        else:
+            self._send(request, answer, 0)
+
+    def _send(self, request: Request, answer: Answer, code: int) -> None:
+        parts: Sequence[bytes | memoryview] = answer if isinstance(answer, list) else [answer or b""]
+        header = abi.OUT_HEADER.pack(abi.OUT_HEADER.size + sum(map(len, parts)), -code, request.unique)
+        with suppress(OSError):  # the request was withdrawn, or the file system is unmounted
+            os.writev(self._descriptor, [header, *parts])
+
+
+def _errno_of(error: Exception) -> int:
+    """Return the errno for a handler's error. Anything but an OSError is a bug, which fails only its request."""
+    if isinstance(error, OSError) and error.errno:
+        return error.errno
+    log.error("this is a bug in ralnode; please report it with these lines", exc_info=error)
+    return errno.EIO
