@@ -41,12 +41,12 @@ class UnixConnection(HTTPConnection):
 
     def __init__(self, path: Path, timeout_seconds: float | None) -> None:
         super().__init__("localhost", timeout=timeout_seconds)
-        self._path = path
+        self.path = path
 
     def connect(self) -> None:
         self.sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         self.sock.settimeout(self.timeout)
-        self.sock.connect(str(self._path))
+        self.sock.connect(str(self.path))
 
 
 class NodeClient:
@@ -113,6 +113,11 @@ class NodeClient:
                     raise upload.error or error from None
                 if upload.error:
                     raise upload.error
+
+    def socket_path(self) -> Path:
+        """Return the socket on which the local node listens. Raise as a command does if there is none."""
+        with closing(self._open(COMMAND_SECONDS_MAX)) as connection:
+            return connection.path
 
     def lender(self) -> FdSender:
         """Return an `FdSender` for the files of an upload. Keep it open until the upload has ended."""

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from ralnode.files.ingest.ingest import Ingest
     from ralnode.files.ingest.model import Added, AddOptions, Report
     from ralnode.files.tree.access import NamespaceAccess
+    from ralnode.files.tree.node_tree import NodeTree
     from ralnode.files.write.transaction import WritePath
     from ralnode.identity.data_dir import DataDir
     from ralnode.identity.identity import NodeIdentity
@@ -47,6 +48,7 @@ class NodeAccess(Protocol):
     namespace_db: NamespaceDb
     namespace: NamespaceAccess
     folders: FolderDags
+    tree: NodeTree
     writes: WritePath
     ingest: Ingest
     file_index: FileIndex

@@ -1,0 +1,246 @@
+"""The requests that a mount sends to its node, and the values in their answers. frames.py carries them.
+
+Paths are relative to the mounted folder, and "" is that folder itself. Roots and other CIDs are binary, and travel as
+hexadecimal text. A failed request is answered with an errno and a sentence.
+"""
+
+from __future__ import annotations
+
+import stat
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple
+
+VERSION: Final = 1
+"""The version of this protocol. A mount uses only a node that speaks the same one."""
+SOCKET_ROUTE: Final = "/v1/mount"
+"""The route of the control socket that makes the node listen for mounts. It answers with `VERSION`."""
+SOCKET_SUFFIX: Final = ".fs"
+"""The ending that turns the path of the control socket into the path of the socket for mounts."""
+LEAF_BYTES: Final = 1 << 20
+"""The size of the leaves into which the pool cuts a file."""
+STAGED_LEAVES_MAX: Final = 8
+"""The most leaves in one `Stage` request."""
+FILE_BYTES_MAX: Final = 2 << 40
+"""The largest file that a mount writes. Every commit lists all leaves of its file, holes included."""
+
+
+@dataclass(frozen=True, slots=True)
+class Attributes:
+    """The metadata of a file that its owner can set."""
+
+    mode: int
+    """The file's type and permissions, as in `st_mode`."""
+    mtime_ns: int
+    uid: int | None = None
+    """The owner. None stands for the mount's own user, whose number differs between machines; likewise for `gid`."""
+    gid: int | None = None
+    device: int = 0
+    """The number of a device file."""
+    target: str = ""
+    """The target of a symbolic link, escaped as the pool stores it."""
+    xattrs: dict[str, str] = field(default_factory=dict)
+    """The extended attributes. Names are decoded as Latin-1, and values are in base64."""
+
+    @property
+    def is_folder(self) -> bool:
+        return stat.S_ISDIR(self.mode)
+
+
+class Entry(NamedTuple):
+    """One version of a file, folder, link or special file."""
+
+    name: str
+    attributes: Attributes
+    root: bytes = b""
+    """The root of a regular file's content."""
+    size_bytes: int = 0
+    ctime_ns: int = 0
+    """The time at which this version was written."""
+
+    def to_wire(self) -> list[Any]:
+        """Return the entry as a flat list, which keeps long listings cheap."""
+        it = self.attributes
+        attributes = [it.mode, it.mtime_ns, it.uid, it.gid, it.device, it.target, it.xattrs]
+        return [self.name, self.root.hex(), self.size_bytes, self.ctime_ns, *attributes]
+
+    @classmethod
+    def from_wire(cls, values: list[Any]) -> Entry:
+        """Undo `to_wire`."""
+        return cls(values[0], Attributes(*values[4:]), bytes.fromhex(values[1]), values[2], values[3])
+
+
+# --- requests that change nothing -------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class Hello:
+    """The first request of a connection. The node confines all later ones to `folder`."""
+
+    folder: str
+    is_read_only: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Stat:
+    """Asks for the entry at a path, or null. A `time_ms` other than 0 selects the state at that time."""
+
+    path: str
+    time_ms: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class List:
+    """Asks for a page of a folder. The answer is the entries and the `start` of the next page, which is null at the end."""
+
+    path: str
+    start: str = ""
+    time_ms: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Read:
+    """Asks for up to `LEAF_BYTES` of a content. With a `draft`, the root is that of a leaf which is staged there."""
+
+    root: bytes
+    offset: int
+    size_bytes: int
+    draft: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Space:
+    """Asks for the used and the free bytes at a path, within its quotas."""
+
+    path: str
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotTimes:
+    """Asks for the times, in milliseconds, of the earlier states that are worth listing."""
+
+
+@dataclass(frozen=True, slots=True)
+class Pin:
+    """Names the contents of all open files, so that their blocks stay. It replaces the last such request."""
+
+    roots: tuple[bytes, ...]
+
+
+# --- changes ----------------------------------------------------------------------------------------------------------
+# `is_repeated` is set when the connection broke before the answer came. The change may then be made already.
+# `transient` lists versions that this mount has just written and that need not stay in the history; see node/history.py.
+
+
+@dataclass(frozen=True, slots=True)
+class Make:
+    """Creates a folder, a symbolic link or a special file. The answer is a `Written`."""
+
+    path: str
+    attributes: Attributes
+    is_repeated: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class SetAttributes:
+    """Replaces the attributes of the version that has this root. The answer is a `Written`."""
+
+    path: str
+    root: bytes
+    attributes: Attributes
+    transient: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class TouchFolder:
+    """Records when the list of a folder's entries last changed."""
+
+    path: str
+    mtime_ns: int
+
+
+@dataclass(frozen=True, slots=True)
+class Remove:
+    """Deletes a file or an empty folder. `is_fresh` says that this mount has created the file within the last minute."""
+
+    path: str
+    is_folder: bool
+    is_fresh: bool = False
+    transient: tuple[str, ...] = ()
+    is_repeated: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Rename:
+    """Renames as rename(2) does. The answer is a `Written`."""
+
+    path: str
+    new_path: str
+    may_replace: bool
+    transient: tuple[str, ...] = ()
+    is_repeated: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Stage:
+    """Stores the leaves in the frame's data for a later `Commit`. The answer lists their CIDs once they are durable.
+
+    A draft is the set of staged leaves of one open file. The mount chooses its number.
+    """
+
+    draft: int
+    path: str
+    sizes: tuple[int, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class StagedLeaf:
+    """A staged leaf and its position in its file. If it is shorter than that position needs, zeros follow."""
+
+    index: int
+    cid: bytes
+    size_bytes: int
+
+
+@dataclass(frozen=True, slots=True)
+class Commit:
+    """Writes a new version of a file, and ends its draft. The answer is a `Written`.
+
+    A file of at most one leaf is in the frame's data. A larger one is the first `kept_bytes` of the version `base`,
+    padded with zeros, with `leaves` laid over it. If the path has another content than `base`, both files are kept.
+    """
+
+    draft: int
+    path: str
+    attributes: Attributes
+    size_bytes: int
+    base: bytes = b""
+    kept_bytes: int = 0
+    leaves: tuple[StagedLeaf, ...] = ()
+    transient: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Abort:
+    """Discards a draft."""
+
+    draft: int
+
+
+class Written(NamedTuple):
+    """The result of a change."""
+
+    entry: Entry
+    """The new version. Its name differs from the requested one if it had to become a conflict copy."""
+    transient: tuple[str, ...]
+    """The versions that the next change of this file may name as transient."""
+
+    def to_wire(self) -> list[Any]:
+        return [self.entry.to_wire(), self.transient]
+
+    @classmethod
+    def from_wire(cls, values: list[Any]) -> Written:
+        return cls(Entry.from_wire(values[0]), tuple(values[1]))
+
+
+QUERIES: Final = (Hello, Stat, List, Read, Space, SnapshotTimes, Pin)
+CHANGES: Final = (Make, SetAttributes, TouchFolder, Remove, Rename, Stage, Commit, Abort)

@@ -1,0 +1,174 @@
+"""Answers the requests of a mount that change only rows: it makes, renames and removes entries, and sets attributes.
+
+Each request is one change of the namespace, with the errors of the system call behind it. Paths are those of the pool;
+server.py has confined them.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import stat
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from ralnode.dag.build import make_leaf
+from ralnode.dag.profile import V1_2025
+from ralnode.files.tree.item_rows import version_of
+from ralnode.internal.extension import NodeAccess
+from ralnode.namespace.model.rows import Content, Kind, Row, joined, split
+from ralnode.namespace.query.queries import DirEntry, ReadTransaction
+from ralnode.namespace.write.batch import WriteBatch
+from ralnode_command_mount import messages
+from ralnode_command_mount.messages import Attributes, Written
+from ralnode_command_mount.node import history
+from ralnode_command_mount.node.attributes import entry_of_row, facts_with, other_facts
+
+
+class Changes:
+    """The changes of one mount that store no content."""
+
+    def __init__(self, node: NodeAccess) -> None:
+        self._namespace = node.namespace
+        self._writes = node.writes
+
+    async def make(self, request: messages.Make) -> list[Any]:
+        path, attributes = request.path, request.attributes
+        await self._namespace.prepare(path)
+        facts = facts_with(attributes, other_facts(None))
+
+        def work(content: Content, batch: WriteBatch) -> Written | OSError:
+            existing = _stat(batch, path)
+            if existing is None:
+                batch.put(path, content, facts, is_separate=True)
+            elif not (request.is_repeated and existing.row is not None and existing.row.facts == facts):
+                return _error(errno.EEXIST)
+            return written_at(batch, path)
+
+        if attributes.is_folder or stat.S_ISLNK(attributes.mode):
+            content = Content(Kind.FOLDER if attributes.is_folder else Kind.LINK)
+            return _answer(await self._namespace.change(partial(work, content)))
+        await self._namespace.check_write(path)
+        return _answer(await self._writes.write_block(path, make_leaf(V1_2025, b"")[1], work))
+
+    async def set_attributes(self, request: messages.SetAttributes) -> list[Any]:
+        path, attributes = request.path, request.attributes
+        await self._namespace.prepare(joined(path, "-") if attributes.is_folder else path)
+
+        def work(batch: WriteBatch) -> Written | OSError:
+            if (found := _stat(batch, path)) is None:
+                return _error(errno.ENOENT)
+            current = entry_of_row(found.name, found.row)
+            if (current.root, stat.S_IFMT(current.attributes.mode)) != (request.root, stat.S_IFMT(attributes.mode)):
+                return _error(errno.ESTALE)
+            try:
+                is_changed = _put_attributes(batch, path, found.row, attributes)
+            except OSError as error:
+                return error
+            if not is_changed:
+                return Written(current, request.transient)
+            return written_at(batch, path, history.thin(batch, path, request.transient))
+
+        return _answer(await self._namespace.change(work))
+
+    async def touch_folder(self, request: messages.TouchFolder) -> None:
+        def work(batch: WriteBatch) -> None:
+            found = _stat(batch, request.path) if request.path else None
+            if found is not None and (found.row is None or found.row.content.kind is Kind.FOLDER):
+                attributes = replace(entry_of_row(found.name, found.row).attributes, mtime_ns=request.mtime_ns)
+                with batch.without_name_charge():
+                    _put_attributes(batch, request.path, found.row, attributes)
+
+        await self._namespace.change(work)
+
+    async def remove(self, request: messages.Remove) -> None:
+        path = request.path
+        await self._namespace.expander.expand_above(joined(path, "-") if request.is_folder else path)
+
+        def work(batch: WriteBatch) -> OSError | None:
+            found = _stat(batch, path) if path else None
+            if found is None:
+                return None if request.is_repeated else _error(errno.ENOENT)
+            if refusal := _type_refusal(batch, found, is_folder=request.is_folder):
+                return refusal
+            batch.delete(path)
+            last = version_of(found.row.id) if found.row is not None else ""
+            is_brief = request.is_fresh and last in request.transient
+            is_empty = found.row is not None and not found.row.content.size_bytes
+            history.thin(batch, path, [each for each in request.transient if each != last or (is_brief and is_empty)])
+            if is_brief and found.row is not None:
+                history.keep_briefly(batch, found.row)
+            return None
+
+        if refusal := await self._namespace.remove(work):
+            raise refusal
+
+    async def rename(self, request: messages.Rename) -> list[Any]:
+        old, new = request.path, request.new_path
+        await self._namespace.expander.expand_above(old, must_exist=True)
+        await self._namespace.prepare(new)
+        await self._namespace.replacements.check_move(old, new)
+
+        def work(batch: WriteBatch) -> Written | OSError:
+            source, target = _stat(batch, old) if old else None, _stat(batch, new)
+            if source is None:
+                is_done = request.is_repeated and target is not None
+                return Written(written_at(batch, new).entry, ()) if is_done else _error(errno.ENOENT)
+            if target is not None:
+                if not request.may_replace:
+                    return _error(errno.EEXIST)
+                if refusal := _type_refusal(batch, target, is_folder=source.is_folder):
+                    return refusal
+                if target.is_folder:
+                    batch.delete(new)
+            batch.move(old, new, may_shorten=False)
+            history.thin(batch, old, request.transient)
+            # The history links a new name to the row that ended in the same change, so that row's successor must stay.
+            is_transient = target is None and source.row is not None and version_of(source.row.id) in request.transient
+            written = written_at(batch, new)
+            return written if is_transient else Written(written.entry, ())
+
+        async with self._writes.syncing(new):
+            return _answer(await self._namespace.change(work))
+
+
+def written_at(batch: WriteBatch, path: str, waiting: tuple[str, ...] = ()) -> Written:
+    """Describe the version that a change has left at a path. `waiting` are its earlier transient versions."""
+    row = batch.table.shown_at(path)
+    entry = entry_of_row(split(path)[1], row)
+    return Written(entry, (*waiting, version_of(row.id)) if row is not None else waiting)
+
+
+def _put_attributes(batch: WriteBatch, path: str, row: Row | None, attributes: Attributes) -> bool:
+    """Write a row with new attributes and the same content. Return whether they differ from the old ones."""
+    facts = facts_with(attributes, other_facts(row))
+    if row is not None and row.facts == facts:
+        return False
+    batch.put(path, row.content if row is not None else Content(Kind.FOLDER), facts, may_thin=False)
+    if row is not None and row.content.kind is Kind.FOLDER:
+        history.keep_briefly(batch, row)
+    return True
+
+
+def _type_refusal(batch: WriteBatch, existing: DirEntry, *, is_folder: bool) -> OSError | None:
+    """Return the error if an entry cannot be removed or replaced as a folder, or as a file."""
+    if existing.is_folder != is_folder:
+        return _error(errno.ENOTDIR if is_folder else errno.EISDIR)
+    is_imported = existing.row is not None and existing.row.content.kind is Kind.DAG
+    return _error(errno.ENOTEMPTY) if is_folder and (is_imported or batch.table.has_below(existing.path)) else None
+
+
+def _stat(batch: WriteBatch, path: str) -> DirEntry | None:
+    return ReadTransaction(batch.table).stat(path)
+
+
+def _error(code: int) -> OSError:
+    """Return a refusal. A change returns it instead of raising it, since the namespace takes OSError for a disk fault."""
+    return OSError(code, os.strerror(code))
+
+
+def _answer(result: Written | OSError) -> list[Any]:
+    if isinstance(result, OSError):
+        raise result
+    return result.to_wire()

@@ -1,0 +1,237 @@
+"""Stores what programs write through a mount. A draft is the open `WriteTransaction` of one file, and a commit makes a
+new version of it.
+
+The mount remembers which leaves it has staged. So it can commit them to a node that has restarted meanwhile, as long as
+that node's cache still has them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import hashlib
+import stat
+from collections.abc import AsyncIterator, Sequence
+from contextlib import aclosing, asynccontextmanager, suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, Final
+
+from ralnode.api import Block, Facts, RalnodeError, Root, UnavailableError
+from ralnode.blocks.finder import WantedBlocks
+from ralnode.dag import cid as cids
+from ralnode.dag.build import Built, FileBuilder, Leaf, make_leaf
+from ralnode.dag.profile import V1_2025
+from ralnode.files.write.commit import content_of
+from ralnode.files.write.transaction import WriteTransaction
+from ralnode.internal.extension import NodeAccess
+from ralnode.namespace.model import patches
+from ralnode.namespace.model.rows import Content, Kind, conflict_copy_path, decode_facts
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.write.add_rules import AddTarget
+from ralnode.namespace.write.batch import WriteBatch
+from ralnode.namespace.write.keep_both import free_path
+from ralnode_command_mount import messages
+from ralnode_command_mount.messages import FILE_BYTES_MAX, LEAF_BYTES, Written
+from ralnode_command_mount.node import history
+from ralnode_command_mount.node.attributes import facts_with
+from ralnode_command_mount.node.changes import written_at
+from ralnode_command_mount.node.leaves import Assembly, assemble
+
+_DRAFTS_MAX: Final = 4096
+_QUICK_BYTES: Final = 65_536
+"""Content up to this size is hashed on the event loop, without a thread."""
+
+
+@dataclass(eq=False)
+class _Draft:
+    transaction: WriteTransaction | None = None
+    """The transaction, from the first staged leaf until the draft ends."""
+    keys: set[bytes] = field(default_factory=set)
+    """The keys of all blocks that were staged."""
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+
+class Drafts:
+    """The drafts of one mount."""
+
+    def __init__(self, node: NodeAccess) -> None:
+        self._node = node
+        self._writes = node.writes
+        self._drafts: dict[int, _Draft] = {}
+
+    async def stage(self, request: messages.Stage, data: memoryview) -> list[str]:
+        if sum(request.sizes) != len(data) or not all(0 < size <= LEAF_BYTES for size in request.sizes):
+            raise OSError(errno.EINVAL, "the sizes of the leaves do not match their data")
+        if request.draft not in self._drafts and len(self._drafts) >= _DRAFTS_MAX:
+            raise OSError(errno.ENFILE, f"more than {_DRAFTS_MAX:,} large files are being written through this mount")
+        draft = self._drafts.setdefault(request.draft, _Draft())
+        blocks = await asyncio.to_thread(_cut, data, request.sizes)
+        async with self._storing(draft, request.path) as transaction:
+            draft.keys.update(block.key for block in blocks)
+            await transaction.put(blocks)
+            await transaction.flush()
+        return [block.key.hex() for block in blocks]
+
+    @asynccontextmanager
+    async def _storing(self, draft: _Draft, path: str) -> AsyncIterator[WriteTransaction]:
+        """Yield a draft's transaction for exclusive use, and begin it if necessary. An error aborts it."""
+        async with draft.lock:
+            if draft.transaction is None:
+                await self._node.namespace.prepare(path)
+                await self._node.namespace.check_write(path)
+                draft.transaction = await self._writes.begin(AddTarget(path))
+                draft.transaction.expect_unsized_file(0)
+            try:
+                yield draft.transaction
+            except Exception as error:
+                transaction, draft.transaction = draft.transaction, None
+                await transaction.__aexit__(None, error, None)
+                raise
+
+    async def read(self, request: messages.Read) -> list[bytes]:
+        return [
+            await self._read_staged(self._drafts.get(request.draft), request.root, request.offset, request.size_bytes)
+        ]
+
+    async def _read_staged(self, draft: _Draft | None, cid: bytes, offset: int, size_bytes: int) -> bytes:
+        source = draft.transaction if draft is not None and draft.transaction is not None else self._node.storage
+        (data,) = await source.get_many([cid])
+        if data is None:
+            raise UnavailableError("a part of a file was lost before the file was closed. Write it again")
+        return data[offset : offset + size_bytes]
+
+    async def _read_base(self, root: Root, offset: int, size_bytes: int) -> bytes:
+        async with aclosing(self._node.namespace.reader.content(root, offset, size_bytes)) as pieces:
+            return b"".join([piece async for piece in pieces])
+
+    async def commit(self, request: messages.Commit, data: memoryview) -> list[Any]:
+        draft = self._drafts.pop(request.draft, None) or _Draft()
+        try:
+            if not (stat.S_ISREG(request.attributes.mode) and 0 <= request.size_bytes <= FILE_BYTES_MAX):
+                raise OSError(errno.EINVAL, "only a regular file of a permitted size can be committed")
+            facts_with(request.attributes, Facts(etag="-" * 32))  # raises now what the change must not raise
+            if request.size_bytes <= LEAF_BYTES:
+                written = await self._commit_small(request, bytes(data))
+            else:
+                written = await self._commit_large(request, draft)
+        finally:
+            await self._end(draft, keeps_leaves=_is_cancelled())
+        if written.entry.name != request.path.rpartition("/")[2]:
+            text = f"{request.path} was changed elsewhere while it was open here; this edit is kept as {written.entry.name}"
+            self._node.log_event("warning", text)
+        return written.to_wire()
+
+    async def _commit_small(self, request: messages.Commit, data: bytes) -> Written:
+        if len(data) != request.size_bytes:
+            raise OSError(errno.EINVAL, "the size of the file does not match its data")
+        await self._node.namespace.prepare(request.path)
+        await self._node.namespace.check_write(request.path)
+        block, md5 = _hash(data) if len(data) <= _QUICK_BYTES else await asyncio.to_thread(_hash, data)
+        return await self._writes.write_block(request.path, block, partial(self._write_row, request, md5, None))
+
+    async def _commit_large(self, request: messages.Commit, draft: _Draft) -> Written:
+        async with self._storing(draft, request.path) as transaction:
+
+            async def store(data: bytes) -> Leaf:
+                leaf, block = await asyncio.to_thread(make_leaf, V1_2025, data)
+                await transaction.put([block])
+                return leaf
+
+            def get(keys: Sequence[bytes]) -> Any:
+                return self._writes.finder.get(WantedBlocks(None, keys))
+
+            assembly = await assemble(request, get, self._read_base, partial(self._read_staged, draft), store)
+            built, interior = await asyncio.to_thread(_build, assembly.leaves)
+            await transaction.put(interior)
+            await transaction.__aexit__(None, None, None)
+            dag = await self._writes.index.walk(built.cid)
+            content = content_of(built, dag)
+            transaction.inherit(cids.short_keys(assembly.inherited))
+            change = partial(self._write_row, request, "", assembly, content)
+            written = await transaction.commit([(built.cid, dag)], [(request.path, content)], change)
+            draft.transaction = None
+        if superseded := draft.keys.difference(leaf.cid for leaf in assembly.leaves):
+            with suppress(RalnodeError):  # staged blocks go by themselves after a day
+                await self._writes.committer.discard(cids.short_keys(list(superseded)))
+        return written
+
+    def _write_row(
+        self, request: messages.Commit, etag: str, assembly: Assembly | None, content: Content, batch: WriteBatch
+    ) -> Written:
+        """Write the new version, beside the file at its path if that is no longer the base."""
+        path, meta = request.path, {}
+        if assembly is not None and assembly.inherited:
+            base = next(batch.table.rows("r.root = :root AND r.root != x'' LIMIT 1", root=request.base), None)
+            if base is None:
+                raise UnavailableError(f"{path} was erased while it was open. The changes were not stored")
+            base = batch.table.shown_at(path) if _root_at(batch, path) == request.base else base
+            meta = patches.describe(content, assembly.new_bytes, base)
+        elif _root_at(batch, path) == content.root and (same := batch.table.shown_at(path)) is not None:
+            meta = patches.mark_in(decode_facts(same.facts))
+        try:
+            facts = facts_with(request.attributes, Facts(etag=etag, meta=meta))
+        except OSError:  # without the mark, a quota merely counts this version in full
+            facts = facts_with(request.attributes, Facts(etag=etag))
+        if _root_at(batch, path) not in (None, request.base or None, content.root):
+            wanted = conflict_copy_path(path, self._node.engine.me.name, batch.clock)
+            path = free_path(batch.table, wanted, content, facts)
+        before = batch.table.shown_at(path)
+        if batch.put(path, content, facts, is_separate=True, may_thin=False) == (before and before.id):
+            return Written(written_at(batch, path).entry, request.transient)
+        return written_at(batch, path, history.thin(batch, path, request.transient))
+
+    async def abort(self, request: messages.Abort) -> None:
+        if (draft := self._drafts.pop(request.draft, None)) is not None:
+            await self._end(draft, keeps_leaves=False)
+
+    async def close(self, *, keeps_leaves: bool) -> None:
+        """End all drafts. With `keeps_leaves`, their blocks stay in the store."""
+        while self._drafts:
+            await self._end(self._drafts.popitem()[1], keeps_leaves=keeps_leaves)
+
+    async def _end(self, draft: _Draft, *, keeps_leaves: bool) -> None:
+        async with draft.lock:
+            transaction, draft.transaction = draft.transaction, None
+            if transaction is not None:
+                with suppress(RalnodeError):
+                    await transaction.__aexit__(None, None, None)
+                if keeps_leaves:
+                    transaction.close()
+                else:
+                    await transaction.abort()
+
+
+def _is_cancelled() -> bool:
+    """Tell whether the current task is being cancelled, as when the node stops. Its change may still be applied."""
+    task = asyncio.current_task()
+    return task is not None and task.cancelling() > 0
+
+
+def _root_at(batch: WriteBatch, path: str) -> Root | None:
+    """Return the root of the file at a path, None if nothing is there, and b"" for anything but a file."""
+    found = ReadTransaction(batch.table).stat(path)
+    if found is None:
+        return None
+    return found.row.content.root if found.row is not None and found.row.content.kind is Kind.FILE else b""
+
+
+def _cut(data: memoryview, sizes: Sequence[int]) -> list[Block]:
+    blocks = []
+    for size_bytes in sizes:
+        blocks.append(make_leaf(V1_2025, bytes(data[:size_bytes]))[1])
+        data = data[size_bytes:]
+    return blocks
+
+
+def _hash(data: bytes) -> tuple[Block, str]:
+    """Return the block of a small file, and the MD5 sum that S3 shows as its ETag."""
+    return make_leaf(V1_2025, data)[1], hashlib.md5(data, usedforsecurity=False).hexdigest()
+
+
+def _build(leaves: Sequence[Leaf]) -> tuple[Built, list[Block]]:
+    """Build the DAG above these leaves, and return its root and its distinct interior nodes."""
+    builder = FileBuilder(V1_2025)
+    blocks = {block.key: block for leaf in leaves for block in builder.add(leaf)}
+    built, last = builder.finish()
+    return built, [*blocks.values(), *last]

@@ -1,0 +1,64 @@
+"""Keeps the history usable under a file system, which writes far more versions than a person saves.
+
+A mount calls a version *transient* if it wrote that version itself, and either the same open file has replaced it since,
+or it differs from its successor only in name or attributes. A transient version loses its content at once, or as soon as
+its hold ends. Its row stays for a day, so that every node hears of that.
+
+The version from before a file was opened is never transient, and nothing is thinned under a `keep` that a user has set.
+So a program that overwrites or deletes files cannot destroy their history.
+"""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Sequence
+from typing import Final
+
+from ralnode.files.tree.item_rows import version_of
+from ralnode.namespace.model.encodings import INTERMEDIATE_MS
+from ralnode.namespace.model.rows import DAY_MS, NEVER, Dot, Row
+from ralnode.namespace.write.batch import WriteBatch
+
+BRIEF_MS: Final = 60_000
+"""A file or a folder's row that lasted less than this is kept for only a day, as befits lock files and journals."""
+_TRANSIENT_MAX: Final = 64
+"""The most held versions that a mount tracks for one file. Older ones stay for their day."""
+
+
+def thin(batch: WriteBatch, path: str, transient: Sequence[str]) -> tuple[str, ...]:
+    """Thin out the transient versions of a path that have ended. Return those that must wait for their hold."""
+    if _has_user_keep(batch, path):
+        return ()
+    rows = [row for row in _rows(batch, path, transient) if row.ended != NEVER and row.content.root]
+    batch.rows.shorten(rows, INTERMEDIATE_MS)
+    waiting = [row for row in rows if row.is_held and row.content.size_bytes]
+    done = [row for row in rows if row not in waiting]
+    batch.release(done)
+    batch.evict(done)
+    return tuple(version_of(row.id) for row in waiting[-_TRANSIENT_MAX:])
+
+
+def keep_briefly(batch: WriteBatch, row: Row) -> None:
+    """Keep a row that has just ended for only a day, if it lasted less than `BRIEF_MS`."""
+    ended = batch.table.by_id(row.id)
+    if ended is not None and ended.ended - ended.born < BRIEF_MS and not _has_user_keep(batch, row.path):
+        batch.rows.shorten([ended], DAY_MS)
+
+
+def _has_user_keep(batch: WriteBatch, path: str) -> bool:
+    return "keep_seconds" in batch.policies.at(path).set_at
+
+
+def _rows(batch: WriteBatch, path: str, versions: Sequence[str]) -> list[Row]:
+    """Return the rows of a path that have these version ids. Unknown and malformed ids are left out."""
+    known_writers, rows = batch.table.version_vector() if versions else {}, []
+    for version in versions:
+        writer, _, number = version.rpartition("-")
+        try:
+            dot = Dot(base64.urlsafe_b64decode(writer), int(number))
+        except ValueError:
+            continue
+        row = batch.table.by_id(dot) if 0 < dot.number <= known_writers.get(dot.writer, 0) else None
+        if row is not None and row.path == path:
+            rows.append(row)
+    return rows

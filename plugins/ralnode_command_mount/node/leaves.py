@@ -1,0 +1,84 @@
+"""Assembles the leaves of an edited file from its base version, its staged leaves and its holes, for drafts.py.
+
+A leaf of the base that is unchanged is named again without being read, so the cost of an edit hardly depends on the
+size of the file. A base that was cut in another way is read and cut again, once.
+"""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Awaitable, Callable, Sequence
+from typing import NamedTuple
+
+from ralnode.api import Root
+from ralnode.dag import cid as cids
+from ralnode.dag.build import Leaf
+from ralnode.dag.drive import Get
+from ralnode.dag.node import open_node
+from ralnode_command_mount.messages import LEAF_BYTES, Commit
+
+ReadRange = Callable[[Root, int, int], Awaitable[bytes]]
+"""A function that reads a content, given its root, an offset and a length."""
+
+
+class Assembly(NamedTuple):
+    """The leaves of the new version."""
+
+    leaves: list[Leaf]
+    inherited: list[bytes]
+    """The CIDs of the leaves that are taken over from the base."""
+    new_bytes: int
+    """The size of the distinct leaves that are not."""
+
+
+async def assemble(
+    commit: Commit, get: Get, read_base: ReadRange, read_staged: ReadRange, store: Callable[[bytes], Awaitable[Leaf]]
+) -> Assembly:
+    """List the leaves that a commit describes. `store` stages each leaf that has to be cut here."""
+    base = await aligned_leaves(commit.base, get) if commit.kept_bytes else None
+    staged = {leaf.index: leaf for leaf in commit.leaves}
+    leaves, inherited, new, holes = list[Leaf](), list[bytes](), dict[bytes, int](), dict[int, Leaf]()
+    for index, start in enumerate(range(0, commit.size_bytes, LEAF_BYTES)):
+        size_bytes = min(LEAF_BYTES, commit.size_bytes - start)
+        kept_bytes = min(size_bytes, commit.kept_bytes - start)
+        if (own := staged.get(index)) is not None:
+            leaf = Leaf(own.cid, own.size_bytes, own.size_bytes)
+            if own.size_bytes != size_bytes:
+                data = await read_staged(own.cid, 0, min(own.size_bytes, size_bytes))
+                leaf = await store(data.ljust(size_bytes, b"\0"))
+        elif kept_bytes <= 0:
+            leaf = holes[size_bytes] = holes.get(size_bytes) or await store(bytes(size_bytes))
+        elif base is not None and index < len(base) and base[index].content_bytes == kept_bytes == size_bytes:
+            leaves.append(base[index])
+            inherited.append(base[index].cid)
+            continue
+        else:
+            data = await read_base(commit.base, start, kept_bytes)
+            if len(data) != kept_bytes:
+                raise OSError(errno.EIO, f"the earlier version of {commit.path} is shorter than its row says")
+            leaf = await store(data.ljust(size_bytes, b"\0"))
+        leaves.append(leaf)
+        new[leaf.cid] = size_bytes
+    return Assembly(leaves, inherited, sum(new.values()))
+
+
+async def aligned_leaves(root: Root, get: Get) -> list[Leaf] | None:
+    """List the leaves of a file in order, or return None unless all are raw and all but the last have `LEAF_BYTES`."""
+    if cids.codec_of(root) == cids.RAW:
+        return None  # a single leaf is cheap to read again
+    leaves: list[Leaf] = []
+    waiting: list[tuple[bytes, int]] = [(root, 0)]
+    while waiting:
+        cid, size_bytes = waiting.pop()
+        if cids.codec_of(cid) == cids.RAW:
+            if not cids.is_hash(cid) or size_bytes > LEAF_BYTES or (leaves and leaves[-1].content_bytes != LEAF_BYTES):
+                return None
+            leaves.append(Leaf(cid, size_bytes, size_bytes))
+            continue
+        key = cids.to_key(cid)
+        blocks: Sequence[bytes | None] = await get([key]) if cids.is_hash(key) else [None]
+        node = open_node(key, blocks[0]) if blocks[0] is not None else None
+        if node is None or node.data or not node.is_file:
+            return None
+        waiting += reversed([(link.cid, size) for link, size in zip(node.links(), node.blocksizes, strict=True)])
+    return leaves

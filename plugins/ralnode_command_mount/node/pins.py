@@ -1,0 +1,76 @@
+"""Keeps the content of open files in the pool after their versions were replaced or deleted.
+
+Such a version is in the trash, from which any node may evict it. A pin is a hidden row with the same content, written as
+a part of a spill (files/write/spill.py), so every node respects it and it cannot outlast this run of the node. A user's
+erase overrides the pin.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from contextlib import suppress
+from functools import partial
+from typing import NamedTuple
+
+from ralnode.api import RalnodeError, Root
+from ralnode.files.write.spill import Spill
+from ralnode.internal.extension import NodeAccess
+from ralnode.namespace.model.encodings import HIDDEN_ROW
+from ralnode.namespace.model.rows import NEVER, Dot, Row
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.write.batch import WriteBatch
+from ralnode_command_mount import messages
+
+
+class _Pin(NamedTuple):
+    spill: Spill
+    version: Dot
+    """The row whose content is pinned."""
+
+
+class Pins:
+    """The pins of one mount."""
+
+    def __init__(self, node: NodeAccess) -> None:
+        self._node = node
+        self._pins: dict[Root, _Pin] = {}
+
+    async def replace(self, request: messages.Pin) -> None:
+        roots, pins, spiller = set(request.roots), dict(self._pins), self._node.writes.spiller
+        if not roots and not pins:
+            return
+        erased = await self._node.namespace_db.read(lambda txn: [r for r, p in pins.items() if _was_erased(txn, p)])
+        for root in (pins.keys() - roots).union(erased) & self._pins.keys():
+            spiller.close(self._pins.pop(root).spill)
+        for row in await self._node.namespace_db.read(partial(_trashed, roots=roots - pins.keys())):
+            pin = _Pin(spiller.open(self._node.writes.destinations.default_copies, 0), row.id)
+            if self._pins.setdefault(row.content.root, pin) is pin:
+                with suppress(RalnodeError):  # a full disk; the version stays in the trash meanwhile
+                    await self._node.namespace_db.change(partial(_write, pin=pin))
+                if pin.spill.part_count:
+                    continue
+                self._pins.pop(row.content.root, None)
+            spiller.close(pin.spill)
+
+    def close(self) -> None:
+        """Release all pins."""
+        while self._pins:
+            self._node.writes.spiller.close(self._pins.popitem()[1].spill)
+
+
+def _trashed(txn: ReadTransaction, roots: Collection[Root]) -> list[Row]:
+    """Return an ended row for each of these contents that is not empty and has no live row."""
+    where = f"r.root = :root AND r.root != x'' AND NOT {HIDDEN_ROW}"
+    live = f"{where} AND r.ended = {NEVER} LIMIT 1"
+    ended = (root for root in roots if next(txn.table.rows(live, root=root), None) is None)
+    return [row for root in ended for row in txn.table.rows(f"{where} AND r.size > 0 LIMIT 1", root=root)]
+
+
+def _write(batch: WriteBatch, pin: _Pin) -> None:
+    if (row := batch.table.by_id(pin.version)) is not None and row.content.root:
+        pin.spill.write_parts([row.content], batch)
+
+
+def _was_erased(txn: ReadTransaction, pin: _Pin) -> bool:
+    row = txn.table.by_id(pin.version)
+    return row is not None and not row.content.root and not row.was_evicted

@@ -1,0 +1,104 @@
+"""Answers the requests of a mount that only read. Paths are those of the pool; server.py has confined them."""
+
+from __future__ import annotations
+
+import errno
+from contextlib import aclosing
+from functools import partial
+from typing import Any, Final
+
+from ralnode.api.paths import check_path
+from ralnode.files.tree.access import check_not_hidden
+from ralnode.internal.extension import NodeAccess
+from ralnode.namespace.model import retention
+from ralnode.namespace.model.policy import Policies
+from ralnode.namespace.model.rows import Kind, joined
+from ralnode.namespace.query.queries import DirEntry, ReadTransaction
+from ralnode_command_mount import messages
+from ralnode_command_mount.node.attributes import entry_of_row
+from ralnode_command_mount.node.snapshots import Snapshots, change_times
+
+_PAGE_ENTRIES: Final = 500
+
+
+class Queries:
+    """The reads of one mount."""
+
+    def __init__(self, node: NodeAccess) -> None:
+        self._node = node
+        self._namespace = node.namespace
+        self._snapshots = Snapshots(node.namespace)
+
+    async def mounted_folder(self, typed: str) -> str:
+        """Return the stored spelling of the folder that a user wants to mount. It need not exist yet."""
+        folder = await self._namespace.reader.resolve(typed.strip("/"))
+        if folder:
+            check_not_hidden(folder)
+            try:
+                check_path(folder)
+            except ValueError as error:
+                raise OSError(errno.EINVAL, f"{folder[:200]!r} cannot be a folder: {error}") from None
+            await self._namespace.expander.expand_above(folder, must_exist=True)
+            found = await self._namespace.read(lambda txn: txn.stat(folder))
+            if found is not None and not found.is_folder:
+                raise OSError(errno.ENOTDIR, f"{folder} is a file, and only a folder can be mounted")
+        return folder
+
+    async def stat(self, request: messages.Stat) -> list[Any] | None:
+        if request.time_ms:
+            entry = await self._snapshots.stat(request.path, request.time_ms)
+            return None if entry is None else entry.to_wire()
+        found, is_imported = await self._namespace.read(partial(_stat, path=request.path))
+        if is_imported and await self._namespace.expander.expand_above(request.path, must_exist=True):
+            found = await self._namespace.read(lambda txn: txn.stat(request.path))
+        return None if found is None else entry_of_row(found.name, found.row).to_wire()
+
+    async def list_page(self, request: messages.List) -> list[Any]:
+        if request.time_ms:
+            entries = await self._snapshots.list_folder(request.path, request.time_ms)
+            later = [entry for name, entry in entries.items() if name >= request.start][: _PAGE_ENTRIES + 1]
+            following = later.pop().name if len(later) > _PAGE_ENTRIES else None
+            return [[entry.to_wire() for entry in later], following]
+        answer = await self._namespace.read(partial(_page, folder=request.path, start=request.start))
+        if not answer[0] and await self._namespace.expander.expand_above(joined(request.path, "-")):
+            return await self.list_page(request)
+        return answer
+
+    async def read(self, request: messages.Read) -> list[bytes]:
+        if request.offset < 0 or not 0 < request.size_bytes <= messages.LEAF_BYTES:
+            raise OSError(errno.EINVAL, "a read must cover 1 byte to one leaf")
+        async with aclosing(self._namespace.reader.content(request.root, request.offset, request.size_bytes)) as pieces:
+            return [piece async for piece in pieces]
+
+    async def space(self, request: messages.Space) -> tuple[int, int]:
+        room = await self._node.tree.room()
+        quotas = await self._namespace.read(partial(_quota_space, path=request.path))
+        return min([(room.used_bytes, room.free_bytes), *quotas], key=lambda space: space[1])
+
+    async def snapshot_times(self, folder: str) -> list[int]:
+        return await self._namespace.read(partial(change_times, folder=folder))
+
+
+def _stat(txn: ReadTransaction, path: str) -> tuple[DirEntry | None, bool]:
+    """Return the entry at a path, and whether it may lie in a folder that was imported by its CID."""
+    if (found := txn.stat(path)) is not None:
+        return found, False
+    while path := path.rpartition("/")[0]:
+        if (kind := txn.table.kind_at(path)) is not None:
+            return None, kind is Kind.DAG
+    return None, False
+
+
+def _page(txn: ReadTransaction, folder: str, start: str) -> list[Any]:
+    page = txn.page(folder, start, _PAGE_ENTRIES)
+    entries = [entry_of_row(each.name, each.row).to_wire() for each in page]
+    if len(page) < _PAGE_ENTRIES:
+        return [entries, None]
+    return [entries, page[-1].name + ("0" if page[-1].is_folder else "\x01")]  # "0" comes after "/"
+
+
+def _quota_space(txn: ReadTransaction, path: str) -> list[tuple[int, int]]:
+    """Return the used and the free bytes of each quota over a path."""
+    along = Policies(txn.table).along(path).items()
+    quotas = ((retention.usage(txn.table, folder), it["quota_bytes"]) for folder, it in along if it.get("quota_bytes"))
+    return [(usage.used_bytes, max(0, quota_bytes - usage.used_bytes)) for usage, quota_bytes in quotas]

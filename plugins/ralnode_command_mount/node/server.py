@@ -1,0 +1,189 @@
+"""Accepts the connections of mounts, checks their requests, and passes each to the class that answers it.
+
+An answer is `[errno, value]`. After a failure the value is a sentence for the mount's log.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final
+
+from ralnode.api import BadNameError, OccupiedError, PeerError, RalnodeError, StorageFullError
+from ralnode.api.paths import check_path
+from ralnode.api.policy import QuotaError
+from ralnode.control.protocol.jsonable import from_jsonable
+from ralnode.control.server import bind
+from ralnode.core.process import logs
+from ralnode.internal.extension import NodeAccess
+from ralnode.namespace.model.encodings import HIDDEN
+from ralnode.namespace.model.rows import joined
+from ralnode_command_mount import messages
+from ralnode_command_mount.frames import Frame, FrameProtocol
+from ralnode_command_mount.node.changes import Changes
+from ralnode_command_mount.node.drafts import Drafts
+from ralnode_command_mount.node.pins import Pins
+from ralnode_command_mount.node.queries import Queries
+
+_REQUESTS: Final[dict[str, type]] = {each.__name__: each for each in (*messages.QUERIES, *messages.CHANGES)}
+_REQUESTS_MAX: Final = 128
+"""The most unanswered requests of a connection. A mount sends half as many, so more are a fault of the client."""
+_CONNECTIONS_MAX: Final = 64
+_ERRNOS: Final = (
+    (QuotaError, errno.EDQUOT),
+    (StorageFullError, errno.ENOSPC),
+    (BadNameError, errno.ENAMETOOLONG),
+    (OccupiedError, errno.EEXIST),
+)
+"""The errno for each class of error, subclasses first. Any other error is EIO."""
+
+
+class MountServer:
+    """The listening socket for mounts, and their connections."""
+
+    def __init__(self, node: NodeAccess, path: Path) -> None:
+        self.node = node
+        self.connections: set[MountConnection] = set()
+        self._path = path
+        self._listener: asyncio.Server | None = None
+
+    async def listen(self) -> None:
+        """Create the socket. Raise LocalError if that fails."""
+        loop = asyncio.get_running_loop()
+        self._listener = await loop.create_unix_server(lambda: MountConnection(self), sock=bind(self._path))
+
+    async def close(self) -> None:
+        """Remove the socket and end all connections. Their staged leaves stay, for a commit after the node's restart."""
+        if self._listener is not None:
+            self._listener.close()
+        with suppress(OSError):
+            self._path.unlink()
+        await asyncio.gather(*(each.close() for each in list(self.connections)))
+
+
+class MountConnection(FrameProtocol):
+    """The connection of one mount. Its requests run concurrently; the mount orders those that depend on each other."""
+
+    def __init__(self, server: MountServer) -> None:
+        super().__init__()
+        self._server = server
+        self._hello: messages.Hello | None = None
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._cleanup: asyncio.Task[None] | None = None
+        self._drafts, self._pins = Drafts(server.node), Pins(server.node)
+        self._queries = queries = Queries(server.node)
+        changes = Changes(server.node)
+        self._handlers: dict[type, Callable[[Any], Awaitable[Any]]] = {
+            messages.Stat: queries.stat,
+            messages.List: queries.list_page,
+            messages.Space: queries.space,
+            messages.Pin: self._pins.replace,
+            messages.Make: changes.make,
+            messages.SetAttributes: changes.set_attributes,
+            messages.TouchFolder: changes.touch_folder,
+            messages.Remove: changes.remove,
+            messages.Rename: changes.rename,
+            messages.Abort: self._drafts.abort,
+        }
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        self._server.connections.add(self)
+        if len(self._server.connections) > _CONNECTIONS_MAX:
+            self.transport.abort()
+
+    def connection_lost(self, _error: Exception | None) -> None:
+        self._cleanup = self._cleanup or asyncio.create_task(self._clean_up(keeps_leaves=False))
+
+    async def close(self) -> None:
+        """End the connection because the node stops."""
+        self._cleanup = self._cleanup or asyncio.create_task(self._clean_up(keeps_leaves=True))
+        self.transport.abort()
+        for task in self._tasks:
+            task.cancel()
+        await self._cleanup
+
+    async def _clean_up(self, *, keeps_leaves: bool) -> None:
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self._drafts.close(keeps_leaves=keeps_leaves)
+        self._pins.close()
+        self._server.connections.discard(self)
+
+    def pause_writing(self) -> None:
+        self.transport.pause_reading()
+
+    def resume_writing(self) -> None:
+        self.transport.resume_reading()
+
+    def frame_received(self, frame: Frame) -> None:
+        if len(self._tasks) >= _REQUESTS_MAX:
+            raise PeerError("a mount has too many unanswered requests")
+        task = asyncio.create_task(self._answer(frame, parse_request(frame.value)))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _answer(self, frame: Frame, request: Any) -> None:
+        try:
+            result = await self._run(request, frame.data)
+        except RalnodeError as error:
+            code = next((code for kind, code in _ERRNOS if isinstance(error, kind)), errno.EIO)
+            self.send(frame.number, [code, str(error)])
+        except OSError as error:
+            self.send(frame.number, [error.errno or errno.EIO, error.strerror or ""])
+        except Exception as error:
+            logs.logger("mount").error("a mount's request hit a bug in ralnode", exc_info=error)
+            self.send(frame.number, [errno.EIO, f"this is a bug in ralnode ({error!r}); see the node's log"])
+        else:
+            is_data = isinstance(request, messages.Read)
+            self.send(frame.number, [0, None if is_data else result], result if is_data else ())
+
+    async def _run(self, request: Any, data: memoryview) -> Any:
+        if self._hello is None:
+            if not isinstance(request, messages.Hello):
+                raise OSError(errno.EPROTO, "a connection must begin with Hello")
+            self._hello = replace(request, folder=await self._queries.mounted_folder(request.folder))
+            return self._hello.folder
+        if self._hello.is_read_only and isinstance(request, messages.CHANGES):
+            raise OSError(errno.EROFS, "this mount is read-only")
+        folder = self._hello.folder
+        if paths := {
+            name: _within(folder, getattr(request, name)) for name in ("path", "new_path") if hasattr(request, name)
+        }:
+            request = replace(request, **paths)
+        match request:
+            case messages.Hello():
+                raise OSError(errno.EPROTO, "a connection cannot change its folder")
+            case messages.Read():
+                return await (self._drafts.read(request) if request.draft else self._queries.read(request))
+            case messages.SnapshotTimes():
+                return await self._queries.snapshot_times(folder)
+            case messages.Stage():
+                return await self._drafts.stage(request, data)
+            case messages.Commit():
+                return await self._drafts.commit(request, data)
+        return await self._handlers[type(request)](request)
+
+
+def parse_request(value: Any) -> Any:
+    """Return the request in a frame's JSON value, which is `[name, fields]`. Raise PeerError if it is malformed."""
+    if not (isinstance(value, list) and len(value) == 2 and isinstance(value[0], str) and value[0] in _REQUESTS):
+        raise PeerError("a mount has sent an unknown request")
+    return from_jsonable(_REQUESTS[value[0]], value[1])
+
+
+def _within(folder: str, path: str) -> str:
+    """Return the pool's path for a path in the mounted folder. Raise OSError for one that the pool cannot have."""
+    if not path:
+        return folder
+    try:
+        whole = check_path(joined(folder, path))
+    except ValueError:
+        raise OSError(errno.ENAMETOOLONG, os.strerror(errno.ENAMETOOLONG)) from None
+    if whole.startswith(HIDDEN):
+        raise OSError(errno.EPERM, f"names that begin with {HIDDEN!r} belong to ralnode itself")
+    return whole
