@@ -1,59 +1,32 @@
-"""The command `ralnode mount`, which runs in the foreground for as long as the pool is mounted.
+"""The command `ralnode mount`, which serves the pool as a file system in the foreground for as long as it is mounted.
 
-It creates an access key for the WebDAV gateway, starts rclone (rclone.py), and reports files that cannot be stored. At
-the end it waits for pending uploads, unmounts and removes the key. `--unit` prints a systemd unit instead.
+client/process.py is the file system. rclone_command.py takes over for settings and nodes that need rclone. `--unit` prints
+a systemd unit instead.
 """
 
 from __future__ import annotations
 
-import hashlib
 import os
-import re
 import signal
-import socket
 import stat
 import threading
-import time
-from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Final
 
 import typer
 
-from ralnode.api import LocalError, RalnodeError, UnavailableError, UsageError
+from ralnode.api import NotFoundError, UnavailableError, UsageError
 from ralnode.cliapi.node import NodeClient, node_client
-from ralnode.cliapi.process import notify_ready, program
-from ralnode.cliapi.terminal import clean, count, global_options
-from ralnode_command_mount.rclone import PoolMount
+from ralnode.cliapi.process import notify_ready
+from ralnode.cliapi.terminal import global_options
+from ralnode_command_mount import messages, rclone_command
+from ralnode_command_mount.client.presentation import Presentation
+from ralnode_command_mount.client.process import MountOptions, run_mount
+from ralnode_command_mount.fuse import device
+from ralnode_command_mount.unit import mount_unit
 
-_POLL_SECONDS: Final = 0.2
-_CAN_LOSE_CHANGES: Final = """\
-Warning: a writable mount can lose changes, and the program that writes gets no error.
-  - A file that is replaced and deleted at once can return with old content, so git can lose commits.
-  - An edit can undo another machine's change to that file, or mix the two versions.
-  - fsync stores nothing, so a crash can lose what was saved.
-  - If the pool is full or refuses a file, the write still succeeds, and mv deletes its source.
-Keep repositories and databases on a local disk. Store files with `ralnode add`, and mount with --read-only."""
-_UNIT: Final = """\
-[Unit]
-Description=The ralnode pool at {folder}
-After=ralnode.service
-Wants=ralnode.service
-
-[Service]
-Type=notify
-ExecStart={command}
-Restart=on-failure
-RestartSec=10s
-# It gives up by itself, later when many files wait from the last time.
-TimeoutStartSec=infinity
-# Files that the pool does not have yet are stored first. What is left then follows after the next start.
-TimeoutStopSec=5min
-KillMode=mixed
-
-[Install]
-WantedBy=multi-user.target
-"""
+_ID_MAX: Final = (1 << 32) - 2
 
 
 def command(
@@ -64,17 +37,26 @@ def command(
     all_users: Annotated[
         bool, typer.Option("--all-users", help="For root: all users can read every file there, private ones too.")
     ] = False,
+    shared: Annotated[
+        bool, typer.Option("--shared", help="For root: all users can enter, and each file's own permissions decide.")
+    ] = False,
+    uid: Annotated[
+        int | None, typer.Option(min=0, max=_ID_MAX, metavar="N", help="The owner of files that have none stored.")
+    ] = None,
+    gid: Annotated[
+        int | None, typer.Option(min=0, max=_ID_MAX, metavar="N", help="The group of files that have none stored.")
+    ] = None,
+    umask: Annotated[
+        str, typer.Option(metavar="OCTAL", help="Show all files with these permissions removed, instead of their own.")
+    ] = "",
     unit: Annotated[bool, typer.Option("--unit", help="Print a systemd unit that does this at every start.")] = False,
     for_backup: Annotated[bool, typer.Option("--for-backup", hidden=True)] = False,
 ) -> None:
     """Show the pool as a folder of this machine.
 
-    Runs until Ctrl-C. Needs rclone and fuse3. Only you can use the folder, unless root gives --all-users.
-    It has no symbolic links and no permissions of single files, and a file is stored only when it is closed.
-    Written files pass through ~/.cache/ralnode, which keeps up to 1 GiB of those that the pool already has.
-
-    Without --read-only it can lose changes, and the program that writes gets no error. Keep repositories and databases on a
-    local disk, and store files with `ralnode add`.
+    Runs until Ctrl-C, and needs fuse3. Only you can use the folder, unless root gives --all-users or --shared.
+    A file is in the pool when a program has closed or synced it; if the pool refuses it, the program gets the error.
+    Permissions, owners, dates and symbolic links are kept, but there are no hard links. Earlier states are in .snapshots.
 
     \b
     Examples:
@@ -83,81 +65,77 @@ def command(
       ralnode mount /mnt/pool --unit | sudo tee /etc/systemd/system/ralnode-mount.service
     """
     target = target.absolute()
-    if not read_only:
-        typer.echo(_CAN_LOSE_CHANGES, err=True)
+    if sum((all_users, shared, bool(umask))) > 1:
+        raise UsageError("give only one of --all-users, --shared and --umask. Nothing was changed")
+    presentation = Presentation(
+        _number(uid, "RCLONE_UID", os.geteuid()),
+        _number(gid, "RCLONE_GID", os.getegid()),
+        _umask(umask or ("" if shared else os.environ.get("RCLONE_UMASK", ""))),
+        is_readable_by_all=all_users,
+        is_shared=shared,
+    )
     if unit:
-        options = global_options(ctx)
-        arguments = [
-            "mount",
-            str(target),
-            *(["--folder", folder] if folder else []),
-            *(["--read-only"] if read_only else []),
-            *(["--all-users"] if all_users else []),
-            *(["--for-backup"] if for_backup else []),
-            *(["--node", options.node] if options.node else []),
-            *(["--socket", str(options.socket.absolute())] if options.socket else []),
-            *(["--config", str(options.config.absolute())] if options.config else []),
-        ]
-        typer.echo(_UNIT.format(folder=target, command=" ".join(map(_quoted, [*program(), *arguments]))), nl=False)
+        flags = {"--read-only": read_only, "--all-users": all_users, "--shared": shared, "--for-backup": for_backup}
+        values = {"--folder": folder or None, "--uid": uid, "--gid": gid, "--umask": umask or None}
+        arguments = [word for name, value in values.items() if value is not None for word in (name, str(value))]
+        arguments += [name for name, is_given in flags.items() if is_given]
+        typer.echo(mount_unit(target, arguments, global_options(ctx)), nl=False)
         return
-    if all_users and os.geteuid() != 0:
+    if (all_users or shared) and os.geteuid() != 0:
         raise UsageError("only root can mount for all users. Nothing was changed. Run it with sudo")
-    for each in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(each, signal.default_int_handler)
-    mount = PoolMount(target, os.environ, folder, is_read_only=read_only, is_for_all=all_users)
-    mount.prepare()
-    for name, place in mount.set_aside_unfinished():
-        text = f"The last mount ended in the middle of a change to {name}, so the pool does not have that change."
-        typer.echo(clean(f"{text} What was written is in {place}; the rest of that file may be zeros."), err=True)
-    client, key = node_client(ctx), _key_name(target)
-    try:
-        fields = _new_key(client, key, folder, "read" if read_only else "write")
-        mount.start(fields["Address"], fields["User name"], fields["Password"], is_for_backup=for_backup)
-        notify_ready()
-        if for_backup:
-            threading.Thread(target=_end_with_input, name="the backup's end", daemon=True).start()
-        else:
-            typer.echo(f"The pool is at {target}. Press Ctrl-C to unmount it.", err=True)
-        _run(mount)
-    except KeyboardInterrupt:
-        pass
-    finally:
-        mount.stop()
-        with suppress(RalnodeError):  # the node has ended first: the next mount replaces the key
-            client.command("token", {"action": "remove", "name": key})
-    if unsaved := mount.unsaved():
-        raise LocalError(
-            f"the pool does not have {count(len(unsaved), 'file')} yet, such as {clean(unsaved[0])}. They are in {mount.files}. "
-            "Run the same command again to store them"
-        )
-
-
-def _run(mount: PoolMount) -> None:
-    """Report failed uploads until an interrupt. Then wait for the other pending uploads, or for a second interrupt."""
-    failed: set[str] = set()
-
-    def poll_failures() -> None:
-        time.sleep(_POLL_SECONDS)
-        for name, reason in mount.new_failures().items():
-            if name not in failed:
-                failed.add(name)
-                typer.echo(clean(f"{name} is not in the pool yet: {reason}"), err=True)
-
-    try:
-        while mount.is_running:
-            poll_failures()
-            if failed:
-                failed.intersection_update(mount.unsaved())
-    except KeyboardInterrupt:
-        poll_failures()  # until rclone has noted what was closed just now
-        if waiting := set(mount.unsaved()) - failed:
-            typer.echo(
-                f"Storing {count(len(waiting), 'file')} first. Press Ctrl-C again to do that next time.", err=True
-            )
-        while mount.is_running and set(mount.unsaved()) - failed:
-            poll_failures()
+    options = MountOptions(
+        target, folder, read_only, presentation, allows_others=os.geteuid() == 0, checks_permissions=not for_backup
+    )
+    client = node_client(ctx)
+    device.fusermount()
+    on_ready = partial(_announce, target, is_for_backup=for_backup)
+    if reason := rclone_command.setting_that_needs_rclone(os.environ) or _reason_against_node(client):
+        rclone_command.run(client, options, reason, on_ready)
         return
-    raise LocalError("rclone has ended by itself, and the pool is not mounted any more. Run the same command again")
+    rclone_command.store_old_cache(client, options)
+    device.prepare_mount_point(target)
+    run_mount(options, partial(_find_socket, client), on_ready)
+
+
+def _number(given: int | None, variable: str, default: int) -> int:
+    """Return the id from an option, or else from the variable that rclone would have read."""
+    if given is not None or not (text := os.environ.get(variable)):
+        return default if given is None else given
+    if not (text.isascii() and text.isdigit() and int(text) <= _ID_MAX):
+        raise UsageError(f"{variable} must be the number of a user or group, not {text!r}. Nothing was changed")
+    return int(text)
+
+
+def _umask(text: str) -> int | None:
+    if text and not (set(text) <= set("01234567") and int(text, 8) <= 0o777):
+        raise UsageError(f"a umask is an octal number such as 022, not {text!r}. Nothing was changed")
+    return int(text, 8) if text else None
+
+
+def _find_socket(client: NodeClient) -> Path:
+    """Make the node listen for mounts, and return the path of that socket. Raise RalnodeError."""
+    version = client.post(messages.SOCKET_ROUTE, {}, {})["version"]
+    if version != messages.VERSION:
+        raise UnavailableError("the node and this mount are of different releases. Restart the older one")
+    control = client.socket_path()
+    return control.with_name(control.name + messages.SOCKET_SUFFIX)
+
+
+def _reason_against_node(client: NodeClient) -> str:
+    """Return why the node cannot serve a mount, or "". Raise RalnodeError if it cannot be reached."""
+    try:
+        _find_socket(client)
+    except NotFoundError:
+        return "the node is of an earlier release"
+    return ""
+
+
+def _announce(target: Path, *, is_for_backup: bool) -> None:
+    notify_ready()
+    if is_for_backup:
+        threading.Thread(target=_end_with_input, name="the backup's end", daemon=True).start()
+    else:
+        typer.echo(f"The pool is at {target}. Press Ctrl-C to unmount it.", err=True)
 
 
 def _end_with_input() -> None:
@@ -165,29 +143,3 @@ def _end_with_input() -> None:
     if stat.S_ISFIFO(os.fstat(0).st_mode):
         os.read(0, 1)
         os.kill(os.getpid(), signal.SIGTERM)
-
-
-def _new_key(client: NodeClient, name: str, folder: str, scope: str) -> dict[str, str]:
-    """Create an access key, replacing one that a killed mount left, and return its WebDAV sign-in. Raises
-    RalnodeError.
-    """
-    if any(token["name"] == name for token in client.command("token")["tokens"]):
-        client.command("token", {"action": "remove", "name": name})
-    params = {"action": "add", "name": name, "scopes": [scope], "folder": folder}
-    for each in client.command("token", params)["sign_in"]:
-        if "Password" in each["fields"]:
-            return dict(each["fields"])
-    raise UnavailableError('this node has no WebDAV: add "webdav" to [use] gateway in its configuration')
-
-
-def _key_name(target: Path) -> str:
-    """Return a key name that shows the machine and the folder. A hash distinguishes `/mnt/a-b` from `/mnt/a/b`."""
-    name = f"mount-{socket.gethostname()}{target}"
-    return f"{re.sub(r'[^A-Za-z0-9.]+', '-', name)[:55]}-{hashlib.sha256(os.fsencode(name)).hexdigest()[:8]}"
-
-
-def _quoted(word: str) -> str:
-    """Quote a word for a systemd unit's ExecStart."""
-    for each in ("\\", '"', "%", "$"):
-        word = word.replace(each, ("\\" if each in '"\\' else each) + each)
-    return f'"{word}"' if re.search(r"[\s'\"\\;]", word) else word

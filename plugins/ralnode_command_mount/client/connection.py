@@ -1,0 +1,152 @@
+"""The mount's connection to its node. It outlives a restart of the node: requests wait, and are then sent again."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import logging
+import os
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from itertools import count
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from ralnode.api import PeerError, RalnodeError
+from ralnode.control.protocol.jsonable import to_jsonable
+from ralnode_command_mount import messages
+from ralnode_command_mount.frames import Data, Frame, FrameProtocol
+
+WAIT_SECONDS_MAX: Final = 60.0
+"""The time for which a request waits for a node that is away or silent, before it fails with EIO."""
+_RETRY_SECONDS: Final = 0.2
+_REQUESTS_MAX: Final = 64
+_LOGGED_ERRNOS: Final = (errno.EIO, errno.ENOSPC, errno.EDQUOT, errno.ENFILE)
+"""The errors whose reason a user needs. A program shows only the errno."""
+log = logging.getLogger("ralnode.mount")
+
+
+class Reply(NamedTuple):
+    value: Any
+    data: memoryview
+
+
+class _Link(FrameProtocol):
+    """One connection. When it ends, its unanswered requests fail with ConnectionError."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.heard_at = time.monotonic()
+        """The time of the last answer, or of the request that ended an idle period."""
+        self.waiting: dict[int, asyncio.Future[Frame]] = {}
+        self._numbers = count()
+
+    async def request(self, message: Any, data: Sequence[Data] = ()) -> Reply:
+        if self.transport.is_closing():
+            raise ConnectionError
+        if not self.waiting:
+            self.heard_at = time.monotonic()
+        number = next(self._numbers) & 0xFFFF_FFFF
+        answered = self.waiting[number] = asyncio.get_running_loop().create_future()
+        self.send(number, [type(message).__name__, to_jsonable(message)], data)
+        frame = await answered
+        code, value = frame.value
+        if code:
+            raise NodeRefusal(code, value)
+        return Reply(value, frame.data)
+
+    def frame_received(self, frame: Frame) -> None:
+        match frame.value:
+            case [int(code), _] if 0 <= code < 512 and frame.number in self.waiting:
+                self.heard_at = time.monotonic()
+                if not (answered := self.waiting.pop(frame.number)).done():
+                    answered.set_result(frame)
+            case _:
+                raise PeerError("the node has sent a malformed answer")
+
+    def connection_lost(self, _error: Exception | None) -> None:
+        while self.waiting:
+            if not (answered := self.waiting.popitem()[1]).done():
+                answered.set_exception(ConnectionError())
+
+
+class NodeRefusal(OSError):  # noqa: N818 - the node has answered; nothing is broken
+    """The node's answer that a request has failed. Unlike OSError, its class does not depend on the errno."""
+
+
+class NodeConnection:
+    """Sends the requests of one mount. `find_socket` blocks, and returns the socket's path or raises RalnodeError."""
+
+    def __init__(self, find_socket: Callable[[], Path], hello: messages.Hello) -> None:
+        self.folder = hello.folder
+        """The mounted folder. Once connected, it has the spelling that the pool stores."""
+        self._find_socket = find_socket
+        self._hello = hello
+        self._link: _Link | None = None
+        self._connecting = asyncio.Lock()
+        self._slots = asyncio.Semaphore(_REQUESTS_MAX)
+        self._last_logged = ""
+
+    @property
+    def is_connected(self) -> bool:
+        return self._link is not None and not self._link.transport.is_closing()
+
+    async def connect(self) -> _Link:
+        """Return the open connection, or make one attempt to open it. Raise OSError or RalnodeError."""
+        async with self._connecting:
+            if self._link is None or self._link.transport.is_closing():
+                async with asyncio.timeout(WAIT_SECONDS_MAX):
+                    path = await asyncio.to_thread(self._find_socket)
+                    _, link = await asyncio.get_running_loop().create_unix_connection(_Link, str(path))
+                    try:
+                        self.folder = (await link.request(self._hello)).value
+                    except BaseException:
+                        link.transport.abort()
+                        raise
+                self._link = link
+            return self._link
+
+    async def ask(self, message: Any, data: Sequence[Data] = ()) -> Reply:
+        """Send a request and return its answer. Raise OSError if it fails, or if the node stays away."""
+        deadline = None
+        async with self._slots:
+            while True:
+                link = self._link
+                try:
+                    if link is None or link.transport.is_closing():
+                        link, deadline = None, deadline or time.monotonic() + WAIT_SECONDS_MAX
+                        async with asyncio.timeout(deadline - time.monotonic()):
+                            link = await self.connect()
+                    return await link.request(message, data)
+                except NodeRefusal as refusal:
+                    if refusal.errno in _LOGGED_ERRNOS:
+                        self._log(f"{getattr(message, 'path', 'a file')}: {refusal.strerror}")
+                    raise
+                except (OSError, RalnodeError):
+                    deadline = (
+                        deadline
+                        or (link.heard_at if link and self._is_silent(link) else time.monotonic()) + WAIT_SECONDS_MAX
+                    )
+                    if time.monotonic() >= deadline:
+                        self._log("the node does not answer. See: ralnode status")
+                        raise OSError(errno.EIO, os.strerror(errno.EIO)) from None
+                if link is not None and hasattr(message, "is_repeated"):
+                    message = replace(message, is_repeated=True)
+                await asyncio.sleep(_RETRY_SECONDS)
+
+    def drop_if_silent(self) -> None:
+        """End the connection if the node has answered nothing for too long. Call this regularly, and send a cheap request
+        now and then, so that one slow request does not look like silence.
+        """
+        if self._link is not None and self._link.waiting and self._is_silent(self._link):
+            self._link.transport.abort()
+
+    @staticmethod
+    def _is_silent(link: _Link) -> bool:
+        return time.monotonic() - link.heard_at > WAIT_SECONDS_MAX
+
+    def _log(self, text: str) -> None:
+        if text != self._last_logged:
+            self._last_logged = text
+            log.warning("%s", text)

@@ -1,0 +1,281 @@
+"""The files and folders that the kernel knows, as a tree of `Inode`s.
+
+The kernel keeps pages and a size for each inode. So an inode stands for one *version* of a file, together with the edits
+made to it here. A version from elsewhere gets a new inode, and the old one is *superseded*: programs that have it open
+keep their version. `st_ino` is a hash of the path, and so stays the same across versions and mounts.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import hashlib
+import os
+import stat
+import time
+from collections import Counter
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from itertools import count, islice
+from typing import TYPE_CHECKING, Final
+
+from ralnode.api.filenames import unescape_name
+from ralnode_command_mount.fuse.abi import ROOT_ID
+from ralnode_command_mount.messages import Attributes, Entry
+
+if TYPE_CHECKING:
+    from ralnode_command_mount.client.content import EditedContent
+
+CACHE_SECONDS: Final = 1
+"""The time for which the kernel and the mount trust a name and its attributes. Opening a file always asks the node."""
+SNAPSHOT_LIST: Final = -1
+"""The `time_ms` of the folder `.snapshots`."""
+_INODES_MAX: Final = 100_000
+"""The number of inodes above which the kernel is asked to drop the oldest. Each takes about 800 bytes here."""
+_DROPPED_AT_ONCE: Final = 10_000
+
+
+def refusal(code: int) -> OSError:
+    """Return the error with which a handler refuses a request."""
+    return OSError(code, os.strerror(code))
+
+
+class Edits:
+    """The state of an inode that this mount has opened or changed."""
+
+    __slots__ = ("content", "created_at", "has_unstored_time", "lock", "open_count", "transient", "transient_since")
+
+    def __init__(self) -> None:
+        self.lock = asyncio.Lock()
+        """Held by whoever changes the inode, or reads its edited content. Take it before the `PathLock`."""
+        self.content: EditedContent | None = None
+        """The changes that are not committed yet, if there are any."""
+        self.has_unstored_time = False
+        """Whether a folder's modification time is newer here than in the pool; see folder_times.py."""
+        self.open_count = 0
+        self.created_at = float("-inf")
+        """The monotonic time at which this mount created the file."""
+        self.transient: tuple[str, ...] = ()
+        """The versions that the next change may thin out; see node/history.py."""
+        self.transient_since = 0.0
+
+
+class Inode:
+    """A file, folder, link or special file that the kernel knows by `id`."""
+
+    __slots__ = (
+        "atime_ns",
+        "changed_at",
+        "checked_at",
+        "children",
+        "edits",
+        "entry",
+        "id",
+        "ino",
+        "is_unlinked",
+        "lookup_count",
+        "parent",
+        "time_ms",
+    )
+
+    def __init__(self, inode_id: int, ino: int, parent: Inode | None, entry: Entry, time_ms: int) -> None:
+        self.id = inode_id
+        self.ino = ino
+        self.parent = parent
+        self.entry = entry
+        """The name and attributes, including changes that are not committed yet."""
+        self.time_ms = time_ms
+        """0 for the present, the time of a snapshot within it, or `SNAPSHOT_LIST`."""
+        self.children: dict[str, Inode] | None = {} if entry.attributes.is_folder else None
+        """The current inodes in a folder, by name."""
+        self.lookup_count = 0
+        self.is_unlinked = False
+        self.atime_ns: int | None = None
+        """An access time that a program has set. It is not stored."""
+        self.edits: Edits | None = None
+        self.changed_at = 0.0
+        """The monotonic time of the last change here, to the inode or to an entry in it. Older answers are outdated."""
+        self.checked_at = 0.0
+        """The monotonic time of the last request whose answer confirmed `entry`."""
+
+    @property
+    def is_current(self) -> bool:
+        """Tell whether its name still leads to this inode, which is neither superseded nor unlinked."""
+        return self.parent is None or (self.parent.children or {}).get(self.entry.name) is self
+
+    @property
+    def has_local_changes(self) -> bool:
+        """Tell whether a change is uncommitted or in progress, so that the node's answers do not apply."""
+        return self.edits is not None and (self.edits.content is not None or self.edits.lock.locked())
+
+    def editable(self) -> Edits:
+        """Return the inode's `edits`, creating them if necessary."""
+        if self.edits is None:
+            self.edits = Edits()
+        return self.edits
+
+    def path(self, name: str = "") -> str:
+        """Return the path within the mounted folder or its snapshot, of this inode or of a name in it."""
+        names, inode = [name] if name else [], self
+        while inode.parent is not None and inode.parent.time_ms == inode.time_ms:
+            names.append(inode.entry.name)
+            inode = inode.parent
+        return "/".join(reversed(names))
+
+    def note_change(self) -> None:
+        """Record a change here, so that answers which were requested before it are not applied."""
+        self.changed_at = self.checked_at = time.monotonic()
+        if self.parent is not None:
+            self.parent.changed_at = self.changed_at
+
+
+class PathLock:
+    """Keeps a rename from changing a path while a request with that path is on its way. Renames go first."""
+
+    def __init__(self) -> None:
+        self._renames = asyncio.Lock()
+        self._user_count = 0
+        self._is_unused = asyncio.Event()
+        self._is_unused.set()
+
+    async def __aenter__(self) -> None:
+        """Hold the lock together with others, for one request. This must not be nested."""
+        if self._renames.locked():
+            async with self._renames:
+                pass
+        self._user_count += 1
+        self._is_unused.clear()
+
+    async def __aexit__(self, *_: object) -> None:
+        self._user_count -= 1
+        if not self._user_count:
+            self._is_unused.set()
+
+    @asynccontextmanager
+    async def exclusive(self) -> AsyncIterator[None]:
+        """Hold the lock alone."""
+        async with self._renames:
+            while self._user_count:
+                await self._is_unused.wait()
+            yield
+
+
+class Inodes:
+    """The table of inodes. `invalidate` asks the kernel to drop a name, given the id of its folder."""
+
+    def __init__(self, invalidate: Callable[[int, bytes], None]) -> None:
+        self.top = Inode(ROOT_ID, ROOT_ID, None, Entry("", Attributes(stat.S_IFDIR | 0o700, 0)), 0)
+        self.paths = PathLock()
+        self._by_id = {ROOT_ID: self.top}
+        self._ids = count(ROOT_ID + 1)
+        self._displaced: dict[int, int] = {}
+        """The `ino` of each inode that has left the path from which it was computed, by the inode's id."""
+        self._displaced_inos: Counter[int] = Counter()
+        self._invalidate = invalidate
+        self._added_count = 0
+
+    def __getitem__(self, inode_id: int) -> Inode:
+        try:
+            return self._by_id[inode_id]
+        except KeyError:
+            raise refusal(errno.ESTALE) from None
+
+    def ino_for(self, parent: Inode, name: str) -> int:
+        """Return the `st_ino` for a name. It is salted while a renamed or unlinked file still has the plain one."""
+        text = f"{parent.time_ms}/{parent.path(name)}".encode()
+        while True:
+            ino = int.from_bytes(hashlib.blake2b(text, digest_size=8).digest()) >> 1
+            if ino > ROOT_ID and ino not in self._displaced_inos:
+                return ino
+            text += b"\0"
+
+    def add(self, parent: Inode, entry: Entry, time_ms: int | None = None) -> Inode:
+        """Create the inode for an entry. One that had its name is superseded, and passes on its `st_ino`."""
+        assert parent.children is not None
+        before = parent.children.get(entry.name)
+        is_same_type = before is not None and _file_type(before.entry) == _file_type(entry)
+        ino = before.ino if before is not None and is_same_type else self.ino_for(parent, entry.name)
+        inode = Inode(next(self._ids), ino, parent, entry, parent.time_ms if time_ms is None else time_ms)
+        parent.children[entry.name] = self._by_id[inode.id] = inode
+        if ino in self._displaced_inos:
+            self._displace(inode)
+        self._added_count += 1
+        if self._added_count % _DROPPED_AT_ONCE == 0 and len(self._by_id) > _INODES_MAX:
+            self._drop_oldest()
+        return inode
+
+    def adopt(self, parent: Inode, entry: Entry, asked_at: float) -> Inode:
+        """Return the inode for an entry with which the node has answered a request of the time `asked_at`."""
+        known = (parent.children or {}).get(entry.name)
+        if known is not None and (known.has_local_changes or known.changed_at > asked_at):
+            return known
+        if known is not None and known.edits is not None and known.edits.has_unstored_time:
+            entry = entry._replace(attributes=replace(entry.attributes, mtime_ns=known.entry.attributes.mtime_ns))
+        if known is None or not is_same_version(known.entry, entry):
+            known = self.add(parent, entry)
+        elif known.entry.attributes != entry.attributes or entry.ctime_ns > known.entry.ctime_ns + 1_000_000_000:
+            known.entry = entry  # otherwise the time of the change stays as programs here have seen it
+        known.checked_at = asked_at
+        return known
+
+    def supersede(self, inode: Inode) -> None:
+        """Take an inode's name away, so that the next lookup finds what the pool has there."""
+        if inode.parent is not None and inode.parent.children is not None and inode.is_current:
+            del inode.parent.children[inode.entry.name]
+
+    def unlink(self, inode: Inode) -> None:
+        """Record that an inode was deleted through this mount."""
+        self.supersede(inode)
+        self._displace(inode)
+        inode.is_unlinked = True
+
+    def move(self, inode: Inode, parent: Inode, name: str) -> None:
+        """Record that an inode was renamed through this mount. It keeps its `st_ino` while the kernel knows it."""
+        assert parent.children is not None
+        self.supersede(inode)
+        inode.parent, inode.entry = parent, inode.entry._replace(name=name)
+        parent.children[name] = inode
+        below = [inode]
+        while below:
+            self._displace(each := below.pop())
+            below += (each.children or {}).values()
+
+    def _displace(self, inode: Inode) -> None:
+        if inode.id not in self._displaced and inode.id in self._by_id:
+            self._displaced[inode.id] = inode.ino
+            self._displaced_inos[inode.ino] += 1
+
+    def forget(self, inode_id: int, lookup_count: int) -> None:
+        """Subtract lookups that the kernel has forgotten, and drop the inode with the last one."""
+        if (inode := self._by_id.get(inode_id)) is None or inode is self.top:
+            return
+        inode.lookup_count -= lookup_count
+        if inode.lookup_count <= 0:
+            del self._by_id[inode_id]
+            self.supersede(inode)
+            if (ino := self._displaced.pop(inode_id, None)) is not None:
+                self._displaced_inos[ino] -= 1
+                if not self._displaced_inos[ino]:
+                    del self._displaced_inos[ino]
+
+    def _drop_oldest(self) -> None:
+        """Ask the kernel to forget the oldest files. It would otherwise keep them until the machine's memory is full."""
+        files = (each for each in self._by_id.values() if each.children is None and each.is_current)
+        unused = (each for each in files if each.edits is None or not each.edits.open_count)
+        for inode in islice(unused, min(2 * _DROPPED_AT_ONCE, len(self._by_id) - _INODES_MAX + _DROPPED_AT_ONCE)):
+            assert inode.parent is not None
+            self._invalidate(inode.parent.id, unescape_name(inode.entry.name))
+
+
+def is_same_version(one: Entry, other: Entry) -> bool:
+    """Tell whether two entries have the same type and content, so that one inode can stand for both."""
+    return (one.root, _file_type(one), one.attributes.target) == (
+        other.root,
+        _file_type(other),
+        other.attributes.target,
+    )
+
+
+def _file_type(entry: Entry) -> int:
+    return stat.S_IFMT(entry.attributes.mode)

@@ -1,0 +1,98 @@
+"""The handlers that list folders. A listing holds one page of its folder at a time, and gives the kernel the attributes
+along with the names.
+"""
+
+from __future__ import annotations
+
+import errno
+import stat
+import time
+from collections.abc import Sequence
+from itertools import count
+
+from ralnode.api.filenames import unescape_name
+from ralnode_command_mount import messages
+from ralnode_command_mount.client import snapshots
+from ralnode_command_mount.client.connection import NodeConnection
+from ralnode_command_mount.client.inodes import CACHE_SECONDS, SNAPSHOT_LIST, Inode, Inodes, refusal
+from ralnode_command_mount.client.presentation import Presentation
+from ralnode_command_mount.fuse import abi
+from ralnode_command_mount.fuse.abi import Request
+from ralnode_command_mount.messages import Attributes, Entry
+
+_DOTS = [Entry(name, Attributes(stat.S_IFDIR, 0)) for name in (".", "..")]
+
+
+class _Listing:
+    """One pass through a folder. Offsets count entries, and `page` begins at `page_offset`."""
+
+    def __init__(self, folder: Inode) -> None:
+        edited = (each for each in (folder.children or {}).values() if each.edits and each.edits.content)
+        self.uncommitted = {each.entry.name: each.entry for each in edited}
+        """The files with uncommitted content, which the node may not know. They are listed first."""
+        self.page: Sequence[Entry] = []
+        self.page_offset = 0
+        self.asked_at = 0.0
+        self.next_start: str | None = ""
+
+
+class ListingHandlers:
+    """The handlers for open folders. The kernel orders the requests of one handle."""
+
+    def __init__(self, node: NodeConnection, inodes: Inodes, presentation: Presentation) -> None:
+        self._node = node
+        self._inodes = inodes
+        self._presentation = presentation
+        self._listings: dict[int, _Listing] = {}
+        self._handles = count(1)
+
+    def opendir(self, _request: Request) -> bytes:
+        return abi.OPEN_OUT.pack(next(self._handles), 0)
+
+    def releasedir(self, _request: Request, handle: int) -> None:
+        self._listings.pop(handle, None)
+
+    def fsyncdir(self, _request: Request) -> None:
+        """Do nothing: every change of a name was durable when it was answered."""
+
+    async def readdirplus(self, request: Request, handle: int, offset: int, size_max: int) -> bytes:
+        folder, listing = self._inodes[request.inode_id], self._listings.get(handle)
+        if folder.children is None:
+            raise refusal(errno.ENOTDIR)
+        if listing is None or not offset or offset < listing.page_offset:
+            listing = self._listings[handle] = _Listing(folder)
+        while offset >= listing.page_offset + len(listing.page) and listing.next_start is not None:
+            await self._turn_page(folder, listing)
+        is_fresh = folder.changed_at < listing.asked_at > time.monotonic() - CACHE_SECONDS
+        records: list[bytes] = []
+        for next_offset, entry in enumerate(listing.page[offset - listing.page_offset :], offset + 1):
+            name = unescape_name(entry.name)
+            if (size_max := size_max - abi.directory_entry_bytes(name)) < 0:
+                break
+            if is_fresh and folder.time_ms != SNAPSHOT_LIST and entry.name not in (".", ".."):
+                inode = self._inodes.adopt(folder, entry, listing.asked_at)
+                attributes, ino = self._presentation.entry_out(inode), inode.ino
+            else:
+                attributes, ino = abi.NO_ENTRY, self._ino(folder, entry.name)
+            records.append(abi.directory_entry(attributes, ino, next_offset, entry.attributes.mode, name))
+        return b"".join(records)
+
+    def _ino(self, folder: Inode, name: str) -> int:
+        known = {".": folder, "..": folder.parent or folder}.get(name) or (folder.children or {}).get(name)
+        return known.ino if known is not None else self._inodes.ino_for(folder, name)
+
+    async def _turn_page(self, folder: Inode, listing: _Listing) -> None:
+        start, first = (
+            listing.next_start or "",
+            [*_DOTS, *listing.uncommitted.values()] if not listing.next_start else [],
+        )
+        async with self._inodes.paths:
+            asked_at = time.monotonic()
+            if folder.time_ms == SNAPSHOT_LIST:
+                entries, next_start = await snapshots.list_entries(self._node), None
+            else:
+                page, next_start = (await self._node.ask(messages.List(folder.path(), start, folder.time_ms))).value
+                entries = [Entry.from_wire(each) for each in page if each[0] not in listing.uncommitted]
+        listing.page_offset += len(listing.page)
+        listing.page, listing.next_start = [*first, *entries], next_start
+        listing.asked_at = 0.0 if first[2:] else asked_at  # the entries of uncommitted files may be outdated by now

@@ -1,0 +1,149 @@
+"""The handlers for attributes, extended attributes and free space."""
+
+from __future__ import annotations
+
+import base64
+import errno
+import os
+import stat
+import time
+from collections.abc import Coroutine
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+from ralnode.api.limits import FILE_NAME_BYTES_MAX
+from ralnode_command_mount import messages
+from ralnode_command_mount.client.connection import NodeConnection
+from ralnode_command_mount.client.editor import Editor
+from ralnode_command_mount.client.inodes import CACHE_SECONDS, Inode, Inodes, refusal
+from ralnode_command_mount.client.names import NameHandlers
+from ralnode_command_mount.client.presentation import Presentation
+from ralnode_command_mount.fuse import abi
+from ralnode_command_mount.fuse.abi import Request
+
+_XATTR_PREFIX: Final = b"user."
+_XATTR_BYTES_MAX: Final = 1750
+"""The room for a file's encoded extended attributes, within the 2 KiB of facts that every release accepts."""
+_XATTR_OVERHEAD_BYTES: Final = 20
+_BLOCK_BYTES: Final = 4096
+_FILES_SHOWN: Final = 1 << 32
+"""The number of free inodes that `df -i` shows. Some programs refuse to write where there are none."""
+
+
+@dataclass(frozen=True, slots=True)
+class MetadataHandlers:
+    """The handlers for metadata. The kernel has checked permissions."""
+
+    node: NodeConnection
+    inodes: Inodes
+    editor: Editor
+    names: NameHandlers
+    presentation: Presentation
+
+    def getattr(self, request: Request) -> bytes | Coroutine[Any, Any, bytes]:
+        """Answer from memory, since the kernel looks a name up again before it asks. Only a working directory is
+        reached without its name, so a folder is checked here.
+        """
+        inode = self.inodes[request.inode_id]
+        is_due = (
+            inode.children is not None and not inode.time_ms and time.monotonic() - inode.checked_at > CACHE_SECONDS
+        )
+        return self._checked_attributes(inode) if is_due and inode.is_current else self.presentation.attr_out(inode)
+
+    async def _checked_attributes(self, folder: Inode) -> bytes:
+        if folder.parent is not None:
+            await self.names.find(folder.parent, folder.entry.name)
+        return self.presentation.attr_out(folder)
+
+    async def setattr(self, request: Request, valid: int, size_bytes: int, *values: int) -> bytes:
+        atime, mtime, atime_rest, mtime_rest, mode, uid, gid = values
+        inode, now_ns = self._writable(request), time.time_ns()
+        async with (edits := inode.editable()).lock:
+            is_by_name = bool(valid & abi.SET_SIZE) and not valid & abi.SET_HANDLE
+            if valid & abi.SET_SIZE:
+                if is_by_name:
+                    edits.transient = ()
+                await self.editor.truncate(inode, size_bytes)
+            attributes = self.presentation.owned(
+                inode.entry.attributes, uid if valid & abi.SET_UID else None, gid if valid & abi.SET_GID else None
+            )
+            if valid & abi.SET_MODE:
+                attributes = replace(attributes, mode=stat.S_IFMT(attributes.mode) | stat.S_IMODE(mode))
+            if valid & abi.SET_MTIME:
+                mtime_ns = now_ns if valid & abi.SET_MTIME_NOW else mtime * 1_000_000_000 + mtime_rest
+                attributes = replace(attributes, mtime_ns=mtime_ns)
+            elif not inode.entry.ctime_ns:
+                attributes = replace(attributes, mtime_ns=self.presentation.started_ns)
+            if attributes != inode.entry.attributes:
+                await self.editor.set_attributes(inode, attributes)
+            inode.entry = inode.entry._replace(ctime_ns=now_ns)
+            if valid & abi.SET_ATIME:
+                inode.atime_ns = now_ns if valid & abi.SET_ATIME_NOW else atime * 1_000_000_000 + atime_rest
+            if is_by_name or not edits.open_count:  # no `close` will follow
+                await self.editor.commit_unopened(inode)
+        return self.presentation.attr_out(inode)
+
+    def _writable(self, request: Request) -> Inode:
+        if (inode := self.inodes[request.inode_id]).time_ms:
+            raise refusal(errno.EROFS)
+        return inode
+
+    def getxattr(self, request: Request, size_max: int, name: bytes) -> bytes:
+        xattrs = self.inodes[request.inode_id].entry.attributes.xattrs
+        if (value := xattrs.get(_xattr_name(name))) is None:
+            raise refusal(errno.ENODATA)
+        try:
+            return _fitted(base64.b64decode(value), size_max)
+        except ValueError:
+            raise refusal(errno.EIO) from None
+
+    def listxattr(self, request: Request, size_max: int) -> bytes:
+        names = (name.encode("latin-1", "replace") for name in self.inodes[request.inode_id].entry.attributes.xattrs)
+        return _fitted(b"".join(name + b"\0" for name in names if name.startswith(_XATTR_PREFIX)), size_max)
+
+    async def setxattr(self, request: Request, flags: int, raw_name: bytes, value: bytes) -> None:
+        await self._change_xattr(request, _xattr_name(raw_name), base64.b64encode(value).decode(), flags)
+
+    async def removexattr(self, request: Request, raw_name: bytes) -> None:
+        await self._change_xattr(request, _xattr_name(raw_name), None, os.XATTR_REPLACE)
+
+    async def _change_xattr(self, request: Request, name: str, value: str | None, flags: int) -> None:
+        inode = self._writable(request)
+        async with inode.editable().lock:
+            xattrs = dict(inode.entry.attributes.xattrs)
+            if flags & (os.XATTR_CREATE if name in xattrs else os.XATTR_REPLACE):
+                raise refusal(errno.EEXIST if name in xattrs else errno.ENODATA)
+            if value is None:
+                del xattrs[name]
+            else:
+                xattrs[name] = value
+                if (
+                    sum(len(each.encode()) + len(text) + _XATTR_OVERHEAD_BYTES for each, text in xattrs.items())
+                    > _XATTR_BYTES_MAX
+                ):
+                    raise refusal(errno.ENOSPC)
+            if xattrs != inode.entry.attributes.xattrs:
+                await self.editor.set_attributes(inode, replace(inode.entry.attributes, xattrs=xattrs))
+
+    async def statfs(self, request: Request) -> bytes:
+        async with self.inodes.paths:
+            used_bytes, free_bytes = (await self.node.ask(messages.Space(self.inodes[request.inode_id].path()))).value
+        total, free = (used_bytes + free_bytes) // _BLOCK_BYTES, free_bytes // _BLOCK_BYTES
+        sizes = (_BLOCK_BYTES, FILE_NAME_BYTES_MAX, _BLOCK_BYTES)
+        return abi.STATFS_OUT.pack(total, free, free, _FILES_SHOWN, _FILES_SHOWN, *sizes)
+
+
+def _xattr_name(raw: bytes) -> str:
+    """Return the name of an extended attribute as text. Refuse ACLs, capabilities and the other namespaces."""
+    if not raw.startswith(_XATTR_PREFIX):
+        raise refusal(errno.EOPNOTSUPP)
+    return raw.decode("latin-1")
+
+
+def _fitted(value: bytes, size_max: int) -> bytes:
+    """Return the answer for a value that must fit a buffer. A `size_max` of 0 asks for its size."""
+    if not size_max:
+        return abi.SIZE_OUT.pack(len(value))
+    if len(value) > size_max:
+        raise refusal(errno.ERANGE)
+    return value

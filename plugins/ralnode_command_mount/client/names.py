@@ -1,0 +1,206 @@
+"""The handlers that look names up, and that create, remove and rename them. Each change is answered after its commit."""
+
+from __future__ import annotations
+
+import errno
+import stat
+import time
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, replace
+
+from ralnode.api.filenames import escape_name, escape_target, unescape_name
+from ralnode.api.limits import RESERVED_PREFIX
+from ralnode.api.paths import check_path
+from ralnode_command_mount import messages
+from ralnode_command_mount.client import snapshots
+from ralnode_command_mount.client.connection import NodeConnection
+from ralnode_command_mount.client.editor import BRIEF_SECONDS, Editor
+from ralnode_command_mount.client.folder_times import FolderTimes
+from ralnode_command_mount.client.inodes import SNAPSHOT_LIST, Inode, Inodes, refusal
+from ralnode_command_mount.client.presentation import Presentation
+from ralnode_command_mount.fuse import abi
+from ralnode_command_mount.fuse.abi import Request
+from ralnode_command_mount.messages import Attributes, Entry, Written
+
+
+@dataclass(frozen=True, slots=True)
+class NameHandlers:
+    """The handlers for names. The kernel has checked permissions, and locks the folders that a change concerns."""
+
+    node: NodeConnection
+    inodes: Inodes
+    editor: Editor
+    folder_times: FolderTimes
+    presentation: Presentation
+
+    async def lookup(self, request: Request, name: bytes) -> bytes:
+        if (inode := await self.find(self.inodes[request.inode_id], escape_name(name))) is None:
+            raise refusal(errno.ENOENT)
+        return self.presentation.entry_out(inode)
+
+    async def find(self, parent: Inode, name: str) -> Inode | None:
+        """Return the current inode for a name, or None. This asks the node, unless the inode has local changes."""
+        children = parent.children
+        if children is None:
+            raise refusal(errno.ENOTDIR)
+        if parent.time_ms == SNAPSHOT_LIST:
+            time_ms = snapshots.time_of(name)
+            return (
+                time_ms and (children.get(name) or self.inodes.add(parent, snapshots.entry_at(time_ms), time_ms))
+            ) or None
+        while True:
+            if (before := children.get(name)) is not None and before.has_local_changes:
+                return before
+            async with self.inodes.paths:
+                asked_at = time.monotonic()
+                found = (await self.node.ask(messages.Stat(parent.path(name), parent.time_ms))).value
+            known = children.get(name)
+            if before is not None and known is not before and before.changed_at > asked_at:
+                continue  # it was removed or renamed here meanwhile
+            if found is not None:
+                return self.inodes.adopt(parent, Entry.from_wire(found), asked_at)
+            if known is not None and (
+                known.has_local_changes or known.changed_at > asked_at or known.time_ms != parent.time_ms
+            ):
+                return known
+            if parent is self.inodes.top and name == snapshots.NAME:  # a real folder of that name comes first
+                return self.inodes.add(parent, snapshots.LIST_ENTRY, SNAPSHOT_LIST)
+            if known is not None:
+                self.inodes.supersede(known)
+            return None
+
+    def forget(self, request: Request, lookup_count: int) -> None:
+        self.inodes.forget(request.inode_id, lookup_count)
+
+    def batch_forget(self, _request: Request, data: bytes) -> None:
+        for inode_id, lookup_count in abi.FORGET_ONE.iter_unpack(data):
+            self.inodes.forget(inode_id, lookup_count)
+
+    def readlink(self, request: Request) -> bytes:
+        return unescape_name(self.inodes[request.inode_id].entry.attributes.target)
+
+    def link(self, _request: Request) -> None:
+        """Refuse a hard link. The pool has no way to keep two names of one file together."""
+        raise refusal(errno.EPERM)
+
+    async def mkdir(self, request: Request, mode: int, name: bytes) -> bytes:
+        return await self._make(request, name, Attributes(stat.S_IFDIR | stat.S_IMODE(mode), time.time_ns()))
+
+    async def mknod(self, request: Request, mode: int, device: int, name: bytes) -> bytes:
+        is_device = stat.S_ISCHR(mode) or stat.S_ISBLK(mode)
+        return await self._make(request, name, Attributes(mode, time.time_ns(), device=device if is_device else 0))
+
+    async def symlink(self, request: Request, name: bytes, target: bytes) -> bytes:
+        return await self._make(
+            request, name, Attributes(stat.S_IFLNK | 0o777, time.time_ns(), target=escape_target(target))
+        )
+
+    async def _make(self, request: Request, name: bytes, attributes: Attributes) -> bytes:
+        parent, entry = self.new_entry(request, name, attributes)
+        async with self.inodes.paths:
+            written = Written.from_wire(
+                (await self.node.ask(messages.Make(parent.path(entry.name), entry.attributes))).value
+            )
+        inode = self.add_new(parent, entry._replace(root=written.entry.root))
+        self.editor.note_written(inode, written)
+        return self.presentation.entry_out(inode)
+
+    def new_entry(self, request: Request, raw_name: bytes, attributes: Attributes) -> tuple[Inode, Entry]:
+        """Return the folder and the entry for something that a program creates. Raise OSError if the name is not allowed."""
+        parent, name = self._writable_folder(request.inode_id), escape_name(raw_name)
+        path = f"{self.node.folder}/{parent.path(name)}".removeprefix("/")
+        try:
+            check_path(path)
+        except ValueError:
+            raise refusal(errno.ENAMETOOLONG) from None
+        if path.startswith(RESERVED_PREFIX):
+            raise refusal(errno.EPERM)
+        attributes, above = self.presentation.owned(attributes, request.uid, request.gid), parent.entry.attributes
+        if above.mode & stat.S_ISGID:
+            attributes = replace(attributes, gid=above.gid, mode=attributes.mode | stat.S_ISGID * attributes.is_folder)
+        return parent, Entry(name, attributes, ctime_ns=attributes.mtime_ns)
+
+    def add_new(self, parent: Inode, entry: Entry) -> Inode:
+        """Create the inode for an entry from `new_entry`."""
+        if (outdated := (parent.children or {}).get(entry.name)) is not None:
+            self.inodes.supersede(outdated)
+        inode = self.inodes.add(parent, entry)
+        inode.editable().created_at = time.monotonic()
+        inode.note_change()
+        self.folder_times.touch(parent)
+        return inode
+
+    def _writable_folder(self, inode_id: int) -> Inode:
+        if (folder := self.inodes[inode_id]).time_ms:
+            raise refusal(errno.EROFS)
+        return folder
+
+    async def _existing(self, parent: Inode, name: str) -> Inode:
+        """Return the inode of a name that is to be removed or renamed."""
+        if (inode := (parent.children or {}).get(name) or await self.find(parent, name)) is None:
+            raise refusal(errno.ENOENT)
+        if inode.time_ms:
+            raise refusal(errno.EROFS)
+        return inode
+
+    async def unlink(self, request: Request, name: bytes) -> None:
+        parent = self._writable_folder(request.inode_id)
+        inode = await self._existing(parent, escape_name(name))
+        async with (edits := inode.editable()).lock:
+            _check_no_new_files(inode)
+            if edits.content is None or not edits.content.is_new:
+                is_fresh = time.monotonic() - edits.created_at < BRIEF_SECONDS
+                async with self.inodes.paths:
+                    path, is_folder = parent.path(escape_name(name)), inode.children is not None
+                    await self.node.ask(messages.Remove(path, is_folder, is_fresh, self.editor.transient(inode)))
+            await self._note_unlinked(inode)
+        self.folder_times.touch(parent)
+
+    rmdir = unlink
+
+    async def _note_unlinked(self, inode: Inode) -> None:
+        inode.note_change()
+        self.inodes.unlink(inode)
+        if not inode.editable().open_count:
+            await self.editor.discard(inode)
+
+    async def rename(self, request: Request, new_parent_id: int, name: bytes, new_name: bytes) -> None:
+        await self.rename2(request, new_parent_id, 0, name, new_name)
+
+    async def rename2(
+        self, request: Request, new_parent_id: int, flags: int, raw_name: bytes, raw_new_name: bytes
+    ) -> None:
+        if flags & ~abi.RENAME_NOREPLACE:
+            raise refusal(errno.EINVAL)
+        parent, new_parent = self._writable_folder(request.inode_id), self._writable_folder(new_parent_id)
+        name, new_name = escape_name(raw_name), escape_name(raw_new_name)
+        source, target = await self._existing(parent, name), (new_parent.children or {}).get(new_name)
+        if target is not None and target.time_ms:
+            raise refusal(errno.EROFS)
+        async with AsyncExitStack() as locks:
+            for inode in sorted({source, target or source}, key=lambda each: each.id):
+                await locks.enter_async_context(inode.editable().lock)
+            await self.editor.commit(source)  # the new name must never lead to less than was written
+            if target is not None:
+                _check_no_new_files(target)
+            async with self.inodes.paths.exclusive():
+                # A commit that met a change from elsewhere has given the source the name of a conflict copy.
+                paths = parent.path(source.entry.name), new_parent.path(new_name)
+                answer = await self.node.ask(messages.Rename(*paths, not flags, self.editor.transient(source)))
+                source.note_change()
+                if target is not None:
+                    self.inodes.unlink(target)
+                self.inodes.move(source, new_parent, new_name)
+            source.entry = source.entry._replace(ctime_ns=time.time_ns())
+            source.note_change()
+            self.editor.note_renamed(source, Written.from_wire(answer.value))
+            if target is not None:
+                await self._note_unlinked(target)
+        self.folder_times.touch(parent)
+        self.folder_times.touch(new_parent)
+
+
+def _check_no_new_files(folder: Inode) -> None:
+    """Raise ENOTEMPTY if a folder has files that the node does not know yet."""
+    if any(each.edits and each.edits.content for each in (folder.children or {}).values()):
+        raise refusal(errno.ENOTEMPTY)

@@ -1,0 +1,86 @@
+"""Decides which owners and permissions a mount shows, and encodes attributes for the kernel."""
+
+from __future__ import annotations
+
+import stat
+import time
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+from ralnode.api.filenames import unescape_name
+from ralnode_command_mount.client.inodes import CACHE_SECONDS, Inode
+from ralnode_command_mount.fuse import abi
+from ralnode_command_mount.messages import LEAF_BYTES, Attributes
+
+_SECOND_NS: Final = 1_000_000_000
+
+
+@dataclass(frozen=True, slots=True)
+class Presentation:
+    """The options of a mount that concern owners and permissions."""
+
+    uid: int
+    """The owner of every file for which none is stored; likewise `gid`."""
+    gid: int
+    umask: int | None = None
+    """If it is set, this alone decides the permissions, and the stored ones only say which files are executable."""
+    is_readable_by_all: bool = False
+    """Whether every user may read every file, and only a file's owner may change it."""
+    is_shared: bool = False
+    """Whether other users may enter the mounted folder, so that the stored permissions decide."""
+    started_ns: int = field(default_factory=time.time_ns)
+    """The time that is shown for a folder which has none."""
+
+    def owned(self, attributes: Attributes, uid: int | None, gid: int | None) -> Attributes:
+        """Return attributes with another owner or group. None leaves one as it is, and the mount's own is not stored."""
+        if uid is not None:
+            attributes = replace(attributes, uid=None if uid == self.uid else uid)
+        return attributes if gid is None else replace(attributes, gid=None if gid == self.gid else gid)
+
+    def mode(self, inode: Inode) -> int:
+        """Return the `st_mode` to show."""
+        mode = inode.entry.attributes.mode
+        if inode.parent is None:  # this alone keeps other users out, so no chmod may open it
+            mode = stat.S_IFDIR | (0o755 if self.is_shared else 0o700)
+        if stat.S_ISLNK(mode) or (self.umask is None and not self.is_readable_by_all):
+            return mode
+        may_run = stat.S_ISDIR(mode) or mode & stat.S_IXUSR
+        if self.umask is not None:
+            return stat.S_IFMT(mode) | (0o777 if may_run else 0o666) & ~self.umask
+        return mode & ~0o022 | (0o555 if may_run else 0o444)
+
+    def attr(self, inode: Inode) -> bytes:
+        """Encode the kernel's `fuse_attr`."""
+        entry, attributes = inode.entry, inode.entry.attributes
+        size_bytes = len(unescape_name(attributes.target)) if attributes.target else entry.size_bytes
+        mtime_ns = attributes.mtime_ns if entry.ctime_ns else attributes.mtime_ns or self.started_ns
+        mtime, mtime_rest = divmod(mtime_ns, _SECOND_NS)
+        ctime, ctime_rest = divmod(entry.ctime_ns or self.started_ns, _SECOND_NS)
+        atime, atime_rest = (mtime, mtime_rest) if inode.atime_ns is None else divmod(inode.atime_ns, _SECOND_NS)
+        is_own = inode.parent is None
+        return abi.ATTR.pack(
+            inode.ino,
+            size_bytes,
+            (size_bytes + 511) // 512,
+            atime,
+            mtime,
+            ctime,
+            atime_rest,
+            mtime_rest,
+            ctime_rest,
+            self.mode(inode),
+            0 if inode.is_unlinked else 1,
+            self.uid if attributes.uid is None or is_own else attributes.uid,
+            self.gid if attributes.gid is None or is_own else attributes.gid,
+            attributes.device,
+            LEAF_BYTES,
+        )
+
+    def entry_out(self, inode: Inode) -> bytes:
+        """Encode the answer to a lookup, and count it: the kernel will forget the inode once for each."""
+        inode.lookup_count += 1
+        return abi.ENTRY_OUT.pack(inode.id, 0, CACHE_SECONDS, CACHE_SECONDS, 0, 0) + self.attr(inode)
+
+    def attr_out(self, inode: Inode) -> bytes:
+        """Encode the answer to GETATTR or SETATTR."""
+        return abi.ATTR_OUT.pack(CACHE_SECONDS, 0) + self.attr(inode)

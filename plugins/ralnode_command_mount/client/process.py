@@ -1,0 +1,170 @@
+"""Assembles a mount's file system, and serves it until it is unmounted or the process is told to stop."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import signal
+import sys
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+import uvloop
+
+from ralnode.api import LocalError, UnavailableError, UsageError
+from ralnode.cliapi.terminal import clean, count
+from ralnode_command_mount import messages
+from ralnode_command_mount.client.connection import NodeConnection, NodeRefusal
+from ralnode_command_mount.client.editor import COMMIT_SECONDS, Editor
+from ralnode_command_mount.client.files import FileHandlers
+from ralnode_command_mount.client.folder_times import QUIET_SECONDS, FolderTimes
+from ralnode_command_mount.client.inodes import Inodes
+from ralnode_command_mount.client.listings import ListingHandlers
+from ralnode_command_mount.client.metadata import MetadataHandlers
+from ralnode_command_mount.client.names import NameHandlers
+from ralnode_command_mount.client.presentation import Presentation
+from ralnode_command_mount.client.reader import ContentReader
+from ralnode_command_mount.fuse import abi, device
+from ralnode_command_mount.fuse.session import Handler, Session
+
+_PIN_SECONDS: Final = 3.0
+"""The interval at which the node hears which contents are open. The answers also show that it is alive."""
+_STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+
+
+@dataclass(frozen=True, slots=True)
+class MountOptions:
+    """What to mount where, and for whom."""
+
+    mount_point: Path
+    folder: str
+    is_read_only: bool
+    presentation: Presentation
+    allows_others: bool = False
+    """Whether the kernel lets users other than the mounting one in, as far as the permissions allow."""
+    checks_permissions: bool = True
+    """A backup turns this off, to read files whatever their modes and owners. Only its own user gets in then."""
+
+    def kernel_options(self) -> list[str]:
+        """Return the options for fusermount3."""
+        options = [
+            "fsname=ralnode",
+            "subtype=ralnode",
+            "nosuid",
+            "nodev",
+            "noatime",
+            "ro" if self.is_read_only else "rw",
+        ]
+        if self.checks_permissions:
+            options += ["default_permissions", *(["allow_other"] if self.allows_others else [])]
+        return options
+
+
+class FileSystem:
+    """The parts of one mounted file system."""
+
+    def __init__(
+        self, node: NodeConnection, presentation: Presentation, invalidate: Callable[[int, bytes], None]
+    ) -> None:
+        self._node = node
+        inodes, reader = Inodes(invalidate), ContentReader(node)
+        self._editor, self._folder_times = Editor(node, inodes, reader), FolderTimes(node, inodes)
+        names = NameHandlers(node, inodes, self._editor, self._folder_times, presentation)
+        self._files = FileHandlers(inodes, self._editor, reader, names, presentation)
+        parts = (
+            names,
+            self._files,
+            MetadataHandlers(node, inodes, self._editor, names, presentation),
+            ListingHandlers(node, inodes, presentation),
+        )
+        self.handlers: dict[str, Handler] = {
+            each.name: getattr(part, each.name)
+            for each in abi.OPERATIONS.values()
+            for part in parts
+            if hasattr(part, each.name)
+        }
+
+    async def tend(self) -> None:
+        """Do the periodic work until cancelled. Each job has its own task, so that a slow commit delays no other."""
+        await asyncio.gather(
+            _repeat(1.0, lambda: self._editor.commit_older_than(COMMIT_SECONDS)),
+            _repeat(1.0, lambda: self._folder_times.store_older_than(QUIET_SECONDS)),
+            _repeat(_PIN_SECONDS, self._pin_open_files),
+            _repeat(1.0, self._check_node),
+        )
+
+    async def _pin_open_files(self) -> None:
+        with suppress(OSError):
+            await self._node.ask(messages.Pin(tuple({each.entry.root for each in self._files.open_inodes} - {b""})))
+
+    async def _check_node(self) -> None:
+        self._node.drop_if_silent()
+
+    async def store_all(self) -> list[str]:
+        """Commit everything that is uncommitted, and return the paths for which that failed."""
+        failed = await self._editor.commit_older_than(0)
+        if self._node.is_connected:
+            await self._folder_times.store_older_than(0)
+        return failed
+
+
+def run_mount(options: MountOptions, find_socket: Callable[[], Path], on_ready: Callable[[], None]) -> None:
+    """Mount, call `on_ready`, and return after an unmount or a signal. Raise RalnodeError if the mount cannot begin, or if
+    changes could not be stored at its end.
+    """
+    handler = logging.StreamHandler(sys.stderr)
+    handler.setFormatter(_CleanFormatter())
+    log = logging.getLogger("ralnode.mount")
+    log.addHandler(handler)
+    log.propagate = False
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        runner.run(_serve(options, find_socket, on_ready))
+
+
+async def _serve(options: MountOptions, find_socket: Callable[[], Path], on_ready: Callable[[], None]) -> None:
+    node = NodeConnection(find_socket, messages.Hello(options.folder, options.is_read_only))
+    try:
+        await node.connect()
+    except NodeRefusal as error:
+        raise UsageError(f"{error.strerror}. Nothing was mounted") from None
+    except OSError as error:
+        raise UnavailableError(f"cannot reach the node's socket for mounts: {error}. Nothing was mounted") from None
+    is_stopping = asyncio.Event()
+    for each in _STOP_SIGNALS:
+        asyncio.get_running_loop().add_signal_handler(each, is_stopping.set)
+    session = Session(device.mount(options.mount_point, options.kernel_options()))
+    file_system = FileSystem(node, options.presentation, session.invalidate_entry)
+    session.start(file_system.handlers)
+    ends = [asyncio.create_task(work) for work in (is_stopping.wait(), session.has_ended.wait(), file_system.tend())]
+    try:
+        await asyncio.wait([*ends, asyncio.create_task(session.is_ready.wait())], return_when=asyncio.FIRST_COMPLETED)
+        if session.is_ready.is_set():
+            on_ready()
+        done, _ = await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        if not session.has_ended.is_set():
+            await asyncio.to_thread(device.unmount, options.mount_point)
+        await session.stop()
+        failed = await file_system.store_all()
+    for task in done:
+        task.result()
+    if failed:
+        raise LocalError(
+            f"the last changes to {count(len(failed), 'open file')} were not stored, such as {clean(failed[0])}"
+        )
+
+
+async def _repeat(seconds: float, job: Callable[[], Awaitable[object]]) -> None:
+    while True:
+        await asyncio.sleep(seconds)
+        await job()
+
+
+class _CleanFormatter(logging.Formatter):
+    """Keeps the control characters in a file's name from reaching the terminal."""
+
+    def formatMessage(self, record: logging.LogRecord) -> str:  # noqa: N802 - it overrides a method of logging
+        return clean(record.message)

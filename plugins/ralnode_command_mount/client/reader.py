@@ -1,0 +1,84 @@
+"""Reads stored content for a mount. It fetches whole leaves ahead of a sequential reader, and only the wanted range for
+any other.
+
+The kernel caches what it has read, so the leaves are kept only until the reader has passed them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+from collections import OrderedDict
+from typing import Final
+
+from ralnode_command_mount import messages
+from ralnode_command_mount.client.connection import NodeConnection
+from ralnode_command_mount.client.inodes import refusal
+from ralnode_command_mount.messages import LEAF_BYTES
+
+_AHEAD_LEAVES_MAX: Final = 8
+_CACHED_LEAVES_MAX: Final = 32
+_STREAMS_MAX: Final = 64
+_SEQUENTIAL_BYTES: Final = 256 * 1024
+"""The distance that a reader must cover without a jump before leaves are fetched ahead. The kernel's own read-ahead for a
+single small read stays below it.
+"""
+
+
+class ContentReader:
+    """The reads of one mount."""
+
+    def __init__(self, node: NodeConnection) -> None:
+        self._node = node
+        self._leaves: OrderedDict[tuple[bytes, int], asyncio.Task[memoryview]] = OrderedDict()
+        self._streams: OrderedDict[bytes, tuple[int, int]] = OrderedDict()
+        """The start and the end of the latest run of adjacent reads, by root."""
+
+    async def read(self, root: bytes, content_bytes: int, offset: int, size_bytes: int) -> list[bytes | memoryview]:
+        """Return a range of a content that has `content_bytes` in all. Raise OSError rather than return less than it has."""
+        end = min(offset + size_bytes, content_bytes)
+        if offset >= end:
+            return []
+        run_bytes = self._extend_run(root, offset, end)
+        first, last = offset // LEAF_BYTES, (end - 1) // LEAF_BYTES
+        is_sequential = run_bytes >= _SEQUENTIAL_BYTES or (offset == 0 and content_bytes <= LEAF_BYTES)
+        if end - offset == content_bytes <= LEAF_BYTES or not (is_sequential or (root, first) in self._leaves):
+            return [await self.fetch(root, offset, end - offset)]
+        ahead = min(_AHEAD_LEAVES_MAX, 1 + run_bytes // LEAF_BYTES) if is_sequential else 0
+        indexes = range(first, min(last + ahead, (content_bytes - 1) // LEAF_BYTES) + 1)
+        fetches = [self._leaf(root, content_bytes, index) for index in indexes]
+        self._leaves.pop((root, first - 2), None)
+        pieces: list[bytes | memoryview] = []
+        for index, fetching in zip(range(first, last + 1), fetches, strict=False):
+            start = index * LEAF_BYTES
+            pieces.append((await fetching)[max(0, offset - start) : end - start])
+        return pieces
+
+    async def fetch(self, root: bytes, offset: int, size_bytes: int, draft: int = 0) -> memoryview:
+        """Return exactly this range, of at most one leaf's size, from the node."""
+        data = (await self._node.ask(messages.Read(root, offset, size_bytes, draft))).data
+        if len(data) != size_bytes:
+            raise refusal(errno.EIO)
+        return data
+
+    def _extend_run(self, root: bytes, offset: int, end: int) -> int:
+        """Record a read, and return the length of the run of adjacent reads before it."""
+        start, previous_end = self._streams.pop(root, (offset, offset))
+        if abs(offset - previous_end) > _SEQUENTIAL_BYTES // 2:
+            start = offset
+        self._streams[root] = start, end
+        if len(self._streams) > _STREAMS_MAX:
+            self._streams.popitem(last=False)
+        return offset - start
+
+    def _leaf(self, root: bytes, content_bytes: int, index: int) -> asyncio.Task[memoryview]:
+        if (fetching := self._leaves.get((root, index))) is None:
+            start = index * LEAF_BYTES
+            fetching = asyncio.create_task(self.fetch(root, start, min(LEAF_BYTES, content_bytes - start)))
+            fetching.add_done_callback(
+                lambda done: done.cancelled() or (done.exception() and self._leaves.pop((root, index), None))
+            )
+            self._leaves[root, index] = fetching
+            if len(self._leaves) > _CACHED_LEAVES_MAX:
+                self._leaves.popitem(last=False)
+        return fetching

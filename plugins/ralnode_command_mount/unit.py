@@ -1,0 +1,53 @@
+"""Writes the systemd unit that runs a mount at every start."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from ralnode.cli.arguments import GlobalOptions
+from ralnode.cliapi.process import program
+
+_UNIT: Final = """\
+[Unit]
+Description=The ralnode pool at {folder}
+After=ralnode.service
+Wants=ralnode.service
+
+[Service]
+Type=notify
+ExecStart={command}
+Restart=on-failure
+RestartSec=10s
+# It gives up by itself, later when an earlier release has left files in its cache.
+TimeoutStartSec=infinity
+# The changes to files that are still open are stored first.
+TimeoutStopSec=5min
+KillMode=mixed
+
+[Install]
+WantedBy=multi-user.target
+"""
+
+
+def mount_unit(target: Path, arguments: Sequence[str], options: GlobalOptions) -> str:
+    """Return the unit for `ralnode mount TARGET ARGUMENTS`, with the node that the global options select."""
+    words = [
+        *program(),
+        "mount",
+        str(target),
+        *arguments,
+        *(["--node", options.node] if options.node else []),
+        *(["--socket", str(options.socket.absolute())] if options.socket else []),
+        *(["--config", str(options.config.absolute())] if options.config else []),
+    ]
+    return _UNIT.format(folder=target, command=" ".join(map(quoted, words)))
+
+
+def quoted(word: str) -> str:
+    """Quote a word for a systemd unit's ExecStart."""
+    for each in ("\\", '"', "%", "$"):
+        word = word.replace(each, ("\\" if each in '"\\' else each) + each)
+    return f'"{word}"' if re.search(r"[\s'\"\\;]", word) else word
