@@ -47,14 +47,14 @@ def _choose(random):
         "fstat": (1, lambda side: (os.fstat(file(side)).st_size, os.fstat(file(side)).st_mode)),
         "truncate": (1, lambda side: os.truncate(side.top / name, place)),
         "read": (2, lambda side: (side.top / name).read_bytes()),
-        "rename": (4, lambda side: os.rename(side.top / name, side.top / other)),
-        "unlink": (2, lambda side: os.unlink(side.top / name)),
-        "mkdir": (2, lambda side: os.mkdir(side.top / name)),
-        "rmdir": (1, lambda side: os.rmdir(side.top / name)),
-        "symlink": (0.3, lambda side: os.symlink("nowhere", side.top / name)),
-        "chmod": (1, lambda side: os.chmod(side.top / name, mode)),
+        "rename": (4, lambda side: (side.top / name).rename(side.top / other)),
+        "unlink": (2, lambda side: (side.top / name).unlink()),
+        "mkdir": (2, lambda side: (side.top / name).mkdir()),
+        "rmdir": (1, lambda side: (side.top / name).rmdir()),
+        "symlink": (0.3, lambda side: (side.top / name).symlink_to("nowhere")),
+        "chmod": (1, lambda side: (side.top / name).chmod(mode)),
         "setxattr": (1, lambda side: os.setxattr(side.top / name, "user.tag", data[:40])),
-        "list": (2, lambda side: sorted(os.listdir((side.top / name).parent))),
+        "list": (2, lambda side: sorted(each.name for each in (side.top / name).parent.iterdir())),
     }
     (kind,) = random.choices(list(operations), [weight for weight, _ in operations.values()])
     return f"{kind} {name!a} {other!a} slot={slot} at={place} length={length} flags={flags:#o}", operations[kind][1]

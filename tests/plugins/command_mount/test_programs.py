@@ -119,7 +119,7 @@ def test_an_editor_that_saves_by_renaming_leaves_the_last_text_and_keeps_the_oth
         (folder / ".text.tmp").rename(folder / "text")
     home.here.node.kill()
     home.here.node.start()
-    assert (os.listdir(folder), (folder / "text").read_text()) == (["text"], "draft 3")
+    assert ([each.name for each in folder.iterdir()], (folder / "text").read_text()) == (["text"], "draft 3")
     check_everywhere(home, name, describe_tree(folder))
     assert len(home.here.node.json("log", name)["versions"]) == 4
 
