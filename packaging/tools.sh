@@ -8,7 +8,7 @@ HELIA='node@22 helia@7.1.15 @helia/http@4.0.7 @helia/unixfs multiformats'
 BASIC_PACKAGES='acl binutils ca-certificates gcc git iproute2 libc6-dev'
 CI_PACKAGES='
     btrfs-progs chromium curl debootstrap e2fsprogs exfat-fuse exfatprogs fuse3 jq libfaketime litmus mergerfs ntfs-3g rclone
-    restic systemd xfsprogs
+    restic rsync systemd xfsprogs
 '
 RELEASE_PACKAGES='lintian syncthing'
 export HOME="${HOME:-$(getent passwd "$(id -u)" | cut -d: -f6)}"

@@ -10,6 +10,8 @@ _PLACES = [0, 1, 4096, MIB - 1, MIB, MIB + 1, 2 * MIB, 3 * MIB + 5]
 _LENGTHS = [1, 100, 4096, 70_000, MIB, MIB + 7]
 _OPEN_FLAGS = [os.O_CREAT, os.O_CREAT, os.O_CREAT | os.O_EXCL, os.O_CREAT | os.O_TRUNC, os.O_CREAT | os.O_APPEND, 0]
 _SLOTS = 3
+_CLOSED = 1 << 30
+"""A descriptor that is not open."""
 
 
 class _Side:
@@ -34,7 +36,7 @@ def _choose(random):
     data, mode = random.randbytes(length), random.choice([0o700, 0o755, 0o750, 0o1777, 0o711])
 
     def file(side):
-        return side.descriptors.get(slot, -1)
+        return side.descriptors.get(slot, _CLOSED)
 
     operations = {
         "open": (5, lambda side: side.open(slot, name, flags)),
@@ -47,7 +49,7 @@ def _choose(random):
         "fstat": (1, lambda side: (os.fstat(file(side)).st_size, os.fstat(file(side)).st_mode)),
         "truncate": (1, lambda side: os.truncate(side.top / name, place)),
         "read": (2, lambda side: (side.top / name).read_bytes()),
-        "rename": (4, lambda side: (side.top / name).rename(side.top / other)),
+        "rename": (4, lambda side: (side.top / name).rename(side.top / other).name),
         "unlink": (2, lambda side: (side.top / name).unlink()),
         "mkdir": (2, lambda side: (side.top / name).mkdir()),
         "rmdir": (1, lambda side: (side.top / name).rmdir()),
@@ -70,13 +72,15 @@ def _outcome(operation, side):
 def apply_in_step(seed, count, local, mounted):
     """Apply `count` operations to both folders, and close all files. Fail at the first result that differs."""
     random, sides, history = Random(seed), (_Side(local), _Side(mounted)), []
+    for side in sides:
+        (side.top / "d/g").mkdir(parents=True)
     try:
         for _ in range(count):
             text, operation = _choose(random)
             expected, found = (_outcome(operation, side) for side in sides)
             history.append(f"{text} -> {expected!r:.30}")
             is_same = found == expected
-            assert is_same, f"seed {seed} gives {found!r:.60} after:\n" + "\n".join(history[-40:])
+            assert is_same, f"seed {seed} gives {found!r:.60} after:\n" + "\n".join(history[-20:])
     finally:
         for side in sides:
             for slot in range(_SLOTS):

@@ -5,6 +5,7 @@ import shutil
 import sqlite3
 import stat
 import subprocess
+import sys
 from contextlib import closing
 from random import Random
 
@@ -19,6 +20,14 @@ GIT = {
     for who in ("AUTHOR", "COMMITTER")
     for what, text in (("NAME", "t"), ("EMAIL", "t@example.org"), ("DATE", "2026-01-01T00:00:00Z"))
 }
+SQLITE_SHELL = """
+import sqlite3, sys
+database = sqlite3.connect(sys.argv[1], isolation_level=None)
+for statement in sys.stdin:
+    database.execute(statement).fetchall()
+    print("done")
+database.close()
+"""
 
 
 def run(script, folder, **variables):
@@ -60,6 +69,8 @@ def source(tmp_path_factory):
     if os.geteuid() == 0:
         os.chown(top / "folder 2", 1234, 5678)
         os.mknod(top / "device", stat.S_IFCHR | 0o600, os.makedev(1, 3))
+    for path in top.rglob("*"):  # rsync leaves a time alone that is right to the second
+        os.utime(path, ns=(0, random.randrange(10**18)), follow_symlinks=False)
     os.utime(top / "empty", ns=(0, 0))
     return top
 
@@ -96,13 +107,17 @@ def test_git_keeps_every_commit_through_gc(home, name, tmp_path):
 @pytest.mark.parametrize("journal", ["delete", "wal"])
 def test_sqlite_has_every_transaction_after_the_node_was_killed(home, name, journal):
     rows = [(at, Random(at).randbytes(200_000)) for at in range(12)]
-    with closing(sqlite3.connect(home.here / name / "db", isolation_level=None)) as database:
-        database.executescript(f"PRAGMA journal_mode={journal}; PRAGMA synchronous=full; CREATE TABLE t(a, b)")
-        for row in rows:
-            database.execute("INSERT INTO t VALUES(?, ?)", row)
-            if row[0] == 7:
+    # It has a process of its own. A child of this one, such as the new node, would inherit its files and close them.
+    command = [sys.executable, "-uc", SQLITE_SHELL, home.here / name / "db"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1) as shell:
+        setup = [f"PRAGMA journal_mode={journal}", "PRAGMA synchronous=full", "CREATE TABLE t(a, b)"]
+        for number, statement in enumerate([*setup, *(f"INSERT INTO t VALUES({a}, x'{b.hex()}')" for a, b in rows)]):
+            print(statement, file=shell.stdin)
+            assert shell.stdout.readline() == "done\n"
+            if number == 10:
                 home.here.node.kill()
                 home.here.node.start()
+    assert shell.returncode == 0
     check_everywhere(home, name, describe_tree(home.here / name))
     with closing(sqlite3.connect(home.there / name / "db")) as database:
         assert database.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
