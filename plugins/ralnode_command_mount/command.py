@@ -1,6 +1,6 @@
 """The command `ralnode mount`, which serves the pool as a file system in the foreground for as long as it is mounted.
 
-client/process.py is the file system. rclone_command.py takes over for settings and nodes that need rclone. `--unit` prints
+client/process.py is the file system. rclone/ takes over for settings and nodes that need rclone. `--unit` prints
 a systemd unit instead.
 """
 
@@ -20,10 +20,11 @@ from ralnode.api import NotFoundError, UnavailableError, UsageError
 from ralnode.cliapi.node import NodeClient, node_client
 from ralnode.cliapi.process import notify_ready
 from ralnode.cliapi.terminal import global_options
-from ralnode_command_mount import messages, rclone_command
+from ralnode_command_mount import messages
 from ralnode_command_mount.client.presentation import Presentation
 from ralnode_command_mount.client.process import MountOptions, run_mount
 from ralnode_command_mount.fuse import device
+from ralnode_command_mount.rclone import session as rclone_command
 from ralnode_command_mount.unit import mount_unit
 
 _ID_MAX: Final = (1 << 32) - 2

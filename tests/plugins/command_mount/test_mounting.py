@@ -15,10 +15,10 @@ from waits import until
 from webdav_drive import SECRET, Drive
 
 from ralnode.api import Item, LocalError, RefusedError, UnavailableError
-from ralnode_command_mount import rclone
-from ralnode_command_mount.cache import Cache
 from ralnode_command_mount.command import _key_name, _quoted
-from ralnode_command_mount.rclone import PoolMount
+from ralnode_command_mount.rclone import process as rclone
+from ralnode_command_mount.rclone.cache import Cache
+from ralnode_command_mount.rclone.process import PoolMount
 from ralnode_gateway_webdav.options import WebdavOptions
 
 needs_fuse = pytest.mark.skipif(
@@ -350,7 +350,7 @@ def test_missing_programs_are_named_with_their_packages(monkeypatch: pytest.Monk
 
 @needs_fuse
 def test_a_drive_that_does_not_answer_is_no_mount(mount: PoolMount, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ralnode_command_mount.rclone.START_SECONDS_MAX", 0.3)
+    monkeypatch.setattr("ralnode_command_mount.rclone.process.START_SECONDS_MAX", 0.3)
     mount.prepare()
     with pytest.raises(UnavailableError, match="does not answer"):
         mount.start("http://127.0.0.1:1/", "ann", SECRET)

@@ -23,7 +23,7 @@ from urllib.parse import urlsplit
 from ralnode.api import LocalError, RefusedError, UnavailableError
 from ralnode.api.files import atomic_write
 from ralnode.cliapi import process
-from ralnode_command_mount.cache import Cache
+from ralnode_command_mount.rclone.cache import Cache
 
 T = TypeVar("T")
 

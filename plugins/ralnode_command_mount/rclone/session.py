@@ -24,7 +24,7 @@ from ralnode.api import LocalError, UnavailableError
 from ralnode.cliapi.node import NodeClient
 from ralnode.cliapi.terminal import clean, count
 from ralnode_command_mount.client.process import MountOptions
-from ralnode_command_mount.rclone import PoolMount
+from ralnode_command_mount.rclone.process import PoolMount
 
 _POLL_SECONDS: Final = 0.2
 _CAN_LOSE_CHANGES: Final = """\
