@@ -26,8 +26,8 @@ from ralnode_watch.files import FolderFiles
 from ralnode_watch.model import Candidate, LeftOut, Reason, SavedState
 from ralnode_watch.privacy import WithheldError
 
-_POOL_MOUNT: Final = "fuse.rclone"
-"""The file system type of `ralnode mount`. Watching such a mount could copy the pool into itself."""
+_POOL_MOUNTS: Final = ("fuse.ralnode", "fuse.rclone")
+"""The file system types of `ralnode mount`. Watching such a mount could copy the pool into itself."""
 _LITTER: Final = frozenset({
     b".DS_Store", b".Spotlight-V100", b".Trashes", b".fseventsd", b"Thumbs.db", b"desktop.ini", b"$RECYCLE.BIN",
     b"System Volume Information", b"@eaDir", b"#recycle", b"lost+found",
@@ -156,18 +156,16 @@ class Scanner:
         return names
 
     def _check_mount(self, directory: bytes, *, is_mounted: bool, is_empty: bool) -> None:
-        """Keep the saved mount points up to date. Raise WithheldError for an rclone mount, and for a mount point whose
-        disk is missing.
+        """Keep the saved mount points up to date. Raise WithheldError for a mount of the pool, and for a mount point
+        whose disk is missing.
         """
         name, mounts = os.fsdecode(directory), self.saved.mounts
         if (
             is_mounted
             and not self.files.is_followed(directory)
-            and self.files.file_system_type(directory) == _POOL_MOUNT
+            and self.files.file_system_type(directory) in _POOL_MOUNTS
         ):
-            raise WithheldError(
-                Reason.SPECIAL, "an rclone mount may be the pool itself; exclude it, or watch it separately"
-            )
+            raise WithheldError(Reason.SPECIAL, "this mount may be the pool itself; exclude it, or watch it separately")
         if is_mounted and name not in mounts:
             mounts.append(name)
         elif not is_mounted and name in mounts:

@@ -17,8 +17,8 @@ from ralnode.localfs.excludes import is_data_folder
 from ralnode.localfs.model import DIRECTORY, FILE, Item
 from ralnode.localfs.walk import local_item
 
-_GATEWAY_MOUNTS = frozenset({"fuse", "fuse.rclone", "fuse.s3fs", "fuse.gvfsd-fuse", "fuse.kio-fuse"})
-"""The file system types that may be a mount of the pool's own gateway. davfs2 calls itself only `fuse`."""
+_GATEWAY_MOUNTS = frozenset({"fuse", "fuse.ralnode", "fuse.rclone", "fuse.s3fs", "fuse.gvfsd-fuse", "fuse.kio-fuse"})
+"""The file system types that may be a mount of the pool or of its gateways. davfs2 calls itself only `fuse`."""
 
 
 def check_movable(path: Path) -> None:
@@ -71,7 +71,7 @@ class Originals:
         if found.st_dev not in self._file_systems:
             self._file_systems[found.st_dev] = file_system_type(path.parent if item.target else path)
         if self._file_systems[found.st_dev] in _GATEWAY_MOUNTS:
-            return "a WebDAV, S3 or rclone mount may be the pool itself"
+            return "a ralnode, WebDAV, S3 or rclone mount may be the pool itself"
         if item.kind == DIRECTORY:
             if not path.samefile("."):
                 path.rmdir()

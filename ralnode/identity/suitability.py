@@ -16,7 +16,7 @@ from typing import Final
 from ralnode.api.filesystem import file_system_type
 
 _IN_MEMORY: Final = frozenset({"tmpfs", "ramfs"})
-_NETWORK: Final = frozenset({"nfs", "nfs4", "cifs", "smb3", "9p", "fuse.sshfs", "fuse.rclone"})
+_NETWORK: Final = frozenset({"nfs", "nfs4", "cifs", "smb3", "9p", "fuse.sshfs", "fuse.rclone", "fuse.ralnode"})
 _NAMES: Final = {"fuseblk": "exFAT or NTFS (fuseblk)", "exfat": "exFAT", "vfat": "FAT", "": "a file system"}
 _UNSUPPORTED: Final = (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS, errno.ENOLCK)
 _LOCAL_DISK: Final = "set [node] data_dir to a disk of this machine with ext4, XFS or btrfs"
