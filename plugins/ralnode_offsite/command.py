@@ -43,12 +43,12 @@ def overview(ctx: typer.Context) -> None:
 def run(
     ctx: typer.Context,
     read_all: Annotated[
-        bool, typer.Option("--read-all", help="Also read files whose size and time are unchanged, as once a month.")
+        bool, typer.Option("--read-all", help="Also read the files that have not changed since the last run.")
     ] = False,
 ) -> None:
     """Copy the pool to a restic repository now.
 
-    Needs restic, rclone and fuse3, and restic's variables for the repository and its password. The snapshot gets the tag
+    Needs restic and fuse3, and restic's variables for the repository and its password. The snapshot gets the tag
     `complete`, and counts in the status, only if every file was read. No snapshot is ever deleted.
 
     \b

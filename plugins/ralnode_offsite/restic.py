@@ -13,7 +13,7 @@ import signal
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -23,6 +23,7 @@ from typing import Any, Final
 import typer
 
 from ralnode.api import ConfigError, LocalError, UnavailableError
+from ralnode.api.files import atomic_write
 from ralnode.cli import system
 
 _UNREAD_FILES: Final = 3
@@ -71,28 +72,48 @@ class Snapshot:
 def prepare() -> None:
     """Open the repository, and remove stale locks, as a power cut leaves them. Raises RalnodeError."""
     if not shutil.which("restic"):
-        raise UnavailableError("this needs restic. On Debian and Ubuntu: sudo apt install restic rclone fuse3")
+        raise UnavailableError("this needs restic. On Debian and Ubuntu: sudo apt install restic fuse3")
     for names in _NEEDED:
         if not any(map(os.environ.get, names)):
             raise ConfigError(f"{names[0]} is not set; the service reads it from /etc/ralnode/offsite.env")
     _run("unlock")
 
 
-def back_up(folder: Path, *, read_all: bool) -> Snapshot:
-    """Make a snapshot with the tag `incomplete`. Raises LocalError, also when a file could not be read."""
-    # restic skips unchanged files if host and path are those of an earlier snapshot. A mount's inodes are not stable.
-    flags = ["--host=ralnode", "--ignore-inode", "--tag=incomplete", *["--force"] * read_all]
-    summaries = [each for each in _run("backup", *flags, ".", cwd=folder) if each.get("message_type") == "summary"]
+def back_up(folder: Path, extra_files: Mapping[str, bytes], *, read_all: bool) -> Snapshot:
+    """Make a snapshot with the tag `incomplete`. Raises LocalError, also when a file could not be read.
+
+    `extra_files` are put at the top of the snapshot, and are not counted. They are written beside `folder` meanwhile.
+    """
+    # restic skips unchanged files if host and paths are those of an earlier snapshot. Every new version has a new ctime.
+    flags = ["--host=ralnode", "--tag=incomplete", *["--force"] * read_all]
+    with _written(folder.parent, extra_files):
+        printed = _run("backup", *flags, ".", *(f"../{name}" for name in extra_files), cwd=folder)
+    summaries = [each for each in printed if each.get("message_type") == "summary"]
     if not summaries or not summaries[0].get("snapshot_id"):
         raise LocalError("restic made no snapshot")
     found = summaries[0]
     return Snapshot(
         found["snapshot_id"],
-        found["total_files_processed"],
-        found["total_bytes_processed"],
-        found["files_new"] + found["files_changed"],
+        found["total_files_processed"] - len(extra_files),
+        found["total_bytes_processed"] - sum(map(len, extra_files.values())),
+        found["files_new"] + found["files_changed"] - len(extra_files),
         found["data_added"],
     )
+
+
+@contextmanager
+def _written(folder: Path, files: Mapping[str, bytes]) -> Iterator[None]:
+    """Keep files in a folder for the duration of the `with` block. Raises LocalError."""
+    try:
+        for name, content in files.items():
+            atomic_write(folder / name, content)
+    except OSError as error:
+        raise LocalError(f"cannot write into {folder}: {error.strerror}") from None
+    try:
+        yield
+    finally:
+        for name in files:
+            (folder / name).unlink(missing_ok=True)
 
 
 def mark_complete(snapshot: Snapshot) -> str:

@@ -16,11 +16,11 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import ClusterStatus, Health, LocalError, RalnodeError, RefusedError, UnavailableError
-from ralnode.api.offsite import OffsiteStatus
 from ralnode.cli import system
 from ralnode.cli.client import NodeClient
 from ralnode_offsite import restic
 from ralnode_offsite.caveats import reason_not_to_count, reason_not_to_start
+from ralnode_offsite.folder_settings import SCRIPT_NAME, settings_script
 
 _MOUNT_VARIABLE: Final = "OFFSITE_MOUNT_IN"
 """Names a private folder for the mount point. Its path must stay the same, or restic reads every file again."""
@@ -37,16 +37,15 @@ def copy_pool(client: NodeClient, ralnode: Sequence[str], *, read_all: bool) -> 
     parent = os.environ.get(_MOUNT_VARIABLE)
     mount_point = Path(parent, "ralnode-offsite").absolute() if parent else place / "pool"
     with _exclusive_lock(place) as lock:
-        last = client.ask(OffsiteStatus, "offsite", {"action": "begin"})
+        client.command("offsite", {"action": "begin"})
         try:
             restic.prepare()
             before = _settled_status(client)
             if reason := reason_not_to_start(before):
                 raise UnavailableError(reason)
-            # A change that keeps a file's size and time is found only by reading it.
-            read_all = read_all or _month(last.success_unix_ms) != _month(before.unix_ms)
+            settings = {SCRIPT_NAME: settings_script(client, before).encode()}
             with _mounted(ralnode, mount_point, lock):
-                snapshot = restic.back_up(mount_point, read_all=read_all)
+                snapshot = restic.back_up(mount_point, settings, read_all=read_all)
             if not snapshot.file_count:
                 raise UnavailableError("the mount showed no files")
             if reason := reason_not_to_count(before, _settled_status(client), snapshot.size_bytes):
@@ -58,10 +57,6 @@ def copy_pool(client: NodeClient, ralnode: Sequence[str], *, read_all: bool) -> 
             raise
         client.command("offsite", {"action": "succeed", "began_unix_ms": before.unix_ms})
         return snapshot
-
-
-def _month(unix_ms: int) -> tuple[int, ...]:
-    return time.gmtime(unix_ms // 1000)[:2]
 
 
 def _settled_status(client: NodeClient) -> ClusterStatus:
@@ -96,7 +91,7 @@ def _mounted(ralnode: Sequence[str], folder: Path, lock: int) -> Iterator[None]:
     early. If this process is killed, the mount process sees its input end, and holds the lock until it has cleaned up.
     """
     if os.path.ismount(folder) and (unmount := shutil.which("fusermount3") or shutil.which("fusermount")):
-        system.run([unmount, "-u", "-z", folder])  # rclone has outlived a run that was killed with its mount
+        system.run([unmount, "-u", "-z", folder])  # rclone, as the fallback, can outlive a run that was killed
     # Settings for restic's own use of rclone, such as filters, must not change what the mount shows.
     environ = {name: value for name, value in os.environ.items() if not name.startswith("RCLONE_")}
     command = [*ralnode, "mount", str(folder), "--read-only", "--for-backup"]
@@ -118,4 +113,4 @@ def _mounted(ralnode: Sequence[str], folder: Path, lock: int) -> Iterator[None]:
                 raise LocalError("the mount ended before the copy did")
         finally:
             mount.terminate()
-            mount.wait()  # also after Ctrl-C: it removes its key
+            mount.wait()  # also after Ctrl-C, so that it has unmounted

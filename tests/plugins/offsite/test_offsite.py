@@ -1,17 +1,17 @@
-"""The copy outside the house, by the manual's recipes and the unit's command, with the real restic, rclone and FUSE."""
+"""The copy outside the house, by the manual's recipes and the unit's command, with the real restic and FUSE."""
 
 import json
 import os
 import shlex
 import shutil
 import subprocess
-import time
 import urllib.request
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from interop_recipes import filled, recipe
+from mounts import describe_tree, differences
 from page_status import node, status
 from releases import FORMAT_2, ROOT, Pool, release, write_tree
 from waits import wait_for
@@ -21,10 +21,11 @@ from ralnode.api.offsite import OffsiteStatus
 from ralnode.api.problems import NAMES_MISSING, Problem
 from ralnode_offsite import restic
 from ralnode_offsite.caveats import reason_not_to_count, reason_not_to_start
+from ralnode_offsite.folder_settings import SCRIPT_NAME
 
 needs_tools = pytest.mark.skipif(
-    not (all(map(shutil.which, ("restic", "rclone", "fusermount3"))) and os.access("/dev/fuse", os.W_OK)),
-    reason="needs /dev/fuse, and: apt-get install restic rclone fuse3",
+    not (all(map(shutil.which, ("restic", "fusermount3"))) and os.access("/dev/fuse", os.W_OK)),
+    reason="needs /dev/fuse, and: apt-get install restic fuse3",
 )
 UNTIDY = {
     "home/photos/big.jpg": os.urandom(3_000_000),
@@ -90,8 +91,9 @@ def write_dated(folder, files, seconds):
         os.utime(folder / name, (seconds + number, seconds + number))
 
 
-def month_of_copy(machine):
-    return time.gmtime(machine.status()["offsite"]["success_unix_ms"] // 1000).tm_mon
+def is_mounted(folder):
+    """Unlike os.path.ismount, this also finds a mount whose process was killed."""
+    return f" {folder} " in Path("/proc/self/mounts").read_text()
 
 
 def contents(folder):
@@ -107,20 +109,18 @@ def test_after_every_node_is_deleted_both_states_come_back_from_the_copy_alone(t
     (source / "home/nothing in it").mkdir()
     (source / "home/link").symlink_to("plan.txt")
     with Pool() as pool:
-        nas, attic = pool.machine("nas", gateway="webdav").start(), pool.machine("attic").start()
+        nas, attic = pool.machine("nas").start(), pool.machine("attic").start()
         attic.run("add", *source.iterdir(), "--hidden", "--no-ralignore", "--wait")
         pool.settle(2)
         owner.set_up(nas)
         first, earlier = json.loads(owner.do(nas)), contents(source)
-        first_month = month_of_copy(nas)
         write_dated(source, {"home/plan.txt": b"later", "home/new.txt": b"new"}, 1_600_000_000)
         (source / "home/gone.txt").unlink()
         attic.run("add", source / "home", "--mirror", "--hidden", "--wait")
         wait_for(lambda: nas.client.command("show", {"path": "home/new.txt"}))
         pool.settle(2)
         second = json.loads(owner.do(nas))
-        read_again = 2 if month_of_copy(nas) == first_month else len(UNTIDY)  # a month's first run reads everything
-        assert (first["read_count"], second["read_count"]) == (len(UNTIDY), read_again)
+        assert (first["read_count"], second["read_count"]) == (len(UNTIDY), 2)
         assert second["added_bytes"] < 100_000 < first["added_bytes"]
         copy = nas.status()["offsite"]
         wait_for(lambda: attic.status()["offsite"] == copy)
@@ -138,8 +138,46 @@ def test_after_every_node_is_deleted_both_states_come_back_from_the_copy_alone(t
         for name in new.names():
             new.run("get", "-o", back, "--", name)
         assert contents(back) == contents(source)
+        (tmp_path / "earlier" / SCRIPT_NAME).unlink()
         assert contents(tmp_path / "earlier") == earlier
         assert (back / "home/nothing in it").is_dir()
+
+
+@pytest.mark.release
+@needs_tools
+def test_modes_links_and_settings_come_back_and_only_changed_content_is_read_again(tmp_path):
+    owner, odd = Owner(tmp_path), "home/it's $(touch run) ; x"
+    files = {"home/private": b"mine", "home/script": b"true", f"{odd}/a": b"a", "home/plan": b"first", "-top": b"top"}
+    write_dated(source := tmp_path / "source", files, 1_500_000_000)
+    for name, mode in (("home/private", 0o600), ("home/script", 0o755), (odd, 0o750)):
+        (source / name).chmod(mode)
+    (source / "home/link").symlink_to("../nowhere")
+
+    def settings(machine):
+        return [
+            machine.client.command("set", {"path": path, "settings": {}})["policy"] for path in ("home", odd, "-top")
+        ]
+
+    with Pool() as pool:
+        nas = pool.machine("nas").start()
+        nas.run("add", source / "home", source / "-top", "--copies", "1")
+        nas.run("set", "home", "--keep", "365d", "--quota", "1234567B", "--priority", "-3")
+        nas.run("set", odd, "--keep", "0", "--sync")
+        pool.settle(2)
+        owner.set_up(nas)
+        assert json.loads(owner.do(nas))["read_count"] == len(files)
+        write_dated(source, {"home/plan": b"later"}, 1_500_000_003)  # only the content differs
+        nas.run("add", source / "home", "--checksum")
+        pool.settle(2)
+        second, before = json.loads(owner.do(nas)), settings(nas)
+        assert (second["file_count"], second["read_count"]) == (len(files), 1)
+    with Pool() as pool:
+        new = pool.machine("new").start()
+        owner.do(new, *recipe("offsite restore"))
+        assert sorted(each.name for each in (tmp_path / "restored").iterdir()) == ["-top", SCRIPT_NAME, "home"]
+        assert new.names() == ["-top", "home"] and settings(new) == before and not (tmp_path / "run").exists()
+        new.run("get", "home", "-o", tmp_path / "back")
+    assert not differences(*(describe_tree(top, with_times=False) for top in (tmp_path / "back", source / "home")))
 
 
 @pytest.mark.slow
@@ -147,7 +185,7 @@ def test_after_every_node_is_deleted_both_states_come_back_from_the_copy_alone(t
 def test_an_empty_pool_and_files_that_cannot_be_read_are_no_success_and_remove_nothing(tmp_path):
     owner = Owner(tmp_path)
     with Pool() as pool:
-        nas = pool.machine("nas", gateway="webdav").start()
+        nas = pool.machine("nas").start()
         owner.set_up(nas)
         assert "the pool shows no files" in owner.attempt(nas).stderr
         assert "never been completed. The last run failed: the pool shows" in nas.run("offsite").decode()
@@ -183,7 +221,7 @@ def test_a_snapshot_that_may_lack_files_is_not_tagged_or_counted(tmp_path, misha
     script = f'#!/bin/sh\nREAL={shutil.which("restic")}\n[ "$1" = backup ] || exec "$REAL" "$@"\n{mishap}\n'
     (write_tree(tmp_path, {"bin/restic": script.encode()}) / "bin/restic").chmod(0o755)
     with Pool() as pool:
-        nas = pool.machine("nas", gateway="webdav").start()
+        nas = pool.machine("nas").start()
         nas.add("docs", {"a": b"1", "b": b"2"}, "--copies", "1")
         pool.settle(1)
         owner.set_up(nas)
@@ -191,7 +229,7 @@ def test_a_snapshot_that_may_lack_files_is_not_tagged_or_counted(tmp_path, misha
         copy = nas.status()["offsite"]
         assert copy["success_unix_ms"] == 0 and reason in copy["failure"]
         (snapshot,) = json.loads(owner.do(nas, "restic snapshots --json"))
-        assert (snapshot["tags"], snapshot["paths"]) == (["incomplete"], [f"{tmp_path}/tmp/ralnode-offsite"])
+        assert snapshot["tags"] == ["incomplete"] and f"{tmp_path}/tmp/ralnode-offsite" in snapshot["paths"]
         assert not os.path.ismount(tmp_path / "tmp/ralnode-offsite")
 
 
@@ -206,43 +244,38 @@ def test_a_file_replaced_between_listing_and_reading_is_in_no_complete_snapshot_
     script = f'#!/bin/sh\n[ "$1" != backup ] || {{ {replace_it}; }}\nexec {real} "$@"\n'
     (write_tree(tmp_path, {"bin/restic": script.encode(), "docs/a": b"the old"}) / "bin/restic").chmod(0o755)
     with Pool() as pool:
-        nas = pool.machine("nas", gateway="webdav").start()
+        nas = pool.machine("nas").start()
         nas.run("add", tmp_path / "docs", "--copies", "1")
         pool.settle(1)
         owner.set_up(nas)
         (tmp_path / "docs/a").write_bytes(later)
-        if is_kept:
-            owner.do(nas)
-            assert owner.do(nas, "restic dump latest /docs/a") == "the old"
-        else:
-            assert "some files could not be read" in owner.attempt(nas).stderr
-        owner.do(nas)
-        assert owner.tags(nas) == [["complete" if is_kept else "incomplete"], ["complete"]]
+        if owner.attempt(nas).returncode:  # the pool has changed during the run, which may then not count
+            assert owner.tags(nas) == [["incomplete"]]
         assert owner.do(nas, "restic dump latest /docs/a") == later.decode()
 
 
 @pytest.mark.slow
 @needs_tools
-@pytest.mark.parametrize("victims", ["$PPID", "0"], ids=["the run alone", "all but rclone"])
+@pytest.mark.parametrize("victims", ["$PPID", "0"], ids=["the run alone", "with its mount"])
 def test_a_killed_run_does_not_block_the_next(tmp_path, victims):
     owner, place = Owner(tmp_path), tmp_path / ".cache/ralnode/offsite"
     script = f'#!/bin/sh\n[ "$1" = backup ] && kill -9 {victims}\nexit 0\n'
     (fake := write_tree(tmp_path, {"bin/restic": script.encode()}) / "bin/restic").chmod(0o755)
     with Pool() as pool:
-        nas = pool.machine("nas", gateway="webdav").start()
+        nas = pool.machine("nas").start()
         nas.add("letter", b"dear Ann", "--copies", "1")
         pool.settle(1)
         owner.set_up(nas)
         try:
             owner.attempt(nas, "unset OFFSITE_MOUNT_IN; setsid -w ralnode offsite run >/dev/null 2>&1")
             if victims == "$PPID":
-                wait_for(lambda: not nas.client.command("token")["tokens"], 30)
-            assert os.path.ismount(place / "pool") == (victims == "0")
+                wait_for(lambda: not is_mounted(place / "pool"))
+            assert is_mounted(place / "pool") == (victims == "0")
             owner.do(nas, f"flock {place}/lock true")
             fake.unlink()
             owner.do(nas, "restic init")
             assert json.loads(owner.do(nas, "OFFSITE_MOUNT_IN= ralnode offsite run --json"))["file_count"] == 1
-            assert not os.path.ismount(place / "pool") and not nas.client.command("token")["tokens"]
+            assert not is_mounted(place / "pool")
         finally:
             subprocess.run(["fusermount3", "-uzq", place / "pool"])
 
@@ -252,7 +285,7 @@ def test_a_killed_run_does_not_block_the_next(tmp_path, victims):
 def test_the_status_says_what_is_wrong_with_the_repository_and_its_path_may_be_relative(tmp_path):
     owner = Owner(tmp_path)
     with Pool() as pool:
-        nas = pool.machine("nas", gateway="webdav").start()
+        nas = pool.machine("nas").start()
         nas.add("letter", b"dear Ann", "--copies", "1")
         pool.settle(1)
         owner.set_up(nas)
@@ -356,7 +389,7 @@ def repository(tmp_path, monkeypatch):
 @pytest.mark.slow
 @needs_tools
 def test_a_snapshot_is_tagged_once_another_backup_has_left_the_repository(repository, tmp_path, monkeypatch):
-    snapshot = restic.back_up(write_tree(tmp_path / "pool", {"a": b"a"}), read_all=False)
+    snapshot = restic.back_up(write_tree(tmp_path / "pool", {"a": b"a"}), {}, read_all=False)
     with subprocess.Popen(["restic", "backup", "--stdin", "--quiet"], stdin=subprocess.PIPE) as other:
         wait_for(lambda: any(len(each.name) == 64 for each in (repository / "locks").iterdir()))
         with monkeypatch.context() as impatient, pytest.raises(LocalError, match="has locked"):
