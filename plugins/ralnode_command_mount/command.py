@@ -16,7 +16,7 @@ from typing import Annotated, Final
 
 import typer
 
-from ralnode.api import NotFoundError, UnavailableError, UsageError
+from ralnode.api import NotFoundError, RefusedError, UnavailableError, UsageError
 from ralnode.cliapi.node import NodeClient, node_client
 from ralnode.cliapi.process import notify_ready
 from ralnode.cliapi.terminal import global_options
@@ -24,10 +24,13 @@ from ralnode_command_mount import messages
 from ralnode_command_mount.client.presentation import Presentation
 from ralnode_command_mount.client.process import MountOptions, run_mount
 from ralnode_command_mount.fuse import device
-from ralnode_command_mount.rclone import session as rclone_command
+from ralnode_command_mount.rclone import session as rclone_session
+from ralnode_command_mount.rclone.settings import reason_for_rclone
 from ralnode_command_mount.unit import mount_unit
 
 _ID_MAX: Final = (1 << 32) - 2
+_ABSENT: Final = "the plugin mount "
+"""The words with which a node begins to explain why its extension for mounts is not loaded."""
 
 
 def command(
@@ -87,14 +90,14 @@ def command(
     options = MountOptions(
         target, folder, read_only, presentation, allows_others=os.geteuid() == 0, checks_permissions=not for_backup
     )
-    client = node_client(ctx)
+    client = _local_client(ctx)
     device.fusermount()
     on_ready = partial(_announce, target, is_for_backup=for_backup)
-    if reason := rclone_command.setting_that_needs_rclone(os.environ) or _reason_against_node(client):
-        rclone_command.run(client, options, reason, on_ready)
+    if reason := reason_for_rclone(os.environ) or _reason_against_node(client):
+        rclone_session.run(client, options, reason, on_ready)
         return
-    rclone_command.store_old_cache(client, options)
-    device.prepare_mount_point(target)
+    device.prepare_mount_point(target)  # first, so that the cache and the key of a running mount stay
+    rclone_session.store_old_cache(client, options)
     run_mount(options, partial(_find_socket, client), on_ready)
 
 
@@ -113,6 +116,19 @@ def _umask(text: str) -> int | None:
     return int(text, 8) if text else None
 
 
+def _local_client(ctx: typer.Context) -> NodeClient:
+    """Return the client for the node on this machine. Raise RalnodeError if `--node` names another one."""
+    client = node_client(ctx)
+    if node := global_options(ctx).node:
+        try:
+            client.command("token")  # no node takes this command from a peer
+        except RefusedError as error:
+            raise RefusedError(
+                f"a mount needs the node on this machine, and cannot use {node!r}: leave --node out ({error})"
+            ) from None
+    return client.on("")
+
+
 def _find_socket(client: NodeClient) -> Path:
     """Make the node listen for mounts, and return the path of that socket. Raise RalnodeError."""
     version = client.post(messages.SOCKET_ROUTE, {}, {})["version"]
@@ -123,10 +139,15 @@ def _find_socket(client: NodeClient) -> Path:
 
 
 def _reason_against_node(client: NodeClient) -> str:
-    """Return why the node cannot serve a mount, or "". Raise RalnodeError if it cannot be reached."""
+    """Return why the node is too old for a native mount, or "". Raise RalnodeError if it cannot be reached, or if its
+    part of this plugin is broken: that needs a repair, not a mount that can lose changes.
+    """
     try:
         _find_socket(client)
-    except NotFoundError:
+    except NotFoundError as error:
+        if _ABSENT in str(error):
+            reason = str(error)[str(error).index(_ABSENT) :]
+            raise UnavailableError(f"the node cannot serve a mount: {reason}. Nothing was mounted") from None
         return "the node is of an earlier release"
     return ""
 

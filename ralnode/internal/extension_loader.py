@@ -27,6 +27,7 @@ BUNDLED_ROUTES: Final = {
     "export": "import",
     "backup": "backup",
     "folders": "watch",
+    "mount": "mount",
 }
 """The extension of each bundled route of the control socket, by the segment of its path that follows `/v1/`."""
 _POLL_SECONDS: Final = 3.0

@@ -109,7 +109,6 @@ def mounted(node: SingleNode, folder: Path, cache: Path) -> Iterator[subprocess.
 
 
 def test_a_folder_for_any_program(node: SingleNode, tmp_path: Path) -> None:
-    tool("rclone", "apt-get install rclone")
     tool("fusermount3", "apt-get install fuse3")
     folder, rng = tmp_path / "pool", random.Random(1)
     film = b"".join(rng.randbytes(MIB) for _ in range(FILM_BYTES // MIB))

@@ -1,28 +1,26 @@
-"""`PoolMount` runs `rclone mount` against the node's WebDAV gateway, for `ralnode mount`. ralnode has no FUSE code of
-its own.
+"""`PoolMount` runs `rclone mount` against the node's WebDAV gateway.
 
 A file that a program writes stays in rclone's cache (cache.py), and is uploaded a second after it is closed.
 """
 
 from __future__ import annotations
 
-import errno
-import hashlib
 import os
 import re
 import shutil
 import socket
 import subprocess
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable
 from contextlib import suppress
-from pathlib import Path
 from typing import Final, TypeVar
 from urllib.parse import urlsplit
 
-from ralnode.api import LocalError, RefusedError, UnavailableError
+from ralnode.api import LocalError, UnavailableError
 from ralnode.api.files import atomic_write
 from ralnode.cliapi import process
+from ralnode_command_mount.client.process import MountOptions
+from ralnode_command_mount.fuse import device
 from ralnode_command_mount.rclone.cache import Cache
 
 T = TypeVar("T")
@@ -65,61 +63,28 @@ pacer_min_sleep = 1ms
 
 
 class PoolMount:
-    """One rclone mount at `folder`. Its cache has a fixed place, so the next mount uploads what this one could not."""
+    """One rclone mount at a free mount point. Its cache has a fixed place, so the next mount uploads what this one could not."""
 
-    def __init__(
-        self, folder: Path, environ: Mapping[str, str], shown: str = "", *, is_read_only: bool, is_for_all: bool = False
-    ) -> None:
-        """Find rclone and fusermount, or raise UnavailableError.
-
-        `shown` is the mounted folder of the pool. It is part of the cache's name, so that files never go to another
-        folder.
-        """
-        self._rclone, self._unmount = _programs()
-        self._folder = folder
-        self._is_read_only = is_read_only
-        self._is_for_all = is_for_all
-        caches = Path(environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
-        both = hashlib.sha256(os.fsencode(f"{folder}\0{shown.strip('/')}")).hexdigest()[:16]
-        self._cache = Cache(caches / "ralnode" / f"mount-{both}")
-        self.files = self._cache.files
-        """The folder that holds the `unsaved` files."""
-        self._log = self._cache.folder / "rclone.log"
+    def __init__(self, options: MountOptions, cache: Cache) -> None:
+        """Find rclone, or raise UnavailableError."""
+        if not (rclone := shutil.which("rclone")):
+            raise UnavailableError(
+                "this needs rclone, which this machine does not have. On Debian and Ubuntu: sudo apt install rclone"
+            )
+        self.cache = cache
+        self._rclone = rclone
+        self._options = options
+        self._folder = options.mount_point
         self._log_read_bytes = 0
         self._process: subprocess.Popen[bytes] | None = None
 
-    def prepare(self) -> None:
-        """Create the mount point if needed, clear a dead mount, and check that it is empty. Raises RefusedError,
-        LocalError.
-        """
-        try:
-            with suppress(FileExistsError):  # since Python 3.14, exist_ok hides the error of a dead mount
-                self._folder.mkdir(parents=True)
-            is_empty = next(self._folder.iterdir(), None) is None
-        except OSError as error:
-            if error.errno != errno.ENOTCONN:
-                raise LocalError(f"cannot use {self._folder}: {error.strerror}. Nothing was changed") from None
-            self._detach()  # the previous mount was killed
-            is_empty = True
-        if os.path.ismount(self._folder) or not is_empty:
-            raise RefusedError(f"{self._folder} is in use: choose an empty folder. Nothing was changed")
-
-    def set_aside_unfinished(self) -> Iterator[tuple[str, Path]]:
-        """Yield the name and new path of each change that the last mount left unfinished. Call it before `start`.
-
-        Raises LocalError.
-        """
-        try:
-            yield from () if self._is_read_only else self._cache.set_aside_unfinished()
-        except OSError as error:
-            raise LocalError(f"cannot use {self._cache.folder}: {error.strerror}") from None
-
-    def start(self, url: str, user: str, password: str, *, is_for_backup: bool = False) -> None:
+    def start(self, url: str, user: str, password: str) -> None:
         """Start rclone, and return once the folder is mounted. Raises LocalError or UnavailableError.
 
-        `is_for_backup` selects rclone's other FUSE library. With the usual one, Debian's build answers a request for
-        extended attributes with EIO, and restic then leaves every file out.
+        A backup gets rclone's other FUSE library. With the usual one, Debian's build answers a request for extended
+        attributes with EIO, and restic then leaves every file out.
         """
+        is_for_backup, presentation = not self._options.checks_permissions, self._options.presentation
         obscured = subprocess.run(
             [self._rclone, "obscure", "-"],
             input=password.encode(),
@@ -127,30 +92,32 @@ class PoolMount:
             check=True,
             env=process.environment(),
         )
-        self._cache.folder.mkdir(parents=True, exist_ok=True, mode=0o700)
-        config, self._log_read_bytes = self._cache.folder / "rclone.conf", 0
+        self.cache.folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+        config, self._log_read_bytes = self.cache.config, 0
         text = _CONFIG.format(url=_reachable(url), user=user, password=obscured.stdout.decode().strip())
         atomic_write(config, text.encode())
         command = [self._rclone, "mount2" if is_for_backup else "mount", "ralnode:", str(self._folder), *_FLAGS]
-        command += [f"--cache-dir={self._cache.folder}", f"--config={config}"]
+        command += [f"--cache-dir={self.cache.folder}", f"--config={config}"]
         # With the cache, programs may write in any order and read meanwhile. A reader needs none, and its copies may be old.
-        command += ["--read-only"] if self._is_read_only else ["--vfs-cache-mode=writes"]
+        command += ["--read-only"] if self._options.is_read_only else ["--vfs-cache-mode=writes"]
         command += _BACKUP_FLAGS if is_for_backup else ()
         if os.geteuid() == 0:  # for services, which have users of their own: the modes decide who gets in
             command += ["--allow-other", "--default-permissions"]
-        # WebDAV carries no modes, so a private file looks like any other. A user's own RCLONE_UMASK wins.
-        environment = process.environment()
-        if os.geteuid() == 0:
-            environment.setdefault("RCLONE_UMASK", "022" if self._is_for_all else "077")
+        command += [f"--uid={presentation.uid}", f"--gid={presentation.gid}"]
+        # WebDAV carries no modes, so a private file looks like any other.
+        umask = presentation.umask
+        if umask is None and os.geteuid() == 0:
+            umask = 0o022 if presentation.is_readable_by_all else 0o077
+        command += [] if umask is None else [f"--umask=0{umask:o}"]
         seconds_max = START_SECONDS_MAX + _RELOAD_SECONDS * len(self.unsaved())
-        with self._log.open("wb") as output:  # its own session, so Ctrl-C cannot stop its uploads
+        with self.cache.log.open("wb") as output:  # its own session, so Ctrl-C cannot stop its uploads
             self._process = subprocess.Popen(
-                command, stdout=output, stderr=output, start_new_session=True, env=environment
+                command, stdout=output, stderr=output, start_new_session=True, env=process.environment()
             )
         _wait(lambda: os.path.ismount(self._folder) or not self.is_running, seconds_max)
         if not os.path.ismount(self._folder):
             self.stop()
-            log_tail = self._log.read_bytes()[-_LOG_BYTES:].decode(errors="replace").strip()
+            log_tail = self.cache.log.read_bytes()[-_LOG_BYTES:].decode(errors="replace").strip()
             raise LocalError(f"rclone cannot mount the pool at {self._folder}: {log_tail or 'it does not say why'}")
 
     @property
@@ -159,14 +126,14 @@ class PoolMount:
 
     def unsaved(self) -> list[str]:
         """Return the files whose changes the pool lacks. A read-only mount leaves them to the next writable one."""
-        return [] if self._is_read_only else self._cache.unsaved()
+        return [] if self._options.is_read_only else self.cache.unsaved()
 
     def new_failures(self) -> dict[str, str]:
         """Return the files that failed to upload since the last call, with reasons. rclone reports them only in its
         log.
         """
         try:
-            with self._log.open("rb") as log:
+            with self.cache.log.open("rb") as log:
                 log.seek(self._log_read_bytes)
                 text = log.read()
         except OSError:  # somebody has cleared the cache
@@ -180,7 +147,7 @@ class PoolMount:
 
     def stop(self) -> None:
         """Unmount and end rclone, without waiting for uploads."""
-        self._detach()
+        device.unmount(self._folder)
         if self._process is not None:
             self._process.terminate()
             try:
@@ -188,21 +155,6 @@ class PoolMount:
             except subprocess.TimeoutExpired:
                 self._process.kill()
                 self._process.wait()
-
-    def _detach(self) -> None:
-        """Unmount lazily, which works even while programs have files open there."""
-        process.run([*self._unmount, self._folder])
-
-
-def _programs() -> tuple[str, list[str]]:
-    """Return the path of rclone and the command that unmounts. Raises UnavailableError if either is missing."""
-    rclone, unmount = shutil.which("rclone"), shutil.which("fusermount3") or shutil.which("fusermount")
-    if rclone and unmount:
-        return rclone, [unmount, "-u", "-z"]
-    missing = " and ".join(name for name, found in (("rclone", rclone), ("fuse3", unmount)) if not found)
-    raise UnavailableError(
-        f"this needs {missing}, which this machine does not have. On Debian and Ubuntu: sudo apt install rclone fuse3. Nothing was changed"
-    )
 
 
 def _reachable(url: str) -> str:

@@ -1,4 +1,4 @@
-"""The pool as a folder, with the real rclone and FUSE, over a drive in memory."""
+"""The fallback mount, with the real rclone and FUSE, over a drive in memory."""
 
 import asyncio
 import json
@@ -14,8 +14,10 @@ import pytest
 from waits import until
 from webdav_drive import SECRET, Drive
 
-from ralnode.api import Item, LocalError, RefusedError, UnavailableError
-from ralnode_command_mount.command import _key_name, _quoted
+from ralnode.api import Item, UnavailableError
+from ralnode_command_mount.client.presentation import Presentation
+from ralnode_command_mount.client.process import MountOptions
+from ralnode_command_mount.fuse import device
 from ralnode_command_mount.rclone import process as rclone
 from ralnode_command_mount.rclone.cache import Cache
 from ralnode_command_mount.rclone.process import PoolMount
@@ -26,7 +28,15 @@ needs_fuse = pytest.mark.skipif(
     reason="no rclone, no fuse3 or no /dev/fuse on this machine: apt-get install rclone fuse3",
 )
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
+
+
+def pool_mount(
+    folder: Path, tmp_path: Path, shown: str = "", *, is_read_only: bool = False, is_for_all: bool = False
+) -> PoolMount:
+    presentation = Presentation(os.geteuid(), os.getegid(), is_readable_by_all=is_for_all)
+    cache = Cache.of_mount(folder, shown, {"XDG_CACHE_HOME": str(tmp_path / "cache")})
+    return PoolMount(MountOptions(folder, shown, is_read_only, presentation), cache)
 
 
 @pytest.fixture
@@ -40,7 +50,7 @@ def folder() -> Iterator[Path]:
 @pytest.fixture
 def mount(folder: Path, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[PoolMount]:
     is_for_all = getattr(request, "param", False)
-    found = PoolMount(folder, {"XDG_CACHE_HOME": str(tmp_path / "cache")}, is_read_only=False, is_for_all=is_for_all)
+    found = pool_mount(folder, tmp_path, is_for_all=is_for_all)
     yield found
     found.stop()
 
@@ -55,8 +65,8 @@ async def drive(tmp_path: Path) -> AsyncIterator[Drive]:
 
 
 def start(mount: PoolMount, drive: Drive) -> None:
-    mount.prepare()
-    assert not list(mount.set_aside_unfinished())
+    device.prepare_mount_point(mount._folder)
+    assert not list(mount.cache.set_aside_unfinished())
     mount.start(f"http://192.0.2.1:{drive.port}/", "ann", SECRET)  # it goes by way of this machine
 
 
@@ -125,8 +135,8 @@ async def test_what_the_pool_refuses_is_named_and_goes_to_no_other_folder(
     await asyncio.to_thread(mount.stop)
     assert "cannot be a name" in failures[name]
     assert mount.unsaved() == [name]
-    assert (mount.files / name).read_bytes() == b"hello"
-    assert not PoolMount(folder, {"XDG_CACHE_HOME": str(tmp_path / "cache")}, "public", is_read_only=False).unsaved()
+    assert (mount.cache.files / name).read_bytes() == b"hello"
+    assert not pool_mount(folder, tmp_path, "public").unsaved()
 
 
 async def list_then_replace(mount: PoolMount, drive: Drive, folder: Path, later: bytes) -> Path:
@@ -247,7 +257,7 @@ async def test_a_change_that_a_crash_has_cut_off_is_set_aside_and_mixed_with_no_
         await drive.ask("DELETE", "/a")
     elif later != b"the old":
         await drive.ask("PUT", "/a", later)
-    assert {name: place.read_bytes() for name, place in mount.set_aside_unfinished()} == {"a": left}
+    assert {name: place.read_bytes() for name, place in mount.cache.set_aside_unfinished()} == {"a": left}
     assert not mount.unsaved()
     await asyncio.to_thread(start, mount, drive)
     assert await asyncio.to_thread(lambda: [each.read_bytes() for each in folder.iterdir()]) == [later] * bool(later)
@@ -263,7 +273,7 @@ async def test_a_read_only_mount_uses_no_copy_that_an_earlier_mount_has_left(
     await asyncio.to_thread((folder / "a").write_bytes, b"")
     assert await stored_after(b"the old", mount, drive) == b""
     await drive.ask("PUT", "/a", b"new")
-    read_only = PoolMount(folder, {"XDG_CACHE_HOME": str(tmp_path / "cache")}, is_read_only=True)
+    read_only = pool_mount(folder, tmp_path, is_read_only=True)
     try:
         await asyncio.to_thread(start, read_only, drive)
         assert await asyncio.to_thread(read, folder / "a") == b"new"
@@ -283,7 +293,7 @@ def leave_unsaved(cache: Cache, names: list[str]) -> None:
 async def test_a_mount_has_time_to_take_up_the_files_that_the_last_one_has_left(
     mount: PoolMount, drive: Drive, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    leave_unsaved(mount._cache, [str(number) for number in range(60)])
+    leave_unsaved(mount.cache, [str(number) for number in range(60)])
     monkeypatch.setattr(rclone, "START_SECONDS_MAX", 0)
     await asyncio.to_thread(start, mount, drive)
     async with asyncio.timeout(60):
@@ -297,8 +307,8 @@ async def test_a_mount_has_time_to_take_up_the_files_that_the_last_one_has_left(
 def test_a_read_only_mount_does_not_wait_for_what_a_writable_one_has_left(
     mount: PoolMount, folder: Path, tmp_path: Path
 ) -> None:
-    leave_unsaved(mount._cache, ["a"])
-    assert not PoolMount(folder, {"XDG_CACHE_HOME": str(tmp_path / "cache")}, is_read_only=True).unsaved()
+    leave_unsaved(mount.cache, ["a"])
+    assert not pool_mount(folder, tmp_path, is_read_only=True).unsaved()
     assert mount.unsaved() == ["a"]
 
 
@@ -330,48 +340,7 @@ async def test_two_spellings_of_a_name_are_two_files(mount: PoolMount, drive: Dr
 
 
 @needs_fuse
-def test_a_folder_in_use_is_left_alone(mount: PoolMount, folder: Path) -> None:
-    folder.mkdir()
-    (folder / "file").touch()
-    with pytest.raises(RefusedError, match="choose an empty folder"):
-        mount.prepare()
-    (folder / "file").unlink()
-    folder.rmdir()
-    folder.touch()
-    with pytest.raises(LocalError):
-        mount.prepare()
-
-
-def test_missing_programs_are_named_with_their_packages(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setenv("PATH", str(tmp_path))
-    with pytest.raises(UnavailableError, match=r"needs rclone and fuse3.* sudo apt install rclone fuse3"):
-        PoolMount(tmp_path, {}, is_read_only=False)
-
-
-@needs_fuse
 def test_a_drive_that_does_not_answer_is_no_mount(mount: PoolMount, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ralnode_command_mount.rclone.process.START_SECONDS_MAX", 0.3)
-    mount.prepare()
     with pytest.raises(UnavailableError, match="does not answer"):
         mount.start("http://127.0.0.1:1/", "ann", SECRET)
-
-
-@pytest.mark.parametrize(
-    ("word", "expected"),
-    [
-        ("/mnt/pool", "/mnt/pool"),
-        ("my photos", '"my photos"'),
-        ('a"b', '"a\\"b"'),
-        ("50%$x", "50%%$$x"),
-        ("a\\", '"a\\\\"'),
-    ],
-)
-def test_units_name_any_folder(word: str, expected: str) -> None:
-    assert _quoted(word) == expected
-
-
-def test_each_folder_has_a_key_of_its_own() -> None:
-    folders = ["/mnt/a-b", "/mnt/a/b", "/mnt/фото", "/mnt/кино", "/mnt/" + "a" * 90, "/mnt/" + "a" * 91]
-    names = {_key_name(Path(each)) for each in folders}
-    assert len(names) == len(folders)
-    assert max(map(len, names)) <= 64
