@@ -32,8 +32,9 @@ WantedBy=multi-user.target
 """
 
 
-def mount_unit(target: Path, arguments: Sequence[str], options: GlobalOptions) -> str:
+def mount_unit(target: Path, arguments: Sequence[str], options: GlobalOptions | None = None) -> str:
     """Return the unit for `ralnode mount TARGET ARGUMENTS`, with the node that the global options select."""
+    options = options or GlobalOptions()
     words = [
         *program(),
         "mount",
