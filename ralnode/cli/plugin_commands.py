@@ -1,7 +1,7 @@
 """Finds what plugins add to the command line: entry points of `ralnode.commands`, and the hook `register_commands`.
 assembly.py calls this module. A built-in command wins over a third party's, unless its word is not in `RESERVED` and
-the third party uses the hook. The plugin host takes as long to load as the rest of `ralnode --help`, so it is loaded
-only if a third-party plugin may be installed.
+the third party uses the hook, or its word is among `NEWER_COMMANDS`. The plugin host takes as long to load as the rest
+of `ralnode --help`, so it is loaded only if a third-party plugin may be installed.
 """
 
 from __future__ import annotations
@@ -25,13 +25,17 @@ DAEMON_GROUP: Final = "ralnode.daemons"
 
 def find_builtin(word: str) -> dict[str, CommandPlugin]:
     """Return the declaration of the bundled command `word` by its name, or nothing. Raise PluginError if it is broken,
-    or if it is missing although another bundled plugin adds options to it, as `--from-kubo` to `import`.
+    or if it is missing although another bundled plugin adds options to it, as `--from-kubo` to `import`. For one of the
+    `NEWER_COMMANDS`, a third party's declaration is returned instead if there is one.
     """
     builtin = builtin_commands()
     if word not in builtin and any(name.startswith(f"{word}.") for name in builtin):
         raise load("ralnode.api.errors", "PluginError")(f"No such command {word!r}: the plugin {word} is missing")
     if "." in word or not (declare := builtin.get(word)):
         return {}
+    may_be_theirs = word not in RESERVED and may_have_third_party_plugins(os.environ) and _is_newer(word)
+    if may_be_theirs and (theirs := _ask_plugins(typer.Typer()).cli_commands.get(word)):
+        return {word: theirs[1]}
     with _loading(word):
         return {word: declare()}
 
@@ -134,7 +138,12 @@ def _find_third_party(offered: typer.Typer, taken: Collection[str]) -> dict[str,
         each.rich_help_panel = PLUGINS
     for each in plugins.refused:
         warn(f"plugin {each.name} ({each.origin}) adds no commands: {each.reason}")
-    return {name: command for name, (_, command) in plugins.cli_commands.items() if is_free(name)}
+    declared = plugins.cli_commands.items()
+    return {name: command for name, (_, command) in declared if (may_keep if _is_newer(name) else is_free)(name)}
+
+
+def _is_newer(word: str) -> bool:
+    return word in load("ralnode.core.plugins.finder", "NEWER_COMMANDS")
 
 
 def _ask_plugins(offered: typer.Typer) -> Any:

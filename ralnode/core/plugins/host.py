@@ -20,7 +20,7 @@ from ralnode.api.problems import ProblemKind
 from ralnode.cliapi import CommandPlugin
 from ralnode.core.config.parsing import suggest
 from ralnode.core.plugins import rarest
-from ralnode.core.plugins.finder import BUILT_IN, Candidate, Refused, Where, find
+from ralnode.core.plugins.finder import BUILT_IN, NEWER_COMMANDS, Candidate, Refused, Where, find
 from ralnode.core.plugins.roles import ROLES
 
 _NAME: Final = re.compile(r"[a-z][a-z0-9_-]{0,63}")
@@ -164,7 +164,8 @@ class PluginSet:
     def _add_cli_command(self, candidate: Candidate, command: object) -> None:
         if not isinstance(command, CommandPlugin):
             raise _RefusedError(f"its entry point is {_type_with_article(command)}, not a CommandPlugin")
-        if candidate.name in self.cli_commands:
+        taken = self.cli_commands.get(candidate.name)
+        if taken and not (taken[0].is_builtin and candidate.name in NEWER_COMMANDS):
             raise _RefusedError(_name_taken("command", candidate.name))
         self.cli_commands[candidate.name] = candidate, command
 
