@@ -1,0 +1,188 @@
+"""Adds and removes a share: its unit, its mount point and its section of Samba's configuration.
+
+A new configuration is checked in a temporary folder first, and Samba gets it only when the mount is up. A failure undoes the
+steps before it.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import pwd
+import stat
+import tempfile
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+
+from ralnode.api import ConfigError, LocalError, OccupiedError, RefusedError
+from ralnode.api.files import atomic_write
+from ralnode_command_mount.smb import configuration, samba
+from ralnode_command_mount.smb.places import Places
+from ralnode_command_mount.smb.share import Share, comparable
+from ralnode_command_mount.smb.units import installed_shares, systemctl, unit_text
+
+
+def add_share(places: Places, share: Share, account: pwd.struct_passwd, socket: Path) -> bool:
+    """Set a share up, and return whether Samba is running. Raise RalnodeError, after which nothing has changed."""
+    unit, mount_point = places.unit(share), places.mount_point(share)
+    with _exclusive(places), ExitStack() as undo:
+        before = samba.read_sections(places.samba_config, f"{places.samba_config} as it is")
+        _check_name_is_free(places, share, before)
+        main_text = configuration.with_include(_read(places.samba_config), places.shares_config)
+        shares_text = configuration.without_share(_read(places.shares_config), share)
+        shares_text = configuration.with_share(shares_text, share, mount_point)
+        _check_effect(places, share, before, _try_out(places, main_text, shares_text))
+        undo.callback(systemctl, "daemon-reload", may_fail=True)
+        _write(unit, unit_text(places, share, account, socket), undo)
+        undo.callback(_remove_mount_point, mount_point)
+        _make_mount_point(places, mount_point)
+        undo.callback(_stop, unit, may_fail=True)
+        try:
+            systemctl("daemon-reload")
+            systemctl("enable", "--now", unit.name)
+        except LocalError as error:
+            raise LocalError(f"{error} Nothing was changed. See: journalctl -u {unit.name} -n 20") from None
+        _write(places.shares_config, shares_text, undo)
+        _write(places.samba_config, main_text, undo)
+        undo.pop_all()
+    return samba.tell_server(places.samba_config, "reload-config")
+
+
+def remove_share(places: Places, share: Share) -> None:
+    """Disconnect a share's clients, and remove all that `add_share` has made. It works without Samba or the node.
+
+    Raise RalnodeError; the call can then be repeated.
+    """
+    unit = places.unit(share)
+    with _exclusive(places):
+        shares_text = configuration.without_share(_read(places.shares_config), share)
+        if f"path = {places.mount_point(share)}\n" in shares_text:
+            raise ConfigError(
+                f"the comments around the share {share.name!r} in {places.shares_config} were changed. Nothing was "
+                f"changed. Delete its section there, and try again"
+            )
+        if shares_text.strip():
+            _replace(places.shares_config, shares_text)
+        else:
+            _replace(
+                places.samba_config, configuration.without_include(_read(places.samba_config), places.shares_config)
+            )
+            places.shares_config.unlink(missing_ok=True)
+        samba.tell_server(places.samba_config, "reload-config")
+        samba.tell_server(places.samba_config, "close-share", share.name)
+        if places.has_systemd:
+            _stop(unit)
+        _remove_mount_point(places.mount_point(share))
+        (places.units_dir / "multi-user.target.wants" / unit.name).unlink(missing_ok=True)
+        unit.unlink(missing_ok=True)
+        if places.has_systemd:
+            systemctl("daemon-reload")
+
+
+def _check_name_is_free(places: Places, share: Share, sections: samba.Sections) -> None:
+    taken = {comparable(name) for name in (*sections, *(each.name for each in installed_shares(places)))}
+    if comparable(share.name) in taken:
+        reason = f"there is a share {share.name!r} already"
+    elif os.path.lexists(places.unit(share)):
+        reason = f"there is a unit {places.unit(share)} already"
+    elif "homes" in taken and _is_user(share.name):
+        reason = f"a share {share.name!r} would hide the home folder that Samba shares for the user of that name"
+    else:
+        return
+    raise OccupiedError(f"{reason}. Nothing was changed. Choose another name with --name")
+
+
+def _is_user(name: str) -> bool:
+    for spelling in (name, name.lower()):
+        with suppress(KeyError):
+            return bool(pwd.getpwnam(spelling))
+    return False
+
+
+def _try_out(places: Places, main_text: str, shares_text: str) -> samba.Sections:
+    """Return what Samba would make of these texts."""
+    with tempfile.TemporaryDirectory(prefix="ralnode-smb-") as folder:
+        main, shares = Path(folder, "smb.conf"), Path(folder, "ralnode.conf")
+        _replace(shares, shares_text)
+        _replace(main, configuration.with_include_of_other(main_text, places.shares_config, shares))
+        return samba.read_sections(main, "the configuration with this share")
+
+
+def _check_effect(places: Places, share: Share, before: samba.Sections, after: samba.Sections) -> None:
+    """Raise ConfigError unless the share has appeared, and all that was there before has kept its meaning."""
+    if after.get(share.name, {}).get("path") != str(places.mount_point(share)):
+        raise ConfigError(
+            f"Samba would not read the share from {places.shares_config}; it may take its configuration from its "
+            f"registry. Nothing was changed"
+        )
+    if changed := [name for name in before if before[name] != after.get(name)]:
+        raise ConfigError(
+            f"including {places.shares_config} would change the section [{changed[0]}] of {places.samba_config}. "
+            f"Nothing was changed"
+        )
+
+
+def _make_mount_point(places: Places, mount_point: Path) -> None:
+    """Make a folder that only root may enter, so that clients get an error whenever nothing is mounted on it."""
+    for folder, mode in ((places.mounts_dir.parent, 0o755), (places.mounts_dir, 0o755), (mount_point, 0o700)):
+        if not folder.exists():
+            folder.mkdir(mode)
+            folder.chmod(mode)  # whatever the umask is
+        if folder != mount_point and not folder.stat().st_mode & stat.S_IXOTH:
+            raise RefusedError(
+                f"users cannot reach a mount below {folder}. Nothing was changed. Run: chmod o+x {folder}"
+            )
+    if mount_point.is_mount() or any(mount_point.iterdir()):
+        raise OccupiedError(f"{mount_point} is in use. Nothing was changed. Choose another name with --name")
+    os.chown(mount_point, os.geteuid(), os.getegid())
+    mount_point.chmod(0o700)
+
+
+def _remove_mount_point(mount_point: Path) -> None:
+    with suppress(OSError):  # a folder that still holds something stays
+        mount_point.rmdir()
+    with suppress(OSError):
+        mount_point.parent.rmdir()
+
+
+def _stop(unit: Path, *, may_fail: bool = False) -> None:
+    systemctl("disable", "--now", unit.name, may_fail=may_fail)
+    systemctl("reset-failed", unit.name, may_fail=True)
+
+
+@contextmanager
+def _exclusive(places: Places) -> Iterator[None]:
+    """Keep other `ralnode smb` commands waiting, and turn an OSError into a LocalError."""
+    try:
+        with ExitStack() as stack:
+            descriptor = os.open(places.units_dir, os.O_RDONLY)
+            stack.callback(os.close, descriptor)
+            fcntl.flock(descriptor, fcntl.LOCK_EX)
+            yield
+    except OSError as error:
+        raise LocalError(f"cannot change the shares: {error}") from None
+
+
+def _read(path: Path) -> str:
+    """Return a file's text with every byte preserved, or "" if there is no such file."""
+    return path.read_bytes().decode("utf-8", "surrogateescape") if path.exists() else ""
+
+
+def _write(path: Path, text: str, undo: ExitStack) -> None:
+    if path.exists():
+        undo.callback(_replace, path, _read(path))
+    else:
+        undo.callback(path.unlink, missing_ok=True)
+    _replace(path, text)
+
+
+def _replace(path: Path, text: str) -> None:
+    """Give a file this text atomically. Its owner, its mode and a symbolic link to it stay."""
+    if text == _read(path):
+        return
+    path = path.resolve()
+    old = path.stat() if path.exists() else None
+    atomic_write(path, text.encode("utf-8", "surrogateescape"), stat.S_IMODE(old.st_mode) if old else 0o644)
+    if old:
+        os.chown(path, old.st_uid, old.st_gid)
