@@ -10,7 +10,7 @@ CI_PACKAGES='
     btrfs-progs chromium curl debootstrap e2fsprogs exfat-fuse exfatprogs fuse3 jq libfaketime litmus mergerfs ntfs-3g rclone
     restic rsync systemd xfsprogs
 '
-RELEASE_PACKAGES='lintian syncthing'
+RELEASE_PACKAGES='lintian samba samba-vfs-modules smbclient syncthing'
 export HOME="${HOME:-$(getent passwd "$(id -u)" | cut -d: -f6)}"
 tools=${RALNODE_INTEROP:-${XDG_CACHE_HOME:-$HOME/.cache}/ralnode-check}
 mkdir -p "$tools/bin"

@@ -11,3 +11,9 @@ COMMAND = CommandPlugin(
     FILES,
     before="export",
 )
+SMB = CommandPlugin(
+    "Share a folder of the pool over SMB, through Samba.",
+    "ralnode_command_mount.smb.command:app",
+    FILES,
+    before="export",
+)
