@@ -10,6 +10,7 @@ from typing import Final
 from ralnode.internal.units import WATCH_UPGRADE, show, systemctl
 
 NODES: Final = ("ralnode.service", "ralnode@*.service")
+SHARES: Final = "ralnode-smb-*.service"
 
 
 def running() -> list[str]:
@@ -18,10 +19,11 @@ def running() -> list[str]:
 
 
 def restart_running() -> None:
-    """Restart the reader and the running nodes. A failure is ignored, because the node logs the reason itself."""
+    """Restart the reader, the running nodes and the shares' mounts. A failure is ignored; each logs the reason itself."""
     systemctl("try-restart", "ralnode-reader.service", may_fail=True)
     for unit in running():
         systemctl("try-restart", unit, may_fail=True)
+    systemctl("try-restart", SHARES, may_fail=True)  # a mount must be of the same release as its node
 
 
 def missing_mount(folder: Path) -> Path | None:

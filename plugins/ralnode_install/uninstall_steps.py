@@ -10,6 +10,7 @@ from pathlib import Path
 import typer
 
 from ralnode.api import LocalError, RefusedError
+from ralnode.cli import system
 from ralnode.identity.move_marker import is_occupied
 from ralnode.internal import data_folder_dropin, units
 from ralnode.internal.access import configured_path, read_acl_grants
@@ -37,6 +38,8 @@ def uninstall_steps(layout: Layout, *, purge_data: bool) -> list[Step]:
     """
     steps = []
     if layout.is_running_system:
+        if shares := sorted(unit.stem for unit in layout.at("/etc/systemd/system").glob(node_units.SHARES)):
+            steps.append(Step(f"remove the SMB shares of {', '.join(shares)}", _remove_shares))
         steps.append(Step("stop the off-site copy and its timer", node_units.stop_offsite))
         steps.append(Step("stop the nodes, now and at every boot", node_units.stop_for_good))
         steps.append(Step("stop the reader of watched folders", node_units.stop_reader))
@@ -52,6 +55,13 @@ def uninstall_steps(layout: Layout, *, purge_data: bool) -> list[Step]:
         steps.append(_folder(layout.at("/var/cache/ralnode-offsite")))
     # The program is removed last, because it may be the executable that runs these steps.
     return [*steps, _folder(layout.program_dir)]
+
+
+def _remove_shares() -> None:
+    """Run the bundled `ralnode smb`, even if a plugin has taken that word. Raise LocalError."""
+    done = system.run(["env", "RALNODE_PLUGINS=", *system.program(), "smb", "remove", "--all"])
+    if done.returncode:
+        raise LocalError(" ".join(done.stderr.split()))
 
 
 def _revoke_step(service: Service, folder: Path) -> Step:
