@@ -1,0 +1,207 @@
+"""`ralnode smb` changes units and Samba's configuration together or not at all, and keeps users' names text.
+
+Samba's programs and the node are stand-ins here. test_smb_server.py uses the real ones.
+"""
+
+import json
+import os
+import pwd
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from smb_hosts import describe_host, make_host, unit_command, write_program
+
+from ralnode.cli.main import main
+from ralnode.core.plugins.finder import Where
+from ralnode.core.plugins.host import load as load_plugins
+from ralnode.internal.layout import Layout
+from ralnode_command_mount.smb import command, configuration, samba
+from ralnode_command_mount.smb.share import Share, default_name
+from ralnode_command_mount.smb.units import installed_shares
+
+USER = "daemon"
+CONFIG = b"[global]\nworkgroup = CAF\xc9\r\n[homes]\n[Old Music]\npath = /srv/music"
+TESTPARM = """awk '{ print } $1 == "include" { while ((getline line <$3) > 0) print line }' "$2" """
+
+
+@pytest.fixture
+def places(tmp_path, monkeypatch):
+    places = make_host(tmp_path, monkeypatch)
+    places.samba_config.write_bytes(CONFIG)
+    places.samba_config.chmod(0o640)
+    for name, script in {"smbd": "", "fusermount3": "", "smbcontrol": "exit 1", "testparm": TESTPARM}.items():
+        write_program(tmp_path, name, script)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setattr(command, "_require_root", lambda _doing: None)
+    monkeypatch.setattr(command, "node_client", lambda _ctx: SimpleNamespace(socket_path=lambda: Path("/run/a.sock")))
+    monkeypatch.setattr(command.folders, "look_up", lambda _client, folder: (folder, True))
+    return places
+
+
+def add(*arguments, user=USER):
+    return main(["smb", "add", f"--user={user}", *arguments])
+
+
+def test_a_share_gets_a_unit_a_closed_mount_point_and_a_section(places, capsys):
+    umask = os.umask(0o077)
+    try:
+        assert add("family/photos/") == 0
+    finally:
+        os.umask(umask)
+    said = capsys.readouterr().out
+    assert f"sudo smbpasswd -a {USER}" in said and "Samba is not running" in said
+    share, account = Share("photos", "family/photos", USER), pwd.getpwnam(USER)
+    point = places.mount_point(share)
+    assert unit_command(places.unit(share))[-6:] == [
+        *("mount", str(point), "--folder=family/photos"),
+        *(f"--uid={account.pw_uid}", f"--gid={account.pw_gid}", "--socket=/run/a.sock"),
+    ]
+    assert "enable --now ralnode-smb-photos.service" in (places.root / "calls").read_text()
+    modes = [each.stat().st_mode & 0o777 for each in (point, point.parent, places.samba_config, places.shares_config)]
+    assert modes == [0o700, 0o755, 0o640, 0o644]
+    expected = {
+        "path": str(point),
+        "valid users": f'"{USER}"',
+        "force user": USER,
+        "guest ok": "no",
+        "wide links": "no",
+    }
+    assert samba.read_sections(places.samba_config, "")["photos"].items() >= expected.items()
+    assert main(["smb", "list", "--json"]) == 0
+    (listed,) = json.loads(capsys.readouterr().out)["shares"]
+    assert listed == {
+        **{"name": "photos", "folder": "family/photos", "user": USER, "is_mounted": False},
+        **{"mount_point": str(point), "unit": "ralnode-smb-photos.service"},
+    }
+
+
+def test_the_file_is_included_once_and_removing_all_shares_restores_every_byte(places):
+    before = describe_host(places)
+    assert add("a/photos") == add("/") == add("b/photos", "--name", "More") == 0
+    assert places.samba_config.read_bytes().count(b"include =") == 1
+    edited = places.shares_config.read_text().replace("[More]\n", "[More]\nhosts allow = 10.\n")
+    places.shares_config.write_text(edited)
+    assert main(["smb", "remove", "a/photos"]) == main(["smb", "remove", "POOL"]) == 0
+    assert [each.name for each in installed_shares(places)] == ["More"]
+    assert "hosts allow" in places.shares_config.read_text() and "[pool]" not in places.shares_config.read_text()
+    assert main(["smb", "remove", "--all"]) == 0
+    assert describe_host(places) == before
+
+
+def test_lines_that_were_added_after_the_include_keep_their_section():
+    path = Path("/etc/samba/ralnode.conf")
+    text = configuration.with_include("[music]\n", path)
+    assert configuration.without_include(f"{text}\n[films]\n", path) == "[music]\n\n[films]\n"
+    assert configuration.without_include(f"{text}guest ok = yes\n", path).endswith("[global]\nguest ok = yes\n")
+
+
+@pytest.mark.parametrize("folder", ['50% [of] "anna\'s" $HOME; %U\\', "--json", "a]b", "Bücher", "日本"])
+def test_a_folder_with_any_name_stays_text(places, folder):
+    assert add("--", folder) == 0
+    (share,) = installed_shares(places)
+    assert share.folder == folder and share.name == default_name(folder)
+    assert f"--folder={folder}" in unit_command(places.unit(share))
+    assert unit_command(places.unit(share), "ExecStartPost")[-1] == share.name
+    assert not {"%", "\\"} & set(places.shares_config.read_text().replace("@GMT-%Y.%m.%d-%H.%M.%S", ""))
+    assert list(samba.read_sections(places.samba_config, "")) == ["global", "homes", "Old Music", share.name]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "user", "reason"),
+    [
+        *((["a"], user, "name of one user") for user in ("a\nguest ok = yes", "%U", "@staff", 'a"b', "a,b", "a]", "")),
+        (["a"], "no-such-account", "has no user"),
+        (["a"], "root", "ordinary user"),
+        *(([folder], USER, "cannot be a folder") for folder in ("", "a\n[b]", "a/../b", "//")),
+        *(
+            (["a", f"--name={name}"], USER, "cannot be called")
+            for name in ("", "a]", "%U", "a\nb", "Glo bal", "a" * 81)
+        ),
+        (["homes"], USER, "meaning for Samba"),
+        (["oldmusic"], USER, "already"),
+        ([USER], USER, "would hide the home folder"),
+        (["a", "--node", "attic"], USER, "leave --node out"),
+    ],
+)
+def test_bad_input_is_refused_and_changes_nothing(places, arguments, user, reason, capsys):
+    before = describe_host(places)
+    assert add(*arguments, user=user) != 0
+    assert reason in capsys.readouterr().err
+    assert describe_host(places) == before
+
+
+@pytest.mark.parametrize(
+    ("program", "script", "reason"),
+    [
+        ("testparm", f'{TESTPARM}; ! grep -q "include.*ralnode-smb-" "$2"', "testparm rejects"),
+        ("testparm", "echo '[global]'", "would not read the share"),
+        ("testparm", f"{TESTPARM}; echo '[homes]'; echo \"comment = $2\"", "would change the section [homes]"),
+        ("smbd", "echo '   MODULESDIR: /nonexistent'", "apt install samba samba-vfs-modules"),
+        ("systemctl", '[ "$1" != enable ]', "journalctl -u ralnode-smb-second.service"),
+        ("systemctl", "exit 1", "journalctl -u ralnode-smb-second.service"),
+    ],
+)
+def test_a_failure_changes_nothing(places, program, script, reason, capsys):
+    assert add("first") == 0
+    before = describe_host(places)
+    write_program(places.root, program, script)
+    assert add("second") != 0
+    assert reason in capsys.readouterr().err
+    assert describe_host(places) == before
+
+
+def test_a_share_can_be_removed_after_samba_was_purged(places):
+    assert add("photos") == 0
+    for path in (places.samba_config, places.shares_config):
+        path.unlink()
+    places.samba_config.parent.rmdir()
+    assert main(["smb", "remove", "photos"]) == 0
+    assert not installed_shares(places) and not places.mounts_dir.exists()
+
+
+@pytest.mark.parametrize(("arguments", "reason"), [([], "either"), (["b"], "no share"), (["a"], "several shares")])
+def test_remove_needs_to_know_which_share(places, arguments, reason, capsys):
+    assert add("a", "--name=one") == add("a", "--name=two") == 0
+    assert main(["smb", "remove", *arguments]) != 0
+    assert reason in capsys.readouterr().err
+    assert len(installed_shares(places)) == 2
+
+
+@pytest.mark.needs_plugin("install")
+def test_uninstall_first_removes_the_shares_and_names_them(places, monkeypatch):
+    uninstall_steps = pytest.importorskip("ralnode_install.uninstall_steps").uninstall_steps
+    monkeypatch.setattr(Layout, "is_running_system", True)
+    assert "SMB" not in uninstall_steps(Layout(places.root), purge_data=False)[0].what
+    assert add("photos") == 0
+    assert (
+        uninstall_steps(Layout(places.root), purge_data=False)[0].what == "remove the SMB shares of ralnode-smb-photos"
+    )
+
+
+@pytest.mark.parametrize("is_declared", [False, True])
+def test_a_plugin_that_has_the_word_keeps_it(tmp_path, monkeypatch, capsys, is_declared):
+    module = f"ralnode_their_smb_{is_declared}".lower()
+    text = "from ralnode.api import hookimpl\nfrom ralnode.cliapi import CommandPlugin\ndef run(): print('theirs')\n"
+    if is_declared:
+        text += f"COMMAND = CommandPlugin('Of the plugin.', '{module}:run')\n"
+        (info := tmp_path / "theirs-1.dist-info").mkdir(mode=0o755)
+        (info / "METADATA").write_text("Metadata-Version: 2.1\nName: theirs\nVersion: 1\n")
+        (info / "entry_points.txt").write_text(f"[ralnode.commands]\nsmb = {module}:COMMAND\n")
+    else:
+        text += "@hookimpl\ndef register_commands(app): app.command('smb', help='Of the plugin.')(run)\n"
+    (tmp_path / f"{module}.py").write_text(text)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("RALNODE_PLUGINS_DIR", str(tmp_path))
+    monkeypatch.delenv("RALNODE_PLUGINS", raising=False)
+    monkeypatch.setattr("sys.path", [*sys.path])
+    assert main(["smb"]) == 0
+    assert capsys.readouterr() == ("theirs\n", "")
+    assert main(["--help"]) == 0
+    out, err = capsys.readouterr()
+    assert "Of the plugin." in out and "RALNODE_PLUGINS= ralnode smb" in err
+    assert not load_plugins(Where(os.environ)).refused
+    monkeypatch.setenv("RALNODE_PLUGINS", "")
+    assert main(["smb", "--help"]) == 0
+    assert "through Samba" in capsys.readouterr().out
