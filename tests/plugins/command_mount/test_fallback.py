@@ -114,9 +114,9 @@ def test_node_may_name_only_this_machine(home):
 
 @pytest.mark.release
 def test_moving_a_file_from_the_mount_into_the_pool_does_not_delete_it(nas):
-    nas.add("only copy", b"precious")
+    nas.add("only copy", b"precious", "--copies", "1")
     with Mount(nas, name="native") as mount:
-        done = nas.attempt("add", "--move", mount / "only copy")
+        done = nas.attempt("add", "--move", "--copies", "1", mount / "only copy")
         assert b"may be the pool itself" in b" ".join((done.stdout + done.stderr).split())
     assert nas.read("only copy") == b"precious"
 
