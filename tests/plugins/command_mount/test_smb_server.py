@@ -139,6 +139,13 @@ def test_links_and_snapshots_do_not_lead_out_of_the_folder(server):
     assert "photos2" not in server.run(f"ls {snapshot}/*; ls .snapshots/*")
 
 
+def test_a_small_stream_is_kept_and_a_large_one_is_refused(server):
+    server.put("tagged", "text")
+    assert "NT_STATUS" not in server.put("tagged:small", "a remark")
+    assert "NT_STATUS" in server.put("tagged:large", "x" * 20_000)
+    assert "a remark" in server.run("get tagged:small -")
+
+
 def test_odd_names_stay_text(server):
     assert "NT_STATUS" not in server.put("note", "odd", ODD_SHARE)
     wait_for_text(server.whole / ODD_FOLDER / "note", "odd")
