@@ -15,8 +15,9 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from ralnode.api import ConfigError, LocalError, OccupiedError, RefusedError
+from ralnode.api import ConfigError, LocalError, OccupiedError, RefusedError, UnavailableError
 from ralnode.api.files import atomic_write
+from ralnode_command_mount.fuse import device
 from ralnode_command_mount.smb import configuration, samba
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.share import Share, comparable
@@ -37,7 +38,7 @@ def add_share(places: Places, share: Share, account: pwd.struct_passwd, socket: 
         _write(unit, unit_text(places, share, account, socket), undo)
         undo.callback(_remove_mount_point, mount_point)
         _make_mount_point(places, mount_point)
-        undo.callback(_stop, unit, may_fail=True)
+        undo.callback(_stop, places, share, may_fail=True)
         try:
             systemctl("daemon-reload")
             systemctl("enable", "--now", unit.name)
@@ -72,7 +73,7 @@ def remove_share(places: Places, share: Share) -> None:
         samba.tell_server(places.samba_config, "reload-config")
         samba.tell_server(places.samba_config, "close-share", share.name)
         if places.has_systemd:
-            _stop(unit)
+            _stop(places, share)
         _remove_mount_point(places.mount_point(share))
         (places.units_dir / "multi-user.target.wants" / unit.name).unlink(missing_ok=True)
         unit.unlink(missing_ok=True)
@@ -146,9 +147,12 @@ def _remove_mount_point(mount_point: Path) -> None:
         mount_point.parent.rmdir()
 
 
-def _stop(unit: Path, *, may_fail: bool = False) -> None:
+def _stop(places: Places, share: Share, *, may_fail: bool = False) -> None:
+    unit = places.unit(share)
     systemctl("disable", "--now", unit.name, may_fail=may_fail)
     systemctl("reset-failed", unit.name, may_fail=True)
+    with suppress(UnavailableError):  # without fuse3
+        device.unmount(places.mount_point(share))  # a mount that was killed is still there
 
 
 @contextmanager

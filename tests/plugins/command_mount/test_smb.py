@@ -152,6 +152,14 @@ def test_a_failure_changes_nothing(places, program, script, reason, capsys):
     assert describe_host(places) == before
 
 
+@pytest.mark.parametrize("arguments", [["add", "photos", "--user", USER], ["remove", "--all"]])
+def test_only_root_changes_shares(tmp_path, monkeypatch, arguments, capsys):
+    make_host(tmp_path, monkeypatch)
+    monkeypatch.setattr(command, "os", SimpleNamespace(geteuid=lambda: 1000))
+    assert main(["smb", *arguments]) != 0
+    assert "Run it with sudo" in capsys.readouterr().err
+
+
 def test_a_share_can_be_removed_after_samba_was_purged(places):
     assert add("photos") == 0
     for path in (places.samba_config, places.shares_config):
@@ -192,6 +200,8 @@ def test_a_plugin_that_has_the_word_keeps_it(tmp_path, monkeypatch, capsys, is_d
     else:
         text += "@hookimpl\ndef register_commands(app): app.command('smb', help='Of the plugin.')(run)\n"
     (tmp_path / f"{module}.py").write_text(text)
+    for path in tmp_path.rglob("*"):
+        path.chmod(0o755)  # a plugin that others may change is refused
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setenv("RALNODE_PLUGINS_DIR", str(tmp_path))
     monkeypatch.delenv("RALNODE_PLUGINS", raising=False)
