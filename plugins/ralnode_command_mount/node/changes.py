@@ -66,9 +66,10 @@ class Changes:
                 is_changed = _put_attributes(batch, path, found.row, attributes)
             except OSError as error:
                 return error
+            transient = history.still_transient(found.row, request.transient)
             if not is_changed:
-                return Written(current, request.transient)
-            return written_at(batch, path, history.thin(batch, path, request.transient))
+                return Written(current, transient)
+            return written_at(batch, path, history.thin(batch, path, transient))
 
         return _answer(await self._namespace.change(work))
 
@@ -94,9 +95,10 @@ class Changes:
                 return refusal
             batch.delete(path)
             last = version_of(found.row.id) if found.row is not None else ""
-            is_brief = request.is_fresh and last in request.transient
+            transient = history.still_transient(found.row, request.transient)
+            is_brief = request.is_fresh and bool(transient) and not history.has_lasting_predecessor(batch, path)
             is_empty = found.row is not None and not found.row.content.size_bytes
-            history.thin(batch, path, [each for each in request.transient if each != last or (is_brief and is_empty)])
+            history.thin(batch, path, [each for each in transient if each != last or (is_brief and is_empty)])
             if is_brief and found.row is not None:
                 history.keep_briefly(batch, found.row)
             return None
@@ -123,9 +125,13 @@ class Changes:
                 if target.is_folder:
                     batch.delete(new)
             batch.move(old, new, may_shorten=False)
-            history.thin(batch, old, request.transient)
+            transient = history.still_transient(source.row, request.transient)
+            if transient and source.row is not None and history.has_lasting_predecessor(batch, old):
+                history.thin(batch, old, [each for each in transient if each != version_of(source.row.id)])
+                transient = ()
+            history.thin(batch, old, transient)
             # The history links a new name to the row that ended in the same change, so that row's successor must stay.
-            is_transient = target is None and source.row is not None and version_of(source.row.id) in request.transient
+            is_transient = target is None and bool(transient)
             written = written_at(batch, new)
             return written if is_transient else Written(written.entry, ())
 

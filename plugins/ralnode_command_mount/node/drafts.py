@@ -177,9 +177,10 @@ class Drafts:
             wanted = conflict_copy_path(path, self._node.engine.me.name, batch.clock)
             path = free_path(batch.table, wanted, content, facts)
         before = batch.table.shown_at(path)
+        transient = history.still_transient(before, request.transient)
         if batch.put(path, content, facts, is_separate=True, may_thin=False) == (before and before.id):
-            return Written(written_at(batch, path).entry, request.transient)
-        return written_at(batch, path, history.thin(batch, path, request.transient))
+            return Written(written_at(batch, path).entry, transient)
+        return written_at(batch, path, history.thin(batch, path, transient))
 
     async def abort(self, request: messages.Abort) -> None:
         if (draft := self._drafts.pop(request.draft, None)) is not None:

@@ -15,14 +15,30 @@ from collections.abc import Sequence
 from typing import Final
 
 from ralnode.files.tree.item_rows import version_of
-from ralnode.namespace.model.encodings import INTERMEDIATE_MS
-from ralnode.namespace.model.rows import DAY_MS, NEVER, Dot, Row
+from ralnode.namespace.model.encodings import INTERMEDIATE_MS, REWRITTEN
+from ralnode.namespace.model.rows import DAY_MS, NEVER, Dot, Row, split
 from ralnode.namespace.write.batch import WriteBatch
 
 BRIEF_MS: Final = 60_000
 """A file or a folder's row that lasted less than this is kept for only a day, as befits lock files and journals."""
 _TRANSIENT_MAX: Final = 64
 """The most held versions that a mount tracks for one file. Older ones stay for their day."""
+
+
+def still_transient(current: Row | None, transient: Sequence[str]) -> tuple[str, ...]:
+    """Return the versions that a change of the row `current` may thin out. There are none if someone else wrote that
+    row, since the mount's last version is then the one from before that writer's change.
+    """
+    return tuple(transient) if current is not None and version_of(current.id) in transient else ()
+
+
+def has_lasting_predecessor(batch: WriteBatch, path: str) -> bool:
+    """Tell whether a rewritten version of a path stays for its full time. The row with which such a file ends must stay
+    too, because nothing else records that the file was deleted or renamed.
+    """
+    parent, name = split(path)
+    where = f"r.parent = :parent AND r.name = :name AND +r.root != x'' AND {REWRITTEN} LIMIT 1"
+    return bool(list(batch.table.rows(where, parent=parent, name=name)))
 
 
 def thin(batch: WriteBatch, path: str, transient: Sequence[str]) -> tuple[str, ...]:
