@@ -141,7 +141,10 @@ class Drafts:
             def get(keys: Sequence[bytes]) -> Any:
                 return self._writes.finder.get(WantedBlocks(None, keys))
 
-            assembly = await assemble(request, get, self._read_base, partial(self._read_staged, draft), store)
+            # No row keeps the blocks of an evicted base, so they are read from the caches and stored again.
+            is_evicted = request.kept_bytes > 0 and await self._node.namespace.read(partial(_is_evicted, request))
+            read_staged = partial(self._read_staged, draft)
+            assembly = await assemble(request, None if is_evicted else get, self._read_base, read_staged, store)
             built, interior = await asyncio.to_thread(_build, assembly.leaves)
             await transaction.put(interior)
             await transaction.__aexit__(None, None, None)
@@ -207,6 +210,14 @@ def _is_cancelled() -> bool:
     """Tell whether the current task is being cancelled, as when the node stops. Its change may still be applied."""
     task = asyncio.current_task()
     return task is not None and task.cancelling() > 0
+
+
+def _is_evicted(request: messages.Commit, txn: ReadTransaction) -> bool:
+    """Tell whether the base of a commit was thinned out or evicted before a pin could keep it, and not erased."""
+    if list(txn.table.rows("r.root = :root AND r.root != x'' LIMIT 1", root=request.base)):
+        return False
+    blank = [row for row in txn.table.ever_at(request.path) if row.content.kind is Kind.FILE and not row.content.root]
+    return bool(blank) and max(blank, key=lambda row: row.ended).was_evicted
 
 
 def _root_at(batch: WriteBatch, path: str) -> Root | None:

@@ -32,10 +32,16 @@ class Assembly(NamedTuple):
 
 
 async def assemble(
-    commit: Commit, get: Get, read_base: ReadRange, read_staged: ReadRange, store: Callable[[bytes], Awaitable[Leaf]]
+    commit: Commit,
+    get: Get | None,
+    read_base: ReadRange,
+    read_staged: ReadRange,
+    store: Callable[[bytes], Awaitable[Leaf]],
 ) -> Assembly:
-    """List the leaves that a commit describes. `store` stages each leaf that has to be cut here."""
-    base = await aligned_leaves(commit.base, get) if commit.kept_bytes else None
+    """List the leaves that a commit describes. `store` stages each leaf that has to be cut here. Without `get`, which
+    reads the base's interior nodes, no leaf is inherited.
+    """
+    base = await aligned_leaves(commit.base, get) if get is not None and commit.kept_bytes else None
     staged = {leaf.index: leaf for leaf in commit.leaves}
     leaves, inherited, new, holes = list[Leaf](), list[bytes](), dict[bytes, int](), dict[int, Leaf]()
     for index, start in enumerate(range(0, commit.size_bytes, LEAF_BYTES)):
