@@ -151,10 +151,10 @@ class MountConnection(FrameProtocol):
         if self._hello.is_read_only and isinstance(request, messages.CHANGES):
             raise OSError(errno.EROFS, "this mount is read-only")
         folder = self._hello.folder
-        if paths := {
-            name: _within(folder, getattr(request, name)) for name in ("path", "new_path") if hasattr(request, name)
-        }:
-            request = replace(request, **paths)
+        if paths := {name: getattr(request, name) for name in ("path", "new_path") if hasattr(request, name)}:
+            if isinstance(request, messages.CHANGES) and not all(paths.values()):
+                raise OSError(errno.EBUSY, "the mounted folder itself cannot be changed")
+            request = replace(request, **{name: _within(folder, path) for name, path in paths.items()})
         match request:
             case messages.Hello():
                 raise OSError(errno.EPROTO, "a connection cannot change its folder")
