@@ -113,11 +113,22 @@ def _entries_at(txn: ReadTransaction, folder: str, time_ms: int, only: str = "")
     names = [only] if only else _subfolder_names(table, folder)
     filled = {name for name in names if _had_content(table, joined(folder, name), time_ms)}
     live = {name: rows for name, versions in by_name.items() if (rows := _live_at(versions, time_ms))}
-    entries = {name: entry_of_row(name, None) for name in filled}
+    entries = {name: entry_of_row(name, _later_folder_row(table, joined(folder, name), time_ms)) for name in filled}
     for name, rows in live.items():
         for row in txn.shown_then(rows, time_ms, lambda path: split(path)[1] in live, is_folder=name in filled):
             entries[split(row.path)[1]] = entry_of_row(split(row.path)[1], row)
     return {name: entry for name, entry in entries.items() if folder or not name.startswith(HIDDEN)}
+
+
+def _later_folder_row(table: Table, path: str, time_ms: int) -> Row | None:
+    """Return a folder's first row after a time. Its row of that time may have expired before its files, and the usual
+    permissions would then open a private folder to every user.
+    """
+    parent, name = split(path)
+    where = (
+        f"r.parent = :parent AND r.name = :name AND r.kind = {Kind.FOLDER} AND r.born > :time ORDER BY r.born LIMIT 1"
+    )
+    return next(iter(list(table.rows(where, parent=parent, name=name, time=time_ms))), None)
 
 
 def _live_at(versions: list[Row], time_ms: int) -> list[Row]:
