@@ -68,6 +68,7 @@ class EditedContent:
         pieces: list[bytes | memoryview] = []
         for index, start, end in _spans(offset, min(offset + size_bytes, self.size_bytes)):
             pieces.append((await self._leaf_range(index, start, end)).ljust(end - start, b"\0"))
+        self.check()  # an error meanwhile has dropped the edits, so the later pieces may be those of the base
         return pieces
 
     async def _leaf_range(self, index: int, start: int, end: int) -> bytes:
@@ -98,7 +99,9 @@ class EditedContent:
 
     async def _dirty_leaf(self, index: int, *, is_overwritten: bool = False) -> bytearray:
         if index not in self._dirty:
-            self._dirty[index] = bytearray(b"" if is_overwritten else await self._leaf_range(index, 0, LEAF_BYTES))
+            leaf = bytearray(b"" if is_overwritten else await self._leaf_range(index, 0, LEAF_BYTES))
+            self.check()
+            self._dirty[index] = leaf
         return self._dirty[index]
 
     async def truncate(self, size_bytes: int) -> None:
