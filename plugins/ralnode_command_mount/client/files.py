@@ -41,8 +41,8 @@ class FileHandlers:
         self._reader = reader
         self._names = names
         self._presentation = presentation
-        self._refused_at: dict[int, float] = {}
-        """The monotonic time at which an open was refused as stale, by the id of the thread that will repeat it."""
+        self._refused_at: dict[tuple[int, str], float] = {}
+        """The monotonic time at which an open was refused as stale, by the thread that will repeat it and the path."""
 
     def create(self, request: Request, flags: int, mode: int, name: bytes) -> bytes:
         """Create a file in memory. Its first `close` or `fsync` commits it."""
@@ -69,12 +69,12 @@ class FileHandlers:
         """Raise ESTALE if the pool has another version by now. The kernel then looks the name up and opens that, unseen
         by the program. It tries only once more, so the second open is not checked.
         """
-        now = time.monotonic()
-        if inode.parent is None or inode.is_unlinked or now - self._refused_at.pop(pid, float("-inf")) < _RETRY_SECONDS:
+        now, key = time.monotonic(), (pid, inode.path())
+        if inode.parent is None or inode.is_unlinked or now - self._refused_at.pop(key, float("-inf")) < _RETRY_SECONDS:
             return
         if not inode.is_current or await self._names.find(inode.parent, inode.entry.name) is not inode:
             self._refused_at = {each: at for each, at in self._refused_at.items() if now - at < _RETRY_SECONDS}
-            self._refused_at[pid] = time.monotonic()
+            self._refused_at[key] = time.monotonic()
             raise refusal(errno.ESTALE)
 
     def _opened(self, inode: Inode, handle: int) -> bytes:
