@@ -53,7 +53,7 @@ def as_charged(table: Table, path: str, content: Content, facts: bytes) -> Conte
     earlier = _patch_of(before.content, before.facts) or _Patch(0, 0, before.content.root)
     if earlier.family != patch.family:
         return content
-    return replace(content, size_bytes=_added_bytes(earlier, patch, content.size_bytes))
+    return replace(content, size_bytes=_added_bytes(earlier, before.content.size_bytes, patch, content.size_bytes))
 
 
 def shared_bytes(table: Table, folder: str) -> int:
@@ -68,14 +68,23 @@ def shared_bytes(table: Table, folder: str) -> int:
         if found := table.db.execute(first, {"root": family, **values}).fetchone():
             members[family] = _Patch(0, 0, family), found[0]
     return sum(
-        size_bytes - _added_bytes(earlier, patch, size_bytes)
+        size_bytes - _added_bytes(earlier, earlier_bytes, patch, size_bytes)
         for members in families.values()
-        for (earlier, _), (patch, size_bytes) in pairwise(sorted(members.values()))
+        for (earlier, earlier_bytes), (patch, size_bytes) in pairwise(sorted(members.values(), key=_age))
     )
 
 
-def _added_bytes(earlier: _Patch, patch: _Patch, size_bytes: int) -> int:
-    return min(size_bytes, max(patch.new_bytes, patch.total_bytes - earlier.total_bytes))
+def _age(member: tuple[_Patch, int]) -> tuple[int, int, int]:
+    """Return a key that sorts a family's oldest version first. A truncation may add no bytes to the total."""
+    patch, size_bytes = member
+    return patch.total_bytes, -patch.new_bytes, -size_bytes
+
+
+def _added_bytes(earlier: _Patch, earlier_bytes: int, patch: _Patch, size_bytes: int) -> int:
+    """Return what a version adds to the one before it. That is at least its growth, so that a family never counts less
+    than its largest version.
+    """
+    return min(size_bytes, max(patch.new_bytes, patch.total_bytes - earlier.total_bytes, size_bytes - earlier_bytes))
 
 
 def _patch_of(content: Content, facts: bytes) -> _Patch | None:
