@@ -29,6 +29,7 @@ from ralnode_command_mount.node.changes import Changes
 from ralnode_command_mount.node.drafts import Drafts
 from ralnode_command_mount.node.pins import Pins
 from ralnode_command_mount.node.queries import Queries
+from ralnode_command_mount.node.validation import check_values
 
 _REQUESTS: Final[dict[str, type]] = {each.__name__: each for each in (*messages.QUERIES, *messages.CHANGES)}
 _REQUESTS_MAX: Final = 128
@@ -143,6 +144,7 @@ class MountConnection(FrameProtocol):
             self.send(frame.number, [0, None if is_data else result], result if is_data else ())
 
     async def _run(self, request: Any, data: memoryview) -> Any:
+        check_values(request)
         if self._hello is None:
             if not isinstance(request, messages.Hello):
                 raise OSError(errno.EPROTO, "a connection must begin with Hello")
