@@ -1,0 +1,239 @@
+"""A file system does not flood the history or a quota, and no program can destroy the history through it."""
+
+import errno
+import os
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from mount_clients import (
+    MIB,
+    a_moment_ago,
+    contents,
+    fails_with,
+    opened,
+    patched,
+    snapshot,
+    versions,
+    wait_for_copies,
+    write_synced,
+)
+from mounts import Mount, needs_fuse
+from releases import Pool
+from waits import wait_for
+
+pytestmark = [pytest.mark.slow, needs_fuse]
+DAY_MS = 86_400_000
+
+
+@pytest.fixture(scope="module")
+def mount():
+    with Pool() as pool:
+        with Mount(pool.machine("solo").start()) as mount:
+            yield mount
+        assert "Traceback" not in mount.node.read_log(), mount.node.read_log()
+
+
+@pytest.fixture
+def name(mount):
+    """The name of a new folder at the top of the pool."""
+    (mount / (found := os.urandom(4).hex())).mkdir()
+    return found
+
+
+def lasting(machine, path):
+    """Return the versions that are current, or stay for more than two days. Each is listed once."""
+    lines = [each for each in versions(machine, path) if each["what"] != "deleted"]
+    return [
+        each
+        for each in lines
+        if not each["ended_unix_ms"] or each["kept_until_unix_ms"] > each["ended_unix_ms"] + 2 * DAY_MS
+    ]
+
+
+def restore(machine, path, moment):
+    machine.ask("undelete", path=f"{path}@{moment:%Y-%m-%dT%H:%M:%SZ}")
+
+
+@pytest.mark.release
+def test_a_thousand_synced_edits_of_a_large_file_fit_a_quota_of_three_times_its_size(mount, name):
+    node, path, size_bytes = mount.node, f"{name}/disk", 40 * MIB
+    node.ask("set", path=name, settings={"quota_bytes": 3 * size_bytes, "copies": 1})
+    (mount / path).write_bytes(content := bytearray(os.urandom(size_bytes)))
+    first = node.ask("cid", path=path)["cid"]
+    with opened(mount / path) as file:
+        for number in range(1000):
+            write_synced(file, offset := number * 1_234_567 % (size_bytes - 4096), data := os.urandom(4096))
+            content[offset : offset + len(data)] = data
+        wait_for_copies(node, path)
+        write_synced(file, 0, b"last")
+    assert (mount / path).read_bytes() == patched(content, 0, b"last")
+    assert len(versions(node, path)) <= 3
+    assert [each["root"] for each in lasting(node, path)][1:] == [first]
+    node.ask("rm", path=name, now=True)
+
+
+def test_edits_that_each_stay_in_the_history_cost_the_quota_one_leaf_each(mount, name):
+    mount.node.ask("set", path=name, settings={"quota_bytes": 12 * MIB})
+    (file := mount / name / "file").write_bytes(os.urandom(6 * MIB))
+
+    def edit(number):
+        with file.open("r+b") as opened_file:
+            opened_file.seek(number * MIB)
+            opened_file.write(b"edit")
+
+    for number in range(6):
+        edit(number)
+        space = os.statvfs(file)
+        assert space.f_bavail * space.f_frsize == (5 - number) * MIB
+    with fails_with(errno.EDQUOT):
+        edit(6)
+    assert len(lasting(mount.node, f"{name}/file")) == 7
+
+
+def test_chmod_and_extended_attributes_leave_one_version(mount, name):
+    (file := mount / name / "file").write_bytes(b"content")
+    for number in range(20):
+        file.chmod(0o600 + number)
+        os.setxattr(file, "user.DOSATTRIB", bytes([number]))
+    assert len(versions(mount.node, f"{name}/file")) <= 2  # a version a minute stays, if the machine is that slow
+
+
+def test_lock_files_leave_nothing_and_journals_stay_for_a_day(mount, name):
+    node, folder = mount.node, mount / name
+    (folder / "file").write_bytes(b"content")
+    for _ in range(20):
+        (folder / "lock").touch(exist_ok=False)
+        (folder / "lock").unlink()
+    assert [each["path"] for each in versions(node, name)] == [f"{name}/file"]
+    assert node.ask("trash", path=name)["deleted"] == []
+    for number in range(5):
+        (folder / "journal").write_text(f"transaction {number}")
+        (folder / "journal").unlink()
+    assert [each["path"] for each in lasting(node, name)] == [f"{name}/file"]
+
+
+def overwrite_repeatedly(file):
+    with opened(file) as opened_file:
+        for _ in range(4):
+            write_synced(opened_file, 0, os.urandom(50))
+    for _ in range(3):
+        file.write_bytes(os.urandom(50))
+
+
+def chmod_and_delete(file):
+    file.chmod(0o600)
+    file.chmod(0o400)
+    file.unlink()
+
+
+def encrypt_and_rename(file):
+    with opened(file) as opened_file:
+        write_synced(opened_file, 0, os.urandom(50))
+        opened_file.truncate(10)
+    file.chmod(0o600)
+    file.rename(file.with_suffix(".locked")).unlink()
+
+
+def rename_and_empty(file):
+    moved = file.rename(file.with_suffix(".1")).rename(file.with_suffix(".2"))
+    os.truncate(moved, 0)
+    moved.rename(file).unlink()
+
+
+def rename_another_over_it(file):
+    for _ in range(3):
+        file.with_suffix(".tmp").write_bytes(os.urandom(50))
+        file.with_suffix(".tmp").rename(file)
+    file.unlink()
+
+
+def test_the_version_from_before_an_open_survives_whatever_a_program_does(mount, name):
+    node, folder = mount.node, mount / name
+    attacks = (overwrite_repeatedly, chmod_and_delete, encrypt_and_rename, rename_and_empty, rename_another_over_it)
+    originals = {attack.__name__: os.urandom(1000) for attack in attacks}
+    node.add(name, originals)
+    roots, moment = {each["root"] for each in versions(node, name)}, a_moment_ago(node, name)
+    for attack in attacks:
+        attack(folder / attack.__name__)
+    assert not set(contents(folder).values()) & set(originals.values())
+    assert roots <= {each["root"] for each in lasting(node, name)}
+    assert contents(snapshot(mount, moment) / name) == originals
+    restore(node, name, moment)
+    assert contents(folder) == originals
+
+
+def test_a_file_that_was_just_written_survives_an_overwrite_through_the_same_mount(mount, name):
+    (file := mount / name / "file").write_bytes(b"the only draft")
+    root = mount.node.ask("cid", path=f"{name}/file")["cid"]
+    overwrite_repeatedly(file)
+    encrypt_and_rename(file)
+    assert root in {each["root"] for each in lasting(mount.node, name)}
+
+
+@pytest.mark.parametrize("change", ["rename", "unlink"])
+def test_a_version_that_was_replaced_elsewhere_is_not_thinned_out_by_its_writer(mount, name, change):
+    """The kernel still has the name, so the mount does not know that its version is no longer the current one."""
+    node, file = mount.node, mount / name / "file"
+    (mount / name / "other").write_bytes(b"theirs")
+    file.write_bytes(b"ours")
+    root = node.ask("cid", path=f"{name}/file")["cid"]
+    node.ask("mv", old=f"{name}/other", new=f"{name}/file", replaces=True)
+    file.rename(file.with_name("moved")) if change == "rename" else file.unlink()
+    assert root in {each["root"] for each in lasting(node, name)}
+
+
+@pytest.mark.parametrize("change", ["rename", "unlink"])
+def test_the_end_of_a_file_stays_in_the_history_as_long_as_its_earlier_version(mount, name, change):
+    """Otherwise the earlier version would seem to have stayed at its path, once the last one has expired."""
+    (file := mount / name / "file").write_bytes(b"first")
+    file.write_bytes(b"second")
+    file.rename(file.with_name("moved")) if change == "rename" else file.unlink()
+    kept = [each for each in lasting(mount.node, name) if each["path"] == f"{name}/file"]
+    assert {each["size_bytes"] for each in kept} == {len(b"first"), len(b"second")}
+
+
+def test_under_a_users_keep_every_version_stays_for_that_time(mount, name):
+    node, file = mount.node, mount / name / "file"
+    node.ask("set", path=name, settings={"keep_seconds": 90 * 86_400})
+    roots = set()
+    with opened(file, "wb") as opened_file:
+        for number in range(5):
+            write_synced(opened_file, 0, b"version %d" % number)
+            roots.add(node.ask("cid", path=f"{name}/file")["cid"])
+    file.chmod(0o600)
+    (mount / name / "journal").write_bytes(b"brief")
+    roots.add(node.ask("cid", path=f"{name}/journal")["cid"])
+    (mount / name / "journal").unlink()
+    file.rename(mount / f"{name} outside").unlink()
+    lines = versions(node, name)
+    assert {each["root"] for each in lines} == roots and len(roots) == 6
+    assert all(each["kept_until_unix_ms"] >= each["ended_unix_ms"] + 90 * DAY_MS for each in lines)
+
+
+def test_snapshots_are_read_only_and_unlisted(mount, name):
+    (mount / name / "file").write_bytes(b"then")
+    (mount / name / "link").symlink_to("file")
+    then = snapshot(mount, a_moment_ago(mount.node, name)) / name
+    (mount / name / "file").write_bytes(b"now")
+    (mount / name / "later").write_bytes(b"later")
+    assert contents(then) == {"file": b"then", "link": b"then"}
+    assert mount / ".snapshots" not in mount.path.iterdir() and not (mount / name / ".snapshots").exists()
+    listed = wait_for(lambda: sorted((mount / ".snapshots").iterdir()))
+    assert all(each.is_dir() for each in listed)
+    for change in (
+        lambda: (then / "file").write_bytes(b"x"),
+        lambda: (then / "new").write_bytes(b"x"),
+        lambda: os.truncate(then / "file", 0),
+        lambda: (then / "file").chmod(0o600),
+        lambda: os.setxattr(then / "file", "user.a", b"x"),
+        (then / "file").unlink,
+        (then / "new").mkdir,
+        lambda: (then / "file").rename(mount / name / "taken"),
+        lambda: (mount / name / "file").rename(then / "file"),
+        (mount / ".snapshots").rmdir,
+    ):
+        with fails_with(errno.EROFS):
+            change()
+    assert (then / "file").read_bytes() == b"then"
+    assert not snapshot(mount, datetime.now(UTC) + timedelta(days=1)).exists()
+    assert not (mount / ".snapshots" / "yesterday").exists()
