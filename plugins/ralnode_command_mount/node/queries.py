@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-from contextlib import aclosing
 from functools import partial
 from typing import Any, Final
 
@@ -16,6 +15,7 @@ from ralnode.namespace.model.rows import Kind, joined
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode_command_mount import messages
 from ralnode_command_mount.node.attributes import entry_of_row
+from ralnode_command_mount.node.ranges import Ranges
 from ralnode_command_mount.node.snapshots import Snapshots, change_times
 
 _PAGE_ENTRIES: Final = 500
@@ -27,6 +27,7 @@ class Queries:
     def __init__(self, node: NodeAccess) -> None:
         self._node = node
         self._namespace = node.namespace
+        self._ranges = Ranges(node)
         self._snapshots = Snapshots(node.namespace)
 
     async def mounted_folder(self, typed: str) -> str:
@@ -67,8 +68,7 @@ class Queries:
     async def read(self, request: messages.Read) -> list[bytes]:
         if request.offset < 0 or not 0 < request.size_bytes <= messages.LEAF_BYTES:
             raise OSError(errno.EINVAL, "a read must cover 1 byte to one leaf")
-        async with aclosing(self._namespace.reader.content(request.root, request.offset, request.size_bytes)) as pieces:
-            return [piece async for piece in pieces]
+        return await self._ranges.read(request.root, request.offset, request.size_bytes)
 
     async def space(self, request: messages.Space) -> tuple[int, int]:
         room = await self._node.tree.room()
