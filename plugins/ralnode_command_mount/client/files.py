@@ -20,6 +20,7 @@ from ralnode_command_mount.client.presentation import Presentation
 from ralnode_command_mount.client.reader import ContentReader
 from ralnode_command_mount.fuse import abi
 from ralnode_command_mount.fuse.abi import Request
+from ralnode_command_mount.fuse.session import Answer
 from ralnode_command_mount.messages import Attributes
 
 _READING, _WRITING = 0, 1
@@ -82,8 +83,13 @@ class FileHandlers:
         self.open_inodes.add(inode)
         return abi.OPEN_OUT.pack(handle, abi.KEEP_CACHE | (abi.NO_FLUSH if handle == _READING else 0))
 
-    async def read(self, request: Request, offset: int, size_bytes: int) -> list[bytes | memoryview]:
+    def read(self, request: Request, offset: int, size_bytes: int) -> Answer | Coroutine[Any, Any, Answer]:
+        """Answer without a task if the range was fetched ahead, as most of a sequential reader's are."""
         inode = self._inodes[request.inode_id]
+        data = None if inode.has_local_changes else self._reader.read_fetched(inode.entry.root, offset, size_bytes)
+        return self._read(inode, offset, size_bytes) if data is None else [data]
+
+    async def _read(self, inode: Inode, offset: int, size_bytes: int) -> Answer:
         if inode.edits is not None and inode.has_local_changes:
             async with inode.edits.lock:
                 if inode.edits.content is not None:

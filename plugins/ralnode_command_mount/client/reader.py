@@ -34,6 +34,15 @@ class ContentReader:
         self._streams: OrderedDict[bytes, tuple[int, int]] = OrderedDict()
         """The start and the end of the latest run of adjacent reads, by root."""
 
+    def read_fetched(self, root: bytes, offset: int, size_bytes: int) -> memoryview | None:
+        """Return a range at once if its leaf is here. The start of a leaf is left to `read`, which then fetches ahead."""
+        index, start = divmod(offset, LEAF_BYTES)
+        fetching = self._leaves.get((root, index)) if 0 < start <= LEAF_BYTES - size_bytes else None
+        if fetching is None or not fetching.done() or fetching.cancelled() or fetching.exception():
+            return None
+        self._extend_run(root, offset, offset + size_bytes)
+        return fetching.result()[start : start + size_bytes]
+
     async def read(self, root: bytes, content_bytes: int, offset: int, size_bytes: int) -> list[bytes | memoryview]:
         """Return a range of a content that has `content_bytes` in all. Raise OSError rather than return less than it has."""
         end = min(offset + size_bytes, content_bytes)
