@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import socket
 import struct
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple, TypeAlias, cast
@@ -21,6 +22,8 @@ _HEADER: Final = struct.Struct("<III")
 _JSON_BYTES_MAX: Final = 64 << 20
 """The longest JSON value. A commit takes about 120 bytes for each leaf that was written since the last one."""
 _DATA_BYTES_MAX: Final = STAGED_LEAVES_MAX * LEAF_BYTES
+_SEND_BUFFER_BYTES: Final = 2 * LEAF_BYTES
+"""The socket buffer to ask for. The usual one makes both ends wake five times for each leaf. The kernel may grant less."""
 
 
 class Frame(NamedTuple):
@@ -41,10 +44,16 @@ class FrameParser:
     def __init__(self) -> None:
         self._header: tuple[int, int] | None = None
         """The number and the JSON length of the frame whose body is being received."""
+        self.spare: memoryview | None = None
+        """A used buffer for the next frame of about its size. The kernel would have to map and zero a new one."""
         self._expect(_HEADER.size)
 
     def _expect(self, size_bytes: int) -> None:
-        self._whole = self.buffer = memoryview(bytearray(size_bytes))
+        if self.spare is not None and size_bytes <= len(self.spare) < 2 * size_bytes:
+            self._whole, self.spare = self.spare[:size_bytes], None
+        else:
+            self._whole = memoryview(bytearray(size_bytes))
+        self.buffer = self._whole
 
     def advance(self, count: int) -> Frame | None:
         """Note that `count` bytes were written to `buffer`, and return a frame if it is complete. Raise PeerError for a
@@ -82,6 +91,12 @@ class FrameProtocol(asyncio.BufferedProtocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast("asyncio.Transport", transport)
+        if (own := transport.get_extra_info("socket")) is not None:
+            own.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SEND_BUFFER_BYTES)
+
+    def recycle(self, frame: Frame) -> None:
+        """Let a later frame overwrite this one's data, which nothing may use any more."""
+        self._parser.spare = memoryview(frame.data.obj)
 
     def get_buffer(self, _sizehint: int) -> memoryview:
         return self._parser.buffer

@@ -90,7 +90,11 @@ class EditedContent:
             is_overwritten = start == 0 and end >= min(LEAF_BYTES, self.size_bytes - index * LEAF_BYTES)
             leaf = await self._dirty_leaf(index, is_overwritten=is_overwritten)
             leaf.extend(bytes(max(0, start - len(leaf))))
-            leaf[start:end], rest = rest[: end - start], rest[end - start :]
+            piece, rest = rest[: end - start], rest[end - start :]
+            if start == len(leaf):
+                leaf += piece  # assigning to a slice would copy it twice
+            else:
+                leaf[start:end] = piece
             self.size_bytes = max(self.size_bytes, index * LEAF_BYTES + end)
             if end == LEAF_BYTES:
                 self._complete[index] = None

@@ -16,6 +16,7 @@ import uvloop
 
 from ralnode.api import LocalError, UnavailableError, UsageError
 from ralnode.cliapi.terminal import clean, count
+from ralnode.core.process.memory import freeze_gc, keep_buffers
 from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection, NodeRefusal
 from ralnode_command_mount.client.editor import COMMIT_SECONDS, Editor
@@ -120,6 +121,8 @@ def run_mount(options: MountOptions, find_socket: Callable[[], Path], on_ready: 
     log = logging.getLogger("ralnode.mount")
     log.addHandler(handler)
     log.propagate = False
+    keep_buffers()
+    freeze_gc()
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(_serve(options, find_socket, on_ready))
 

@@ -142,6 +142,7 @@ class MountConnection(FrameProtocol):
         else:
             is_data = isinstance(request, messages.Read)
             self.send(frame.number, [0, None if is_data else result], result if is_data else ())
+            self.recycle(frame)  # the handlers copy what they keep
 
     async def _run(self, request: Any, data: memoryview) -> Any:
         check_values(request)
