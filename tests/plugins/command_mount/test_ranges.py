@@ -1,0 +1,69 @@
+"""The node's shortcut for reads within one leaf returns the right bytes, and leaves all else to the general reader."""
+
+import asyncio
+import random
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from ralnode.dag import cid as cids
+from ralnode.dag.build import FileBuilder, make_leaf
+from ralnode.dag.profile import V0_2015, V1_2025
+from ralnode_command_mount.node.ranges import Ranges
+
+LEAF_BYTES = 1000
+CONTENT = random.Random(1).randbytes(29 * LEAF_BYTES + 123)
+GENERAL = b"from the general reader"
+
+
+class StoredFile:
+    """`CONTENT` in a DAG of four levels, behind as much of a node as `Ranges` needs."""
+
+    def __init__(self, profile):
+        profile = replace(profile, chunk_bytes=LEAF_BYTES, max_links=3)
+        leaves = [make_leaf(profile, CONTENT[at : at + LEAF_BYTES]) for at in range(0, len(CONTENT), LEAF_BYTES)]
+        builder = FileBuilder(profile)
+        interior = builder.add_all([leaf for leaf, _ in leaves])
+        built, last = builder.finish()
+        self.root, self.fetched = built.cid, []
+        self.blocks = {block.key: block.data for block in (*(block for _, block in leaves), *interior, *last)}
+        reading, writes = SimpleNamespace(reader=self), SimpleNamespace(finder=self)
+        self.ranges = Ranges(SimpleNamespace(namespace=reading, writes=writes, engine=SimpleNamespace(content_set={})))
+
+    async def get(self, wanted):
+        self.fetched += wanted.keys
+        return [self.blocks[key] for key in wanted.keys]
+
+    async def content(self, *_):
+        yield GENERAL
+
+    def read(self, offset, size_bytes):
+        return b"".join(asyncio.run(self.ranges.read(self.root, offset, size_bytes)))
+
+
+def test_a_range_within_a_leaf_is_read_with_one_fetch_once_the_nodes_above_are_known():
+    file = StoredFile(V1_2025)
+    ranges = [
+        (at + start, size) for at in range(0, 29_000, LEAF_BYTES) for start, size in ((0, 1000), (999, 1), (5, 9))
+    ]
+    ranges.append((29_000, 123))
+    assert [file.read(*each) for each in ranges] == [CONTENT[at : at + size] for at, size in ranges]
+    interior = [key for key in file.fetched if cids.codec_of(key) != cids.RAW]
+    assert len(interior) == len(set(interior))
+    assert len(file.fetched) == len(interior) + len(ranges)
+
+
+@pytest.mark.parametrize(("offset", "size_bytes"), [(999, 2), (8999, 2), (29_000, 124), (len(CONTENT), 1)])
+def test_a_range_that_leaves_its_leaf_goes_to_the_general_reader(offset, size_bytes):
+    assert StoredFile(V1_2025).read(offset, size_bytes) == GENERAL
+
+
+def test_leaves_that_are_not_raw_go_to_the_general_reader():
+    assert StoredFile(V0_2015).read(10, 10) == GENERAL
+
+
+def test_a_leaf_of_another_size_than_its_parent_states_goes_to_the_general_reader():
+    file = StoredFile(V1_2025)
+    file.blocks[next(iter(file.blocks))] += b"!"
+    assert file.read(10, 10) == GENERAL
