@@ -36,7 +36,7 @@ from spawned_node import SOURCE
 
 MIB, PAGE_BYTES = 1 << 20, 4096
 OURS, RCLONE, SEAWEED = "ours", "rclone", "SeaweedFS"
-RCLONE_SETTING = {"RCLONE_VERBOSE": "0"}
+RCLONE_SETTING = {"RCLONE_NO_SEEK": "false"}
 """A setting that changes nothing, but makes `ralnode mount` fall back to rclone."""
 
 
