@@ -5,6 +5,8 @@
 
 import http.client
 import re
+import shutil
+import subprocess
 import threading
 from contextlib import closing, suppress
 from dataclasses import asdict
@@ -14,6 +16,8 @@ from urllib.parse import parse_qsl, urlsplit
 
 from interop_gateways import is_open
 from memory_dags import file_of
+from mounts import Mount, needs_fuse
+from spawned_node import CURRENT, SpawnedNode
 from waits import wait_for
 from webdav_drive import sign_in
 
@@ -23,7 +27,9 @@ from ralnode.dag import cid
 from ralnode.dag.profile import V0_2015, V1_2025
 from ralnode_gateway_s3.signature import UNSIGNED, Claim, Signed, Signer, canonical_request
 
-ENTRANCES = ("cli", "page", "watcher", "s3", "s3_multipart", "webdav", "car", "pull")
+ENTRANCES = ("cli", "page", "watcher", "s3", "s3_multipart", "webdav", "car", "pull", "mount")
+USABLE_ENTRANCES = tuple(each for each in ENTRANCES if each != "mount" or not needs_fuse.args[0])
+"""The entrances that this machine can use. A mount needs FUSE."""
 _PART_BYTES = 5 << 20
 
 
@@ -38,7 +44,12 @@ def _halves(data, halfway):
 
 
 class Entrances:
-    """`ports`: of page, s3 and webdav. `folder` has the node's watched folder, and takes temporary files."""
+    """`ports`: of page, s3 and webdav. `folder` has the node's watched folder, and takes temporary files.
+
+    Call `close` at the end, for the mount that the first write through that entrance starts.
+    """
+
+    _mounted = None
 
     def __init__(self, client, ports, folder):
         self.client, self._ports, self._folder = client, ports, folder
@@ -47,6 +58,11 @@ class Entrances:
             for scope in ("write", "admin")
         )
         self.await_open()
+
+    def close(self):
+        mounted, self._mounted = self._mounted, None
+        if mounted is not None:
+            mounted.__exit__()
 
     def await_open(self):
         wait_for(lambda: all(is_open(f":{port}") for port in self._ports.values()))
@@ -114,6 +130,37 @@ class Entrances:
         found = wait_for(lambda: warning() or self.client.command("cid", {"path": path})["cid"] == root, 40)
         if found is not True:
             raise (UnavailableError if "set to sync" in found else StorageFullError)(found)
+
+    def _mount(self, path, data, halfway):
+        """`tee` writes, since every process that this one starts would close an inherited file, and so commit half of it.
+
+        A program gets only an errno, so the reason comes from the mount's log. Only a crash breaks a write off.
+        """
+        mount = self._running_mount()
+        (mount / path).parent.mkdir(parents=True, exist_ok=True)
+        streams = {"stdin": subprocess.PIPE, "stdout": subprocess.DEVNULL, "stderr": subprocess.PIPE}
+        with subprocess.Popen([shutil.which("tee"), mount / path], env={"LC_ALL": "C"}, **streams) as writer:
+            try:
+                for half in _halves(data, halfway):
+                    writer.stdin.write(half)
+                    writer.stdin.flush()
+            except BaseException:
+                mount.kill()
+                raise
+            error = writer.communicate()[1].decode()
+        if writer.returncode:
+            kind = StorageFullError if re.search("No space left|[Qq]uota exceeded", error) else UnavailableError
+            reasons = [line for line in mount.read_log().splitlines() if line.startswith(f"{path}: ")]
+            raise kind(f"{error} {' '.join(reasons[-1:])}")
+
+    def _running_mount(self):
+        if self._mounted is None:
+            machine = SpawnedNode(CURRENT, self._folder)
+            machine.socket = self.client.socket_path()
+            self._mounted = Mount(machine)
+        if self._mounted.process is None or self._mounted.process.poll() is not None:
+            self._mounted.start()
+        return self._mounted
 
     def _page(self, path, data, halfway):
         folder, _, name = path.rpartition("/")

@@ -8,13 +8,14 @@ import sys
 import tempfile
 import threading
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, ExitStack
 from pathlib import Path
 
 import pytest
 from cli_process import Cli
-from entrances import ENTRANCES, BrokenOffError, Entrances
+from entrances import ENTRANCES, USABLE_ENTRANCES, BrokenOffError, Entrances
 from home_nodes import Home
+from mounts import needs_fuse
 from releases import Pool
 from removed_plugins import ABSENT
 from waits import free_port, until, wait_for
@@ -35,6 +36,7 @@ REFUSALS = (RalnodeError, AssertionError)
 GATEWAY_PORTS = "[gateway.s3]\nport = {s3}\n[gateway.webdav]\nport = {webdav}"
 PLUGINS = {"watcher": ["watch"], "car": ["import"], "pull": ["import"]}
 CASES = {each: pytest.param(each, marks=[*map(pytest.mark.needs_plugin, PLUGINS.get(each, ()))]) for each in ENTRANCES}
+CASES["mount"] = pytest.param("mount", marks=needs_fuse)
 
 
 class SharedPool:
@@ -55,6 +57,7 @@ class SharedPool:
                 small,
                 *[await stack.enter_async_context(home.node(name, "60 MB")) for name in ("ann", "bob")],
             ]
+            stack.push_async_callback(small.extensions.loaded["mount"].close)
             app = control_app(small, logger("control"), FdReceiver(folder / "sock").take)
             await stack.enter_async_context(serve_control(app, folder / "sock"))
             if "watch" not in ABSENT:
@@ -69,6 +72,7 @@ class SharedPool:
                 )
             )
             self.doors = await asyncio.to_thread(Entrances, NodeClient([folder / "sock"]), ports, folder)
+            stack.push_async_callback(asyncio.to_thread, self.doors.close)
             ready.set_result(None)
             await self.stop.wait()
 
@@ -259,23 +263,24 @@ def test_an_aborted_write_leaves_nothing(case, monkeypatch):
 
 @pytest.mark.needs_plugin("watch", "import")
 def test_a_kill_in_the_middle_of_writes_loses_nothing_and_publishes_no_half():
-    with Pool() as machines, ThreadPoolExecutor(len(ENTRANCES)) as threads:
+    with Pool() as machines, ThreadPoolExecutor(len(ENTRANCES)) as threads, ExitStack() as stack:
         machine = machines.machine("solo")
         ports = {"page": machine.ports.page, "s3": free_port(), "webdav": free_port()}
         gateways = 'gateway = ["s3", "webdav"]\n' + GATEWAY_PORTS.format(**ports)
         machine.config.write_text(machine.config.read_text().replace("gateway = []", gateways))
         doors = Entrances(machine.start().client, ports, machine.folder)
-        paths = {entrance: f"in-{entrance.replace('_', '-')}/file" for entrance in ENTRANCES}
-        new = {entrance: os.urandom(10 * MB) for entrance in ENTRANCES}
+        stack.callback(doors.close)
+        paths = {entrance: f"in-{entrance.replace('_', '-')}/file" for entrance in USABLE_ENTRANCES}
+        new = {entrance: os.urandom(10 * MB) for entrance in paths}
         for entrance, path in paths.items():
             doors.write(entrance, path, path.encode())
-        all_halfway = threading.Barrier(len(ENTRANCES), machine.kill, timeout=60)
+        all_halfway = threading.Barrier(len(paths), machine.kill, timeout=60)
 
         def halfway():
             all_halfway.wait()
             raise BrokenOffError("the node is gone")
 
-        writes = [threads.submit(doors.write, each, paths[each], new[each], halfway) for each in ENTRANCES]
+        writes = [threads.submit(doors.write, each, paths[each], new[each], halfway) for each in paths]
         assert all(write.exception() for write in writes) and not machine.is_running
         machine.start()
         doors.await_open()
@@ -295,10 +300,10 @@ def test_no_entrance_writes_a_small_file_beyond_the_limit_of_blocks(case, monkey
 
 
 @pytest.mark.parametrize(
-    "case", [CASES[each] for each in ENTRANCES if each not in ("webdav", "watcher")], indirect=True
+    "case", [CASES[each] for each in ENTRANCES if each not in ("webdav", "watcher", "mount")], indirect=True
 )
 def test_no_entrance_nests_folders_too_deep(case):
-    """WebDAV and the watcher make folders one at a time, which test_checks.py covers."""
+    """WebDAV, the watcher and the mount make folders one at a time, which test_checks.py covers."""
     case.path = f"{case.top}/{'a/' * 128}file"
     with pytest.raises(REFUSALS, match="more than 128 deep"):
         case.write(5000)

@@ -138,6 +138,8 @@ class Trial:
     def kill(self):
         for node in self.nodes:
             node.kill()
+        if self._workload:
+            self._workload.close()
 
     def result(self):
         requests = self._workload.counts.items() if self._workload else ()

@@ -8,7 +8,7 @@ from http.client import HTTPException
 from itertools import count
 from random import Random
 
-from entrances import ENTRANCES, Entrances
+from entrances import USABLE_ENTRANCES, Entrances
 from memory_dags import file_of
 from waits import wait_for
 from webdav_drive import sign_in
@@ -19,7 +19,7 @@ from ralnode.api import RalnodeError
 from ralnode.dag import cid
 from ralnode.dag.profile import V1_2025
 
-DELETING = ("cli", "page", "s3", "webdav")
+DELETING = ("cli", "page", "s3", "webdav", "mount")
 REFUSALS = (RalnodeError, OSError, HTTPException, AssertionError)
 """`Entrances` raises AssertionError for an unexpected HTTP status."""
 _FILES_MAX = 40
@@ -48,6 +48,8 @@ class NodeEntrances(Entrances):
                 self.ask_s3("DELETE", f"/{path}")
             case "webdav":
                 self._ask("webdav", "DELETE", f"/{path}", sign_in("write", self._secret))
+            case "mount":
+                (self._running_mount() / path).unlink()
 
     def _watcher(self, path, data, _halfway):
         """Take it for the answer when the node has the file. The release cannot be asked what it has left out."""
@@ -66,6 +68,10 @@ class Workload:
         self._trial, self._dice, self._numbers = trial, Random(f"{seed}/workload"), count()
         secret = trial.nodes[0].client.command("token", {"action": "add", "name": "write", "scopes": ["write"]})
         self._clients = {node.name: NodeEntrances(node, secret["secret"]) for node in trial.nodes}
+        current = [node for node in trial.nodes if not node.is_old]
+        self._mounting = current[seed % len(current)] if current else None
+        """The one node that gets a mount, since each is a process. An earlier release would mount with rclone."""
+        self._usable = [each for each in USABLE_ENTRANCES if current or each != "mount"]
         self._threads = {}
         """By node and entrance."""
         self._entrances = []
@@ -79,8 +85,9 @@ class Workload:
     def send(self):
         """Begin one request at some node that has answered lately. The entrances take turns."""
         dice, trial = self._dice, self._trial
-        self._entrances = self._entrances or dice.sample(ENTRANCES, len(ENTRANCES))
+        self._entrances = self._entrances or dice.sample(self._usable, len(self._usable))
         entrance, node = self._entrances.pop(), dice.choice(trial.nodes)
+        node = self._mounting if entrance == "mount" else node
         running = self._threads.get((node.name, entrance))
         if not trial.auditor.statuses[node.name] or (running and running.is_alive()):
             return
@@ -99,6 +106,11 @@ class Workload:
         thread = threading.Thread(target=self._request, args=(node, change, content, dice.random() < 0.3), daemon=True)
         self._threads[node.name, entrance] = thread
         thread.start()
+
+    def close(self):
+        """End the mount."""
+        for client in self._clients.values():
+            client.close()
 
     def read(self, node, path):
         """Return the digest of a file as this node serves it."""
