@@ -18,6 +18,7 @@ from functools import partial
 from typing import Any, Final
 
 from ralnode.api import Block, Facts, RalnodeError, Root, UnavailableError
+from ralnode.api.policy import QuotaError
 from ralnode.blocks.finder import WantedBlocks
 from ralnode.dag import cid as cids
 from ralnode.dag.build import Built, FileBuilder, Leaf, make_leaf
@@ -128,7 +129,12 @@ class Drafts:
         await self._node.namespace.prepare(request.path)
         await self._node.namespace.check_write(request.path)
         block, md5 = _hash(data) if len(data) <= _QUICK_BYTES else await asyncio.to_thread(_hash, data)
-        return await self._writes.write_block(request.path, block, partial(self._write_row, request, md5, None))
+        write = partial(self._writes.write_block, request.path, block, partial(self._write_row, request, md5, None))
+        try:
+            return await write()
+        except QuotaError:  # the versions of the last few fsyncs may only be waiting for their holds to end
+            await self._writes.admission.trash.wait_for_release(request.path)
+            return await write()
 
     async def _commit_large(self, request: messages.Commit, draft: _Draft) -> Written:
         async with self._storing(draft, request.path) as transaction:
@@ -150,6 +156,8 @@ class Drafts:
             await transaction.__aexit__(None, None, None)
             dag = await self._writes.index.walk(built.cid)
             content = content_of(built, dag)
+            with suppress(QuotaError):  # this waits for holds that fill the quota; the commit makes the exact check
+                await self._writes.admission.check_quotas(transaction.destination, assembly.new_bytes)
             transaction.inherit(cids.short_keys(assembly.inherited))
             change = partial(self._write_row, request, "", assembly, content)
             written = await transaction.commit([(built.cid, dag)], [(request.path, content)], change)

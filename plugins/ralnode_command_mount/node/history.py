@@ -15,14 +15,12 @@ from collections.abc import Sequence
 from typing import Final
 
 from ralnode.files.tree.item_rows import version_of
-from ralnode.namespace.model.encodings import INTERMEDIATE_MS, REWRITTEN
+from ralnode.namespace.model.encodings import HOLD_MS, INTERMEDIATE_MS, REWRITTEN
 from ralnode.namespace.model.rows import DAY_MS, NEVER, Dot, Row, split
 from ralnode.namespace.write.batch import WriteBatch
 
 BRIEF_MS: Final = 60_000
 """A file or a folder's row that lasted less than this is kept for only a day, as befits lock files and journals."""
-_TRANSIENT_MAX: Final = 64
-"""The most held versions that a mount tracks for one file. Older ones stay for their day."""
 
 
 def still_transient(current: Row | None, transient: Sequence[str]) -> tuple[str, ...]:
@@ -42,16 +40,22 @@ def has_lasting_predecessor(batch: WriteBatch, path: str) -> bool:
 
 
 def thin(batch: WriteBatch, path: str, transient: Sequence[str]) -> tuple[str, ...]:
-    """Thin out the transient versions of a path that have ended. Return those that must wait for their hold."""
-    if _has_user_keep(batch, path):
+    """Thin out the transient versions of a path that have ended.
+
+    Return the oldest that must wait for its hold. It stands for all later ones, of which a busy file has hundreds.
+    """
+    named = [row for row in _rows(batch, path, transient) if row.ended != NEVER]
+    if not named or _has_user_keep(batch, path):
         return ()
-    rows = [row for row in _rows(batch, path, transient) if row.ended != NEVER and row.content.root]
-    batch.rows.shorten(rows, INTERMEDIATE_MS)
-    waiting = [row for row in rows if row.is_held and row.content.size_bytes]
-    done = [row for row in rows if row not in waiting]
-    batch.release(done)
-    batch.evict(done)
-    return tuple(version_of(row.id) for row in waiting[-_TRANSIENT_MAX:])
+    kept = [row for row in named if row.content.root]
+    batch.rows.shorten(kept, INTERMEDIATE_MS)
+    batch.release([row for row in kept if not row.content.size_bytes])
+    oldest, (parent, name) = min(named, key=lambda row: row.born), split(path)
+    values = {"parent": parent, "name": name, "born": oldest.born, "writer": batch.rows.key(oldest)[0]}
+    since = "r.parent = :parent AND r.name = :name AND +r.root != x'' AND r.born >= :born AND +r.writer = :writer"
+    batch.evict(list(batch.table.rows(f"{since} AND r.until - r.ended = {INTERMEDIATE_MS}", **values)))
+    held = f"{since} AND r.until - r.ended = {INTERMEDIATE_MS + HOLD_MS} ORDER BY r.born LIMIT 1"
+    return tuple(version_of(row.id) for row in batch.table.rows(held, **values))
 
 
 def keep_briefly(batch: WriteBatch, row: Row) -> None:

@@ -72,6 +72,18 @@ def test_a_thousand_synced_edits_of_a_large_file_fit_a_quota_of_three_times_its_
     node.ask("rm", path=name, now=True)
 
 
+@pytest.mark.parametrize("size_bytes", [MIB, 3 * MIB], ids=["one leaf", "three leaves"])
+def test_the_versions_of_quick_fsyncs_give_way_at_a_quota(mount, name, size_bytes):
+    mount.node.ask("set", path=name, settings={"quota_bytes": 2 * size_bytes + 3 * MIB})
+    (mount / name / "file").write_bytes(old := os.urandom(size_bytes))
+    first = mount.node.ask("cid", path=f"{name}/file")["cid"]
+    with opened(mount / name / "file") as file:
+        for number in range(12):
+            write_synced(file, 5, bytes([number]) * 8)
+    assert (mount / name / "file").read_bytes() == patched(old, 5, bytes([11]) * 8)
+    assert [each["root"] for each in lasting(mount.node, f"{name}/file")][1:] == [first]
+
+
 def test_edits_that_each_stay_in_the_history_cost_the_quota_one_leaf_each(mount, name):
     mount.node.ask("set", path=name, settings={"quota_bytes": 12 * MIB})
     (file := mount / name / "file").write_bytes(os.urandom(6 * MIB))
