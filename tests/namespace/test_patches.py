@@ -8,7 +8,7 @@ from name_tables import Tables, content
 from ralnode.api import Facts
 from ralnode.api.policy import QuotaError
 from ralnode.namespace.model import patches, retention
-from ralnode.namespace.model.rows import encode_facts
+from ralnode.namespace.model.rows import DAY_MS, encode_facts
 
 MB = 1_000_000
 
@@ -103,3 +103,15 @@ def test_a_shortened_version_does_not_hide_the_size_of_a_longer_one(node):
     edit(node, 2, MB, "top/copy", base)
     evict(node, base)
     assert used_mb(node) == 100
+
+
+def test_evicting_an_edit_makes_room_only_for_what_it_added(node):
+    for label in range(1, 6):
+        edit(node, label, MB)
+    node.release(list(node.rows().values()))
+    node.pool.now += 8 * DAY_MS
+    node.set_policy("top", {"quota_bytes": 106 * MB})
+    with pytest.raises(QuotaError):
+        node.put("top/other", large("other", 50 * MB))
+    node.put("top/other", large("other", 4 * MB))
+    assert (used_mb(node), len(node.rows())) == (106, 4)

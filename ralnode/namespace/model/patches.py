@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from itertools import pairwise
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from ralnode.api import Facts, Root
 from ralnode.namespace.model.rows import Content, Row, decode_facts
@@ -30,6 +30,10 @@ class _Patch(NamedTuple):
     """The bytes written since the version before."""
     family: Root
     """The root of the family's first content."""
+
+
+_Members: TypeAlias = dict[Root, tuple[_Patch, int]]
+"""The mark and the size of each content of a family."""
 
 
 def describe(content: Content, new_bytes: int, base: Row | None) -> dict[str, str]:
@@ -56,20 +60,38 @@ def as_charged(table: Table, path: str, content: Content, facts: bytes) -> Conte
     return replace(content, size_bytes=_added_bytes(earlier, before.content.size_bytes, patch, content.size_bytes))
 
 
-def shared_bytes(table: Table, folder: str) -> int:
-    """Return by how much the sizes of the contents at and below a path exceed what their families count."""
-    where, values = within(folder)
-    families: dict[Root, dict[Root, tuple[_Patch, int]]] = {}
-    for row in table.rows(f"{where} AND r.root != x'' AND {MAY_BE_PATCH}", **values):
-        if (patch := _patch_of(row.content, row.facts)) is not None:
-            families.setdefault(patch.family, {})[row.content.root] = patch, row.content.size_bytes
-    first = f"SELECT size FROM rows r INDEXED BY by_root WHERE r.root = :root AND r.root != x'' AND {where} LIMIT 1"
-    for family, members in families.items():
-        if found := table.db.execute(first, {"root": family, **values}).fetchone():
-            members[family] = _Patch(0, 0, family), found[0]
+class Families:
+    """The families at and below a path."""
+
+    def __init__(self, table: Table, folder: str) -> None:
+        where, values = within(folder)
+        self._families: dict[Root, _Members] = {}
+        for row in table.rows(f"{where} AND r.root != x'' AND {MAY_BE_PATCH}", **values):
+            if (patch := _patch_of(row.content, row.facts)) is not None:
+                self._families.setdefault(patch.family, {})[row.content.root] = patch, row.content.size_bytes
+        first = f"SELECT size FROM rows r INDEXED BY by_root WHERE r.root = :root AND r.root != x'' AND {where} LIMIT 1"
+        for family, members in self._families.items():
+            if found := table.db.execute(first, {"root": family, **values}).fetchone():
+                members[family] = _Patch(0, 0, family), found[0]
+
+    def shared_bytes(self) -> int:
+        """Return by how much the sizes of the contents exceed what their families count."""
+        return sum(map(_shared_bytes, self._families.values()))
+
+    def remove(self, root: Root) -> int:
+        """Take a content out, and return how much of its size still counts, because other versions share it."""
+        shared_bytes = 0
+        for members in self._families.values():
+            if root in members:
+                shared_bytes += _shared_bytes(members)
+                del members[root]
+                shared_bytes -= _shared_bytes(members)
+        return shared_bytes
+
+
+def _shared_bytes(members: _Members) -> int:
     return sum(
         size_bytes - _added_bytes(earlier, earlier_bytes, patch, size_bytes)
-        for members in families.values()
         for (earlier, earlier_bytes), (patch, size_bytes) in pairwise(sorted(members.values(), key=_age))
     )
 

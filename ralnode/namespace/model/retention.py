@@ -180,7 +180,7 @@ def _totals(table: Table, folder: str) -> tuple[int, int, int]:
         f"max({patches.MAY_BE_PATCH}) AS is_patch FROM rows r WHERE {where} GROUP BY +r.root)",
         values,
     ).fetchone()
-    shared_bytes = patches.shared_bytes(table, folder) if has_patches else 0
+    shared_bytes = patches.Families(table, folder).shared_bytes() if has_patches else 0
     return int(content) - shared_bytes, max(0, int(trash) - shared_bytes), int(names)
 
 
@@ -234,10 +234,12 @@ def _room_in_quota(
     )
     shortfall_bytes, found = used_bytes + added_bytes - quota_bytes if added_bytes else 0, list[Row]()
     candidates = victims(table, now_ms, charge.path, folder) if shortfall_bytes > 0 else []
-    for victim in sorted(candidates, key=lambda victim: victim.root not in evicted):
-        if shortfall_bytes > 0 and victim.root != charge.root:
-            found += victim.rows
-            shortfall_bytes -= victim.size_bytes
+    if candidates:
+        families = patches.Families(table, folder)
+        for victim in sorted(candidates, key=lambda victim: victim.root not in evicted):
+            if shortfall_bytes > 0 and victim.root != charge.root:
+                found += victim.rows
+                shortfall_bytes -= victim.size_bytes - families.remove(victim.root)
     if shortfall_bytes > 0:
         used = QuotaUsage(used_bytes, trash_bytes, charged_name_bytes)
         cause = QuotaExcessError(charge.path, added_bytes, folder, quota_bytes, used)
