@@ -55,6 +55,7 @@ def restore(machine, path, moment):
 
 
 @pytest.mark.release
+@pytest.mark.timeout(1800)
 def test_a_thousand_synced_edits_of_a_large_file_fit_a_quota_of_three_times_its_size(mount, name):
     node, path, size_bytes = mount.node, f"{name}/disk", 40 * MIB
     node.ask("set", path=name, settings={"quota_bytes": 3 * size_bytes, "copies": 1})
