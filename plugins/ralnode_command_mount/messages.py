@@ -7,7 +7,7 @@ hexadecimal text. A failed request is answered with an errno and a sentence.
 from __future__ import annotations
 
 import stat
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
 VERSION: Final = 1
@@ -22,6 +22,7 @@ STAGED_LEAVES_MAX: Final = 8
 """The most leaves in one `Stage` request."""
 FILE_BYTES_MAX: Final = 2 << 40
 """The largest file that a mount writes. Every commit lists all leaves of its file, holes included."""
+_SETTABLE: Final = ("mode", "mtime_ns", "uid", "gid")
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +45,17 @@ class Attributes:
     @property
     def is_folder(self) -> bool:
         return stat.S_ISDIR(self.mode)
+
+    def applied_to(self, current: Attributes, before: Attributes | None) -> Attributes:
+        """Return `current` with the changes that led from `before` to these attributes, so that others' changes stay."""
+        if before is None or current == before:
+            return self
+        changed = {name: getattr(self, name) for name in _SETTABLE if getattr(self, name) != getattr(before, name)}
+        xattrs = {
+            name: value for name, value in current.xattrs.items() if name in self.xattrs or name not in before.xattrs
+        }
+        xattrs |= {name: value for name, value in self.xattrs.items() if before.xattrs.get(name) != value}
+        return replace(current, xattrs=xattrs, **changed)
 
 
 class Entry(NamedTuple):
@@ -74,7 +86,7 @@ class Entry(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Hello:
-    """The first request of a connection. The node confines all later ones to `folder`."""
+    """The first request of a connection. The node confines the paths of all later ones to `folder`."""
 
     folder: str
     is_read_only: bool
@@ -148,6 +160,8 @@ class SetAttributes:
     root: bytes
     attributes: Attributes
     transient: tuple[str, ...] = ()
+    before: Attributes | None = None
+    """The attributes that the mount has changed. Only the differences from them are applied."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,6 +180,8 @@ class Remove:
     is_folder: bool
     is_fresh: bool = False
     transient: tuple[str, ...] = ()
+    root: bytes = b""
+    """The file's root. A repeated request leaves a file with another one alone, since that was written after the first."""
     is_repeated: bool = False
 
 
@@ -177,6 +193,8 @@ class Rename:
     new_path: str
     may_replace: bool
     transient: tuple[str, ...] = ()
+    root: bytes = b""
+    """The file's root; see `Remove`."""
     is_repeated: bool = False
 
 
@@ -217,6 +235,8 @@ class Commit:
     kept_bytes: int = 0
     leaves: tuple[StagedLeaf, ...] = ()
     transient: tuple[str, ...] = ()
+    before: Attributes | None = None
+    """The attributes of `base` as the mount knew them; see `SetAttributes`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,7 +21,7 @@ Type=notify
 ExecStart={command}
 Restart=on-failure
 RestartSec=10s
-# It gives up by itself, later when an earlier release has left files in its cache.
+# The command has its own time limit, which is longer while it stores an old rclone cache.
 TimeoutStartSec=infinity
 # The changes to files that are still open are stored first.
 TimeoutStopSec=5min

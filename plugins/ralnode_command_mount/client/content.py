@@ -28,7 +28,14 @@ class EditedContent:
     After an error the edits are lost, and every later call raises that error again.
     """
 
-    def __init__(self, node: NodeConnection, reader: ContentReader, base: bytes, base_bytes: int) -> None:
+    def __init__(
+        self,
+        node: NodeConnection,
+        reader: ContentReader,
+        base: bytes,
+        base_bytes: int,
+        base_attributes: Attributes | None = None,
+    ) -> None:
         self.size_bytes = base_bytes
         self.error: OSError | None = None
         self.is_only_emptied = False
@@ -37,6 +44,7 @@ class EditedContent:
         self._reader = reader
         self._base = base
         self._base_bytes = base_bytes
+        self._base_attributes = base_attributes
         self._kept_bytes = base_bytes
         """The length of the beginning of the base that no truncation has cut off."""
         self._draft = 0
@@ -179,7 +187,15 @@ class EditedContent:
         """Write the new version. `data` is the result of `prepare_commit`. These edits are used up afterwards."""
         leaves = tuple(self._staged.values()) if self.size_bytes > LEAF_BYTES else ()
         request = messages.Commit(
-            self._draft, path, attributes, self.size_bytes, self._base, self._kept_bytes, leaves, transient
+            self._draft,
+            path,
+            attributes,
+            self.size_bytes,
+            self._base,
+            self._kept_bytes,
+            leaves,
+            transient,
+            self._base_attributes,
         )
         try:
             return Written.from_wire((await self._node.ask(request, [data])).value)

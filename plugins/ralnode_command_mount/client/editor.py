@@ -44,7 +44,8 @@ class Editor:
         """Return an inode's uncommitted content, and begin it if there is none. Raise the error that has ended it."""
         edits = inode.editable()
         if edits.content is None:
-            edits.content = EditedContent(self._node, self._reader, inode.entry.root, inode.entry.size_bytes)
+            base = inode.entry
+            edits.content = EditedContent(self._node, self._reader, base.root, base.size_bytes, base.attributes)
             self._edited[inode] = time.monotonic()
         edits.content.check()
         return edits.content
@@ -93,7 +94,9 @@ class Editor:
             edits.content.is_only_emptied = False
         elif not inode.is_unlinked and inode.parent is not None:
             async with self._inodes.paths:
-                request = messages.SetAttributes(inode.path(), inode.entry.root, attributes, self.transient(inode))
+                request = messages.SetAttributes(
+                    inode.path(), inode.entry.root, attributes, self.transient(inode), inode.entry.attributes
+                )
                 self.note_written(inode, Written.from_wire((await self._node.ask(request)).value))
             edits.has_unstored_time = False
         inode.entry = inode.entry._replace(attributes=attributes, ctime_ns=time.time_ns())
@@ -132,14 +135,15 @@ class Editor:
         finally:
             self._edited.pop(inode, None)
             inode.note_change()
-        if written.entry.name != inode.entry.name:
+        if inode.parent is not None and written.entry.name != inode.entry.name:
             log.warning("%s was changed elsewhere meanwhile. This edit is kept as %s", inode.path(), written.entry.name)
-            self._inodes.supersede(inode)
+            self._inodes.move(inode, inode.parent, written.entry.name)
+            edits.conflict_at = time.monotonic()
         edits.content = None
-        inode.entry = inode.entry._replace(name=written.entry.name, root=written.entry.root)
+        inode.entry = inode.entry._replace(root=written.entry.root)
         self.note_written(inode, written)
 
-    async def commit_unopened(self, inode: Inode) -> None:
+    async def commit_without_close(self, inode: Inode) -> None:
         """Commit a change that was made by name, after which no `close` may follow."""
         try:
             await self.commit(inode)

@@ -14,7 +14,7 @@ from collections.abc import Coroutine
 from typing import Any, Final
 
 from ralnode_command_mount.client.editor import Editor
-from ralnode_command_mount.client.inodes import Inode, Inodes, refusal
+from ralnode_command_mount.client.inodes import CACHE_SECONDS, Inode, Inodes, refusal
 from ralnode_command_mount.client.names import NameHandlers
 from ralnode_command_mount.client.presentation import Presentation
 from ralnode_command_mount.client.reader import ContentReader
@@ -73,7 +73,8 @@ class FileHandlers:
         now, key = time.monotonic(), (pid, inode.path())
         if inode.parent is None or inode.is_unlinked or now - self._refused_at.pop(key, float("-inf")) < _RETRY_SECONDS:
             return
-        if not inode.is_current or await self._names.find(inode.parent, inode.entry.name) is not inode:
+        has_old_name = inode.edits is not None and now - inode.edits.conflict_at < 2 * CACHE_SECONDS
+        if has_old_name or not inode.is_current or await self._names.find(inode.parent, inode.entry.name) is not inode:
             self._refused_at = {each: at for each, at in self._refused_at.items() if now - at < _RETRY_SECONDS}
             self._refused_at[key] = time.monotonic()
             raise refusal(errno.ESTALE)
@@ -114,6 +115,8 @@ class FileHandlers:
             async with (edits := inode.editable()).lock:
                 if edits.content is not None and not edits.content.is_only_emptied:
                     await self._editor.commit(inode)
+                    if edits.open_count > 1:  # this is a finished save, which the other programs must not thin out
+                        edits.transient = ()
 
     async def fsync(self, request: Request) -> None:
         inode = self._inodes[request.inode_id]

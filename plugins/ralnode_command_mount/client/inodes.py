@@ -44,7 +44,16 @@ def refusal(code: int) -> OSError:
 class Edits:
     """The state of an inode that this mount has opened or changed."""
 
-    __slots__ = ("content", "created_at", "has_unstored_time", "lock", "open_count", "transient", "transient_since")
+    __slots__ = (
+        "conflict_at",
+        "content",
+        "created_at",
+        "has_unstored_time",
+        "lock",
+        "open_count",
+        "transient",
+        "transient_since",
+    )
 
     def __init__(self) -> None:
         self.lock = asyncio.Lock()
@@ -56,6 +65,8 @@ class Edits:
         self.open_count = 0
         self.created_at = float("-inf")
         """The monotonic time at which this mount created the file."""
+        self.conflict_at = float("-inf")
+        """The monotonic time at which the file became a conflict copy. For a moment, the kernel knows its old name."""
         self.transient: tuple[str, ...] = ()
         """The versions that the next change may thin out; see node/history.py."""
         self.transient_since = 0.0
@@ -131,7 +142,7 @@ class Inode:
 
 
 class PathLock:
-    """Keeps a rename from changing a path while a request with that path is on its way. Renames go first."""
+    """Keeps the rename of a folder from changing a path while a request with that path is on its way. Renames go first."""
 
     def __init__(self) -> None:
         self._renames = asyncio.Lock()

@@ -53,7 +53,7 @@ class ListingHandlers:
         self._listings.pop(handle, None)
 
     def fsyncdir(self, _request: Request) -> None:
-        """Do nothing: every change of a name was durable when it was answered."""
+        """Do nothing. A change of a name is durable when it is answered, and a new file needs its own `close` or `fsync`."""
 
     async def readdirplus(self, request: Request, handle: int, offset: int, size_max: int) -> bytes:
         folder, listing = self._inodes[request.inode_id], self._listings.get(handle)

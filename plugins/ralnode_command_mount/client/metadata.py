@@ -74,13 +74,13 @@ class MetadataHandlers:
                 attributes = replace(attributes, mtime_ns=mtime_ns)
             elif not inode.entry.ctime_ns:
                 attributes = replace(attributes, mtime_ns=self.presentation.started_ns)
-            if attributes != inode.entry.attributes:
+            if (attributes := self.presentation.with_fixed_owner(attributes)) != inode.entry.attributes:
                 await self.editor.set_attributes(inode, attributes)
             inode.entry = inode.entry._replace(ctime_ns=now_ns)
             if valid & abi.SET_ATIME:
                 inode.atime_ns = now_ns if valid & abi.SET_ATIME_NOW else atime * 1_000_000_000 + atime_rest
             if is_by_name or not edits.open_count:  # no `close` will follow
-                await self.editor.commit_unopened(inode)
+                await self.editor.commit_without_close(inode)
         return self.presentation.attr_out(inode)
 
     def _writable(self, request: Request) -> Inode:

@@ -1,4 +1,6 @@
-"""The handlers that look names up, and that create, remove and rename them. Each change is answered after its commit."""
+"""The handlers that look names up, and that create, remove and rename them. Each change is answered after its commit.
+files.py creates regular files, which stay in memory until they are closed or synced.
+"""
 
 from __future__ import annotations
 
@@ -118,7 +120,7 @@ class NameHandlers:
         attributes, above = self.presentation.owned(attributes, request.uid, request.gid), parent.entry.attributes
         if above.mode & stat.S_ISGID:
             attributes = replace(attributes, gid=above.gid, mode=attributes.mode | stat.S_ISGID * attributes.is_folder)
-        return parent, Entry(name, attributes, ctime_ns=attributes.mtime_ns)
+        return parent, Entry(name, self.presentation.with_fixed_owner(attributes), ctime_ns=attributes.mtime_ns)
 
     def add_new(self, parent: Inode, entry: Entry) -> Inode:
         """Create the inode for an entry from `new_entry`."""
@@ -152,7 +154,9 @@ class NameHandlers:
                 is_fresh = time.monotonic() - edits.created_at < BRIEF_SECONDS
                 async with self.inodes.paths:
                     path, is_folder = parent.path(escape_name(name)), inode.children is not None
-                    await self.node.ask(messages.Remove(path, is_folder, is_fresh, self.editor.transient(inode)))
+                    await self.node.ask(
+                        messages.Remove(path, is_folder, is_fresh, self.editor.transient(inode), inode.entry.root)
+                    )
             await self._note_unlinked(inode)
         self.folder_times.touch(parent)
 
@@ -183,10 +187,13 @@ class NameHandlers:
             await self.editor.commit(source)  # the new name must never lead to less than was written
             if target is not None:
                 _check_no_new_files(target)
-            async with self.inodes.paths.exclusive():
+            # The locks of the two inodes guard a file's path. Only a folder changes the paths of others.
+            async with self.inodes.paths if source.children is None else self.inodes.paths.exclusive():
                 # A commit that met a change from elsewhere has given the source the name of a conflict copy.
                 paths = parent.path(source.entry.name), new_parent.path(new_name)
-                answer = await self.node.ask(messages.Rename(*paths, not flags, self.editor.transient(source)))
+                answer = await self.node.ask(
+                    messages.Rename(*paths, not flags, self.editor.transient(source), source.entry.root)
+                )
                 source.note_change()
                 if target is not None:
                     self.inodes.unlink(target)

@@ -37,6 +37,16 @@ class Presentation:
             attributes = replace(attributes, uid=None if uid == self.uid else uid)
         return attributes if gid is None else replace(attributes, gid=None if gid == self.gid else gid)
 
+    def with_fixed_owner(self, attributes: Attributes) -> Attributes:
+        """Store the owner of a setuid file, and the group of a setgid one. Root's mount would otherwise show it as root's."""
+        if attributes.is_folder:
+            return attributes
+        if attributes.mode & stat.S_ISUID and attributes.uid is None:
+            attributes = replace(attributes, uid=self.uid)
+        if attributes.mode & stat.S_ISGID and attributes.gid is None:
+            attributes = replace(attributes, gid=self.gid)
+        return attributes
+
     def mode(self, inode: Inode) -> int:
         """Return the `st_mode` to show."""
         mode = inode.entry.attributes.mode

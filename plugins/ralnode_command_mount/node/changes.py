@@ -63,7 +63,9 @@ class Changes:
             if (current.root, stat.S_IFMT(current.attributes.mode)) != (request.root, stat.S_IFMT(attributes.mode)):
                 return _error(errno.ESTALE)
             try:
-                is_changed = _put_attributes(batch, path, found.row, attributes)
+                is_changed = _put_attributes(
+                    batch, path, found.row, attributes.applied_to(current.attributes, request.before)
+                )
             except OSError as error:
                 return error
             transient = history.still_transient(found.row, request.transient)
@@ -89,17 +91,19 @@ class Changes:
 
         def work(batch: WriteBatch) -> OSError | None:
             found = _stat(batch, path) if path else None
+            if request.is_repeated and not _has_root(found, request.root):
+                return None
             if found is None:
-                return None if request.is_repeated else _error(errno.ENOENT)
+                return _error(errno.ENOENT)
             if refusal := _type_refusal(batch, found, is_folder=request.is_folder):
                 return refusal
             batch.delete(path)
             last = version_of(found.row.id) if found.row is not None else ""
             transient = history.still_transient(found.row, request.transient)
-            is_brief = request.is_fresh and bool(transient) and not history.has_lasting_predecessor(batch, path)
+            is_brief = request.is_fresh and bool(transient) and not history.has_kept_earlier_version(batch, path)
             is_empty = found.row is not None and not found.row.content.size_bytes
             history.thin(batch, path, [each for each in transient if each != last or (is_brief and is_empty)])
-            if is_brief and found.row is not None:
+            if is_brief and found.row is not None and not request.is_folder:  # its mode guards its files' old versions
                 history.keep_briefly(batch, found.row)
             return None
 
@@ -114,9 +118,10 @@ class Changes:
 
         def work(batch: WriteBatch) -> Written | OSError:
             source, target = _stat(batch, old) if old else None, _stat(batch, new)
+            if request.is_repeated and not _has_root(source, request.root) and _has_root(target, request.root):
+                return Written(written_at(batch, new).entry, ())
             if source is None:
-                is_done = request.is_repeated and target is not None
-                return Written(written_at(batch, new).entry, ()) if is_done else _error(errno.ENOENT)
+                return _error(errno.ENOENT)
             if target is not None:
                 if not request.may_replace:
                     return _error(errno.EEXIST)
@@ -126,11 +131,11 @@ class Changes:
                     batch.delete(new)
             batch.move(old, new, may_shorten=False)
             transient = history.still_transient(source.row, request.transient)
-            if transient and source.row is not None and history.has_lasting_predecessor(batch, old):
+            if transient and source.row is not None and history.has_kept_earlier_version(batch, old):
                 history.thin(batch, old, [each for each in transient if each != version_of(source.row.id)])
                 transient = ()
             history.thin(batch, old, transient)
-            # The history links a new name to the row that ended in the same change, so that row's successor must stay.
+            # If a file was replaced, the new row must stay: the history links it to the row that it replaced.
             is_transient = target is None and bool(transient)
             written = written_at(batch, new)
             return written if is_transient else Written(written.entry, ())
@@ -153,7 +158,9 @@ def _put_attributes(batch: WriteBatch, path: str, row: Row | None, attributes: A
         return False
     batch.put(path, row.content if row is not None else Content(Kind.FOLDER), facts, may_thin=False)
     if row is not None and row.content.kind is Kind.FOLDER:
-        history.keep_briefly(batch, row)
+        is_only_touched = replace(entry_of_row("", row).attributes, mtime_ns=attributes.mtime_ns) == attributes
+        if is_only_touched:  # a snapshot of its time then takes the permissions from the next row
+            history.keep_briefly(batch, row)
     return True
 
 
@@ -163,6 +170,10 @@ def _type_refusal(batch: WriteBatch, existing: DirEntry, *, is_folder: bool) -> 
         return _error(errno.ENOTDIR if is_folder else errno.EISDIR)
     is_imported = existing.row is not None and existing.row.content.kind is Kind.DAG
     return _error(errno.ENOTEMPTY) if is_folder and (is_imported or batch.table.has_below(existing.path)) else None
+
+
+def _has_root(found: DirEntry | None, root: bytes) -> bool:
+    return found is not None and entry_of_row(found.name, found.row).root == root
 
 
 def _stat(batch: WriteBatch, path: str) -> DirEntry | None:

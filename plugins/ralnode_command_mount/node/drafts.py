@@ -13,8 +13,9 @@ import hashlib
 import stat
 from collections.abc import AsyncIterator, Sequence
 from contextlib import aclosing, asynccontextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import count
 from typing import Any, Final
 
 from ralnode.api import Block, Facts, RalnodeError, Root, UnavailableError
@@ -31,11 +32,10 @@ from ralnode.namespace.model.rows import Content, Kind, conflict_copy_path, deco
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.add_rules import AddTarget
 from ralnode.namespace.write.batch import WriteBatch
-from ralnode.namespace.write.keep_both import free_path
 from ralnode_command_mount import messages
 from ralnode_command_mount.messages import FILE_BYTES_MAX, LEAF_BYTES, Written
 from ralnode_command_mount.node import history
-from ralnode_command_mount.node.attributes import facts_with
+from ralnode_command_mount.node.attributes import entry_of_row, facts_with
 from ralnode_command_mount.node.changes import written_at
 from ralnode_command_mount.node.leaves import Assembly, assemble
 
@@ -180,13 +180,18 @@ class Drafts:
             meta = patches.describe(content, assembly.new_bytes, base)
         elif _root_at(batch, path) == content.root and (same := batch.table.shown_at(path)) is not None:
             meta = patches.mark_in(decode_facts(same.facts))
+        attributes = request.attributes
+        if request.base and _root_at(batch, path) == request.base:
+            current = entry_of_row("", batch.table.shown_at(path)).attributes
+            attributes = attributes.applied_to(current, request.before) if stat.S_ISREG(current.mode) else attributes
         try:
-            facts = facts_with(request.attributes, Facts(etag=etag, meta=meta))
+            facts = facts_with(attributes, Facts(etag=etag, meta=meta))
         except OSError:  # without the mark, a quota merely counts this version in full
-            facts = facts_with(request.attributes, Facts(etag=etag))
+            facts = facts_with(replace(attributes, xattrs=request.attributes.xattrs), Facts(etag=etag))
         if _root_at(batch, path) not in (None, request.base or None, content.root):
-            wanted = conflict_copy_path(path, self._node.engine.me.name, batch.clock)
-            path = free_path(batch.table, wanted, content, facts)
+            machine = self._node.engine.me.name
+            names = (conflict_copy_path(request.path, machine, batch.clock, number) for number in count(1))
+            path = next(each for each in names if _root_at(batch, each) in (None, content.root))
         before = batch.table.shown_at(path)
         transient = history.still_transient(before, request.transient)
         if batch.put(path, content, facts, is_separate=True, may_thin=False) == (before and before.id):

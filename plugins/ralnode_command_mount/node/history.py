@@ -1,11 +1,11 @@
 """Keeps the history usable under a file system, which writes far more versions than a person saves.
 
-A mount calls a version *transient* if it wrote that version itself, and either the same open file has replaced it since,
-or it differs from its successor only in name or attributes. A transient version loses its content at once, or as soon as
-its hold ends. Its row stays for a day, so that every node hears of that.
+A mount calls a version *transient* if it wrote that version itself, and either it has replaced it since without a new open,
+or it differs from its successor only in name or attributes. A transient version loses its content at once. A held one
+loses it at the file's next change after the hold, or else after a day. Its row stays for a day, so that every node hears of that.
 
 The version from before a file was opened is never transient, and nothing is thinned under a `keep` that a user has set.
-So a program that overwrites or deletes files cannot destroy their history.
+So thinning never removes what a file held before a program opened it.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ def still_transient(current: Row | None, transient: Sequence[str]) -> tuple[str,
     return tuple(transient) if current is not None and version_of(current.id) in transient else ()
 
 
-def has_lasting_predecessor(batch: WriteBatch, path: str) -> bool:
+def has_kept_earlier_version(batch: WriteBatch, path: str) -> bool:
     """Tell whether a rewritten version of a path stays for its full time. The row with which such a file ends must stay
     too, because nothing else records that the file was deleted or renamed.
     """

@@ -134,14 +134,19 @@ def _later_folder_row(table: Table, path: str, time_ms: int) -> Row | None:
 def _live_at(versions: list[Row], time_ms: int) -> list[Row]:
     """Return the rows of one path that were live at a time. `versions` are all that were born by then, oldest first.
 
-    If the file existed but that version was thinned out, the latest earlier version stands in for it.
+    If the file existed but that version was thinned out, the latest earlier version stands in for it. No
+    folder's row does, since its permissions may have been wider.
     """
     kept = [row for row in versions if row.content.root or row.content.kind in (Kind.LINK, Kind.FOLDER)]
     if live := [row for row in kept if row.ended > time_ms]:
         return live
     last = versions[-1]
     was_there = last.was_rewritten and (last.ended > time_ms or not last.is_intermediate)
-    return [replace(row, is_conflict_copy=False) for row in kept[-1:] if was_there and row.was_rewritten]
+    return [
+        replace(row, is_conflict_copy=False)
+        for row in kept[-1:]
+        if was_there and row.was_rewritten and row.content.root
+    ]
 
 
 def _subfolder_names(table: Table, folder: str) -> Iterator[str]:
