@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from ralnode.files.tree.item_rows import version_of
-from ralnode.namespace.model.encodings import HOLD_MS, INTERMEDIATE_MS, REWRITTEN
+from ralnode.namespace.model.encodings import INTERMEDIATE_HELD, INTERMEDIATE_MS, INTERMEDIATE_UNHELD, REWRITTEN
 from ralnode.namespace.model.rows import DAY_MS, NEVER, Dot, Row, split
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -53,8 +53,8 @@ def thin(batch: WriteBatch, path: str, transient: Sequence[str]) -> tuple[str, .
     oldest, (parent, name) = min(named, key=lambda row: row.born), split(path)
     values = {"parent": parent, "name": name, "born": oldest.born, "writer": batch.rows.key(oldest)[0]}
     since = "r.parent = :parent AND r.name = :name AND +r.root != x'' AND r.born >= :born AND +r.writer = :writer"
-    batch.evict(list(batch.table.rows(f"{since} AND r.until - r.ended = {INTERMEDIATE_MS}", **values)))
-    held = f"{since} AND r.until - r.ended = {INTERMEDIATE_MS + HOLD_MS} ORDER BY r.born LIMIT 1"
+    batch.evict(list(batch.table.rows(f"{since} AND {INTERMEDIATE_UNHELD}", **values)))
+    held = f"{since} AND {INTERMEDIATE_HELD} ORDER BY r.born LIMIT 1"
     return tuple(version_of(row.id) for row in batch.table.rows(held, **values))
 
 
