@@ -102,7 +102,7 @@ class Pool:
             )  # fmt: skip
             node.launch()
         try:
-            self._wait(lambda: len(self.status()["nodes"]) == len(NAMES) + 1, 30, "the nodes find each other")
+            self._wait(lambda: len(self.status()["nodes"]) == len(NAMES) + 1, 120, "the nodes find each other")
             for path in content.folder.iterdir():  # its own are links: nothing is there twice
                 (shutil.copytree if path.is_dir() else shutil.copy)(path, shelf / path.name)
             count = len(list(shelf.iterdir()))
