@@ -184,6 +184,7 @@ def test_edits_holes_and_truncations_give_the_cid_of_a_fresh_add(home, name, siz
 
 
 @pytest.mark.parametrize("flags", [("--profile", "unixfs-v0-2015"), ("--max-links", "2")], ids=["leaves", "layout"])
+@pytest.mark.release
 def test_an_edit_of_a_file_of_another_profile_gives_the_cid_of_a_fresh_add(home, name, flags):
     home.here.node.add("file", old := os.urandom(3 * MIB + 5), "--to", name, *flags)
     with opened(home.here / name / "file") as file:
