@@ -20,6 +20,7 @@ for node in null zero full random urandom tty; do
     touch "dev/$node"
     mount --bind "/dev/$node" "dev/$node"
 done
+[ ! -c /dev/fuse ] || mknod -m 0666 dev/fuse c 10 229 # a node of its own, since installing fuse3 may change its mode
 mkdir -p dev/pts dev/shm
 mount -t devpts devpts dev/pts -o newinstance,ptmxmode=0666
 ln -s pts/ptmx dev/ptmx
