@@ -13,6 +13,7 @@ import time
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
+from itertools import groupby
 from pathlib import Path
 
 from many_files import FILES_PER_FOLDER, NODE_CONFIG
@@ -80,9 +81,13 @@ class MountNode(SpawnedNode):
         (await node.connect()).transport.close()
 
     def add_many_names(self, folder: str, count: int) -> None:
-        """Restart the node with so many files below a folder. Only rows are written: all share one content."""
-        (sample := self.folder / "sample").write_bytes(os.urandom(64))
-        self.do("add", sample)
+        """Restart the node with so many files below a folder. Only rows are written: the files of each subfolder share one
+        content. If all shared one, the node's start would take a time that grows with the square of their number.
+        """
+        (samples := self.folder / "samples").mkdir()
+        for number in range(0, count, FILES_PER_FOLDER):
+            (samples / str(number // FILES_PER_FOLDER)).write_bytes(os.urandom(64))
+        self.do("add", samples)
         self.end()
         names = NamespaceStore.in_folder(
             self.folder / "data", asyncio.run(self._node_id()), self.name, secrets.token_bytes(4)
@@ -91,9 +96,10 @@ class MountNode(SpawnedNode):
         facts = encode_facts(Facts(now_ms))
 
         def write(batch: WriteBatch, numbers: range) -> None:
-            content = batch.table.shown_at(sample.name).content
-            for number in numbers:
-                batch.put_new(f"{folder}/{number // FILES_PER_FOLDER:04}/IMG_{number:07}.jpg", content, facts)
+            for below, some in groupby(numbers, lambda number: number // FILES_PER_FOLDER):
+                content = batch.table.shown_at(f"{samples.name}/{below}").content
+                for number in some:
+                    batch.put_new(f"{folder}/{below:04}/IMG_{number:07}.jpg", content, facts)
 
         for start in range(0, count, _ROWS_AT_ONCE):
             names.change(partial(write, numbers=range(start, min(count, start + _ROWS_AT_ONCE))), now_ms)
