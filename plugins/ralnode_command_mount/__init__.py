@@ -1,6 +1,8 @@
-"""A plugin with the command `ralnode mount`, which shows the pool as a local folder through rclone and WebDAV.
+"""The plugin that shows the pool as a local folder (`ralnode mount`), and shares such a folder over SMB (`ralnode smb`).
 
-`COMMAND` declares it without importing its code, which is in command.py.
+The mount's process speaks FUSE (fuse/) and is the file system (client/). It sends the requests of messages.py to this
+plugin's part of the node (node/). rclone/ is the fallback for older nodes, and smb/ sets up Samba. This module declares
+the two commands without importing their code.
 """
 
 from ralnode.cliapi import FILES, CommandPlugin

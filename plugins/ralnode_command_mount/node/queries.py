@@ -11,7 +11,7 @@ from ralnode.files.tree.access import check_not_hidden
 from ralnode.internal.extension import NodeAccess
 from ralnode.namespace.model import retention
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import Kind, joined
+from ralnode.namespace.model.rows import Kind, folders_above, joined
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode_command_mount import messages
 from ralnode_command_mount.node.attributes import entry_of_row
@@ -40,9 +40,10 @@ class Queries:
             except ValueError as error:
                 raise OSError(errno.EINVAL, f"{folder[:200]!r} cannot be a folder: {error}") from None
             await self._namespace.expander.expand_above(folder, must_exist=True)
-            found = await self._namespace.read(lambda txn: txn.stat(folder))
-            if found is not None and not found.is_folder:
-                raise OSError(errno.ENOTDIR, f"{folder} is a file, and only a folder can be mounted")
+            for path in (*folders_above(folder), folder):
+                found = await self._namespace.read(partial(ReadTransaction.stat, path=path))
+                if found is not None and not found.is_folder:
+                    raise OSError(errno.ENOTDIR, f"{path} is a file, and only a folder can be mounted")
         return folder
 
     async def stat(self, request: messages.Stat) -> list[Any] | None:
