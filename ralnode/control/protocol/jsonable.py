@@ -54,7 +54,7 @@ def _hints(cls: type) -> Mapping[str, Any]:
 
 
 def _convert(data: Any, annotation: Any, where: str) -> Any:
-    if annotation is Any:
+    if annotation is Any or type(data) is annotation:
         return data
     if dataclasses.is_dataclass(annotation) and isinstance(annotation, type):
         return _dataclass(data, annotation, where)
