@@ -8,7 +8,7 @@ from __future__ import annotations
 import socket
 import tempfile
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -26,17 +26,20 @@ class Seaweed:
     pid: int
     filer: str
 
-    def mount(self) -> AbstractContextManager[Mounted]:
-        """Mount with an empty cache."""
+    @contextmanager
+    def mount(self) -> Iterator[Mounted]:
+        """Mount with an empty cache, and yield once it stores files. A mount's first uploads can fail while it connects."""
         home = Path(tempfile.mkdtemp(dir=self.home))
         options = [f"-filer={self.filer}", f"-dir={home}/mnt", f"-cacheDir={home}", f"-localSocket={home}/s"]
         command = [self.program, "mount", *options, "-allowOthers=false"]
-        return mounted(command, home / "mnt", self.pid, {"TMPDIR": str(home)})
+        with mounted(command, home / "mnt", self.pid, {"TMPDIR": str(home)}) as mount:
+            wait_for(lambda: (mount.path / home.name).write_bytes(bytes(8 << 20)), 120, tolerated=(OSError,))
+            yield mount
 
 
 @contextmanager
 def seaweed_server(program: str, home: Path) -> Iterator[Seaweed]:
-    """Start the server, and yield once it stores files."""
+    """Start the server, and yield once it listens."""
     home.mkdir()
     ports = {f"{part}.port{kind}": free_port() for part in ("master", "volume", "filer") for kind in ("", ".grpc")}
     command = [program, f"-logdir={home}", "server", f"-dir={home}", f"-ip={_HOST}", f"-ip.bind={_HOST}", "-filer"]
@@ -46,10 +49,7 @@ def seaweed_server(program: str, home: Path) -> Iterator[Seaweed]:
         try:
             server.wait_until(lambda: _is_listening(ports["filer.port.grpc"]), 0.2)
             filer = f"{_HOST}:{ports['filer.port']}.{ports['filer.port.grpc']}"
-            seaweed = Seaweed(program, home, server.process.pid, filer)
-            with seaweed.mount() as first:  # the first write can fail while the server still creates its volumes
-                wait_for(lambda: (first.path / "first").write_bytes(bytes(3 << 20)), 120, tolerated=(OSError,))
-            yield seaweed
+            yield Seaweed(program, home, server.process.pid, filer)
         finally:
             server.process.kill()  # it takes seconds to stop by itself
 
