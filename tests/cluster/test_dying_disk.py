@@ -36,10 +36,16 @@ def run(*command):
 
 
 def cut_to_nothing(folder):
+    """Shrink the device below a folder to no size at all."""
     device = run("findmnt", "-no", "SOURCE", folder)
     run("sync", "-f", folder)
-    os.truncate(run("losetup", "-nO", "BACK-FILE", device), 0)
-    run("losetup", "--set-capacity", device)
+
+    def cut():  # a write between the two steps makes the image grow again, and the disk is then merely broken
+        os.truncate(run("losetup", "-nO", "BACK-FILE", device), 0)
+        run("losetup", "--set-capacity", device)
+        return int(Path("/sys/block", Path(device).name, "size").read_text()) == 0
+
+    wait_for(cut)
 
 
 def wal_indexes(pid):
