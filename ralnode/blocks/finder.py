@@ -2,9 +2,9 @@
 
 `Reader` and the write path use `BlockFinder`. It also sends the have requests with which replicas are counted.
 
-A block that is not stored here is requested directly from a node that the plan assigns it to. If that node lacks it,
-the next one is tried, and then the node that added the file. Only then are peers asked which of them has the block.
-Fetched blocks are not stored.
+A block that is not stored here is requested directly from a node that the plan assigns it to, the nearest and fastest
+first (holder_ranking.py). If that node lacks it, the next one is tried, and then the node that added the file. Only
+then are peers asked which of them has the block. Fetched blocks are not stored.
 
 If a peer falls silent, another is asked in parallel, since the first may have been suspended. The same applies to a
 local disk that fails or hangs (hedged_read.py).
@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, replace
 from typing import Final
@@ -37,9 +37,10 @@ from ralnode.api import (
 )
 from ralnode.blocks.circuit_breaker import current_breaker
 from ralnode.blocks.hedged_read import Blocks, FromOthers, FromStore, HedgedRead
+from ralnode.blocks.holder_ranking import HolderRanking
 from ralnode.blocks.peer_streams import with_limits
 from ralnode.core.batcher import Batcher
-from ralnode.core.limits import AVOIDED_SECONDS, SILENCE_SECONDS_MAX
+from ralnode.core.limits import SILENCE_SECONDS_MAX
 from ralnode.dag import cid as cids
 from ralnode.engine.health.headline import listed
 from ralnode.engine.pool_view import PoolView
@@ -106,13 +107,12 @@ class BlockFinder:
     transport: Transport
     engine: PoolView
     folders: FolderDags
+    ranking: HolderRanking
     silence_seconds: float = SILENCE_SECONDS_MAX
 
     def __post_init__(self) -> None:
         self._hedge = HedgedRead(self.silence_seconds)
         self._turn = itertools.count()
-        self._avoided: dict[NodeId | None, float] = {}
-        """The peers that fell silent, each with the time until which other peers are preferred."""
         self._stored_together = Batcher(self._stored)
         self._fetched_together = Batcher(self._files_from_others)
 
@@ -252,17 +252,26 @@ class BlockFinder:
         file.
         """
         found: dict[BlockKey, bytes | None] = dict.fromkeys(authors)
-        named = self.engine.holders_of(cids.short_keys(authors))
-        start = next(self._turn)
+        named = self._ranked(self.engine.holders_of(cids.short_keys(authors)))
         holders = {
-            key: [*_rotated(peers, start), *([author] if author is not None and author not in peers else [])]
+            key: [*peers, *([author] if author is not None and author not in peers else [])]
             for (key, author), peers in zip(authors.items(), named, strict=True)
         }
         found.update(await self._search(_Search(holders)))
         missing = [key for key in authors if found[key] is None]
         if missing:
-            found.update(await self._search(_Search(await self._ask_all_peers(missing))))
+            holding = await self._ask_all_peers(missing)
+            found.update(await self._search(_Search(dict(zip(holding, self._ranked(holding.values()), strict=True)))))
         return found
+
+    def _ranked(self, holders: Iterable[Sequence[Peer]]) -> Iterator[Sequence[Peer]]:
+        """Order the holders of each block. Blocks with the same holders get the same order, and so share a request."""
+        orders: dict[frozenset[NodeId | None], Sequence[Peer]] = {}
+        for peers in holders:
+            nodes = frozenset(peer.id for peer in peers)
+            if nodes not in orders:
+                orders[nodes] = self.ranking.order(peers)
+            yield orders[nodes]
 
     async def _ask_all_peers(self, keys: Sequence[BlockKey]) -> Mapping[BlockKey, Sequence[Peer]]:
         """Return the peers that may have each block. Have requests cover only leaves, so every responding peer is a
@@ -313,7 +322,7 @@ class BlockFinder:
         for key in search.missing:
             holders = search.holders[key]
             if key not in awaited and holders:
-                peer = next((peer for peer in holders if not self._is_avoided(peer)), holders[0])
+                peer = next((peer for peer in holders if not self.ranking.is_silent(peer.id)), holders[0])
                 holders.remove(peer)
                 groups.setdefault(peer.id, (peer, {}))[1][key] = None
         for peer, keys in groups.values():
@@ -325,27 +334,30 @@ class BlockFinder:
         breaker = current_breaker()
         if request.peer.id in breaker.skipped(_now()):
             return
+        asked_at, size_bytes = _now(), 0
         stream = with_limits(self.transport.fetch_blocks(request.peer, cids.short_keys(request.keys)))
         try:
             async with aclosing(stream) as batches:
                 async for batch in batches:
                     request.heard_at = _now()
                     request.received_count += len(batch)
+                    size_bytes += sum(len(block.data) for block in batch)
                     found.update({block.key: block.data for block in batch})
         except (PeerError, UnavailableError, LocalError):
             breaker.failed(request.peer.id, "fetch", request.heard_at, _now())
         else:
             breaker.answered(request.peer.id, "fetch")
+        finally:
+            # A request that another holder has overtaken counts too. A quick refusal says nothing about speed.
+            if size_bytes or _now() - asked_at >= self.silence_seconds:
+                self.ranking.record(request.peer.id, _now() - asked_at, size_bytes)
 
     def _is_silent(self, request: _Request) -> bool:
         """Tell whether a peer has sent nothing for too long. If so, also make later reads avoid it for a while."""
         if _now() - request.heard_at < self.silence_seconds:
             return False
-        self._avoided[request.peer.id] = _now() + AVOIDED_SECONDS
+        self.ranking.record_silence(request.peer.id)
         return True
-
-    def _is_avoided(self, peer: Peer) -> bool:
-        return self._avoided.get(peer.id, 0.0) > _now()
 
     # --- error messages -----------------------------------------------------------------------------------------------
 
@@ -388,6 +400,6 @@ def _now() -> float:
 
 
 def _rotated(peers: Sequence[Peer], start: int) -> list[Peer]:
-    """Rotate a list of peers, so that equally good holders share the load."""
+    """Rotate a list of peers, so that successive searches begin with different ones."""
     cut = start % len(peers) if peers else 0
     return [*peers[cut:], *peers[:cut]]

@@ -25,6 +25,7 @@ from ralnode.blocks.dag_index import DagIndex
 from ralnode.blocks.fetch import Fetches
 from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.guarded_transport import GuardedTransport
+from ralnode.blocks.holder_ranking import HolderRanking
 from ralnode.blocks.inventory import Inventory
 from ralnode.blocks.list_cache import ListCache
 from ralnode.blocks.recoveries import Recoveries, missed_blocks
@@ -313,7 +314,8 @@ def open_files(node: Node, stack: AsyncExitStack) -> None:
     node.names_guard = IntegrityGuard(database, node.namespace_sync, node.folders, engine, node.log_event)
     node.problems.sources.append(node.names_guard.problems)
     node.problems.sources.append(node.services.problems)
-    node.finder = BlockFinder(node.storage, node.transport, engine, node.folders)
+    node.holder_ranking = HolderRanking(engine)
+    node.finder = BlockFinder(node.storage, node.transport, engine, node.folders, node.holder_ranking)
     node.namespace = NamespaceAccess(database, engine, node.finder, clock, node.check_clock)
     node.program_keys = ProgramKeys(node.identity, engine, node.namespace)
     node.trash = Trash(database, engine, clock, lambda wanted: node.writes.copies.with_enough_replicas(wanted))  # noqa: PLW0108 - `writes` is built below

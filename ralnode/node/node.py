@@ -38,6 +38,7 @@ from ralnode.blocks.bandwidth import BandwidthLimit
 from ralnode.blocks.dag_index import DagIndex
 from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.gc_guard import GcGuard
+from ralnode.blocks.holder_ranking import HolderRanking
 from ralnode.blocks.inventory import Inventory, LostBlocks
 from ralnode.blocks.list_cache import ListCache
 from ralnode.blocks.recoveries import Recoveries
@@ -152,6 +153,7 @@ class Node:
     staging: StagingArea
     names_guard: IntegrityGuard
     file_index: FileIndex
+    holder_ranking: HolderRanking
     finder: BlockFinder
     verify_job: VerifyJob
 

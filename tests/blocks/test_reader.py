@@ -30,6 +30,7 @@ from ralnode.blocks import finder as finding
 from ralnode.blocks.circuit_breaker import SKIPPED_SECONDS, bulk_read
 from ralnode.blocks.dag_index import DagIndex
 from ralnode.blocks.finder import BlockFinder
+from ralnode.blocks.holder_ranking import HolderRanking
 from ralnode.blocks.reader import Reader
 from ralnode.dag import cid as cids
 from ralnode.dag.profile import Profile
@@ -103,10 +104,14 @@ class FakeEngine:
     """The planned holders of each block, by short key."""
     author: NodeId | None = None
     dead: set[NodeId] = field(default_factory=set)
+    zones: dict[NodeId, str] = field(default_factory=dict)
 
     @property
-    def me(self) -> Peer:
-        return Peer(ME, ())
+    def me(self) -> NodeInfo:
+        return NodeInfo(ME, "me", GIB)
+
+    def node(self, node: NodeId) -> NodeInfo:
+        return NodeInfo(node, "", GIB, zone=self.zones.get(node, ""))
 
     def nodes(self) -> Sequence[NodeInfo]:
         return [NodeInfo(ANN, "ann", GIB), NodeInfo(BOB, "bob", GIB)]
@@ -134,6 +139,7 @@ class Cluster:
     storage: MemoryStorage
     transport: FakeTransport
     engine: FakeEngine
+    finder: BlockFinder
     reader: Reader
     source: Source
     blocks: dict[BlockKey, bytes]
@@ -167,9 +173,10 @@ async def cluster(attic: Machine) -> Cluster:
         transport.held[node][key] = blocks[key]
         planned[cids.short_key(key)] = [node]
     engine = FakeEngine(attic.files, transport, planned)
-    finder = BlockFinder(storage, transport, engine, FolderDags(storage, attic.namespace_db), silence_seconds=0.01)  # type: ignore[arg-type]
+    folders = FolderDags(storage, attic.namespace_db)
+    finder = BlockFinder(storage, transport, engine, folders, HolderRanking(engine), silence_seconds=0.01)  # type: ignore[arg-type]
     reader = Reader(finder, engine, attic.namespace_db, lambda: attic.now)  # type: ignore[arg-type]
-    return Cluster(storage, transport, engine, reader, source, blocks, list(dag.leaves))  # type: ignore[arg-type]
+    return Cluster(storage, transport, engine, finder, reader, source, blocks, list(dag.leaves))  # type: ignore[arg-type]
 
 
 async def test_a_file_comes_whole_and_in_order_from_several_holders(cluster: Cluster) -> None:
@@ -185,6 +192,15 @@ async def test_a_file_comes_whole_and_in_order_from_several_holders(cluster: Clu
 async def test_ranges_are_those_of_the_file(cluster: Cluster, offset: int, length: int | None) -> None:
     expected = FILM[offset:] if length is None else FILM[offset : offset + length]
     assert await cluster.read("stuff/film.bin", offset, length) == expected
+
+
+async def test_a_holder_in_another_zone_is_not_asked_for_what_the_own_zone_has(cluster: Cluster) -> None:
+    cluster.transport.held[ANN] = cluster.transport.held[BOB] = cluster.blocks
+    cluster.engine.planned = {key: [BOB, ANN] for key in cluster.engine.planned}
+    cluster.engine.zones[BOB] = "parents"
+    cluster.finder.silence_seconds = 60  # a loaded machine must not make ANN seem silent
+    assert await cluster.read("stuff/film.bin") == FILM
+    assert cluster.transport.asked[BOB] == 0
 
 
 async def test_a_short_range_asks_only_for_its_blocks(cluster: Cluster) -> None:

@@ -47,6 +47,7 @@ from ralnode.api import (
 from ralnode.blocks.dag_index import DagIndex
 from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.gc_guard import GcGuard
+from ralnode.blocks.holder_ranking import HolderRanking
 from ralnode.blocks.scrub import VerifyJob
 from ralnode.cli.client import NodeClient
 from ralnode.compat.node.adapter import ControlAdapter
@@ -353,7 +354,7 @@ class ControlNode:
         self.verify_job = VerifyJob(lambda: self.storage)
         self.dag = DagIndex(self.storage)
         self.folders = FolderDags(self.storage, self.namespace_db)
-        self.finder = BlockFinder(self.storage, self.transport, self.engine, self.folders)
+        self.finder = BlockFinder(self.storage, self.transport, self.engine, self.folders, HolderRanking(self.engine))
         self.gc_guard = GcGuard()
         self.compat = ControlAdapter()
         self.namespace = NamespaceAccess(
