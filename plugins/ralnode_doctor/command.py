@@ -17,7 +17,8 @@ from ralnode.api.checks import Finding, Level
 from ralnode.api.problems import FILE_FAILING, READ_ONLY, UNREADABLE
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import load_config, load_plugins, node_client
-from ralnode.cli.output import grid, show
+from ralnode.cli.output import show
+from ralnode.cli.table import grid
 from ralnode.cli.text import clean, count
 from ralnode.control.protocol.answers import ConfigAnswer, ConfigRow, format_value
 from ralnode.core.config.effective import Config

@@ -22,9 +22,9 @@ from ralnode.cli.output import show
 from ralnode.cli.path_arguments import file_path
 from ralnode.cli.progress import Meter
 from ralnode.cli.text import clean
-from ralnode.control.protocol.answers import EntriesAnswer
 from ralnode.control.protocol.frames import Tag
 from ralnode.control.protocol.jsonable import from_jsonable
+from ralnode.control.protocol.listings import EntriesAnswer
 
 _TORN_SECTION: Final = b"\x7f\x01"
 """A section that announces 127 bytes and has one, written to spoil a failed export. CAR has no end mark, so a file that

@@ -21,10 +21,12 @@ from ralnode.api.limits import CAPACITY_BYTES_MIN
 from ralnode.api.quantities import format_size
 from ralnode.cli.commands.capacity import parse_capacity
 from ralnode.cli.confirmation import confirm
+from ralnode.cli.console import plain
 from ralnode.cli.context import global_options
-from ralnode.cli.output import grid, plain, show, show_json
+from ralnode.cli.output import show, show_json
 from ralnode.cli.path_arguments import file_path
 from ralnode.cli.render.nodes import usage
+from ralnode.cli.table import grid
 from ralnode.cli.text import clean
 from ralnode.internal.layout import Layout
 from ralnode_install.disk_add_steps import Request, plan_adding

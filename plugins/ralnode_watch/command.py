@@ -18,10 +18,12 @@ import typer
 from rich.console import Group, RenderableType
 
 from ralnode.api import NotFoundError, RalnodeError, RefusedError, UsageError
+from ralnode.cli.console import plain
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.exclude_checks import check_patterns
-from ralnode.cli.output import grid, plain, show
+from ralnode.cli.output import show
 from ralnode.cli.path_arguments import local_path
+from ralnode.cli.table import grid
 from ralnode.cli.text import clean, count
 from ralnode.control.protocol.jsonable import from_jsonable
 from ralnode.internal import access, units

@@ -18,7 +18,7 @@ from ralnode.cli.output import show
 from ralnode.cli.text import clean
 
 if TYPE_CHECKING:
-    from ralnode.control.protocol.answers import AddedAnswer
+    from ralnode.control.protocol.adds import AddedAnswer
 
 T = TypeVar("T")
 
@@ -43,7 +43,7 @@ def watch_status(ctx: typer.Context) -> Iterator[dict[str, Any]]:
 
 def show_added(ctx: typer.Context, added: AddedAnswer, human: Callable[[AddedAnswer], RenderableType]) -> None:
     """Print what was added; with `--json` a folder gets its CID, too."""
-    keys = load("ralnode.control.protocol.answers", "describe_added")(added)
+    keys = load("ralnode.control.protocol.adds", "describe_added")(added)
     if global_options(ctx).json and added.is_folder and not added.root:
         try:
             keys["root"] = node_client(ctx).command("cid", {"path": added.path})["cid"]

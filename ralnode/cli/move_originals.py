@@ -12,7 +12,7 @@ from pathlib import Path
 from ralnode.api import UsageError
 from ralnode.api.filesystem import file_system_type
 from ralnode.cli.upload_frames import batches
-from ralnode.control.protocol.answers import SkippedFile
+from ralnode.control.protocol.adds import SkippedFile
 from ralnode.localfs.excludes import is_data_folder
 from ralnode.localfs.model import DIRECTORY, FILE, Item
 from ralnode.localfs.walk import local_item

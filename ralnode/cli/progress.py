@@ -19,10 +19,11 @@ from rich.progress import (
 )
 
 from ralnode.api import UnavailableError
+from ralnode.cli.console import TextConsole
 from ralnode.cli.context import global_options
-from ralnode.cli.output import TextConsole, can_show_progress
+from ralnode.cli.output import can_show_progress
 from ralnode.cli.text import clean
-from ralnode.control.protocol.answers import AddedAnswer, AddProgress
+from ralnode.control.protocol.adds import AddedAnswer, AddProgress
 from ralnode.control.protocol.jsonable import from_jsonable
 
 

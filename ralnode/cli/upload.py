@@ -20,7 +20,7 @@ from ralnode.cli.context import node_client
 from ralnode.cli.lazy import load
 from ralnode.cli.progress import Meter, read_results
 from ralnode.cli.upload_frames import LENT_BYTES_MIN, Offsets, UploadTotals, count_upload, pack
-from ralnode.control.protocol.answers import AddedAnswer, SkippedFile
+from ralnode.control.protocol.adds import AddedAnswer, SkippedFile
 from ralnode.localfs.excludes import Excludes
 from ralnode.localfs.file_identity import with_lineage
 from ralnode.localfs.model import SYMLINK, Item

@@ -16,7 +16,7 @@ from typing import Final, TypeAlias
 
 from ralnode.api import LocalError
 from ralnode.api.limits import KIB
-from ralnode.control.protocol.answers import SkippedFile
+from ralnode.control.protocol.adds import SkippedFile
 from ralnode.control.protocol.frames import FRAME_BYTES_MAX, Entry, Frame, Tag, encode, head
 from ralnode.localfs.file_identity import is_coarse, with_lineage
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, Item

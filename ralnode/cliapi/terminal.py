@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from ralnode.cli.console import TextConsole, plain
 from ralnode.cli.context import global_options
 from ralnode.cli.option_checks import refuse_given
-from ralnode.cli.output import TextConsole, grid, plain, show, show_json
+from ralnode.cli.output import show, show_json
 from ralnode.cli.progress import Meter
 from ralnode.cli.render.nodes import bar
+from ralnode.cli.table import grid
 from ralnode.cli.text import clean, count, quoted
 from ralnode.control.protocol.jsonable import to_jsonable
 

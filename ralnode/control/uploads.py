@@ -18,7 +18,7 @@ from ralnode.api import RalnodeError, UsageError
 from ralnode.api.limits import BLOCK_BYTES_MAX, COPIES_MAX, FORBIDDEN_IN_NAMES, PRIORITY_MAX
 from ralnode.control.access import ControlAccess
 from ralnode.control.entries import Take, UploadStream
-from ralnode.control.protocol.answers import AddedAnswer, AddProgress, RenamedFile, SkippedFile, describe_added
+from ralnode.control.protocol.adds import AddedAnswer, AddProgress, RenamedFile, SkippedFile, describe_added
 from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode.control.protocol.wire import error_table
 from ralnode.control.streams import NDJSON, Answer

@@ -17,7 +17,7 @@ from ralnode.api import LocalError, NotFoundError, UsageError
 from ralnode.api.filenames import escape_name, escape_path
 from ralnode.api.limits import FILE_NAME_BYTES_MAX
 from ralnode.api.paths import PATH_BYTES_MAX
-from ralnode.control.protocol.answers import SkippedFile
+from ralnode.control.protocol.adds import SkippedFile
 from ralnode.dag.profile import Profile
 from ralnode.dag.tree import DEPTH_MAX
 from ralnode.localfs.excludes import IGNORE_FILE, Excludes, is_data_folder

@@ -12,9 +12,9 @@ from rich.console import Console
 from ralnode.api import CheckStatus, ClusterStatus, EntryStatus, Health, Liveness, NodeStatus
 from ralnode.api.tree_answers import LogAnswer, VersionLine
 from ralnode.cli.commands.add import format_added
-from ralnode.cli.output import console as standard_output
+from ralnode.cli.console import console as standard_output
 from ralnode.cli.render import files, status
-from ralnode.control.protocol.answers import AddedAnswer
+from ralnode.control.protocol.adds import AddedAnswer
 from ralnode.control.protocol.times import parse_time
 
 HOUR_MS = 3_600_000

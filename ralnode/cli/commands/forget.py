@@ -7,8 +7,9 @@ from typing import Annotated
 import typer
 
 from ralnode.cli.confirmation import Yes, confirm_change
+from ralnode.cli.console import plain
 from ralnode.cli.context import node_client
-from ralnode.cli.output import plain, show
+from ralnode.cli.output import show
 from ralnode.control.protocol.answers import ForgottenAnswer
 
 

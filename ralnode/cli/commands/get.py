@@ -17,9 +17,10 @@ from ralnode.api.filenames import unescape_name
 from ralnode.api.quantities import format_size
 from ralnode.api.tree_answers import ListingLine
 from ralnode.cli.client import NodeClient
+from ralnode.cli.console import console
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.download_writer import Tally, check_target, unpack
-from ralnode.cli.output import console, show, show_json
+from ralnode.cli.output import show, show_json
 from ralnode.cli.path_arguments import file_path
 from ralnode.cli.progress import Meter
 from ralnode.cli.text import clean, count, files

@@ -14,8 +14,9 @@ from rich.text import Text
 from ralnode.api import UsageError
 from ralnode.api.paths import path_argument
 from ralnode.cli.answer_output import ask_and_show
+from ralnode.cli.console import plain
 from ralnode.cli.option_checks import refuse_given
-from ralnode.cli.output import grid, plain
+from ralnode.cli.table import grid
 from ralnode.cli.text import clean
 from ralnode.control.protocol.answers import SignInLines, TokenLine, TokensAnswer
 

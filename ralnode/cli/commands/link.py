@@ -11,7 +11,8 @@ from rich.console import RenderableType
 from ralnode.api import UsageError
 from ralnode.api.quantities import parse_duration
 from ralnode.cli.answer_output import ask_and_show
-from ralnode.cli.output import grid, plain
+from ralnode.cli.console import plain
+from ralnode.cli.table import grid
 from ralnode.cli.text import clean
 from ralnode.control.protocol.links import LinksAnswer, NewLinkAnswer, RemovedLinkAnswer
 

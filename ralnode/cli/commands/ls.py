@@ -21,8 +21,8 @@ from ralnode.cli.output import show, show_json
 from ralnode.cli.paged_results import ask_if_supported, long_line, show_found
 from ralnode.cli.render import files
 from ralnode.cli.text import clean
-from ralnode.control.protocol.answers import CidAnswer, EntriesAnswer, ListingAnswer
 from ralnode.control.protocol.jsonable import from_jsonable
+from ralnode.control.protocol.listings import CidAnswer, EntriesAnswer, ListingAnswer
 
 
 def command(

@@ -14,7 +14,7 @@ from rich.text import Text
 from ralnode.api import UsageError
 from ralnode.api.quantities import format_size
 from ralnode.cli.answer_output import ask_and_show
-from ralnode.cli.output import grid
+from ralnode.cli.table import grid
 from ralnode.cli.text import clean, count
 from ralnode.control.protocol.answers import PlanAnswer, WhyAnswer
 

@@ -14,9 +14,10 @@ from rich.text import Text
 from ralnode.api import PluginError, UnavailableError
 from ralnode.cli.context import global_options, load_config, load_plugins, node_client
 from ralnode.cli.option_checks import refuse_given, refuse_together
-from ralnode.cli.output import grid, show
+from ralnode.cli.output import show
 from ralnode.cli.path_arguments import file_path, local_path
 from ralnode.cli.planner_skeleton import write_planner
+from ralnode.cli.table import grid
 from ralnode.cli.text import clean, count
 from ralnode.core.config.effective import Config
 from ralnode.core.plugins.finder import Refused

@@ -14,8 +14,9 @@ from ralnode.api.quantities import format_size
 from ralnode.api.tree_answers import RemovedAnswer, TrashAnswer
 from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.confirmation import Yes, confirm
+from ralnode.cli.console import plain
 from ralnode.cli.context import node_client
-from ralnode.cli.output import plain, show
+from ralnode.cli.output import show
 from ralnode.cli.text import argument, clean, count
 from ralnode.control.protocol.answers import ChangePreview
 from ralnode.control.protocol.uploads import UploadsAnswer

@@ -11,9 +11,10 @@ import typer
 from ralnode.api import ClusterStatus, Health, UnavailableError, UsageError
 from ralnode.api.safety import is_safe
 from ralnode.cli.answer_output import ask_and_show, watch_status
+from ralnode.cli.console import console
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.lazy import load
-from ralnode.cli.output import console, show_json
+from ralnode.cli.output import show_json
 from ralnode.cli.render import status as render
 from ralnode.control.protocol.jsonable import from_jsonable
 

@@ -11,8 +11,8 @@ from rich.text import Text
 from ralnode.api import Liveness, NodeStatus
 from ralnode.api.machines import Machine, listed
 from ralnode.api.quantities import format_duration, format_size
-from ralnode.cli.output import grid
 from ralnode.cli.render.health import LIVENESS
+from ralnode.cli.table import grid
 from ralnode.cli.text import clean
 
 BAR_CELLS: Final = 20

@@ -6,7 +6,7 @@ from rich.console import Group, RenderableType
 
 from ralnode.api.policy_text import format_change, format_quota_use, setting_lines
 from ralnode.api.tree_answers import PolicyAnswer
-from ralnode.cli.output import plain
+from ralnode.cli.console import plain
 
 
 def settings(answer: PolicyAnswer) -> RenderableType:

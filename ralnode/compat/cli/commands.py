@@ -8,8 +8,9 @@ import typer
 
 from ralnode.api import UsageError
 from ralnode.api.quantities import format_size
+from ralnode.cli.console import plain
 from ralnode.cli.context import node_client
-from ralnode.cli.output import plain, show
+from ralnode.cli.output import show
 from ralnode.cli.text import count
 
 _HOURS_MIN: Final = 1 / 6

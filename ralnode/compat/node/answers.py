@@ -12,7 +12,7 @@ from ralnode.compat.node.roots import LISTING_FILES_MAX, find_roots
 from ralnode.compat.node.sources import Json, describe_sources
 from ralnode.compat.node.status import describe_nodes, status_keys
 from ralnode.control.commands.mutations import page_of
-from ralnode.control.protocol import answers
+from ralnode.control.protocol import answers, listings
 from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode.control.protocol.parameters import HintParams, RemoveParams
 from ralnode.dag import cid
@@ -50,7 +50,7 @@ async def _answer_keys(node: CompatAccess, answer: Any) -> Json:
             keys = await status_keys(node, answer)
         case answers.NodesAnswer():
             keys = {"nodes": await describe_nodes(node, answer.nodes)}
-        case answers.EntriesAnswer():
+        case listings.EntriesAnswer():
             keys = {"sources": await describe_sources(node, answer.entries, LISTING_FILES_MAX)}
         case answers.PlanAnswer():
             keys = {"sources": await _plan_sources(node, answer)}

@@ -18,7 +18,7 @@ from ralnode.api.finding import FoundPage, UsagePage
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.uploads import uploads
-from ralnode.control.protocol import answers, parameters
+from ralnode.control.protocol import adds, listings, parameters
 from ralnode.control.protocol.uploads import UploadsParams
 from ralnode.dag import cid
 from ralnode.files.tree.node_tree import NodeTree
@@ -39,25 +39,25 @@ def tree_command(name: str) -> Callable[[Callable[[NodeTree, Any], Awaitable[Any
 
 
 @command("entries", from_page=True)
-async def entries(node: ControlAccess, _params: parameters.Nothing) -> answers.EntriesAnswer:
-    return answers.EntriesAnswer(node.status().entries)
+async def entries(node: ControlAccess, _params: parameters.Nothing) -> listings.EntriesAnswer:
+    return listings.EntriesAnswer(node.status().entries)
 
 
 @command("copies", from_page=True)
-async def copies(node: ControlAccess, params: parameters.PathParams) -> answers.CopiesAnswer:
+async def copies(node: ControlAccess, params: parameters.PathParams) -> adds.CopiesAnswer:
     """Ask all machines whether each file at a path has the copies that its own policy wants."""
     path = (await node.namespace.stat(params.path)).path
     wanted = await node.writes.destinations.wanted_copies(path)
     least, is_complete = await node.writes.copies.count(wanted, node.engine.version_vector())
-    return answers.CopiesAnswer(path, least, max(wanted.values(), default=0), is_complete)
+    return adds.CopiesAnswer(path, least, max(wanted.values(), default=0), is_complete)
 
 
 @command("cid", from_page=True)
-async def cid_of(node: ControlAccess, params: parameters.PathParams) -> answers.CidAnswer:
+async def cid_of(node: ControlAccess, params: parameters.PathParams) -> listings.CidAnswer:
     """Return the CID of a path. A folder's CID is computed on demand, and equals the one that `ipfs add` gives."""
     path = await node.namespace.reader.resolve(params.path.strip("/"))
     found = await node.namespace.reader.open(path)
-    return answers.CidAnswer(params.path, cid.to_text(found.cid or await node.folders.cid_of(path)))
+    return listings.CidAnswer(params.path, cid.to_text(found.cid or await node.folders.cid_of(path)))
 
 
 @tree_command("list")

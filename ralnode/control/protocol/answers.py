@@ -8,37 +8,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from ralnode.api import EntryStatus, NodeStatus, PlanNode, Source, Usage
-from ralnode.api.tree_answers import ListingLine
-from ralnode.control.protocol.jsonable import to_jsonable
+from ralnode.api import NodeStatus, PlanNode, Source, Usage
 
 
 @dataclass(frozen=True, slots=True)
 class NodesAnswer:
     nodes: tuple[NodeStatus, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class EntriesAnswer:
-    entries: tuple[EntryStatus, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class CopiesAnswer:
-    """The smallest number of machines that keep any block of a file or folder."""
-
-    path: str
-    copies: int
-    wanted_copies: int = 0
-    """The highest number of copies that the policy of any of its files asks for."""
-    is_complete: bool | None = None
-    """Whether each file has all the copies that it should. None from a node of an earlier release."""
-
-
-@dataclass(frozen=True, slots=True)
-class CidAnswer:
-    path: str
-    cid: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,79 +146,6 @@ class VerifyAnswer:
     """Blocks that were set aside earlier and still cannot be read. Those that the pool misses also count as bad."""
     recovered_count: int = 0
     """Blocks that were set aside earlier, have turned out to be good, and are in use again."""
-
-
-@dataclass(frozen=True, slots=True)
-class ListingAnswer:
-    top: ListingLine
-    entries: tuple[ListingLine, ...] = ()
-
-
-@dataclass(frozen=True, slots=True)
-class AddProgress:
-    """The progress of an add. `bytes_done` counts durable content, including an earlier attempt's; `bytes_total` is 0
-    while unknown.
-    """
-
-    bytes_done: int
-    bytes_total: int = 0
-    files_done: int = 0
-
-
-@dataclass(frozen=True, slots=True)
-class SkippedFile:
-    """An entry that an add has not stored, or has not removed."""
-
-    path: str
-    """Relative to what was added."""
-    kind: str
-    """failed, hidden, excluded, data folder, or link: a link is stored, but not what it points to."""
-    reason: str
-
-
-@dataclass(frozen=True, slots=True)
-class RenamedFile:
-    path: str
-    new_path: str
-
-
-@dataclass(frozen=True, slots=True)
-class AddedAnswer:
-    """The result of adding one file or folder, which is now published in the namespace."""
-
-    path: str
-    size_bytes: int
-    file_count: int
-    leaf_count: int
-    copies: int
-    is_folder: bool
-    is_linked: bool
-    root: str = ""
-    """CID of a single file, or of a folder that came by its CID."""
-    new_count: int = 0
-    changed_count: int = 0
-    same_count: int = 0
-    missing_count: int = 0
-    """The files that are at the destination but not in the added folder."""
-    removed_count: int = 0
-    reused_bytes: int = 0
-    machine_count: int = 0
-    """The machines that are online and not draining, which limits the number of copies."""
-    lacking_bytes: int = 0
-    """The size of the further copies for which no machine has space."""
-    left_out: tuple[SkippedFile, ...] = ()
-    moved_aside: tuple[RenamedFile, ...] = ()
-    """Older files that gave up their names."""
-    stored_as: tuple[RenamedFile, ...] = ()
-    """Added files whose names were taken."""
-    originals_removed_count: int = 0
-    originals_kept: tuple[SkippedFile, ...] = ()
-    """The files that were stored, but that `--move` did not remove."""
-
-
-def describe_added(added: AddedAnswer) -> dict[str, Any]:
-    """Return the JSON form of an add's result, with the two further keys that scripts for release 5bd0c8b read."""
-    return {**to_jsonable(added), "name": added.path, "is_directory": added.is_folder}
 
 
 @dataclass(frozen=True, slots=True)
