@@ -1,8 +1,8 @@
 """The public interface for plugins, versioned by `API_VERSION`. Plugins may also import `ralnode.dag` for IPFS data and
 `ralnode.cliapi` for commands.
 
-This module re-exports the errors, data types, roles and hooks of the package. Roles and hooks are imported when one of
-their names is first used, because a short command needs none of them. `restore` adds the names that earlier releases
+This module re-exports the errors, data types, roles and hooks of the package. All but the errors are imported when one
+of their names is first used, because a short command needs few of them. `restore` adds the names that earlier releases
 exported here.
 """
 
@@ -28,47 +28,33 @@ from ralnode.api.errors import (
     UnavailableError,
     UsageError,
 )
-from ralnode.api.model import (
-    Address,
-    Block,
-    BlockKey,
-    Blocks,
-    Demand,
-    Entry,
-    FileSlice,
-    Held,
-    Instant,
-    Liveness,
-    NodeId,
-    NodeInfo,
-    Peer,
-    Plan,
-    PlanNode,
-    Report,
-    Root,
-    Source,
-    Usage,
-    View,
-)
-from ralnode.api.status import (
-    READERS_SENTENCES,
-    READERS_SHORT,
-    Activity,
-    CheckStatus,
-    ClusterStatus,
-    EntryStatus,
-    EventLine,
-    GatewayStatus,
-    Health,
-    NodeStatus,
-    PlanChange,
-    Readers,
-)
 from ralnode.compat.api import restore
 
 if TYPE_CHECKING:
     from ralnode.api.hooks import API_VERSION, ENTRY_POINT_GROUP, NodeCommand, NoOptions, Provider, hookimpl, hookspec
-    from ralnode.api.model import Keys
+    from ralnode.api.model import (
+        Address,
+        Block,
+        BlockKey,
+        Blocks,
+        Demand,
+        Entry,
+        FileSlice,
+        Held,
+        Instant,
+        Keys,
+        Liveness,
+        NodeId,
+        NodeInfo,
+        Peer,
+        Plan,
+        PlanNode,
+        Report,
+        Root,
+        Source,
+        Usage,
+        View,
+    )
     from ralnode.api.roles import (
         ANY,
         NO_FACTS,
@@ -122,10 +108,46 @@ if TYPE_CHECKING:
     )
     from ralnode.api.roles.pool_tree import PoolTree
     from ralnode.api.roles.versioned_tree import FileVersion, VersionedTree
+    from ralnode.api.status import (
+        READERS_SENTENCES,
+        READERS_SHORT,
+        Activity,
+        CheckStatus,
+        ClusterStatus,
+        EntryStatus,
+        EventLine,
+        GatewayStatus,
+        Health,
+        NodeStatus,
+        PlanChange,
+        Readers,
+    )
 
 _LAZY_NAMES = {
     "hooks": ["API_VERSION", "ENTRY_POINT_GROUP", "NodeCommand", "NoOptions", "Provider", "hookimpl", "hookspec"],
-    "model": ["Keys"],
+    "model": [
+        "Address",
+        "Block",
+        "BlockKey",
+        "Blocks",
+        "Demand",
+        "Entry",
+        "FileSlice",
+        "Held",
+        "Instant",
+        "Keys",
+        "Liveness",
+        "NodeId",
+        "NodeInfo",
+        "Peer",
+        "Plan",
+        "PlanNode",
+        "Report",
+        "Root",
+        "Source",
+        "Usage",
+        "View",
+    ],
     "roles": [
         "ANY",
         "NO_FACTS",
@@ -179,8 +201,24 @@ _LAZY_NAMES = {
     ],
     "roles.pool_tree": ["PoolTree"],
     "roles.versioned_tree": ["FileVersion", "VersionedTree"],
+    "status": [
+        "READERS_SENTENCES",
+        "READERS_SHORT",
+        "Activity",
+        "CheckStatus",
+        "ClusterStatus",
+        "EntryStatus",
+        "EventLine",
+        "GatewayStatus",
+        "Health",
+        "NodeStatus",
+        "PlanChange",
+        "Readers",
+    ],
 }
 """The names that only type checkers import above, by the module that supplies them on first use."""
+_INDIRECT_MODULES = ("offsite", "problems", "quantities", "typed_text")
+"""The further submodules that a program can use as attributes without importing them."""
 _MODULE_OF = {name: module for module, names in _LAZY_NAMES.items() for name in names}
 
 __all__ = [
@@ -300,7 +338,7 @@ if not TYPE_CHECKING:  # given a `__getattr__`, type checkers would take any nam
     _find_former = globals()["__getattr__"]
 
     def __getattr__(name: str) -> object:
-        if name in _LAZY_NAMES:
+        if name in _LAZY_NAMES or name in _INDIRECT_MODULES:
             return import_module(f"{__name__}.{name}")
         if name not in _MODULE_OF:
             return _find_former(name)

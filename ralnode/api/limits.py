@@ -68,6 +68,9 @@ KEYS_MAX: Final = 65_536
 DAG_DEPTH_MAX: Final = 256
 """The deepest DAG. A HAMT's hash allows at most 256 levels, and a file of 1 TiB needs about 4."""
 
+ADD_DEPTH_MAX: Final = DAG_DEPTH_MAX // 2
+"""The most components of a path in an added folder. Only artificial trees have more within PATH_MAX."""
+
 READ_DEPTH_MAX: Final = 1024
 """The deepest level that a download or an export follows. A stored path may have 512 components, with a DAG below it."""
 

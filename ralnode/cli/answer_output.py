@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import typer
-from rich.console import RenderableType
 
 from ralnode.api import RalnodeError, UsageError
 from ralnode.cli.context import global_options, node_client
@@ -18,6 +17,8 @@ from ralnode.cli.output import show
 from ralnode.cli.text import clean
 
 if TYPE_CHECKING:
+    from rich.console import RenderableType
+
     from ralnode.control.protocol.adds import AddedAnswer
 
 T = TypeVar("T")

@@ -8,7 +8,7 @@ from typing import Any, Final
 from rich.console import Console
 from rich.text import Text
 
-from ralnode.cli.text import clean
+from ralnode.cli.text import clean, clean_lines
 
 PIPED_COLUMNS: Final = 2000
 """The console's width if the output is no terminal. It exceeds any line, so that nothing is wrapped."""
@@ -19,7 +19,7 @@ class TextConsole(Console):
 
     def render_str(self, text: str, **options: Any) -> Text:
         literal = {**options, "markup": False, "emoji": False, "highlight": False}
-        return super().render_str("\n".join(map(clean, text.split("\n"))), **literal)
+        return super().render_str(clean_lines(text), **literal)
 
 
 def console() -> Console:

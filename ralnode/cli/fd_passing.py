@@ -5,7 +5,7 @@ the other end.
 from __future__ import annotations
 
 import contextlib
-import secrets
+import os
 import socket
 import time
 from collections.abc import Iterable
@@ -61,7 +61,7 @@ class FdSender:
         """
         if self._connection is None:
             return ""
-        token = secrets.token_bytes(TOKEN_BYTES)
+        token = os.urandom(TOKEN_BYTES)
         try:
             socket.send_fds(self._connection, [token], [descriptor])
             return token.hex() if self._connection.recv(1) == TAKEN else ""

@@ -1,18 +1,24 @@
-"""Prints a command's answer, as JSON with `--json` and otherwise through rich."""
+"""Prints a command's answer, as JSON with `--json` and otherwise through rich.
+
+Importing rich takes a fifth of a short command's time, so JSON, and plain text for a pipe, are printed without it.
+"""
 
 from __future__ import annotations
 
 import json
 import sys
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import typer
-from rich.console import RenderableType
 
-from ralnode.cli.console import console
 from ralnode.cli.context import global_options
+from ralnode.cli.lazy import load
+from ralnode.cli.text import clean_lines
 from ralnode.control.protocol.jsonable import to_jsonable
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
 
 T = TypeVar("T")
 
@@ -22,7 +28,16 @@ def show(ctx: typer.Context, answer: T, human: Callable[[T], RenderableType]) ->
     if global_options(ctx).json:
         show_json(answer)
     else:
-        console().print(human(answer))
+        show_text(human(answer))
+
+
+def show_text(text: RenderableType) -> None:
+    """Print something for people. A string is plain text, which is wrapped only on a terminal."""
+    if isinstance(text, str) and not sys.stdout.isatty():
+        sys.stdout.write(clean_lines(text) + "\n")
+        sys.stdout.flush()
+    else:
+        load("ralnode.cli.console", "console")().print(text)
 
 
 def show_json(answer: Any) -> None:

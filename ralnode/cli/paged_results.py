@@ -19,8 +19,7 @@ from ralnode.api.quantities import format_size
 from ralnode.api.tree_answers import ListingLine
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import global_options, node_client
-from ralnode.cli.render.files import format_time
-from ralnode.cli.text import argument, clean
+from ralnode.cli.text import argument, clean, format_time
 
 T = TypeVar("T")
 Page = TypeVar("Page", FoundPage, UsagePage)
@@ -73,6 +72,11 @@ def show_found(ctx: typer.Context, path: str, search: Search, form: Callable[[Li
     if is_json:
         _write(f'], "count": {count}, "unopened": {_json(unopened)}}}\n')
     return count
+
+
+def show_all_below(ctx: typer.Context, path: str) -> None:
+    """Print everything below `path` with sizes and times, as `ralnode ls -R` does."""
+    show_found(ctx, path, Search(), long_line)
 
 
 def short_line(line: ListingLine) -> str:

@@ -5,26 +5,20 @@ lines.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import typer
-from rich.progress import (
-    BarColumn,
-    DownloadColumn,
-    Progress,
-    TaskID,
-    TextColumn,
-    TimeRemainingColumn,
-    TransferSpeedColumn,
-)
 
 from ralnode.api import UnavailableError
-from ralnode.cli.console import TextConsole
 from ralnode.cli.context import global_options
+from ralnode.cli.lazy import load
 from ralnode.cli.output import can_show_progress
 from ralnode.cli.text import clean
 from ralnode.control.protocol.adds import AddedAnswer, AddProgress
 from ralnode.control.protocol.jsonable import from_jsonable
+
+if TYPE_CHECKING:
+    from rich.progress import Progress
 
 
 def read_results(lines: Iterable[dict[str, Any]], on_progress: Callable[[AddProgress], None]) -> Iterator[AddedAnswer]:
@@ -47,12 +41,8 @@ class Meter:
 
     def __init__(self, ctx: typer.Context, what: str, total_bytes: int | None) -> None:
         self._progress: Progress | None = None
-        self._task = TaskID(0)
         if can_show_progress() and not global_options(ctx).json:
-            self._progress = Progress(
-                TextColumn("{task.description}", markup=False), BarColumn(), DownloadColumn(), TransferSpeedColumn(),
-                TimeRemainingColumn(), console=TextConsole(stderr=True), transient=True,
-            )  # fmt: skip
+            self._progress = _new_progress()
             self._task = self._progress.add_task(clean(what), total=total_bytes)
             self._progress.advance(self._task, 0)  # or the first speed is that of two reports within a millisecond
 
@@ -80,3 +70,12 @@ class Meter:
         """Print a line above the bar, if the bar is shown."""
         if self._progress:
             self._progress.console.print(clean(text))
+
+
+def _new_progress() -> Progress:
+    rich, console = load("rich.progress"), load("ralnode.cli.console", "TextConsole")(stderr=True)
+    progress: Progress = rich.Progress(
+        rich.TextColumn("{task.description}", markup=False), rich.BarColumn(), rich.DownloadColumn(),
+        rich.TransferSpeedColumn(), rich.TimeRemainingColumn(), console=console, transient=True,
+    )  # fmt: skip
+    return progress

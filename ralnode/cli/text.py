@@ -1,8 +1,9 @@
-"""Formats counts, and makes untrusted names safe for a terminal or a shell."""
+"""Formats counts and times, and makes untrusted names safe for a terminal or a shell."""
 
 from __future__ import annotations
 
 import shlex
+from datetime import datetime
 
 from ralnode.api.limits import FORBIDDEN_IN_NAMES
 from ralnode.api.paths import path_argument
@@ -11,6 +12,11 @@ from ralnode.api.paths import path_argument
 def clean(text: str) -> str:
     """Replace control characters with escapes, so that a name from a peer cannot steer the terminal."""
     return FORBIDDEN_IN_NAMES.sub(lambda found: found[0].encode("unicode_escape").decode("ascii"), text)
+
+
+def clean_lines(text: str) -> str:
+    """Replace control characters as `clean` does, but keep the line breaks."""
+    return "\n".join(map(clean, text.split("\n")))
 
 
 def quoted(text: str) -> str:
@@ -26,6 +32,14 @@ def argument(path: str) -> str:
 def count(number: int, one: str, many: str = "") -> str:
     """Format a number with its noun, such as `1 file` or `1,204 files`."""
     return f"{number:,} {one if number == 1 else many or one + 's'}"
+
+
+def format_time(unix_ms: int, timespec: str = "minutes") -> str:
+    """Format a time in this machine's time zone; return an empty string for 0 or an impossible time."""
+    try:
+        return datetime.fromtimestamp(unix_ms / 1000).isoformat(" ", timespec) if unix_ms else ""
+    except (ValueError, OverflowError):  # Go and .NET send the first second of the year 1 for "no date"
+        return ""
 
 
 def files(number: int) -> str:

@@ -16,7 +16,6 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 import numpy as np
-from multiformats import multibase
 
 from ralnode.api.model import Keys
 from ralnode.dag import base58, varint
@@ -250,6 +249,8 @@ def _decode_text(text: str) -> bytes:
         return base64.b32decode(body.upper() + "=" * (-len(body) % 8))
     if text.startswith("z"):
         return base58.decode(text[1:])
+    from multiformats import multibase  # noqa: PLC0415 - the import takes 60 ms, and other bases are rare
+
     return multibase.decode(text)
 
 

@@ -5,6 +5,7 @@ A directory is built as soon as the stream leaves it, so only the entries of the
 
 from __future__ import annotations
 
+from ralnode.api.limits import ADD_DEPTH_MAX
 from ralnode.api.model import Block
 from ralnode.dag.build import Built
 from ralnode.dag.directory import build_directory, check_name
@@ -12,8 +13,7 @@ from ralnode.dag.errors import DagError
 from ralnode.dag.pb import Link
 from ralnode.dag.profile import Profile
 
-DEPTH_MAX = 128
-"""The most components of a path: half of limits.DAG_DEPTH_MAX. Only artificial trees have more within PATH_MAX."""
+DEPTH_MAX = ADD_DEPTH_MAX
 
 
 class _Open:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from threading import Lock
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
-from ralnode.api import Facts
+from ralnode import api
 from ralnode.api.filenames import escape_name, escape_target
 
 if TYPE_CHECKING:  # the command line imports this module, and must start quickly
@@ -77,8 +77,10 @@ class Item:
         return b"/".join(self.path).decode("utf-8", "surrogateescape")
 
     @property
-    def facts(self) -> Facts:
-        return Facts(self.stamp.mtime_ns // 1_000_000, self.is_executable, escape_target(self.target), mode=self.mode)
+    def facts(self) -> api.Facts:
+        return api.Facts(
+            self.stamp.mtime_ns // 1_000_000, self.is_executable, escape_target(self.target), mode=self.mode
+        )
 
     @property
     def pool_path(self) -> str:

@@ -15,11 +15,10 @@ from typing import Final
 
 from ralnode.api import LocalError, NotFoundError, UsageError
 from ralnode.api.filenames import escape_name, escape_path
-from ralnode.api.limits import FILE_NAME_BYTES_MAX
+from ralnode.api.limits import ADD_DEPTH_MAX, FILE_NAME_BYTES_MAX
 from ralnode.api.paths import PATH_BYTES_MAX
 from ralnode.control.protocol.adds import SkippedFile
 from ralnode.dag.profile import Profile
-from ralnode.dag.tree import DEPTH_MAX
 from ralnode.localfs.excludes import IGNORE_FILE, Excludes, is_data_folder
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, Item, Stamp
 from ralnode.localfs.posix_acl import plain_mode
@@ -119,8 +118,8 @@ class _Scan:
     def walk(self, item: Item, excludes: Excludes) -> Iterator[Item]:
         names = []
         if item.kind == DIRECTORY:
-            if len(item.path) >= DEPTH_MAX:
-                raise UsageError(f"cannot add {item.display_name}: folders are more than {DEPTH_MAX} deep")
+            if len(item.path) >= ADD_DEPTH_MAX:
+                raise UsageError(f"cannot add {item.display_name}: folders are more than {ADD_DEPTH_MAX} deep")
             with os.scandir(item.local_path) as found:
                 names = sorted((entry.name, entry.is_dir(follow_symlinks=False)) for entry in found)
             if self.selection and (IGNORE_FILE, False) in names:

@@ -118,7 +118,7 @@ def test_where_no_second_machine_is_on_the_status_promises_no_room() -> None:
 )
 def test_more_copies_than_machines_are_not_promised(machine_count: int, line: str) -> None:
     answer = AddedAnswer("x9", 1000, 1, 1, 9, False, False, machine_count=machine_count)
-    assert [told for told in format_added(answer).plain.splitlines() if "machine" in told] == [line] * bool(line)
+    assert [told for told in format_added(answer).splitlines() if "machine" in told] == [line] * bool(line)
 
 
 def test_what_is_not_known_is_not_called_nothing() -> None:

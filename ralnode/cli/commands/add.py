@@ -10,18 +10,9 @@ from pathlib import Path
 from typing import Annotated, Any, Final
 
 import typer
-from rich.text import Text
 
-from ralnode.api import (
-    ClusterStatus,
-    Health,
-    Liveness,
-    LocalError,
-    NotFoundError,
-    RalnodeError,
-    UnavailableError,
-    UsageError,
-)
+from ralnode import api
+from ralnode.api import LocalError, NotFoundError, RalnodeError, UnavailableError, UsageError
 from ralnode.api.quantities import format_size
 from ralnode.cli.answer_output import show_added
 from ralnode.cli.chunk_options import ChunkSize, Exclude, Hidden, MaxLinks, NoRalignore, ProfileName, RawLeaves
@@ -191,7 +182,7 @@ class _LocalAdd:
             await_copies(self.ctx, node_client(self.ctx), answer, self.params.get("copies"))
         return answer
 
-    def _format(self, answer: AddedAnswer) -> Text:
+    def _format(self, answer: AddedAnswer) -> str:
         """Describe an add, without suggesting --mirror where the pool is meant to have more than the folder."""
         has_more = self.params.get("keep_both") or answer.moved_aside
         return format_added(dataclasses.replace(answer, missing_count=0) if has_more else answer)
@@ -251,15 +242,17 @@ def await_copies(
             least = added.copies if found.is_complete is None else requested_copies or 0
             if found.is_complete is not False and found.copies >= least:
                 return
-            status, top = client.ask(ClusterStatus, "status"), added.path.partition("/")[0]
+            status, top = client.ask(api.ClusterStatus, "status"), added.path.partition("/")[0]
             health = next((entry.health for entry in status.entries if entry.name == top), None)
             wanted = max(least, found.wanted_copies)
-            is_lost = health is Health.UNAVAILABLE and not found.copies
+            is_lost = health is api.Health.UNAVAILABLE and not found.copies
             is_short = (
-                is_lost or health in (Health.TOO_FEW_MACHINES, Health.NO_ROOM) or _count_expected(status) < wanted
+                is_lost
+                or health in (api.Health.TOO_FEW_MACHINES, api.Health.NO_ROOM)
+                or _count_expected(status) < wanted
             )
             has_no_place = is_short and not 0 < status.deficit_bytes < left_bytes
-            is_unplanned = found.is_complete or (found.is_complete is None and health is Health.HEALTHY)
+            is_unplanned = found.is_complete or (found.is_complete is None and health is api.Health.HEALTHY)
             stuck, left_bytes = stuck + 1 if has_no_place or is_unplanned else 0, status.deficit_bytes
             if stuck > _STUCK_MAX:
                 raise UnavailableError(
@@ -271,14 +264,15 @@ def await_copies(
             time.sleep(_POLL_SECONDS)
 
 
-def _count_expected(status: ClusterStatus) -> int:
+def _count_expected(status: api.ClusterStatus) -> int:
     """Count the nodes that are online, or whose return the pool still waits for."""
     return sum(
-        node.liveness in (Liveness.ALIVE, Liveness.SUSPECT) or bool(node.repair_in_seconds) for node in status.nodes
+        node.liveness in (api.Liveness.ALIVE, api.Liveness.SUSPECT) or bool(node.repair_in_seconds)
+        for node in status.nodes
     )
 
 
-def format_added(answer: AddedAnswer) -> Text:
+def format_added(answer: AddedAnswer) -> str:
     """Describe the result of an add for people. `ralnode import` prints its results in the same form."""
     kept = " by reference" if answer.is_linked else ""
     again = f", {format_size(answer.reused_bytes)} already here" if answer.reused_bytes else ""
@@ -294,7 +288,7 @@ def format_added(answer: AddedAnswer) -> Text:
         lines.append(
             f"there is no room for {format_size(answer.lacking_bytes)} of further copies: add a machine, or raise a capacity"
         )
-    return Text("\n".join(lines))
+    return "\n".join(lines)
 
 
 def _choose_verb(answer: AddedAnswer) -> str:

@@ -4,19 +4,20 @@ imports little.
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from ralnode.api import ClusterStatus, Health, UnavailableError, UsageError
 from ralnode.api.safety import is_safe
 from ralnode.cli.answer_output import ask_and_show, watch_status
-from ralnode.cli.console import console
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.lazy import load
-from ralnode.cli.output import show_json
-from ralnode.cli.render import status as render
+from ralnode.cli.output import show_json, show_text
 from ralnode.control.protocol.jsonable import from_jsonable
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
 
 
 def command(
@@ -39,11 +40,16 @@ def command(
         _check(ctx)
         return
     if not watch:
-        ask_and_show(ctx, ClusterStatus, "status", {}, render.overview)
+        ask_and_show(ctx, ClusterStatus, "status", {}, _overview)
         return
     if global_options(ctx).node:
         raise UsageError("--watch shows the node on this machine; leave --node out, or leave --watch out")
     _watch(ctx)
+
+
+def _overview(status: ClusterStatus) -> RenderableType:
+    rendered: RenderableType = load("ralnode.cli.render.status", "overview")(status)
+    return rendered
 
 
 def _check(ctx: typer.Context) -> None:
@@ -54,23 +60,23 @@ def _check(ctx: typer.Context) -> None:
     if as_json:
         show_json({**answer, "is_safe": safe})
     else:
-        console().print(f"{'safe' if safe else 'NOT SAFE'}: {answer['sentence']}")
+        show_text(f"{'safe' if safe else 'NOT SAFE'}: {answer['sentence']}")
     if not safe:
         raise typer.Exit(1)
 
 
 def _watch(ctx: typer.Context) -> None:
     """Print the status after every change, and raise UnavailableError when the node stops."""
-    out, lines = console(), watch_status(ctx)
+    out, lines = load("ralnode.cli.console", "console")(), watch_status(ctx)
     statuses = (from_jsonable(ClusterStatus, line) for line in lines)
     if global_options(ctx).json:
         for line in lines:
             show_json(line)
     elif not out.is_terminal:
         for status in statuses:
-            out.print(render.overview(status))
+            out.print(_overview(status))
     else:
         with load("rich.live", "Live")(console=out, screen=True, auto_refresh=False) as live:
             for status in statuses:
-                live.update(render.overview(status), refresh=True)
+                live.update(_overview(status), refresh=True)
     raise UnavailableError("the node has stopped")

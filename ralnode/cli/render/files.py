@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from datetime import datetime
 from typing import Final
 
 from rich.console import Group, RenderableType
@@ -19,7 +18,7 @@ from ralnode.api.tree_answers import FileAnswer, LogAnswer, TrashAnswer, Version
 from ralnode.cli.console import plain
 from ralnode.cli.render import health, policy
 from ralnode.cli.table import grid
-from ralnode.cli.text import argument, clean, count
+from ralnode.cli.text import argument, clean, count, format_time
 from ralnode.control.protocol.listings import ListingAnswer
 
 _SHADES: Final = " ▁▂▃▄▅▅▆▇█"
@@ -36,14 +35,6 @@ _DAMAGED_HINT: Final = "To see which machines the damaged files need: ralnode ls
 def natural_key(name: str) -> list[tuple[int, int, str]]:
     """Return a sort key that ignores case and puts `photo 9` before `photo 10`."""
     return [(0, int(part), "") if part.isdecimal() else (1, 0, part.casefold()) for part in re.split(r"(\d+)", name)]
-
-
-def format_time(unix_ms: int, timespec: str = "minutes") -> str:
-    """Format a time in this machine's time zone; return an empty string for 0 or an impossible time."""
-    try:
-        return datetime.fromtimestamp(unix_ms / 1000).isoformat(" ", timespec) if unix_ms else ""
-    except (ValueError, OverflowError):  # Go and .NET send the first second of the year 1 for "no date"
-        return ""
 
 
 def table(entries: Sequence[EntryStatus]) -> RenderableType:
