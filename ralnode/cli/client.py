@@ -10,7 +10,6 @@ import socket
 from collections.abc import Generator, Iterable, Iterator, Mapping
 from contextlib import closing
 from copy import copy
-from http.client import HTTPConnection, HTTPException, HTTPResponse
 from pathlib import Path
 from threading import Thread
 from typing import Any, Final, TypeVar
@@ -18,6 +17,7 @@ from urllib.parse import quote, urlencode
 
 from ralnode.api.errors import PeerError, RalnodeError, RefusedError, UnavailableError
 from ralnode.api.filenames import escape_typed
+from ralnode.cli.connection import Connection, Response
 from ralnode.cli.fd_passing import FdSender
 from ralnode.control.protocol.frames import Frame, FrameReader, Tag
 from ralnode.control.protocol.jsonable import from_jsonable
@@ -32,21 +32,6 @@ Ctrl-C.
 
 LINE_BYTES_MAX: Final = 64 << 20
 """The longest JSON line that is accepted. The status of 10,000 files on 50 nodes is about 10 MB."""
-
-READ_BYTES: Final = 1 << 20
-
-
-class UnixConnection(HTTPConnection):
-    """An HTTP connection over the Unix socket at `path`."""
-
-    def __init__(self, path: Path, timeout_seconds: float | None) -> None:
-        super().__init__("localhost", timeout=timeout_seconds)
-        self.path = path
-
-    def connect(self) -> None:
-        self.sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        self.sock.settimeout(self.timeout)
-        self.sock.connect(str(self.path))
 
 
 class NodeClient:
@@ -103,10 +88,9 @@ class NodeClient:
         """Send `body` from a thread and yield the node's JSON lines meanwhile. An error of either side is raised."""
         self._refuse_other_node()
         with closing(self._open(None)) as connection:
-            connection.putrequest("POST", _target(path, params))
-            connection.putheader("Transfer-Encoding", "chunked")
-            connection.endheaders()
-            with Upload(connection.sock, body) as upload:
+            with _connection_errors():
+                connection.send("POST", _target(path, params), None)
+            with Upload(connection.socket, body) as upload:
                 try:
                     yield from _lines(_get_response(connection))
                 except Exception as error:
@@ -128,25 +112,21 @@ class NodeClient:
         with closing(self._open(COMMAND_SECONDS_MAX)) as connection, _connection_errors():
             return _json(_request(connection, "POST", target, body).read())
 
-    def _open(self, timeout_seconds: float | None) -> UnixConnection:
+    def _open(self, timeout_seconds: float | None) -> Connection:
         """Connect to the first socket on which a node listens. Raise RefusedError if this user may not connect, and
         UnavailableError if no node listens.
         """
         for path in self._sockets:
-            connection = UnixConnection(path, timeout_seconds)
             try:
-                connection.connect()
+                return Connection(path, timeout_seconds)
             except PermissionError:
-                connection.close()
                 if path != self._sockets[-1] and self._sockets[-1].parent.exists():
                     continue  # the service has taken this data folder over
                 raise RefusedError(
                     f"this user may not talk to the node at {path}; try sudo, or join the group that owns the socket"
                 ) from None
             except OSError:
-                connection.close()
                 continue
-            return connection
         searched = " or ".join(map(str, self._sockets))
         raise UnavailableError(f"no node is running here (looked at {searched}). Start one: ralnode run")
 
@@ -165,31 +145,29 @@ def _target(path: str, params: Mapping[str, Any] | None) -> str:
     return f"{path}?{urlencode({k: json.dumps(v) if isinstance(v, bool) else v for k, v in given.items()})}"
 
 
-def _request(connection: HTTPConnection, method: str, target: str, body: bytes | None = None) -> HTTPResponse:
+def _request(connection: Connection, method: str, target: str, body: bytes = b"") -> Response:
     with _connection_errors():
-        connection.request(method, target, body)
+        connection.send(method, target, body)
     return _get_response(connection)
 
 
-def _get_response(connection: HTTPConnection) -> HTTPResponse:
+def _get_response(connection: Connection) -> Response:
     """Read the head of the response and return the response. Any status but 200 is raised as the error in its body."""
     with _connection_errors():
-        response = connection.getresponse()
-        if response.status == 503 and response.headers.get_content_type() != "application/json":
+        response = connection.receive()
+        if response.status == 503 and response.media_type != "application/json":
             raise UnavailableError("the node is busy with other commands; try again in a moment")
         if response.status != 200:
-            raise decode_error(_json(response.read(READ_BYTES)))
+            raise decode_error(_json(response.read()))
     return response
 
 
-def _lines(response: HTTPResponse) -> Iterator[dict[str, Any]]:
-    """Yield the objects of an NDJSON answer, and raise an error line. `readline` is avoided because it takes a broken
-    stream for a complete one.
-    """
+def _lines(response: Response) -> Iterator[dict[str, Any]]:
+    """Yield the objects of an NDJSON answer, and raise an error line."""
     rest = b""
     while True:
         with _connection_errors():
-            data = response.read1(READ_BYTES)
+            data = response.read_some()
         *lines, rest = (rest + (data or b"\n")).split(b"\n")
         if len(rest) > LINE_BYTES_MAX:
             raise _connection_error(ValueError("a line of its answer is too long"))
@@ -201,9 +179,9 @@ def _lines(response: HTTPResponse) -> Iterator[dict[str, Any]]:
             return
 
 
-def _read_some(response: HTTPResponse) -> bytes:
+def _read_some(response: Response) -> bytes:
     with _connection_errors():
-        data = response.read1(READ_BYTES)
+        data = response.read_some()
     if not data:
         raise UnavailableError("the node closed the connection too early. Try again")
     return data
@@ -229,7 +207,7 @@ def _connection_errors() -> Iterator[None]:
     """Raise a failure of the connection as UnavailableError."""
     try:
         yield
-    except (OSError, HTTPException) as error:
+    except OSError as error:
         raise _connection_error(error) from error
 
 

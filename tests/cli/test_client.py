@@ -1,22 +1,59 @@
 """Streamed answers of the node, as the command line reads them."""
 
 import io
-from http.client import HTTPResponse
-from types import SimpleNamespace
+import socket
 
 import pytest
 
 from ralnode.api import UnavailableError
-from ralnode.cli.client import _lines
+from ralnode.cli.client import NodeClient, _lines
+from ralnode.cli.connection import Response
 from ralnode.control.streams import Answer
 
 
 def chunked(*chunks):
     body = b"".join(b"%x\r\n%s\r\n" % (len(chunk), chunk) for chunk in chunks)
     data = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n" + body
-    response = HTTPResponse(SimpleNamespace(makefile=lambda _mode: io.BufferedReader(io.BytesIO(data))))
-    response.begin()
-    return response
+    return Response(io.BytesIO(data))
+
+
+@pytest.mark.parametrize(
+    "whole",
+    [
+        b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello",
+        b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n2\r\nhe\r\n3\r\nllo\r\n0\r\n",
+    ],
+)
+def test_a_response_that_breaks_off_at_any_byte_is_an_error(whole):
+    assert Response(io.BytesIO(whole)).read() == b"hello"
+    for length in range(len(whole)):
+        with pytest.raises(ConnectionError, match="broke off"):
+            Response(io.BytesIO(whole[:length])).read()
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        b"SSH-2.0\r\n",
+        b"x" * 70_000,
+        b"HTTP/1.1 OK\r\n\r\n",
+        b"HTTP/1.1 200 OK\r\n" + b"a: b\r\n" * 200,
+        b"HTTP/1.1 200 OK\r\ncontent-length: -1\r\n\r\n",
+        b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n1\r\nab\r\n0\r\n\r\n",
+    ],
+    ids=["other protocol", "endless line", "no status", "endless head", "negative length", "long chunk"],
+)
+def test_a_malformed_response_is_an_error(data):
+    with pytest.raises(ConnectionError, match=r"not HTTP|too many|too long"):
+        Response(io.BytesIO(data)).read()
+
+
+def test_a_path_that_would_end_the_request_line_is_refused(tmp_path):
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(str(tmp_path / "s"))
+        listener.listen()
+        with pytest.raises(ValueError, match="percent-encoded"):
+            NodeClient([tmp_path / "s"]).post("/a\r\nb", {}, {})
 
 
 def test_a_stream_that_breaks_off_between_two_lines_is_an_error():

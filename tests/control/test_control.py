@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import pytest
 from memory_dags import file_of
+from unix_http import UnixConnection
 from waits import until
 
 from ralnode.api import (
@@ -25,7 +26,7 @@ from ralnode.api import (
     UnavailableError,
     UsageError,
 )
-from ralnode.cli.client import NodeClient, UnixConnection
+from ralnode.cli.client import NodeClient
 from ralnode.cli.local_cid import hash_path
 from ralnode.cli.upload_frames import count_upload, pack
 from ralnode.control.protocol.frames import Entry, Frame, Tag, encode

@@ -10,8 +10,9 @@ from typing import Any, get_type_hints
 from urllib.parse import urlencode
 
 import pytest
+from unix_http import UnixConnection
 
-from ralnode.cli.client import NodeClient, UnixConnection
+from ralnode.cli.client import NodeClient
 from ralnode.control.commands.registry import all_commands
 from ralnode.core.plugins.host import PluginSet
 

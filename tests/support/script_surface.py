@@ -29,10 +29,10 @@ from collections import defaultdict
 from pathlib import Path
 
 import typer.main
+from unix_http import UnixConnection
 
 from ralnode.cli.arguments import CommandLine
 from ralnode.cli.assembly import build
-from ralnode.cli.client import UnixConnection
 from ralnode.cli.main import main
 
 CONFIG = """

@@ -8,10 +8,10 @@ from http.client import HTTPException
 
 from releases import FORMAT_2, V0_2, Machine, release
 from spawned_node import CURRENT
+from unix_http import UnixConnection
 
 from chaos.folders import DataFolder
 from chaos.shim import Disk, Shim
-from ralnode.cli.client import UnixConnection
 
 _ANSWER_SECONDS = 3
 DISK_TIMEOUT_SECONDS = 5

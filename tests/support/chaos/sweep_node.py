@@ -22,9 +22,9 @@ limits.USAGE_SECONDS_MAX = limits.SAVE_RETRY_SECONDS = 0.25
 limits.PROBE_SECONDS = limits.FAULT_SECONDS = 0.25
 
 from spawned_node import SpawnedNode  # noqa: E402
+from unix_http import UnixConnection  # noqa: E402
 from waits import free_port, wait_for  # noqa: E402
 
-from ralnode.cli.client import UnixConnection  # noqa: E402
 from ralnode.cli.context import load_plugins  # noqa: E402
 from ralnode.core.config import effective  # noqa: E402
 from ralnode.node.main import NodeProcess  # noqa: E402
