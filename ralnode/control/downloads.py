@@ -24,6 +24,8 @@ from ralnode.files.tree.name_finder import line_of
 from ralnode.namespace.model.rows import joined
 from ralnode.namespace.query.queries import ReadTransaction
 
+_SENT_AT_ONCE = 500
+"""The lines of a listing in one write. A write for each line would wake the client for each."""
 _SIZED_AT_ONCE = 500
 """The number of a folder's entries whose sizes are looked up in one query."""
 
@@ -103,6 +105,7 @@ class Downloads:
         old_keys = {"ticket": ""}  # a key of release 5bd0c8b, always empty
         await answer.line(to_jsonable(entry_of(top, top.name)) | old_keys | damage_keys(path, top.cid))
         if top.kind == "directory":
+            lines = []
             async for listed, size in self._with_sizes(params.ref, top):
                 kind = "" if listed.is_folder is None else "directory" if listed.is_folder else "file"
                 root = cid.to_text(listed.cid) if listed.cid else ""
@@ -110,7 +113,11 @@ class Downloads:
                     joined(path, listed.name), listed.cid
                 )
                 facts |= {"file_count": size.file_count, "total_bytes": size.size_bytes} if size else {}
-                await answer.line({"path": listed.name, "cid": root, "size_bytes": listed.size_bytes, **facts})
+                lines.append({"path": listed.name, "cid": root, "size_bytes": listed.size_bytes, **facts})
+                if len(lines) == _SENT_AT_ONCE:
+                    await answer.lines(lines)
+                    lines.clear()
+            await answer.lines(lines)
         await answer.end()
 
     async def _with_sizes(self, reference: str, folder: Reading) -> AsyncIterator[tuple[Listed, FolderSize | None]]:

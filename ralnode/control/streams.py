@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, MutableMapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Mapping, MutableMapping
 from typing import Any, Final, TypeAlias
 from urllib.parse import parse_qsl
 
@@ -20,6 +20,7 @@ Send: TypeAlias = Callable[[MutableMapping[str, Any]], Awaitable[None]]
 
 JSON: Final = "application/json"
 NDJSON: Final = "application/x-ndjson"
+_encode: Final = json.JSONEncoder(ensure_ascii=False).encode
 _STATUS: Final = {64: 400, 66: 404, 69: 503, 74: 507, 77: 403, 78: 500}
 """The HTTP status for each exit code; any other code gives 500. Ralnode's own clients read the error in the body."""
 
@@ -52,7 +53,11 @@ class Answer:
 
     async def line(self, value: Mapping[str, Any]) -> None:
         """Send one line of NDJSON."""
-        await self.send(json.dumps(value, ensure_ascii=False).encode("utf-8", "backslashreplace") + b"\n")
+        await self.lines([value])
+
+    async def lines(self, values: Iterable[Mapping[str, Any]]) -> None:
+        """Send lines of NDJSON in one write."""
+        await self.send("".join(_encode(value) + "\n" for value in values).encode("utf-8", "backslashreplace"))
 
     async def end(self, data: bytes = b"") -> None:
         """Send the last piece of the body, and so complete the response."""

@@ -1,6 +1,6 @@
-"""The command line: how soon it answers, what a file to the node and back costs, and where the time of an add goes.
+"""The command line: how soon it answers, what a long listing and a file to the node and back cost, and where the time of an add goes.
 
-python tests/bench/bench_cli.py [--pairs 7] [--mib 512] [--json]
+python tests/bench/bench_cli.py [--pairs 7] [--mib 512] [--entries 200000] [--only listing] [--json]
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from spawned_node import LOOPBACK, SpawnedNode
 
 RALNODE = [sys.executable, "-m", "ralnode"]
 MIB = 1 << 20
+PARTS = ("startup", "listing", "streaming")
 ADD, COPY = "the whole add", "cp + sync"
 
 
@@ -140,12 +141,49 @@ def streaming(mib: int, pairs: int) -> list[Figure]:
     return made
 
 
+def listing(entry_count: int, pairs: int) -> list[Figure]:
+    """Compare the CPU of `ls` with that of `ls --json`, each with the node's share, for one large folder."""
+    with tempfile.TemporaryDirectory(prefix="ral-", dir="/tmp") as folder:
+        (many := Path(folder, "many")).mkdir()
+        for number in range(entry_count):
+            (many / f"photo {number}.jpg").write_bytes(os.urandom(64))
+        node = Node(Path(folder)).start()
+        line = [*RALNODE, "--socket", str(node.socket), "ls", "many"]
+
+        def cpu_of(run: Callable[[], object]) -> float:
+            before = cpu_seconds(node.process.pid)
+            return with_cpu(run)[1] + cpu_seconds(node.process.pid) - before
+
+        piped = partial(subprocess.run, stdout=subprocess.DEVNULL, check=True)
+        runs = partial(piped, [*line, "--json"]), partial(piped, line), partial(on_terminal, line)
+        try:
+            node.do("add", str(many))
+            turns = [[cpu_of(run) for run in runs] for _ in range(pairs)]
+        finally:
+            node.end()
+    medians = [statistics.median(column) for column in zip(*turns, strict=True)]
+    return [
+        Figure(
+            f"ls of {entry_count:,} entries, {where}: CPU ÷ ls --json", statistics.median(turn[at] / turn[0] for turn in turns),
+            "×", 2, at_least=False, detail=f"{medians[at]:.2f} s against {medians[0]:.2f} s",
+        )
+        for at, where in ((1, "printed"), (2, "on a terminal"))
+    ]  # fmt: skip
+
+
 def main() -> int:
     parser = options(__doc__)
     parser.add_argument("--pairs", type=int, default=sized(7, 1))
     parser.add_argument("--mib", type=int, default=sized(512, 4))
+    parser.add_argument("--entries", type=int, default=sized(20_000, 60), help="of the folder that is listed")
+    parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS)
     arguments = parser.parse_args()
-    return report([*startup(arguments.pairs), *streaming(arguments.mib, min(5, arguments.pairs))])
+    parts = {
+        "startup": partial(startup, arguments.pairs),
+        "listing": partial(listing, arguments.entries, min(3, arguments.pairs)),
+        "streaming": partial(streaming, arguments.mib, min(5, arguments.pairs)),
+    }
+    return report([figure for name in arguments.only for figure in parts[name]()])
 
 
 if __name__ == "__main__":

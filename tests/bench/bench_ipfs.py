@@ -187,7 +187,7 @@ def adding(film: Path, ours: SingleNode, *, is_durable: bool) -> Figure:
             pairs.append((costs[ours.pid], costs[kubo.pid]))
             ours.run("rm", "new", "--yes")
             ours.run("rm", "--trash", "--yes")  # or the node is full after a few turns
-    return compared(f"adding {size_of(film)} ÷ ipfs add, {_kind(is_durable=is_durable)}", pairs, 2)
+    return compared(f"adding {size_of(film)} ÷ ipfs add, {_kind(is_durable=is_durable)}", pairs, 1)
 
 
 def _kind(*, is_durable: bool) -> str:
@@ -224,7 +224,7 @@ def copying(film: Path) -> Iterator[Figure]:
             turns.append((_our_copy(new, a, b, turn), {each: _their_copy(new, *kubos[each]) for each in kubos}))
     for is_durable in DURABILITIES:
         what = f"{size_of(film)} to a second node ÷ Bitswap, {_kind(is_durable=is_durable)}"
-        yield compared(what, [(mine, theirs[is_durable]) for mine, theirs in turns], 2)
+        yield compared(what, [(mine, theirs[is_durable]) for mine, theirs in turns], 1.5)
 
 
 def _our_copy(file: Path, a: SingleNode, b: SingleNode, turn: int) -> Cost:

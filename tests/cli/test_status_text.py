@@ -14,6 +14,7 @@ from ralnode.api.tree_answers import LogAnswer, VersionLine
 from ralnode.cli.commands.add import format_added
 from ralnode.cli.console import console as standard_output
 from ralnode.cli.render import files, status
+from ralnode.cli.text import format_time
 from ralnode.control.protocol.adds import AddedAnswer
 from ralnode.control.protocol.times import parse_time
 
@@ -69,7 +70,7 @@ def test_the_log_shows_how_to_bring_back_the_version_before() -> None:
     console = Console(width=300, file=io.StringIO(), record=True)
     old = VersionLine("a", HOUR_MS, 2 * HOUR_MS, 9 * HOUR_MS, "added", 1, "attic", "")
     console.print(files.log(LogAnswer("a", (replace(old, born_unix_ms=2 * HOUR_MS, ended_unix_ms=0), old))))
-    assert f"undelete a@{files.format_time(HOUR_MS).replace(' ', 'T')}" in console.export_text()
+    assert f"undelete a@{format_time(HOUR_MS).replace(' ', 'T')}" in console.export_text()
 
 
 def test_the_log_of_a_folder_leads_to_the_moment_before_its_latest_loss() -> None:
@@ -103,7 +104,7 @@ def test_the_log_leads_to_a_version_that_lasted_a_moment_and_to_the_former_name(
 
 
 def test_what_go_sends_for_no_date_can_be_shown() -> None:
-    assert files.format_time(-62_135_596_800_000) == ""
+    assert format_time(-62_135_596_800_000) == ""
 
 
 def test_where_no_second_machine_is_on_the_status_promises_no_room() -> None:
