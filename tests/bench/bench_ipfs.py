@@ -142,7 +142,7 @@ def read_both(ours: SingleNode, kubo: Kubo, root: str) -> list[Cost]:
 def reading(film: Path, ours: SingleNode, kubo: Kubo, root: str) -> Iterator[Figure]:
     what = f"{size_of(film)} from our path gateway"
     read_both(ours, kubo, root)
-    yield compared(f"{what} ÷ from Kubo's", [read_both(ours, kubo, root) for _ in range(PAIRS)], 2)
+    yield compared(f"{what} ÷ from Kubo's", [read_both(ours, kubo, root) for _ in range(PAIRS)], 1)
     if has_programs("nginx"):
         (film.parent / "www").mkdir()
         (film.parent / "www" / "film").hardlink_to(film)

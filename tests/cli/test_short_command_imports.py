@@ -1,9 +1,10 @@
 """Short commands spend most of their time on imports, so they load nothing that they do not use."""
 
-import asyncio
+import subprocess
 import sys
 
-from home_nodes import Home
+from cli_process import CliNode
+from spawned_node import SOURCE
 
 SCRIPT = """
 import sys
@@ -27,15 +28,14 @@ UNWANTED = {
 """The further modules that each command line must not load. The lines run in this order in one process."""
 
 
-async def test_short_commands_load_only_what_they_use(tmp_path):
-    (tmp_path / "note").write_text("hello\n")
-    async with Home(tmp_path).node("attic") as node:
-        environment = {"HOME": str(tmp_path), "RALNODE_SOCKET": str(node.socket_path)}
-        process = await asyncio.create_subprocess_exec(
-            sys.executable, "-c", SCRIPT, *UNWANTED, stdout=asyncio.subprocess.PIPE, env=environment, cwd=tmp_path
-        )
-        output = (await process.communicate())[0].decode()
-    assert process.returncode == 0
+def test_short_commands_load_only_what_they_use(tmp_path):
+    node = CliNode(SOURCE, tmp_path, "--capacity", "100MB").start()
+    try:
+        (tmp_path / "note").write_text("hello\n")
+        line = [sys.executable, "-c", SCRIPT, *UNWANTED]
+        output = subprocess.check_output(line, env=node.environment(), cwd=tmp_path, text=True)
+    finally:
+        node.end()
     loaded = [line.split() for line in output.splitlines() if line.startswith("loaded:")]
     for (line, unwanted), modules in zip(UNWANTED.items(), loaded, strict=True):
         assert [name for name in modules if name.startswith(NEVER + unwanted)] == [], line
