@@ -33,12 +33,12 @@ from ralnode.api import (
     VersionedTree,
 )
 from ralnode.api.filenames import wants_exact_names
-from ralnode.api.httpconditions import condition_of, status_of
-from ralnode.api.httprange import Span, UnsatisfiableError, wanted_spans
+from ralnode.api.httpconditions import condition_of
 from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.buckets import Buckets, stat_or_none
 from ralnode_gateway_s3.call import Call, Streamed, answer
 from ralnode_gateway_s3.checksums import PREFIX, Checksums, algorithm_of, as_xml, check_md5, with_type
+from ralnode_gateway_s3.download import check_condition, download_of, precondition_failed
 from ralnode_gateway_s3.errors import S3Error, translated
 from ralnode_gateway_s3.facts import (
     check_facts_size,
@@ -49,7 +49,6 @@ from ralnode_gateway_s3.facts import (
     modified_ms,
     parts_of,
     shorter,
-    to_latin1,
     with_content_facts,
 )
 from ralnode_gateway_s3.headers import CONDITIONS
@@ -66,7 +65,6 @@ _AT_ONCE: Final = 32
 """The number of deletions of one request that run concurrently, so that they can share disk syncs."""
 _COPY_SOURCE: Final = "x-amz-copy-source"
 SOURCE_VERSION: Final = f"{_COPY_SOURCE}-version-id"
-_TYPE: Final = f"{PREFIX}type"
 _LISTED_PARTS_MAX: Final = 1000
 _IF_SIZE: Final = "x-amz-if-match-size"
 _IF_TIME: Final = "x-amz-if-match-last-modified-time"
@@ -85,29 +83,8 @@ class Objects:
 
     async def get(self, call: Call) -> Response:
         """Answer GetObject or HeadObject, for the whole object, a range or a part."""
-        headers, query = call.request.headers, call.request.query
         item = await self.find_requested(call)
-        parts = part_spans(item) if "partNumber" in query else []
-        is_whole = "range" not in headers and len(parts) < 2
-        wants_checksums = headers.get("x-amz-checksum-mode") == "ENABLED"
-        about = headers_of(item, with_checksums=is_whole and wants_checksums)
-        if parts:
-            about["x-amz-mp-parts-count"] = str(len(parts))
-        if _check_condition(headers, item) == 304:
-            return Response(None, 304, {name: about[name] for name in ("etag", "last-modified", "x-amz-version-id")})
-        about |= {
-            name.removeprefix("response-"): to_latin1(query[name]) for name in query if name.startswith("response-")
-        }
-        status, span = 200, Span(0, item.size_bytes)
-        spans = [_part(call, parts or [span])] if "partNumber" in query else _spans(headers, item)
-        number = call.request.number("partNumber", 0, len(parts)) if parts else 0
-        if parts and wants_checksums and (own := part_checksums(item, number)):
-            about |= own | {name: kind for name, kind in with_type(checksums_of(item.facts)).items() if name == _TYPE}
-        if len(spans) == 1 and spans[0].start == spans[0].stop:  # an empty part, which no range can name
-            span, about["content-length"] = spans[0], "0"
-        elif len(spans) == 1:  # the RFC allows answering several ranges with the whole file
-            status, span = 206, spans[0]
-            about |= {"content-range": span.text(item.size_bytes), "content-length": str(span.stop - span.start)}
+        status, about, span = download_of(call.request, item)
         if call.request.method == "HEAD" or span.start == span.stop:
             return Response(None, status, about)
         pieces = await self._tree.open(item, span.start, span.stop)
@@ -239,7 +216,7 @@ class Objects:
         existing = None if existing and existing.is_vacant else existing
         if existing is None and "if-match" in headers:
             raise S3Error("NoSuchKey", f"There is no file {path} that If-Match could name. Nothing was changed")
-        _check_condition(headers, existing, is_read=False)
+        check_condition(headers, existing, is_read=False)
         if "if-unmodified-since" not in headers and headers.get("if-none-match", "*") == "*":
             return condition_of(headers)
         return Condition(etags=frozenset({existing.facts.etag})) if existing else Condition(is_absent=True)
@@ -297,8 +274,8 @@ class Objects:
             raise S3Error("InvalidRequest" if error.code == "MethodNotAllowed" else error.code, str(error)) from None
         named = f"{_COPY_SOURCE}-if-"
         conditions = {"if-" + name.removeprefix(named): headers[name] for name in headers if name.startswith(named)}
-        if _check_condition(conditions, item) == 304:
-            raise _precondition_failed()
+        if check_condition(conditions, item) == 304:
+            raise precondition_failed()
         return item
 
     # --- deleting ---------------------------------------------------------------------------------------------------
@@ -444,19 +421,6 @@ def _count(headers: Mapping[str, str], name: str, default: int) -> int:
     return int(text)
 
 
-def _check_condition(headers: Mapping[str, str], item: Item | None, *, is_read: bool = True) -> int:
-    """Evaluate the conditional headers, and return 200 or 304. Raises S3Error instead of returning 412."""
-    etag, mtime = (item.facts.etag, modified_ms(item) / 1000) if item else (None, None)
-    status = status_of(headers, etag, mtime, is_read=is_read)
-    if status == 412:
-        raise _precondition_failed()
-    return status
-
-
-def _precondition_failed() -> S3Error:
-    return S3Error("PreconditionFailed", "The file is not what this request expects. Nothing was changed")
-
-
 def _has_conditions(headers: Mapping[str, str]) -> bool:
     return not headers.keys().isdisjoint({*CONDITIONS, _IF_SIZE, _IF_TIME})
 
@@ -468,10 +432,10 @@ def _deletable(headers: Mapping[str, str], item: Item) -> Condition:
     if not _has_conditions(headers):
         return Condition()
     facts = replace(item.facts, etag=item.facts.etag or _EMPTY_MD5)
-    _check_condition(headers, replace(item, facts=facts), is_read=False)
+    check_condition(headers, replace(item, facts=facts), is_read=False)
     size, time = headers.get(_IF_SIZE), headers.get(_IF_TIME)
     if (size and size != str(item.size_bytes)) or (time and _seconds(time) != modified_ms(item) // 1000):
-        raise _precondition_failed()
+        raise precondition_failed()
     return Condition(etags=frozenset({item.facts.etag}))
 
 
@@ -481,26 +445,6 @@ def _seconds(date: str) -> int:
         return int((datetime.fromisoformat(date) if date[:4].isdigit() else parsedate_to_datetime(date)).timestamp())
     except (ValueError, OverflowError):
         raise S3Error("InvalidArgument", f"{date[:40]!r} is no date. Nothing was changed") from None
-
-
-def _part(call: Call, parts: Sequence[Span]) -> Span:
-    """Return the byte span of the part that `partNumber` names. Raises S3Error for an unknown part, or if a range is
-    requested too.
-    """
-    if "range" in call.request.headers:
-        raise S3Error("InvalidRequest", "Ask for a range or for a partNumber, not for both")
-    number = call.request.number("partNumber", 0, 10**6)
-    if not 1 <= number <= len(parts):
-        raise S3Error("InvalidPart", f"partNumber must be from 1 to {len(parts)} for this file")
-    return parts[number - 1]
-
-
-def _spans(headers: Mapping[str, str], item: Item) -> Sequence[Span]:
-    """Return the byte spans that the Range header asks for. Raises S3Error if they lie outside the file."""
-    try:
-        return wanted_spans(headers, item.size_bytes, f'"{item.facts.etag}"')
-    except UnsatisfiableError as error:
-        raise S3Error("InvalidRange", str(error)) from None
 
 
 async def _with_fitting_facts(write: Callable[[Facts], Awaitable[Item]], facts: Facts) -> Item:

@@ -1,0 +1,87 @@
+"""Works out the response to GetObject or HeadObject from the request and the object, without any IO.
+
+`objects.py` and `short_path.py` add the content. Writes share the evaluation of conditional headers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final, NamedTuple
+
+from ralnode.api import Item
+from ralnode.api.httpconditions import status_of
+from ralnode.api.httprange import Span, UnsatisfiableError, wanted_spans
+from ralnode_gateway_s3.checksums import PREFIX, with_type
+from ralnode_gateway_s3.errors import S3Error
+from ralnode_gateway_s3.facts import checksums_of, headers_of, modified_ms, to_latin1
+from ralnode_gateway_s3.parts import part_checksums, part_spans
+from ralnode_gateway_s3.request import S3Request
+
+_TYPE: Final = f"{PREFIX}type"
+
+
+class Download(NamedTuple):
+    """The status and headers of a response, and the bytes of the object that a GET sends with them."""
+
+    status: int
+    headers: dict[str, str]
+    span: Span
+
+
+def download_of(request: S3Request, item: Item) -> Download:
+    """Apply a request's conditions, range or part to an object. Raises S3Error if they cannot be met."""
+    headers, query = request.headers, request.query
+    parts = part_spans(item) if "partNumber" in query else []
+    is_whole = "range" not in headers and len(parts) < 2
+    wants_checksums = headers.get("x-amz-checksum-mode") == "ENABLED"
+    about = headers_of(item, with_checksums=is_whole and wants_checksums)
+    if parts:
+        about["x-amz-mp-parts-count"] = str(len(parts))
+    if check_condition(headers, item) == 304:
+        validators = {name: about[name] for name in ("etag", "last-modified", "x-amz-version-id")}
+        return Download(304, validators, Span(0, 0))
+    about |= {name.removeprefix("response-"): to_latin1(query[name]) for name in query if name.startswith("response-")}
+    status, span = 200, Span(0, item.size_bytes)
+    spans = [_part(request, parts or [span])] if "partNumber" in query else _spans(headers, item)
+    number = request.number("partNumber", 0, len(parts)) if parts else 0
+    if parts and wants_checksums and (own := part_checksums(item, number)):
+        about |= own | {name: kind for name, kind in with_type(checksums_of(item.facts)).items() if name == _TYPE}
+    if len(spans) == 1 and spans[0].start == spans[0].stop:  # an empty part, which no range can name
+        span, about["content-length"] = spans[0], "0"
+    elif len(spans) == 1:  # the RFC allows answering several ranges with the whole file
+        status, span = 206, spans[0]
+        about |= {"content-range": span.text(item.size_bytes), "content-length": str(span.stop - span.start)}
+    return Download(status, about, span)
+
+
+def check_condition(headers: Mapping[str, str], item: Item | None, *, is_read: bool = True) -> int:
+    """Evaluate the conditional headers, and return 200 or 304. Raises S3Error instead of returning 412."""
+    etag, mtime = (item.facts.etag, modified_ms(item) / 1000) if item else (None, None)
+    status = status_of(headers, etag, mtime, is_read=is_read)
+    if status == 412:
+        raise precondition_failed()
+    return status
+
+
+def precondition_failed() -> S3Error:
+    return S3Error("PreconditionFailed", "The file is not what this request expects. Nothing was changed")
+
+
+def _part(request: S3Request, parts: Sequence[Span]) -> Span:
+    """Return the byte span of the part that `partNumber` names. Raises S3Error for an unknown part, or if a range is
+    requested too.
+    """
+    if "range" in request.headers:
+        raise S3Error("InvalidRequest", "Ask for a range or for a partNumber, not for both")
+    number = request.number("partNumber", 0, 10**6)
+    if not 1 <= number <= len(parts):
+        raise S3Error("InvalidPart", f"partNumber must be from 1 to {len(parts)} for this file")
+    return parts[number - 1]
+
+
+def _spans(headers: Mapping[str, str], item: Item) -> Sequence[Span]:
+    """Return the byte spans that the Range header asks for. Raises S3Error if they lie outside the file."""
+    try:
+        return wanted_spans(headers, item.size_bytes, f'"{item.facts.etag}"')
+    except UnsatisfiableError as error:
+        raise S3Error("InvalidRange", str(error)) from None
