@@ -10,19 +10,21 @@ import logging
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
-from functools import cached_property
-from typing import TypeAlias
+from functools import cached_property, partial
+from typing import Any, Final, TypeAlias
 
 from starlette.datastructures import Headers
 from starlette.responses import Response
-from starlette.types import Receive, Scope, Send
+from starlette.types import Message, Receive, Scope, Send
 
 from ralnode.api import (
+    Item,
     NodeApi,
     ProgramKey,
     RalnodeError,
 )
 from ralnode.api.httpbody import Body, BrokenOffError
+from ralnode.internal.small_reads import ReadsSmallFiles
 from ralnode_gateway_s3.body import SignedBody
 from ralnode_gateway_s3.buckets import SETTINGS, Buckets
 from ralnode_gateway_s3.call import Call, refuse
@@ -40,12 +42,28 @@ from ralnode_gateway_s3.uploads import Uploads
 Operation: TypeAlias = Callable[[Call], Awaitable[Response]]
 
 
+async def _receive_nothing() -> Message:
+    return {"type": "http.request"}
+
+
+_NO_BODY: Final = Body(_receive_nothing, Headers())
+_ORDINARY_HEADERS: Final = frozenset({"origin", "expect", "transfer-encoding", "upgrade"})
+"""The headers that rule out the short path. `origin` needs the CORS rules, and the others change the connection."""
+
+
 class App:
     """The ASGI application that authenticates S3 requests and dispatches them."""
 
     def __init__(self, node: NodeApi, log: logging.Logger) -> None:
         self._node = node
         self._log = log
+        self.short_answer_count = 0
+        """The number of requests that the short path has answered."""
+
+    @cached_property
+    def _small_files(self) -> ReadsSmallFiles | None:
+        tree = self._node.tree
+        return tree if isinstance(tree, ReadsSmallFiles) else None
 
     @cached_property
     def _buckets(self) -> Buckets:
@@ -113,6 +131,37 @@ class App:
 
     async def _answer(self, signed: Signed, request: S3Request, sent: Body) -> Response:
         """Authenticate and validate a request, and run its operation. Raises S3Error if any step fails."""
+        call, operation = self._admit(signed, request, sent)
+        try:
+            if not (request.bucket.isascii() or call.program.folder):
+                bucket = await self._node.tree.resolve(request.bucket)
+                call = replace(call, request=replace(call.request, bucket=bucket))
+            return await operation(call)
+        except RalnodeError as error:
+            raise translated(error) from error
+
+    def read_small(
+        self, scope: Mapping[str, Any], then: Callable[[S3Request, tuple[Item, bytes] | None], None]
+    ) -> bool:
+        """Begin the read for the short path (short_path.py), and return whether `then` will be called with its result.
+
+        That needs a valid GET of a file's current version, by a key that may read it.
+        """
+        if scope["method"] != "GET" or self._small_files is None:
+            return False
+        try:
+            signed, request = read_request(scope)
+            if not _is_plain_get(request):
+                return False
+            call, _ = self._admit(signed, request, _NO_BODY)
+            path = call.path()
+        except Exception:  # the ordinary path meets the same error, and answers or logs it
+            return False
+        self._small_files.read_small(path, partial(then, call.request))
+        return True
+
+    def _admit(self, signed: Signed, request: S3Request, sent: Body) -> tuple[Call, Operation]:
+        """Authenticate and validate a request, and find its operation. Raises S3Error."""
         program, signer = self._sign_in(signed)
         if hoisted := from_query(signed.query):
             request = replace(request, headers={**hoisted, **request.headers})
@@ -122,13 +171,7 @@ class App:
         request.check_parameters(name)
         if name == "upload POST":  # its checksums are those of the whole file, not of this request's XML
             headers = {header: value for header, value in headers.items() if not header.startswith(CHECKSUM)}
-        body = SignedBody(sent, headers, signer)
-        try:
-            if not (request.bucket.isascii() or program.folder):
-                request = replace(request, bucket=await self._node.tree.resolve(request.bucket))
-            return await operation(Call(request, program, body, self._node.program_keys))
-        except RalnodeError as error:
-            raise translated(error) from error
+        return Call(request, program, SignedBody(sent, headers, signer), self._node.program_keys), operation
 
     def _sign_in(self, signed: Signed) -> tuple[ProgramKey, Signer]:
         claim = read_claim(signed, time.time())
@@ -151,3 +194,13 @@ class App:
         if found is None:
             raise S3Error("NotImplemented", f"{request.method} {name or 'here'} is not supported")
         return f"{about} {request.method} {name}".strip(), found
+
+
+def _is_plain_get(request: S3Request) -> bool:
+    """Tell whether a GET has no body, and asks for the content of a file's current version."""
+    headers, query = request.headers, request.query
+    is_file = bool(request.bucket and request.key) and not request.key.endswith("/")
+    is_content = not (request.part or "uploadId" in query or "versionId" in query)
+    return (
+        is_file and is_content and _ORDINARY_HEADERS.isdisjoint(headers) and headers.get("content-length", "0") == "0"
+    )

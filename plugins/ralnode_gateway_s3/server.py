@@ -9,9 +9,10 @@ from typing import Final
 
 from ralnode.api import Context, GatewayStatus, ProgramKey, SignIn
 from ralnode.api.lanserver import LanServer
-from ralnode.api.serve import AsgiServer, BoundedBodyProtocol, Limits
+from ralnode.api.serve import AsgiServer, Limits
 from ralnode_gateway_s3.app import App
 from ralnode_gateway_s3.options import S3Options
+from ralnode_gateway_s3.short_path import ShortPathProtocol
 
 _CLOSE_SECONDS: Final = 1.0
 """The time for which running responses may continue when the node stops."""
@@ -28,7 +29,8 @@ class S3Gateway:
         self._context = context
         self._options = options
         limits = Limits(options.connections_max, _CLOSE_SECONDS, _IDLE_SECONDS)
-        server = AsgiServer(App(context.node, context.log), limits, BoundedBodyProtocol)
+        self.app = App(context.node, context.log)
+        server = AsgiServer(self.app, limits, ShortPathProtocol)
         self._server = LanServer("s3", options, server, self._host, context.log)
         self.start, self.wait, self.stop = self._server.start, self._server.wait, self._server.stop
 

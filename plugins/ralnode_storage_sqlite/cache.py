@@ -52,7 +52,7 @@ def released_until(until: int, minute: int) -> int:
 
 class Cache:
     """The store's minute clock, the count of evictable bytes, and the recently read blocks. Only the event loop changes
-    it, except through `take_read`.
+    it, except through `note_read` and `take_read`.
     """
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:

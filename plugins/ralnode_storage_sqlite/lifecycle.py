@@ -35,6 +35,7 @@ from ralnode_storage_sqlite.reclaim import Reclaimer
 from ralnode_storage_sqlite.recovery import Check, RecoveryResult, recover
 from ralnode_storage_sqlite.schema import PAGE_BYTES
 from ralnode_storage_sqlite.segments import SegmentWriter
+from ralnode_storage_sqlite.small_reader import SmallReader
 from ralnode_storage_sqlite.space_account import SpaceAccount
 from ralnode_storage_sqlite.store_dir import StoreDir
 from ralnode_storage_sqlite.table import SegmentTable
@@ -60,6 +61,7 @@ class OpenStore:
         self.writer = Writer(parts)
         self.losses = Losses(parts, self.writer, listeners.on_lost, listeners.on_recovered)
         self.reader = Reader(parts, self.losses)
+        self.small_reader = SmallReader(parts, self.losses)
         self.reclaimer = Reclaimer(parts, self.writer, self.reader)
         self.evictor = Evictor(parts, self.writer, self.reclaimer)
         self.links = LinkManager(parts, self.writer, self.reader, self.losses, self.evictor)

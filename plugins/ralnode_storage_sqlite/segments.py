@@ -36,8 +36,12 @@ UNACKNOWLEDGED_BYTES_MAX: Final = 256 * MIB
 """The most bytes that may be written but not committed. This bounds what the start after a crash has to read."""
 
 
+def segment_name(segment: int) -> str:
+    return f"{segment:06}.car"
+
+
 def segment_path(folder: Path, segment: int) -> Path:
-    return folder / f"{segment:06}.car"
+    return folder / segment_name(segment)
 
 
 def segment_ids(folder: Path) -> list[int]:

@@ -287,6 +287,11 @@ class SqliteStorage:
         found = await self._monitor.read(partial(self._open.reader.read, dict.fromkeys(keys)))
         return [found.get(key) for key in keys]
 
+    def read_small(self, keys: Sequence[BlockKey], size_bytes_max: int) -> Mapping[BlockKey, bytes | None]:
+        """Read small blocks in the caller's thread (`ReadsSmallBlocks`)."""
+        opened = self._opened  # the event loop may close the store at any time
+        return opened.small_reader.read(keys, size_bytes_max) if opened else dict.fromkeys(keys)
+
     async def held(self, keys: Sequence[BlockKey]) -> list[Held]:
         opened = self._open
         answers: list[Held] = []

@@ -39,6 +39,7 @@ from ralnode.blocks.circuit_breaker import current_breaker
 from ralnode.blocks.hedged_read import Blocks, FromOthers, FromStore, HedgedRead
 from ralnode.blocks.holder_ranking import HolderRanking
 from ralnode.blocks.peer_streams import with_limits
+from ralnode.blocks.small_blocks import SmallBlocks
 from ralnode.core.batcher import Batcher
 from ralnode.core.limits import SILENCE_SECONDS_MAX
 from ralnode.dag import cid as cids
@@ -109,6 +110,8 @@ class BlockFinder:
     folders: FolderDags
     ranking: HolderRanking
     silence_seconds: float = SILENCE_SECONDS_MAX
+    small_blocks: SmallBlocks | None = None
+    """The short way that `get_file` tries first, or None if the store has none."""
 
     def __post_init__(self) -> None:
         self._hedge = HedgedRead(self.silence_seconds)
@@ -129,6 +132,8 @@ class BlockFinder:
         """Return a file of one raw block, or raise as `get` does. Concurrent calls share their store lookups and their
         requests to peers.
         """
+        if self.small_blocks is not None and (data := await self.small_blocks.get(key)) is not None:
+            return data
 
         async def from_store(_keys: Sequence[BlockKey]) -> Sequence[bytes | None]:
             try:

@@ -97,7 +97,7 @@ class Reader:
         self._engine = engine
         self._namespace_db = namespace_db
         self._clock = clock
-        self._recent = RecentFiles()
+        self.recent = RecentFiles()
         self._ahead = ReadAhead()
         self.fallbacks = FallbackVersions(namespace_db, ReplicaCounter(engine, finder))
 
@@ -196,11 +196,11 @@ class Reader:
     async def content(self, root: Root, start: int, size_bytes: int, path: str = "") -> AsyncGenerator[bytes, None]:
         """Read a range of a file. With its `path`, an UnavailableError names the last whole version."""
         if cids.codec_of(root) == cids.RAW:
-            data = self._recent.get(root)
+            data = self.recent.get(root)
             if data is None:
                 async with self.fallbacks.advising(path, root):
                     data = await self._finder.get_file(root, path)
-                self._recent.put(root, data)
+                self.recent.put(root, data)
             yield data[start : start + size_bytes]
             return
         file = await self.dag(root, "", cids.to_text(root), file=path)

@@ -30,6 +30,7 @@ from ralnode.blocks.inventory import Inventory
 from ralnode.blocks.list_cache import ListCache
 from ralnode.blocks.recoveries import Recoveries, missed_blocks
 from ralnode.blocks.scrub import VerifyJob
+from ralnode.blocks.small_blocks import SmallBlocks
 from ralnode.compat.format1.readd import make_way
 from ralnode.compat.format1.upgrade import Format1Upgrade
 from ralnode.compat.node.adapter import ControlAdapter
@@ -74,6 +75,7 @@ from ralnode.identity.identity import open_identity
 from ralnode.identity.join_source import find_join_code
 from ralnode.identity.last_start import check_data_dir, record_start
 from ralnode.identity.rotation import Rotation
+from ralnode.internal.small_reads import ReadsSmallBlocks
 from ralnode.namespace.integrity.salvage import open_table
 from ralnode.namespace.model.content_refs import START
 from ralnode.namespace.model.policy import Policies
@@ -315,7 +317,10 @@ def open_files(node: Node, stack: AsyncExitStack) -> None:
     node.problems.sources.append(node.names_guard.problems)
     node.problems.sources.append(node.services.problems)
     node.holder_ranking = HolderRanking(engine)
-    node.finder = BlockFinder(node.storage, node.transport, engine, node.folders, node.holder_ranking)
+    small_blocks = SmallBlocks(node.store.read_small) if isinstance(node.store, ReadsSmallBlocks) else None
+    node.finder = BlockFinder(
+        node.storage, node.transport, engine, node.folders, node.holder_ranking, small_blocks=small_blocks
+    )
     node.namespace = NamespaceAccess(database, engine, node.finder, clock, node.check_clock)
     node.program_keys = ProgramKeys(node.identity, engine, node.namespace)
     node.trash = Trash(database, engine, clock, lambda wanted: node.writes.copies.with_enough_replicas(wanted))  # noqa: PLW0108 - `writes` is built below
@@ -331,7 +336,9 @@ def open_files(node: Node, stack: AsyncExitStack) -> None:
     node.ingest = Ingest(node.writes, previous_adds)
     node.staging = StagingArea(node.writes, node.namespace.reader, node.namespace.check_write)
     browser = Browser(node.namespace, node.policies, engine, node.finder, node.status)
-    node.tree = NodeTree(node.namespace, node.staging, node.writes, browser, node.policies, clock)
+    node.tree = NodeTree(node.namespace, node.staging, node.writes, browser, node.policies, clock, small_blocks)
+    for reader in filter(None, (small_blocks, node.tree.small_files)):
+        stack.callback(reader.close)
     node.verify_job = VerifyJob(
         lambda: node.storage, check_names=node.names_guard.check, missed=partial(missed_blocks, engine)
     )

@@ -7,6 +7,7 @@ and delete, are implemented here; each change is one transaction of the namespac
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
 from contextlib import aclosing
 from dataclasses import replace
@@ -36,10 +37,12 @@ from ralnode.api.limits import MIB
 from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import MovedAnswer
 from ralnode.blocks.reader import Reader
+from ralnode.blocks.small_blocks import SmallBlocks
 from ralnode.files.ingest.staging import StagingArea
 from ralnode.files.tree.access import NamespaceAccess, check_not_hidden
 from ralnode.files.tree.browser import Browser
 from ralnode.files.tree.history import History
+from ralnode.files.tree.item_cache import ItemCache
 from ralnode.files.tree.item_rows import (
     check_condition,
     checked_facts,
@@ -54,6 +57,7 @@ from ralnode.files.tree.item_rows import (
 from ralnode.files.tree.name_finder import NameFinder
 from ralnode.files.tree.policies import PathPolicies
 from ralnode.files.tree.replacement_guard import relocated
+from ralnode.files.tree.small_files import OnFile, SmallFiles
 from ralnode.files.tree.versions import FileVersions
 from ralnode.files.write.transaction import WritePath
 from ralnode.namespace.model import folders
@@ -64,12 +68,6 @@ from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 
 _FOLDER: Final = Content(Kind.FOLDER)
-_STAT_CACHE_MAX: Final = 4096
-"""The most results of `stat` that are cached until the namespace changes. They take about 3 MiB, or more with long
-names and facts.
-"""
-_CACHED_META_MAX: Final = 8
-"""A file with more metadata pairs than this is not cached. A program may set hundreds, which take 34 KB."""
 
 
 class NodeTree:
@@ -85,14 +83,15 @@ class NodeTree:
         browser: Browser,
         policies: PathPolicies,
         now: Callable[[], Instant],
+        small_blocks: SmallBlocks | None = None,
     ) -> None:
         self._namespace = namespace
         self._staging = staging
         self._writes = writes
         self._engine = writes.engine
         self._now = now
-        self._stat_cache: dict[str, Item] = {}
-        self._stat_cache_change_count = 0
+        self._items = ItemCache(namespace.db)
+        self.small_files = SmallFiles(namespace, self._items, small_blocks) if small_blocks else None
         self.stage = staging.stage
         self.was_discarded = staging.was_discarded
         self.forget = staging.forget
@@ -136,16 +135,19 @@ class NodeTree:
         return found
 
     async def _present(self, path: str) -> Item | None:
-        """Return the current item at a path, or None. Results are cached until the namespace changes, since programs
-        ask again for each range that they read.
-        """
-        if self._stat_cache_change_count != self._namespace.db.change_count or len(self._stat_cache) >= _STAT_CACHE_MAX:
-            self._stat_cache, self._stat_cache_change_count = {}, self._namespace.db.change_count
-        known = self._stat_cache  # a change replaces the cache, and this result must not enter the new one
+        """Return the current item at a path, or None."""
+        known = self._items.current()
         found = known.get(path) or await self._namespace.read(partial(item_at, path=path))
-        if found is not None and len(found.facts.meta) <= _CACHED_META_MAX:
-            known[path] = found
+        if found is not None:
+            self._items.remember(known, found)
         return found
+
+    def read_small(self, path: str, then: OnFile) -> None:
+        """Read a small file the short way (`ralnode.internal.small_reads.ReadsSmallFiles`)."""
+        if self.small_files is None:
+            asyncio.get_running_loop().call_soon(then, None)
+        else:
+            self.small_files.read(path, then)
 
     async def resolve(self, path: str) -> str:
         """Return the stored spelling of a path."""

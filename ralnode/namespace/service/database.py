@@ -12,6 +12,7 @@ import asyncio
 import os
 import secrets
 import sqlite3
+import threading
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
@@ -90,6 +91,8 @@ class NamespaceDb:
         self._descriptor: int | None = None
         """An open descriptor of `names.db`, for `require_readable`. It is None while a failed repair has left the table closed."""
         self._ages: Callable[[int], Ages] = Ages
+        self._blocking_lock = threading.Lock()
+        """The lock for the connection of `read_blocking`."""
         self._open_readers()
         self._is_readable = asyncio.Event()
         self._is_readable.set()
@@ -112,23 +115,27 @@ class NamespaceDb:
             on_failure.callback(self.store.close)
             reader = on_failure.enter_context(closing(Table(self._folder / FILE, is_reader=True)))
             self._delta_table = on_failure.enter_context(closing(Table(self._folder / FILE, is_reader=True)))
+            blocking = on_failure.enter_context(closing(Table(self._folder / FILE, is_reader=True)))
+            self._blocking_txn = ReadTransaction(blocking)
             self._txn, self._descriptor = ReadTransaction(reader), os.open(self._folder / FILE, os.O_RDONLY)
             on_failure.pop_all()
         self.set_age_source(self._ages)
 
     def set_age_source(self, ages: Callable[[int], Ages]) -> None:
-        """Set `Table.ages` for the writing and the querying connection, also after a repair. `ages` is called in their
+        """Set `Table.ages` for the writing and the querying connections, also after a repair. `ages` is called in their
         threads.
         """
-        self._ages = self.store.table.ages = self._txn.table.ages = ages
+        self._ages = self.store.table.ages = self._txn.table.ages = self._blocking_txn.table.ages = ages
 
     def _close_all(self) -> None:
-        self.store.close()
-        self._txn.table.close()
-        self._delta_table.close()
-        if self._descriptor is not None:
-            os.close(self._descriptor)
-            self._descriptor = None
+        with self._blocking_lock:
+            self.store.close()
+            self._txn.table.close()
+            self._blocking_txn.table.close()
+            self._delta_table.close()
+            if self._descriptor is not None:
+                os.close(self._descriptor)
+                self._descriptor = None
 
     async def close(self) -> None:
         """Close the table after the work in progress has finished. Deltas that are being sent or merged are aborted."""
@@ -390,6 +397,17 @@ class NamespaceDb:
         """
         async with self._monitor.unless_stalled(_READER):
             return await self._run_read(self._reader, lambda: query(self._txn))
+
+    def read_blocking(self, query: Callable[[ReadTransaction], T]) -> T:
+        """Run a short query in the caller's thread. It sees every change that has returned.
+
+        Raises a RalnodeError during a repair and after any failure. The caller must then try `read`, which waits for
+        the repair or starts one.
+        """
+        with self._blocking_lock:
+            if self._is_closed or self.is_damaged.is_set() or not self._is_readable.is_set():
+                raise UnavailableError("the table of names is closed or is being repaired")
+            return self._monitored(lambda: query(self._blocking_txn), needs_table=True)
 
     async def _run_read(self, thread: Workers, work: Callable[[], T]) -> T:
         while not self._is_readable.is_set():

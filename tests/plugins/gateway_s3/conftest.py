@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
+import inspect
+import re
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -13,8 +15,15 @@ import pytest
 from botocore.config import Config
 from certificates import make_certificate
 from memory_node import MemoryNode
+from starlette.responses import Response
 
-from ralnode.api import ProgramKey
+from ralnode.api import Item, ProgramKey
+from ralnode.blocks.small_blocks import SMALL_BYTES_MAX
+from ralnode.core import shuttle
+from ralnode.internal.small_reads import ReadsSmallFiles
+from ralnode.testing.memory_tree import MemoryTree
+from ralnode_gateway_s3.call import Call
+from ralnode_gateway_s3.objects import Objects
 from ralnode_gateway_s3.options import S3Options
 from ralnode_gateway_s3.server import S3Gateway
 
@@ -23,6 +32,7 @@ KEYS = (
     ProgramKey("eye", "s2", "read"),
     ProgramKey("part", "s3", "write", "backups/nas"),
 )
+_DOWNLOADS = re.compile(r"""get_object\b|download_file|"GET"|\bread\(s3|content_of\(""")
 
 
 class Client:
@@ -41,9 +51,42 @@ class Client:
         self.s3.close()
 
 
+class ShortTree(MemoryTree):
+    """A tree in memory that offers the short path, as a node's does."""
+
+    def read_small(self, path: str, then: Callable[[tuple[Item, bytes] | None], None]) -> None:
+        item = self._item_at(path)
+        is_small = item is not None and not item.is_folder and item.size_bytes <= SMALL_BYTES_MAX
+        asyncio.get_running_loop().call_soon(then, (item, self._contents[item.cid]) if is_small else None)
+
+
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    """Run each test that downloads from a tree in memory through both paths of the gateway."""
+    source = inspect.getsource(metafunc.function)
+    if "node" in metafunc.fixturenames and _DOWNLOADS.search(source) and "api.tree" not in source:
+        metafunc.parametrize("node", ["ordinary", "short"], indirect=True)
+
+
 @pytest.fixture
-def node() -> MemoryNode:
-    return MemoryNode(KEYS)
+def node(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[MemoryNode]:
+    """With the parameter `short`, the test fails if the ordinary path sends what the short path should have."""
+    made, missed, get = MemoryNode(KEYS), [], Objects.get
+
+    async def watched_get(objects: Objects, call: Call) -> Response:
+        response, asked = await get(objects, call), call.request
+        is_plain = asked.method == "GET" and "versionId" not in asked.query and "origin" not in asked.headers
+        if is_plain and isinstance(made.tree, ReadsSmallFiles) and await made.tree.resolve(asked.path) == asked.path:
+            item = await made.tree.stat(asked.path)
+            if not item.is_folder and item.size_bytes <= SMALL_BYTES_MAX:
+                missed.append(asked)
+        return response
+
+    if getattr(request, "param", "") == "short":
+        made.tree = ShortTree()
+        monkeypatch.setattr(shuttle, "PATIENCE_SECONDS", 60)  # for a test that brings the tree of a real node
+        monkeypatch.setattr(Objects, "get", watched_get)
+    yield made
+    assert not missed
 
 
 @pytest.fixture(scope="session")

@@ -1,0 +1,46 @@
+"""Trips to a thread: batches, failures, and a disk that hangs."""
+
+import asyncio
+import threading
+
+from waits import until
+
+from ralnode.api import StorageError
+from ralnode.core import shuttle as module
+from ralnode.core.shuttle import Shuttle
+
+
+def ask(shuttle, item) -> asyncio.Future:
+    answer = asyncio.get_running_loop().create_future()
+    shuttle.ask(item, answer.set_result)
+    return answer
+
+
+async def test_items_that_come_together_share_trips_and_a_failure_ends_only_its_trip(monkeypatch) -> None:
+    monkeypatch.setattr(module, "PATIENCE_SECONDS", 60)
+    sizes = []
+
+    def serve(items):
+        sizes.append(len(items))
+        if 0 in items:
+            raise StorageError("the disk fails")
+        return [-item for item in items]
+
+    shuttle = Shuttle("test", serve)
+    assert await asyncio.gather(*(ask(shuttle, item) for item in range(35))) == [None] * 32 + [-32, -33, -34]
+    assert sizes == [32, 3]
+    shuttle.close()
+    assert await ask(shuttle, 1) is None
+
+
+async def test_a_stuck_trip_keeps_nobody_waiting_and_the_shuttle_works_again_after_it(monkeypatch) -> None:
+    monkeypatch.setattr(module, "PATIENCE_SECONDS", 0.01)
+    disk = threading.Event()
+    shuttle = Shuttle("test", lambda items: disk.wait(60) and items)
+    assert await asyncio.gather(*(ask(shuttle, item) for item in range(40))) == [None] * 40
+    monkeypatch.setattr(module, "PATIENCE_SECONDS", 60)
+    assert await ask(shuttle, 41) is None
+    disk.set()
+    await until(lambda: not shuttle._is_overdue, 20, pause_seconds=0.005)
+    assert await ask(shuttle, 42) == 42
+    shuttle.close()
