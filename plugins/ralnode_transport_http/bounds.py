@@ -5,6 +5,7 @@ options.py.
 from typing import Final
 
 from ralnode.api import limits
+from ralnode.api.roles.transport import ANSWER_BYTES_MAX
 
 HEAD_BYTES_MAX: Final = 8 * limits.KIB
 """The most bytes of a request line with its headers. Ours take 150 bytes, and those of Kubo and curl under 1 KiB."""
@@ -81,6 +82,27 @@ CONTROL_THREADS: Final = 8
 
 STREAM_THREADS: Final = 8
 """The threads that receive streams of blocks: `FETCH_TASKS_MAX` for replication, and as many for readers."""
+
+CALL_THREADS: Final = 8
+"""The threads that send the calls which are too long for a frame."""
+
+FRAME_BYTES_MAX: Final = ANSWER_BYTES_MAX
+"""The longest body of a frame. A longer call goes in a request of its own, so that it delays no small call."""
+
+CALLS_PER_PEER_MAX: Final = 128
+"""The most calls to one peer, and from one peer, that are under way on a channel. They hold at most 32 MiB."""
+
+CALLS_MAX: Final = 512
+"""The most calls on all channels that are answered at once."""
+
+CHANNEL_BUFFER_BYTES: Final = 2 * limits.MIB
+"""The unsent bytes above which a channel refuses further calls, because its peer does not keep up."""
+
+CHANNEL_SILENCE_SECONDS: Final = 5.0
+"""The time without any answer after which a call that times out also drops the connection."""
+
+CHANNEL_IDLE_SECONDS: Final = 600.0
+"""The time for which the server keeps a channel on which no call arrives."""
 
 STREAMS_MAX: Final = 8
 """The most CAR streams sent at once; further ones wait. Each holds up to `PUT_BATCH_BYTES` of blocks that were read

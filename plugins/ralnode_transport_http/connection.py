@@ -2,7 +2,8 @@
 request, has `Routes` answer it, sends the response, and waits for the next request.
 
 Receiving and sending have deadlines. Only one request is handled at a time. If the peer disconnects, or sends too much
-of its next request early, the work for it is cancelled at once.
+of its next request early, the work for it is cancelled at once. A peer may instead turn the connection into a
+channel, which channel_server.py serves from then on.
 """
 
 from __future__ import annotations
@@ -17,8 +18,10 @@ from http import HTTPStatus
 from typing import cast
 
 from ralnode.api import Address, Identity, NodeId, PeerError, RalnodeError, UnavailableError
-from ralnode_transport_http import bounds
-from ralnode_transport_http.admission import Admission, Traffic
+from ralnode.api.roles.transport import AnsweringService
+from ralnode_transport_http import bounds, wire
+from ralnode_transport_http.admission import Admission, Gate, Traffic
+from ralnode_transport_http.channel_server import ChannelServer
 from ralnode_transport_http.messages import Answer, Pieces, Request, Response, Stream, encode_head, refusal
 from ralnode_transport_http.parser import BadRequestError, RequestParser, Stage
 from ralnode_transport_http.routes import body_bytes_max
@@ -35,6 +38,9 @@ class ServerState:
     traffic: Traffic
     log: logging.Logger
     stall_seconds: float
+    answering: AnsweringService | None = None
+    calls: Gate = field(default_factory=lambda: Gate(bounds.CALLS_MAX, bounds.CALLS_PER_PEER_MAX))
+    """The limit on the running calls of all channels."""
     connections: set[Connection] = field(default_factory=set)
     is_closing: bool = False
     """Whether the node is stopping. Connections then close after their present response."""
@@ -55,6 +61,7 @@ class Connection(asyncio.Protocol):
         """The early bytes of the next request. The peer has the whole response a moment before this side has finished
         with it.
         """
+        self._channel: ChannelServer | None = None
         self._transport: asyncio.Transport
         self._sender: Sender
         self._peer: NodeId
@@ -67,7 +74,7 @@ class Connection(asyncio.Protocol):
         self._sender = Sender(self._transport, self._server.stall_seconds)
         self._address = _address_of(transport)
         try:
-            self._peer = _peer_of(transport, self._server.identity)
+            self._peer = peer_of(transport, self._server.identity)
         except PeerError as error:
             self._server.log.warning("closed a connection from %s: %s", self._address, error)
             self._transport.abort()
@@ -77,6 +84,9 @@ class Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         if self._is_refused:
+            return
+        if self._channel is not None:
+            self._feed_channel(self._channel, data)
             return
         try:
             if self.task is None:
@@ -92,6 +102,15 @@ class Connection(asyncio.Protocol):
         if self._parser.stage is not before:
             self._advance(before)
 
+    def _feed_channel(self, channel: ChannelServer, data: bytes) -> None:
+        try:
+            if channel.feed(data):
+                self._set_deadline(bounds.CHANNEL_IDLE_SECONDS)
+        except PeerError as error:
+            self._server.log.info("closed the channel of %s: %s", self._address, error)
+            self._is_refused = True
+            self._transport.abort()
+
     def _buffer_pipelined(self, data: bytes) -> None:
         if len(self._pipelined) + len(data) > bounds.PIPELINED_BYTES_MAX:
             raise BadRequestError(HTTPStatus.BAD_REQUEST, "one request at a time, please")
@@ -100,9 +119,15 @@ class Connection(asyncio.Protocol):
 
     def pause_writing(self) -> None:
         self._sender.pause()
+        if self._channel is not None:  # a peer that reads no answers gets no further ones
+            self._transport.pause_reading()
+            self._set_deadline(self._server.stall_seconds)
 
     def resume_writing(self) -> None:
         self._sender.resume()
+        if self._channel is not None:
+            self._transport.resume_reading()
+            self._set_deadline(bounds.CHANNEL_IDLE_SECONDS)
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._server.connections.discard(self)
@@ -122,7 +147,12 @@ class Connection(asyncio.Protocol):
             return
         if before is not Stage.BODY:
             self._enter()
-        if stage is Stage.COMPLETE:
+        if stage is Stage.COMPLETE and self._parser.target == wire.CHANNEL_PATH and self._server.answering is not None:
+            self._leave()
+            self._channel = ChannelServer(self._server, self._server.answering, self._peer, self._transport)
+            self._transport.write(wire.CHANNEL_CONSENT)
+            self._set_deadline(bounds.CHANNEL_IDLE_SECONDS)
+        elif stage is Stage.COMPLETE:
             self._clear_deadline()
             self.task = asyncio.get_running_loop().create_task(self._serve())
         else:
@@ -249,7 +279,8 @@ def _with_length(answer: Response) -> dict[str, str]:
     return {**answer.headers, "content-length": str(len(answer.body))}
 
 
-def _peer_of(transport: asyncio.BaseTransport, identity: Identity) -> NodeId:
+def peer_of(transport: asyncio.BaseTransport, identity: Identity) -> NodeId:
+    """Return the node at the other end of a TLS connection. Raise PeerError unless it belongs to the pool."""
     tls = transport.get_extra_info("ssl_object")
     certificate = tls.getpeercert(True) if isinstance(tls, ssl.SSLObject) else None
     if not certificate:

@@ -115,7 +115,7 @@ def _check_status(connection: PeerConnection, response: HTTPResponse) -> None:
         raise PeerError(f"{name_of(connection)} answered without saying how long its answer is")
     if response.status == HTTPStatus.OK:
         return
-    reason = _printable(response.read(bounds.ERROR_BODY_BYTES_MAX).decode(errors="replace"))
+    reason = printable(response.read(bounds.ERROR_BODY_BYTES_MAX).decode(errors="replace"))
     if response.status == HTTPStatus.NOT_FOUND:
         raise NotHeldError(f"{name_of(connection)} does not have it: {reason}")
     if response.status in {HTTPStatus.TOO_MANY_REQUESTS, HTTPStatus.SERVICE_UNAVAILABLE}:
@@ -126,7 +126,7 @@ def _check_status(connection: PeerConnection, response: HTTPResponse) -> None:
 def _failure(connection: PeerConnection, error: Exception) -> RalnodeError:
     if isinstance(error, TimeoutError):
         return UnavailableError(f"{name_of(connection)} does not answer")
-    return PeerError(f"{name_of(connection)} broke off: {_printable(explain(error))}")
+    return PeerError(f"{name_of(connection)} broke off: {printable(explain(error))}")
 
 
 def name_of(connection: PeerConnection) -> str:
@@ -134,6 +134,6 @@ def name_of(connection: PeerConnection) -> str:
     return f"peer {connection.address} (…{cids.peer_id(connection.node)[-6:]})"
 
 
-def _printable(text: str) -> str:
+def printable(text: str) -> str:
     """Make a peer's text safe for a terminal: one short line without control characters."""
     return "".join(char if char.isprintable() else " " for char in text[: bounds.ERROR_BODY_BYTES_MAX])

@@ -1,7 +1,7 @@
 """`Routes` maps a peer's parsed request to a call of the node's `PeerService`, and the result or error to an HTTP
 response. `Connection` does the sending.
 
-It serves the endpoints of wire.py (blocks, interior nodes, sync and commands), and an IPFS Trustless Gateway under
+It serves the endpoints of wire.py (blocks, interior nodes, sync, commands and calls), and an IPFS Trustless Gateway under
 `/ipfs/` for the blocks that this node holds.
 """
 
@@ -26,13 +26,14 @@ from ralnode.api import (
     UsageError,
     limits,
 )
-from ralnode.api.roles.transport import LimitingService
+from ralnode.api.roles.transport import CALL_BYTES_MAX, AnsweringService, LimitingService
 from ralnode.dag import car
 from ralnode.dag import cid as cids
 from ralnode.dag.carplan import Emit, plan_car
 from ralnode.dag.errors import DagError
 from ralnode.dag.trustless import Format, GatewayError, GatewayRequest, parse_request
 from ralnode_transport_http import bounds, wire
+from ralnode_transport_http.handover import ignore_result
 from ralnode_transport_http.messages import Answer, Pieces, Request, Response, Stream, refusal
 from ralnode_transport_http.parser import BadRequestError
 
@@ -43,6 +44,8 @@ _BODY_BYTES_MAX: Final[Mapping[str, int]] = {
     wire.INTERIOR_PATH: cids.CID_BYTES_MAX,
     wire.SYNC_PATH: limits.SYNC_BYTES_MAX,
     wire.COMMAND_PATH: bounds.COMMAND_BODY_BYTES_MAX,
+    wire.CALL_PATH: CALL_BYTES_MAX,
+    wire.CHANNEL_PATH: 0,
 }
 _STATUSES: Final[tuple[tuple[type[Exception], HTTPStatus], ...]] = (
     (NotFoundError, HTTPStatus.NOT_FOUND),
@@ -54,6 +57,7 @@ _STATUSES: Final[tuple[tuple[type[Exception], HTTPStatus], ...]] = (
 )
 _IS_COPY: Final = {wire.COPY_TARGET: True, wire.READ_TARGET: False}
 _CBOR: Final = {"content-type": "application/vnd.ipld.dag-cbor"}
+_BYTES: Final = {"content-type": "application/octet-stream"}
 _CAR: Final = {"content-type": "application/vnd.ipld.car; version=1"}
 _CAR_HEAD: Final = car.encode_header([bytes.fromhex("01550000")])
 """The header of a stream of blocks. A CAR must have a root, but these blocks belong to no single DAG, so it names the
@@ -81,6 +85,7 @@ class Routes:
     def __init__(self, service: PeerService) -> None:
         self._service = service
         self._limiting = service if isinstance(service, LimitingService) else None
+        self.answering = service if isinstance(service, AnsweringService) else None
         self._streams = asyncio.Semaphore(bounds.STREAMS_MAX)
 
     async def answer(self, request: Request) -> Answer:
@@ -105,7 +110,19 @@ class Routes:
             return Response(200, _CBOR, await self._service.answer_sync(request.peer, request.address, request.body))
         if path == wire.COMMAND_PATH:
             return Response(200, _CBOR, await self._service.answer_command(request.peer, request.body))
+        if path in (wire.CALL_PATH, wire.CHANNEL_PATH):  # `Connection` opens a channel itself if there are calls
+            return await self._call(request)
         return await self._gateway(request)
+
+    async def _call(self, request: Request) -> Response:
+        method = request.target.partition("?")[2]
+        if self.answering is None:
+            raise NotFoundError("this node answers no calls")
+        if not (method.isascii() and method.isdecimal() and len(method) <= len("255")):
+            raise PeerError("the call names no method")
+        answer = self.answering.answer_call(request.peer, int(method), request.body)
+        answer.add_done_callback(ignore_result)
+        return Response(200, _BYTES, await asyncio.shield(answer))
 
     def _blocks(self, request: Request) -> AsyncGenerator[Pieces, None]:
         keys, is_copy = wire.decode_keys(request.body), _IS_COPY.get(request.target)

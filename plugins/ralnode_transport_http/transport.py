@@ -2,7 +2,7 @@
 
 The server runs on the event loop: listener.py accepts connections, and routes.py answers their requests. The client's
 methods are async, but each runs a blocking request (exchange.py) in a worker thread, which also verifies the blocks
-that it receives.
+that it receives. Small calls are the exception: they stay on the event loop (channel_client.py).
 """
 
 from __future__ import annotations
@@ -30,10 +30,12 @@ from ralnode.api import (
     UsageError,
     limits,
 )
+from ralnode.api.roles.transport import ANSWER_BYTES_MAX, CALL_BYTES_MAX
 from ralnode.dag import cid as cids
 from ralnode_transport_http import bounds, wire
 from ralnode_transport_http.admission import Admission, Gate, Traffic
 from ralnode_transport_http.carstream import check_blocks, check_interior, hand_over, read_blocks
+from ralnode_transport_http.channel_client import Channel, ClientState
 from ralnode_transport_http.connection import ServerState
 from ralnode_transport_http.dialer import CancelToken, Dialer
 from ralnode_transport_http.exchange import Exchanger, NotHeldError, OutgoingRequest
@@ -64,17 +66,20 @@ class HttpTransport:
         self._listener: Listener | None = None
         self._accepting: asyncio.Task[None] | None = None
         self._dialer: Dialer | None = None
+        self._channels: dict[NodeId, Channel] = {}
 
     async def start(self, service: PeerService) -> None:
         """Listen for peers and start the client's threads. Raise LocalError if the port is taken."""
         context, options = self._context, self._options
+        routes = Routes(service)
         state = ServerState(
             identity=context.identity,
-            answer=Routes(service).answer,
+            answer=routes.answer,
             admission=Admission(Gate(options.requests_max, options.requests_per_peer_max)),
             traffic=self._traffic,
             log=context.log,
             stall_seconds=options.stall_timeout_seconds,
+            answering=routes.answering,
         )
         listener = Listener(state, context.identity.server_tls(), options)
         listener.bind(context.settings.listen_host, context.settings.transport_port)
@@ -82,6 +87,9 @@ class HttpTransport:
         self._accepting = asyncio.create_task(listener.accept_all())
         self._control = ThreadPoolExecutor(bounds.CONTROL_THREADS, "ralnode-ask")
         self._streams = ThreadPoolExecutor(bounds.STREAM_THREADS, "ralnode-fetch")
+        self._calls = ThreadPoolExecutor(bounds.CALL_THREADS, "ralnode-call")
+        tls = context.identity.client_tls()
+        self._client = ClientState(context.identity, tls, self._traffic, options.connect_timeout_seconds)
         self._dialer = Dialer(context.identity, options.connect_timeout_seconds, options.stall_timeout_seconds)
 
     async def wait(self) -> None:
@@ -95,7 +103,9 @@ class HttpTransport:
             for cancel in list(self._running):
                 cancel.set()
             dialer.close_idle()
-            await asyncio.to_thread(_finish, (self._control, self._streams))
+            while self._channels:
+                await self._channels.popitem()[1].close()
+            await asyncio.to_thread(_finish, (self._control, self._streams, self._calls))
             dialer.close_idle()
         if self._accepting is not None:
             self._accepting.cancel()
@@ -128,6 +138,21 @@ class HttpTransport:
         request = OutgoingRequest("POST", wire.COMMAND_PATH, body, is_repeatable=False)
         send = partial(self._exchanger.fetch_body, peer, request, bounds.COMMAND_ANSWER_BYTES_MAX)
         return (await self._in_thread(send))[1]
+
+    def call(self, peer: Peer, method: int, body: bytes, timeout_seconds: float) -> asyncio.Future[bytes]:
+        """Send a call over the peer's channel, or in a request of its own if it is too long for a frame."""
+        if len(body) > bounds.FRAME_BYTES_MAX or peer.id is None or self._dialer is None:
+            return asyncio.ensure_future(self._call_by_request(peer, method, body, timeout_seconds))
+        if (channel := self._channels.get(peer.id)) is None:
+            channel = self._channels[peer.id] = Channel(self._client, peer.id)
+        return channel.call(peer, method, body, timeout_seconds)
+
+    async def _call_by_request(self, peer: Peer, method: int, body: bytes, timeout_seconds: float) -> bytes:
+        _check_size(body, CALL_BYTES_MAX, "call")
+        request = OutgoingRequest("POST", f"{wire.CALL_PATH}?{method}", body)
+        send = partial(self._exchanger.fetch_body, peer, request, ANSWER_BYTES_MAX)
+        async with asyncio.timeout(timeout_seconds):
+            return (await self._in_thread(send, self._calls))[1]
 
     async def has_block(self, peer: Peer, key: BlockKey) -> bool:
         request = OutgoingRequest("HEAD", f"{wire.GATEWAY_PATH}{cids.to_text(key)}?format=raw")
@@ -184,10 +209,10 @@ class HttpTransport:
             self._running.discard(cancel)
             await batches.aclose()
 
-    async def _in_thread(self, work: Callable[[CancelToken], T]) -> T:
+    async def _in_thread(self, work: Callable[[CancelToken], T], threads: Executor | None = None) -> T:
         """Run a request in a worker thread, and cancel it if this task is cancelled or times out."""
         cancel = self._begin()
-        future = asyncio.get_running_loop().run_in_executor(self._control, work, cancel)
+        future = asyncio.get_running_loop().run_in_executor(threads or self._control, work, cancel)
         answer = asyncio.shield(future)
         answer.add_done_callback(ignore_result)  # it may fail in the moment in which nobody waits for it any more
         try:

@@ -20,7 +20,14 @@ and ignores it.
 INTERIOR_PATH: Final = "/ral/v1/interior"
 SYNC_PATH: Final = "/ral/v1/sync"
 COMMAND_PATH: Final = "/ral/v1/command"
+CALL_PATH: Final = "/ral/v1/call"
+"""The path for a call that is too long for a frame. The query is the number of its method."""
+CHANNEL_PATH: Final = "/ral/v1/channel"
 GATEWAY_PATH: Final = "/ipfs/"
+
+CHANNEL_REQUEST: Final = f"POST {CHANNEL_PATH} HTTP/1.1\r\nhost: ralnode\r\ncontent-length: 0\r\n\r\n".encode()
+CHANNEL_CONSENT: Final = b"HTTP/1.1 101 Switching Protocols\r\n\r\n"
+"""The exact answer to `CHANNEL_REQUEST`, after which the connection carries frames (frames.py)."""
 
 KEY_BYTES: Final = 8
 _KEYS: Final = np.dtype(">u8")

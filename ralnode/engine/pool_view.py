@@ -46,6 +46,7 @@ class PoolView:
         self.liveness = state.membership.liveness
         self.live = state.membership.live
         self.peer = state.membership.peer
+        self.features_of = state.node_records.features_of
         self.ever_met = state.node_records.known
         self.unaware_of_sharing = state.node_records.unaware_of_sharing
         self.clock_fault = state.clocks.fault

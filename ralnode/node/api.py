@@ -324,6 +324,12 @@ class Peers:
         with self._node.fault_boundary.around():
             return await answer(self._node, peer, body)
 
+    def answer_call(self, peer: NodeId, method: int, body: bytes) -> asyncio.Future[bytes]:
+        if not self._node.is_open:
+            raise UnavailableError("this node is still starting; try again in a moment")
+        with self._node.fault_boundary.around():
+            return self._node.peer_calls.answer(peer, method, body)
+
     async def has_block(self, key: BlockKey) -> bool:
         return (await self._node.storage.held([key]))[0] is not Held.NO
 

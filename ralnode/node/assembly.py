@@ -28,6 +28,8 @@ from ralnode.blocks.guarded_transport import GuardedTransport
 from ralnode.blocks.holder_ranking import HolderRanking
 from ralnode.blocks.inventory import Inventory
 from ralnode.blocks.list_cache import ListCache
+from ralnode.blocks.peer_calls import PeerCalls
+from ralnode.blocks.peer_reads import PeerReads
 from ralnode.blocks.recoveries import Recoveries, missed_blocks
 from ralnode.blocks.scrub import VerifyJob
 from ralnode.blocks.small_blocks import SmallBlocks
@@ -156,7 +158,7 @@ def build_plugins(node: Node) -> None:
         return [Named(role_name(offer), build(offer)) for offer in node.chosen.by_role[role]]
 
     node.store = build(node.chosen.one("storage"))
-    transport = build(node.chosen.one("transport"))
+    transport = node.bare_transport = build(node.chosen.one("transport"))
     if node.bandwidth and not isinstance(transport, CopyingTransport):
         raise ConfigError(
             "[node] bandwidth_limit: the chosen transport cannot tell copies from reads. Nothing was started"
@@ -283,6 +285,8 @@ def open_cluster(node: Node, names: NamespaceStore) -> None:
     node.inventory = Inventory(
         node.storage, node.transport, node.dag, node.inbox, node.tasks, node.gc_guard, node.log_event, stored, held,
     )  # fmt: skip
+    node.peer_calls = PeerCalls(node.bare_transport, engine)
+    node.peer_reads = PeerReads(node.peer_calls, node.storage)
     node.saver = StateSaver(node.storage, node.log_event)
     node.namespace_sync = NamespaceSync(
         node.namespace_db, node.transport, node.inbox, node.tasks, lambda: engine.active_features

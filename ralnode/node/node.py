@@ -41,6 +41,8 @@ from ralnode.blocks.gc_guard import GcGuard
 from ralnode.blocks.holder_ranking import HolderRanking
 from ralnode.blocks.inventory import Inventory, LostBlocks
 from ralnode.blocks.list_cache import ListCache
+from ralnode.blocks.peer_calls import PeerCalls
+from ralnode.blocks.peer_reads import PeerReads
 from ralnode.blocks.recoveries import Recoveries
 from ralnode.blocks.scrub import VerifyJob
 from ralnode.control.access import RequestAdapter
@@ -111,6 +113,8 @@ class Node:
     """The storage plugin's own object, for testing which optional protocols it implements."""
     transport: Transport
     """The transport, wrapped in the fault boundary for the peers' answers."""
+    bare_transport: Transport
+    """The transport plugin's own object, for its optional protocols."""
     gossip: Gossip
     planner: Planner
     gateways: Sequence[Named[Gateway]]
@@ -140,6 +144,8 @@ class Node:
     inventory: Inventory
     list_cache: ListCache
     rates: Rates
+    peer_calls: PeerCalls
+    peer_reads: PeerReads
 
     # From `assembly.open_files`.
     writes: WritePath

@@ -1,15 +1,20 @@
 """The transport role, which carries requests between authenticated peers.
 
 The node sends requests through a `Transport`. The transport passes incoming requests to the node's `PeerService`. The
-other two protocols are optional extensions for the bandwidth limit.
+other protocols are optional extensions: two for the bandwidth limit, and two for small calls.
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Protocol, runtime_checkable
+from typing import Final, Protocol, runtime_checkable
 
+from ralnode.api.limits import KIB, MIB
 from ralnode.api.model import Address, Block, BlockKey, Keys, NodeId, Peer, Root
+
+CALL_BYTES_MAX: Final = 8 * MIB
+ANSWER_BYTES_MAX: Final = 256 * KIB
 
 
 class PeerService(Protocol):
@@ -58,6 +63,34 @@ class CopyingTransport(Protocol):
 
     def fetch_copies(self, peer: Peer, keys: Keys) -> AsyncIterator[Sequence[Block]]:
         """Fetch as `fetch_blocks` does, and tell the peer that this is replication, for which no reader waits."""
+        ...
+
+
+@runtime_checkable
+class AnsweringService(Protocol):
+    """An optional extension of `PeerService` that answers the calls of a peer's `CallingTransport`."""
+
+    def answer_call(self, peer: NodeId, method: int, body: bytes) -> asyncio.Future[bytes]:
+        """Start answering a call. A refusal is a RalnodeError, which is raised at once or set on the future.
+
+        The transport must not cancel the future, even if the peer disconnects.
+        """
+        ...
+
+
+@runtime_checkable
+class CallingTransport(Protocol):
+    """An optional extension of `Transport` for calls, which make small reads faster and let writers push their blocks.
+
+    Without it, a write is answered from one machine, and `sync` takes longer.
+    """
+
+    def call(self, peer: Peer, method: int, body: bytes, timeout_seconds: float) -> asyncio.Future[bytes]:
+        """Pass a body of up to `CALL_BYTES_MAX` to the peer's `AnsweringService`, and return the future of its answer.
+
+        `method` is a number from 0 to 255, and an answer has at most `ANSWER_BYTES_MAX`. The call may be delivered
+        twice. The future fails with TimeoutError at the deadline, and otherwise with PeerError or UnavailableError.
+        """
         ...
 
 

@@ -15,7 +15,9 @@ PLACING_RULES: Final = "placing rules"
 """Large pools are placed by rules (engine/placement/plan_computation.py) while every member supports this. It is never activated: nothing is stored."""
 CUT_OFF_NODES: Final = "cut-off nodes"
 """Plans leave out a node that nobody can reach (reachability.py) while every live member supports this. It is never activated."""
-SUPPORTED: Final = frozenset({PATH_POLICY, PLACING_RULES, CUT_OFF_NODES})
+PEER_CALLS: Final = "peer calls"
+"""A node answers calls (blocks/peer_calls.py). It is used between any two nodes that support it, and is never activated."""
+SUPPORTED: Final = frozenset({PATH_POLICY, PLACING_RULES, CUT_OFF_NODES, PEER_CALLS})
 """The features that this release supports. A name is never removed or given another meaning."""
 FEATURES_MAX: Final = 22
 FEATURE_BYTES_MAX: Final = 16
