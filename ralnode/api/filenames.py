@@ -34,6 +34,9 @@ def unescape_name(name: str) -> bytes:
 
 def escape_path(raw: bytes) -> str:
     """Escape each name of a path."""
+    text = raw.decode("utf-8", "surrogateescape")
+    if text.isprintable() and "%" not in text:  # every forbidden character is unprintable
+        return text
     return "/".join(map(escape_name, raw.split(b"/")))
 
 

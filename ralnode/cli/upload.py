@@ -19,7 +19,7 @@ from ralnode.cli.client import NodeClient
 from ralnode.cli.context import node_client
 from ralnode.cli.lazy import load
 from ralnode.cli.progress import Meter, read_results
-from ralnode.cli.upload_frames import LENT_BYTES_MIN, Offsets, UploadTotals, count_upload, pack
+from ralnode.cli.upload_frames import LENT_BYTES_MIN, SMALL_BYTES_MAX, Offsets, UploadTotals, count_upload, pack
 from ralnode.control.protocol.adds import AddedAnswer, SkippedFile
 from ralnode.localfs.excludes import Excludes
 from ralnode.localfs.file_identity import with_lineage
@@ -38,6 +38,8 @@ class Sender:
         listed.
         """
         self._ctx = ctx
+        self._is_known = False
+        """Whether the node may have small files of this source. From then on, it is asked about every file."""
         self._client = node_client(ctx)
         self._top = resolve(path)
         self._params = {"name": pool_name(self._top.name), **params, "origin": text_of(str(self._top))}
@@ -49,7 +51,8 @@ class Sender:
         params = self._params | ({"link": True} if link else {})
         offsets = _no_offsets if link else self._offsets
         found = count_upload(self._top, offsets, hidden=hidden, selection=self._selection(excludes))
-        if not fits_unmeasured(self._client, asdict(found) | params):
+        room = _ask_for_room(self._client, asdict(found) | params)
+        if not room["fits"]:
             params |= self._measure(found, offsets, excludes, hidden=hidden)
         selection = self._selection(excludes, keeps_sent=lists_stored)
         with self._client.lender() as lender, Meter(self._ctx, pool_name(self._top.name), found.content_bytes) as meter:
@@ -60,6 +63,7 @@ class Sender:
                 hidden=hidden,
                 lent_bytes_min=0 if link else LENT_BYTES_MIN,
                 selection=selection,
+                joins_small_files=bool(room.get("takes_small_files")),
             )
             lines = self._client.upload("/v1/add", asdict(found) | params, body)
             answer = next(
@@ -91,7 +95,12 @@ class Sender:
         return [each is True for each in self._ask(items, confirm=True)["stored"]]
 
     def _offsets(self, items: Sequence[Item]) -> Sequence[int]:
-        """Ask the node how many bytes of each file it has already."""
+        """Ask the node how many bytes of each file it has already. For small files, first ask about one of each folder."""
+        if not self._is_known and all(item.stamp.size_bytes < SMALL_BYTES_MAX for item in items):
+            samples = {item.path[:-1]: item for item in items}
+            self._is_known = self._ask(list(samples.values())).get("knows_folders", True)  # 0.2.0 does not say
+            if not self._is_known:
+                return _no_offsets(items)
         return [int(offset) for offset in self._ask(items)["offsets"]]
 
     def _ask(self, items: Sequence[Item], **more: bool) -> Any:
@@ -108,10 +117,14 @@ class Sender:
 
 def fits_unmeasured(client: NodeClient, params: Mapping[str, Any]) -> bool:
     """Ask whether a write can be sent without being hashed first. A node before 0.3.0 takes no measurement."""
+    return bool(_ask_for_room(client, params)["fits"])
+
+
+def _ask_for_room(client: NodeClient, params: Mapping[str, Any]) -> Any:
     try:
-        return bool(client.post("/v1/add-room", params, {})["fits"])
+        return client.post("/v1/add-room", params, {})
     except NotFoundError:
-        return True
+        return {"fits": True}
 
 
 def _no_offsets(items: Sequence[Item]) -> Sequence[int]:

@@ -18,6 +18,7 @@ from ralnode.api import LocalError
 from ralnode.api.limits import KIB
 from ralnode.control.protocol.adds import SkippedFile
 from ralnode.control.protocol.frames import FRAME_BYTES_MAX, Entry, Frame, Tag, encode, head
+from ralnode.control.protocol.small_files import SmallFile, encode_small_files
 from ralnode.localfs.file_identity import is_coarse, with_lineage
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, Item
 from ralnode.localfs.walk import Selection, brief_reason, scan, stamp_of
@@ -34,7 +35,11 @@ Lend: TypeAlias = Callable[[int], str]
 LENT_BYTES_MIN: Final = 256 * KIB
 """The size below which sending a file is faster than lending it."""
 
-_GATHERED_BYTES: Final = 64 * KIB
+SMALL_BYTES_MAX: Final = 64 * KIB
+"""The size below which files are sent together. Each piece of a request has more overhead than such a file has content."""
+
+_ROW_BYTES: Final = 128
+"""The usual size of the numbers in a row of a SMALL_FILES frame."""
 _TICK_SECONDS: Final = 0.02
 _COARSE_TICK_SECONDS: Final = 2.02
 """The kernel dates files in steps of up to 10 ms, and FAT in steps of 2 s."""
@@ -53,7 +58,7 @@ class UploadTotals:
 def count_upload(top: Path, offsets_of: Offsets, *, hidden: bool, selection: Selection | None = None) -> UploadTotals:
     """Count the tree without reading its files. Raise LocalError or UsageError for an entry that cannot be added."""
     content = here = entries = 0
-    for batch in batches(with_lineage(scan(top, hidden=hidden, selection=selection))):
+    for batch in batches(with_lineage(scan(top, hidden=hidden, selection=selection), needs_births=False)):
         files = [item for item in batch if item.kind == FILE]
         content += sum(item.stamp.size_bytes for item in files)
         here += sum(offsets_of(files)) if files else 0
@@ -69,22 +74,29 @@ def pack(
     hidden: bool,
     lent_bytes_min: int = LENT_BYTES_MIN,
     selection: Selection | None = None,
+    joins_small_files: bool = False,
 ) -> Generator[bytes, None, None]:
-    """Yield the body of the upload. A file that cannot be read whole raises LocalError, unless `selection` can list it."""
+    """Yield the body of the upload. A file that cannot be read whole raises LocalError, unless `selection` can list it.
+
+    `joins_small_files` says that the node takes SMALL_FILES frames.
+    """
+    small = _Gathered()
     for batch in batches(with_lineage(scan(top, hidden=hidden, selection=selection))):
         files = [item for item in batch if item.kind == FILE]
         offsets = dict(zip([item.path for item in files], offsets_of(files), strict=True)) if files else {}
-        small = bytearray()  # sent together: each yielded piece has more overhead than a small file has content
         for item in batch:
-            is_begun, is_small = False, item.stamp.size_bytes < min(lent_bytes_min, _GATHERED_BYTES)
-            if small and (not is_small or len(small) >= _GATHERED_BYTES):
-                yield bytes(small)
-                small.clear()
+            is_begun, is_small = False, item.stamp.size_bytes < min(lent_bytes_min, SMALL_BYTES_MAX)
+            offset = offsets.get(item.path, 0)
+            if small.size_bytes and (not is_small or small.size_bytes >= SMALL_BYTES_MAX):
+                yield small.take()
             try:
-                for piece in _item(item, offsets.get(item.path, 0), lend, lent_bytes_min):
+                if is_small and joins_small_files and item.kind == FILE:
+                    small.add_file(item, offset, _read_small(item, offset))
+                    continue
+                for piece in _item(item, offset, lend, lent_bytes_min):
                     is_begun = True
                     if is_small:
-                        small += piece
+                        small.add_frames(piece)
                     else:
                         yield piece
             except LocalError as error:
@@ -92,12 +104,46 @@ def pack(
                     raise
                 selection.left_out.append(SkippedFile(item.pool_path, "failed", brief_reason(error, item.display_name)))
                 if is_begun:
-                    small += encode(Frame(Tag.FILE_END, b"withdrawn"))
-        if small:
-            yield bytes(small)
+                    small.add_frames(encode(Frame(Tag.FILE_END, b"withdrawn")))
+        if small.size_bytes:
+            yield small.take()
         if selection:
             selection.sent += (item for item in batch if selection.keeps_sent or item.kind == SYMLINK)
     yield from _end(selection)
+
+
+class _Gathered:
+    """The small entries that are waiting to be sent as one piece, in order."""
+
+    def __init__(self) -> None:
+        self.size_bytes = 0
+        """An estimate of the piece's size. Escapes in paths can make the piece six times as large."""
+        self._frames: list[bytes] = []
+        self._files: list[tuple[SmallFile, bytes]] = []
+
+    def add_file(self, item: Item, offset: int, content: bytes) -> None:
+        size_bytes, mtime_ns, inode, ctime_ns = item.stamp
+        file = SmallFile(
+            item.wire_path, item.origin, size_bytes, offset, mtime_ns, item.is_executable, item.mode or 0, inode,
+            ctime_ns, item.lineage, item.since_ms, item.birth_ns,
+        )  # fmt: skip
+        self._files.append((file, content))
+        self.size_bytes += len(content) + len(file.path) + len(item.local_path) + _ROW_BYTES
+
+    def add_frames(self, piece: bytes) -> None:
+        self._close_frame()
+        self._frames.append(piece)
+        self.size_bytes += len(piece)
+
+    def take(self) -> bytes:
+        self._close_frame()
+        frames, self._frames, self.size_bytes = self._frames, [], 0
+        return b"".join(frames)
+
+    def _close_frame(self) -> None:
+        if self._files:
+            self._frames.append(encode(encode_small_files(self._files)))
+            self._files = []
 
 
 def _end(selection: Selection | None) -> Iterator[bytes]:
@@ -128,13 +174,35 @@ def _item(item: Item, offset: int, lend: Lend, lent_bytes_min: int) -> Iterator[
         return
     _await_next_tick(item)
     with _opened(item) as file:
-        _check_unchanged(file, item)
+        _check_unchanged(file.fileno(), item)
         is_small = item.stamp.size_bytes - offset < lent_bytes_min
         token = "" if is_small else lend(file.fileno())
         yield encode(_entry(item, offset, token).encode())
         if not token:
             yield from _content(file, item, offset)
     yield encode(Frame(Tag.FILE_END))
+
+
+def _read_small(item: Item, offset: int) -> bytes:
+    """Return a file's content from `offset` on. Raise LocalError if it cannot be read or has changed since the scan."""
+    _await_next_tick(item)
+    content, size_bytes = b"", item.stamp.size_bytes - offset
+    try:
+        descriptor = os.open(item.local_path, os.O_RDONLY | os.O_NONBLOCK)  # it may have become a pipe since the scan
+        try:
+            _check_unchanged(descriptor, item)
+            while piece := os.pread(descriptor, size_bytes + 1 - len(content), offset + len(content)):
+                content += piece
+                if len(content) >= size_bytes:
+                    break
+            _check_unchanged(descriptor, item)
+        finally:
+            os.close(descriptor)
+    except OSError as error:
+        raise _unreadable(item, error) from error
+    if len(content) != size_bytes:
+        raise _changed(item)
+    return content
 
 
 def _await_next_tick(item: Item) -> None:
@@ -173,7 +241,7 @@ def _opened(item: Item) -> Iterator[FileIO]:
         with FileIO(item.local_path, opener=lambda path, flags: os.open(path, flags | os.O_NONBLOCK)) as file:
             yield file
     except OSError as error:
-        raise LocalError(f"cannot read {item.display_name}: {error.strerror or error}. Nothing was added") from error
+        raise _unreadable(item, error) from error
 
 
 def _content(file: FileIO, item: Item, offset: int) -> Iterator[bytes]:
@@ -182,16 +250,20 @@ def _content(file: FileIO, item: Item, offset: int) -> Iterator[bytes]:
     left = item.stamp.size_bytes - offset
     while left and (data := file.read(min(left, FRAME_BYTES_MAX))):
         left -= len(data)
-        _check_unchanged(file, item)  # before the last piece goes: an older node knows no withdrawal
+        _check_unchanged(file.fileno(), item)  # before the last piece goes: an older node knows no withdrawal
         yield head(Tag.DATA, len(data))
         yield data
     if left or file.read(1):
         raise _changed(item)
 
 
-def _check_unchanged(file: FileIO, item: Item) -> None:
-    if stamp_of(os.fstat(file.fileno())) != item.stamp:
+def _check_unchanged(descriptor: int, item: Item) -> None:
+    if stamp_of(os.fstat(descriptor)) != item.stamp:
         raise _changed(item)
+
+
+def _unreadable(item: Item, error: OSError) -> LocalError:
+    return LocalError(f"cannot read {item.display_name}: {error.strerror or error}. Nothing was added")
 
 
 def _changed(item: Item) -> LocalError:

@@ -5,11 +5,12 @@ fd_receiver.py, has no DATA frames: the ingest reads it directly.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterator
 from typing import TypeAlias
 
 from ralnode.api import UsageError
 from ralnode.control.protocol.frames import Entry, Frame, FrameReader, Tag
+from ralnode.control.protocol.small_files import decode_small_files
 from ralnode.files.ingest.model import UploadEntry, WithdrawnError
 from ralnode.localfs.model import PassedFile
 
@@ -47,6 +48,10 @@ class UploadStream:
                 self.accepts_partial = bool(frame.payload)
                 await anext(self._frames, None)  # a disconnect is noticed only once the body has been read to its end
                 return
+            if frame.tag == Tag.SMALL_FILES:
+                for small in _small_entries(frame.payload):
+                    yield small
+                continue
             if frame.tag != Tag.ENTRY:
                 raise UsageError(f"malformed upload: {frame.tag.name} at the wrong place")
             entry = Entry.decode(frame.payload)
@@ -96,6 +101,14 @@ class UploadStream:
         if frame is None:
             raise UsageError("the upload was cut off. Nothing was added; run the same command again to resume")
         return frame
+
+
+def _small_entries(payload: bytes) -> Iterator[UploadEntry]:
+    for file, content in decode_small_files(payload):
+        yield UploadEntry(
+            file.path, "file", file.size_bytes, "", file.origin, file.mtime_ns, file.is_executable, file.offset, None,
+            None, file.inode, file.ctime_ns, file.lineage, file.since_ms, file.mode, file.birth_ns, content,
+        )  # fmt: skip
 
 
 async def _frames(body: AsyncIterator[bytes]) -> AsyncIterator[Frame]:

@@ -164,17 +164,19 @@ class Uploads:
         that the node has already.
 
         A file can count as unchanged since an earlier add only if the request also has `"stamps": [[path, inode,
-        ctime_ns, lineage], …]`. With `confirm`, the answer is `{"stored": [true, …]}`.
+        ctime_ns, lineage], …]`. With `confirm`, the answer is `{"stored": [true, …]}`. Without, it also has
+        `"knows_folders"`, which is false if the node has no finished file from the folders of these files.
         """
         params = parse_query(AddQuery, query, "add-offsets")
         files = _files(await _read_body(body))
         ingest, options = self._node.ingest, await resolve_options(self._node, params)
         found = await (ingest.release(files, options) if params.confirm else ingest.resume_offsets(files, options))
-        await answer.json({"stored" if params.confirm else "offsets": found})
+        more = {} if params.confirm else {"knows_folders": any(found) or await ingest.knows_folders(files, options)}
+        await answer.json({"stored" if params.confirm else "offsets": found, **more})
 
     async def room(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
         """Answer `{"fits": true}` if the write with this query fits even if all of its content is new. Otherwise the
-        client must measure its source first.
+        client must measure its source first. `"takes_small_files"` announces the frame of that name.
         """
         params, writes = parse_query(AddQuery, query, "add-room"), self._node.writes
         await _read_body(body)
@@ -182,7 +184,7 @@ class Uploads:
         totals = uploaded_totals(params.content_bytes, params.entry_count, options.profile, params.here_bytes)
         size = car_bound(params.content_bytes) if params.is_car else upper_bound(totals, is_linked=params.link)
         fits = await writes.fits_unmeasured(await writes.destinations.resolve(options.target), size)
-        await answer.json({"fits": fits})
+        await answer.json({"fits": fits, "takes_small_files": True})
 
     async def blocks(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
         """Take `{"blocks": [[short key, size], …]}`, and answer `{"new_bytes": […]}` with the room that each would need."""

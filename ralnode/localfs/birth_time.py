@@ -20,6 +20,7 @@ _ANSWER: Final = struct.Struct("=I4xQ64xqI164x")
 """The fields `stx_mask`, `stx_attributes` and `stx_btime` of `struct statx`. The layout is the same on every
 architecture.
 """
+_AnswerBuffer: Final = ctypes.c_char * _ANSWER.size
 
 
 class ExtendedStatus(NamedTuple):
@@ -39,7 +40,7 @@ def extended_status(file: bytes | int) -> ExtendedStatus:
     """Call statx(2) on a descriptor, or on a path whose links are followed. A field that is not available keeps its
     default.
     """
-    answer = ctypes.create_string_buffer(_ANSWER.size)
+    answer = _AnswerBuffer()
     where = (file, b"", _AT_EMPTY_PATH) if isinstance(file, int) else (_AT_FDCWD, file, 0)
     if _STATX is None or _STATX(*where, _STATX_BTIME, answer):
         return ExtendedStatus()

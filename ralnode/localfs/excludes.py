@@ -54,6 +54,8 @@ class Excludes:
         The last matching pattern decides. The caller must already have found that no folder above the entry is
         excluded.
         """
+        if not (self.given or self.from_files):
+            return None
         for start, patterns in ((0, self.given), *self.from_files):
             inside = path[start:]
             for pattern in reversed(patterns):

@@ -21,15 +21,15 @@ from ralnode.localfs.model import DIRECTORY, Item
 _FAT_TICK_NS: Final = 10_000_000
 
 
-def with_lineage(items: Iterable[Item]) -> Iterator[Item]:
+def with_lineage(items: Iterable[Item], *, needs_births: bool = True) -> Iterator[Item]:
     """Yield the items, which must come depth first, with `lineage`, `since_ms` and `birth_ns` filled in. This reads the
-    disk and blocks.
+    disk and blocks. Without `needs_births`, `birth_ns` is read only where the lineage depends on it.
     """
     folders: list[tuple[int, int]] = []
     for item in items:
         del folders[len(item.path) :]
-        birth = birth_ns(item.local_path)
         is_inherited = item.kind != DIRECTORY and folders and folders[-1][1]
+        birth = birth_ns(item.local_path) if needs_births or not is_inherited else 0
         lineage, since_ms = folders[-1] if is_inherited else _identify(item, birth)
         if item.kind == DIRECTORY:
             folders.append((lineage, since_ms))

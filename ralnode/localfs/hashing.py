@@ -29,7 +29,7 @@ JOB_ITEMS: Final = 256
 """The most small files for one call of `Hasher.run`."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Span:
     """A range of an item that is to be hashed. The bytes come from `data` if they were uploaded, else from the passed
     file `lent`, else from the item's own path.

@@ -2,6 +2,9 @@
 
 A scan (walk.py) or an upload produces an `Item` for each entry. Hashing and DAG assembly turn the item into an
 `IngestedFile`. The node's ingest, the command line and watched folders all use these types.
+
+These values are never changed once they are made. They are not frozen only because a frozen dataclass takes four times
+as long to make, and an add makes several for each file.
 """
 
 from __future__ import annotations
@@ -13,7 +16,7 @@ from threading import Lock
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from ralnode import api
-from ralnode.api.filenames import escape_name, escape_target
+from ralnode.api.filenames import escape_path, escape_target
 
 if TYPE_CHECKING:  # the command line imports this module, and must start quickly
     from ralnode.dag.build import Built
@@ -36,7 +39,7 @@ class Stamp(NamedTuple):
     """The inode's change time, which no program can set back. It is 0 if a client has not sent it."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, unsafe_hash=True)
 class Item:
     """One file, directory or symbolic link of an add. `path` is relative to the top of the add, and empty for the top
     itself.
@@ -85,7 +88,7 @@ class Item:
     @property
     def pool_path(self) -> str:
         """Return `path` as the pool spells it."""
-        return "/".join(map(escape_name, self.path))
+        return escape_path(b"/".join(self.path))
 
     @property
     def display_name(self) -> str:
@@ -140,7 +143,7 @@ class PoolContent(Protocol):
     def leaf_count(self) -> int: ...
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class IngestedFile:
     """An item after ingest. A file that was read has its root (`built`) and its block list (`dag`); directories and
     links have neither.

@@ -130,7 +130,11 @@ class _Scan:
             try:
                 skipped = self._reason_to_skip(path, local_path, excludes, is_folder=is_folder)
                 if skipped is None:
-                    yield from self.walk(self._storable(local_item(local_path, path, os.lstat(local_path))), excludes)
+                    child = self._storable(local_item(local_path, path, os.lstat(local_path)))
+                    if child.kind == DIRECTORY:
+                        yield from self.walk(child, excludes)
+                    else:
+                        yield child
             except (OSError, UsageError) as error:
                 if self.selection is None:
                     raise
@@ -147,7 +151,7 @@ class _Scan:
         if is_excluded is None and path[-1].startswith(b".") and not self.hidden:
             is_obeyed = path[-1] == IGNORE_FILE and excludes.obeys_files
             return ("excluded", "excluded") if is_obeyed else ("hidden", "hidden; --hidden adds them too")
-        if len(escape_name(path[-1]).encode()) > FILE_NAME_BYTES_MAX:
+        if len(escape_path(path[-1]).encode()) > FILE_NAME_BYTES_MAX:
             return "failed", "its name is too long"
         if self.selection and is_folder and is_data_folder(local_path):
             return "data folder", "the data folder of a node"

@@ -8,7 +8,7 @@ FAILURE was cut off.
 
 In an upload, a FILE_END with a payload withdraws its file. An END with a payload says that the client accepts a partial
 result, and lists the paths that the client has left out, each followed by NUL. Paths that do not fit into END come
-before it, in LEFT_OUT frames.
+before it, in LEFT_OUT frames. One SMALL_FILES frame (small_files.py) may replace the frames of several files.
 
 In a folder's download with `keep_going`, UNREADABLE carries the JSON of an `Unreadable` and stands for an entry that
 cannot be read. Within a file it replaces FILE_END, and withdraws that file.
@@ -45,6 +45,7 @@ class Tag(IntEnum):
     FAILURE = 5
     LEFT_OUT = 6
     UNREADABLE = 7
+    SMALL_FILES = 8
 
 
 _TAGS: Final = {tag.value: tag for tag in Tag}

@@ -212,6 +212,17 @@ class Ingest:
         )
         return [await checkpoints.here_bytes(_item_of_upload(file)) for file in files]
 
+    async def knows_folders(self, files: Sequence[UploadFile], options: AddOptions) -> bool:
+        """Tell whether an earlier add may have finished any file in the folders of these files."""
+        previous_adds = self._cached_previous_adds(options)
+        if previous_adds is not None and await asyncio.to_thread(previous_adds.has_record):
+            return True
+        checkpoints = Checkpoints(self._storage, options.profile, link=False)
+        for file in files:
+            if await checkpoints.has_finished_beside(file.origin):
+                return True
+        return False
+
     async def release(self, files: Sequence[UploadFile], options: AddOptions) -> list[bool]:
         """Tell for each file whether its local original may be deleted. See `PreviousAdds.release`."""
         previous_adds = self.previous_adds(options)
@@ -343,7 +354,9 @@ class Ingest:
             return None
         added = Added(ingested, options.target, add.reused_bytes, options.link, transaction, add.failed)
         if isinstance(ingested, SpooledFiles):
-            return replace(added, drop_checkpoints=add.checkpoints.published)
+            return replace(
+                added, drop_checkpoints=add.checkpoints.published, checkpoint_bytes_min=add.checkpoints.bytes_min
+            )
         (files,) = [each async for each in add.parts()]
         await add.checkpoints.published(files)
         return replace(added, files=files)

@@ -83,7 +83,7 @@ class AddOptions:
         )
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class UploadEntry:
     """An entry that a client sends. Entries come depth first, so the contents of a directory are contiguous."""
 
@@ -108,9 +108,11 @@ class UploadEntry:
     since_ms: int = 0
     mode: int | None = None
     birth_ns: int = 0
+    content: bytes | None = None
+    """All the content from `offset` on, if it has arrived with the entry. It replaces `chunks`."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class UploadFile:
     """A file that a client intends to send. The client first asks how much of it the node has already."""
 
@@ -178,6 +180,8 @@ class Added:
     """The record of previous adds from the same source. Publishing uses it to tell new versions from unrelated files,
     and then updates it.
     """
+    checkpoint_bytes_min: int = 0
+    """The size of the smallest file that `drop_checkpoints` needs to be given."""
     drop_checkpoints: Callable[[Sequence[IngestedFile]], Awaitable[None]] | None = None
     """A function that drops the checkpoints of some files. It is called for each page of a spooled add once that page
     is published.

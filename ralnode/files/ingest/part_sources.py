@@ -47,7 +47,8 @@ async def batched(source: WorkSource, profile: Profile, hashing: Hash) -> Jobs:
     work, size_bytes, job_bytes = list[Span | Part](), 0, _job_bytes(profile)
     async with aclosing(source):
         async for each in source:
-            work += [] if each is None else [each]
+            if each is not None:
+                work.append(each)
             size_bytes += each.length if isinstance(each, Span) else 0
             if work and (each is None or size_bytes >= job_bytes or len(work) >= JOB_ITEMS):
                 yield hashing(work)
@@ -133,6 +134,9 @@ async def uploaded_work(entries: AsyncIterator[UploadEntry], profile: Profile, c
         for part in known:
             yield part
         if known and known[-1].is_last:
+            continue
+        if entry.content is not None:
+            yield Span(item, entry.offset, len(entry.content), data=entry.content)
             continue
         if entry.lent is not None:
             for span in _spans(item, entry.offset, job_bytes, entry.lent):

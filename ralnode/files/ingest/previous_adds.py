@@ -88,6 +88,13 @@ class PreviousAdds:
             self._folders[parent] = files
         return _unchanged(item, files)
 
+    def has_record(self) -> bool:
+        """Tell whether this source was added to this destination before. This blocks."""
+        try:
+            return bool(self._index.state(self._key))
+        except LocalError:  # `record` reports it
+            return False
+
     def _make_room(self, parent: bytes) -> None:
         """Evict the oldest folders from the cache. Keep those above `parent` and the most recent one, which the client
         may still be sending.

@@ -51,7 +51,8 @@ def new_files(files: Sequence[IngestedFile]) -> list[NewFile]:
     """Describe the rows for these entries. A directory gets a row only if it is empty, since the paths below it imply
     the others.
     """
-    filled = {file.item.path[:depth] for file in files for depth in range(len(file.item.path))}
+    parents = {file.item.path[:-1] for file in files if file.item.path}
+    filled = {parent[:depth] for parent in parents for depth in range(len(parent) + 1)}
     return [
         new_file(file, file.item.pool_path)
         for file in files
@@ -188,13 +189,15 @@ class _SpooledPublisher:
         if added.previous_adds is not None:
             for start in range(0, len(part.pages), _RECORDED_PAGES):
                 some = slice(start, start + _RECORDED_PAGES)
-                pages = zip(map(files.files_of, part.pages[some]), outcomes[some], strict=True)
+                pages = zip(map(files.roots_of, part.pages[some]), outcomes[some], strict=True)
                 is_last = part is files.parts[-1] and some.stop >= len(part.pages)
                 await asyncio.to_thread(added.previous_adds.record, pages, added.target, is_last=is_last)
         if added.drop_checkpoints is not None:
             with suppress(StorageError):  # a leftover checkpoint is checked before it is used
                 for page in part.pages:
-                    await added.drop_checkpoints(await asyncio.to_thread(files.files_of, page))
+                    await added.drop_checkpoints(
+                        await asyncio.to_thread(files.roots_of, page, added.checkpoint_bytes_min)
+                    )
 
 
 def _inherit_mode(batch: WriteBatch, added: Added, files: list[NewFile]) -> list[NewFile]:

@@ -70,15 +70,19 @@ class Checkpoints:
         """Return the root of a file that an earlier add has finished and that has not changed since, or None."""
         if self.rereads or not item.origin:
             return None
-        if (folder := item.origin.rpartition("/")[0]) != self._folder:
-            prefix = self._file_name(item.origin)[: len(FILE_PREFIX) + _HASH_BYTES]
-            self._folder, self._known = folder, await self.storage.load_state(prefix)
-        name = self._file_name(item.origin) if self._known else b""
+        name = self._file_name(item.origin) if await self.has_finished_beside(item.origin) else b""
         if name not in self._known:
             return None
         if not self.gets_checkpoint(item):
             self._small.add(name)
         return decode_finished(self._known[name], item.stamp)
+
+    async def has_finished_beside(self, origin: str) -> bool:
+        """Tell whether any finished file in the same folder as this one has a checkpoint."""
+        if (folder := origin.rpartition("/")[0]) != self._folder:
+            prefix = self._file_name(origin)[: len(FILE_PREFIX) + _HASH_BYTES]
+            self._folder, self._known = folder, await self.storage.load_state(prefix)
+        return bool(self._known)
 
     async def leaves(self, item: Item) -> list[Leaf]:
         """Return the leading leaves of an unfinished file that are still in the store, as a whole number of

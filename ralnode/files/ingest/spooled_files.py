@@ -127,8 +127,21 @@ class SpooledFiles(Sequence[IngestedFile]):
         files = [file for rows, keys in zip(*page, strict=True) for file in self._read(rows, keys)]
         return [file for file in files if file.item not in self._failed] if self._failed else files
 
+    def roots_of(self, page: Page, bytes_min: int = 0) -> list[IngestedFile]:
+        """Read the entries of a page that have at least `bytes_min`, as `files_of` does but without their DAGs."""
+        rows = (row for record in page.rows for row in self._rows(record) if row[2][0] >= bytes_min)
+        files = [_from_row(row, None) for row in rows]
+        return [file for file in files if file.item not in self._failed] if self._failed else files
+
     def dags_of(self, page: Page) -> list[tuple[Root, Dag]]:
-        return [(file.built.cid, file.dag) for file in self.files_of(page) if file.built and file.dag]
+        """Read the root and the DAG of each file of a page that was stored by this add."""
+        if self._failed:
+            return [(file.built.cid, file.dag) for file in self.files_of(page) if file.built and file.dag]
+        dags = []
+        for rows, record in zip(*page, strict=True):
+            keys = BytesIO(self._spool.read(record))
+            dags += [(built[0], _dag_of(shape, keys)) for _, _, _, _, built, shape, _ in self._rows(rows) if shape]
+        return dags
 
     def stretches(self) -> Iterator[list[SpooledPart]]:
         """Yield runs of parts whose keys fit in memory together."""
@@ -158,7 +171,11 @@ class SpooledFiles(Sequence[IngestedFile]):
 
     def _read(self, rows: Record, keys: Record) -> Iterator[IngestedFile]:
         each = BytesIO(self._spool.read(keys))
-        return (_from_row(row, each) for row in marshal.loads(zlib.decompress(self._spool.read(rows))))  # noqa: S302 - written by this process
+        return (_from_row(row, row[5] and _dag_of(row[5], each)) for row in self._rows(rows))
+
+    def _rows(self, record: Record) -> list[tuple[Any, ...]]:
+        rows: list[tuple[Any, ...]] = marshal.loads(zlib.decompress(self._spool.read(record)))  # noqa: S302 - written by this process
+        return rows
 
     def __len__(self) -> int:
         return self._count
@@ -200,13 +217,18 @@ def _row(ingested: IngestedFile, keys: list[bytes]) -> tuple[Any, ...]:
     return item.path, item.kind, tuple(item.stamp), fields, ingested.built and tuple(ingested.built), shape, content
 
 
-def _from_row(row: tuple[Any, ...], keys: BytesIO) -> IngestedFile:
-    """Rebuild an entry from the values of `_row`, reading the keys of its blocks from `keys`."""
-    path, kind, stamp, fields, built, shape, content = row
-    dag = None
-    if shape is not None:
-        dag = Dag(interior_bytes=shape[2], content_bytes=shape[3])
-        dag.leaves.extend_known(keys.read(len(shape[0]) * KEY_BYTES), shape[0])
-        dag.interior.extend_packed(keys.read(shape[1] * KEY_BYTES))
+def _dag_of(shape: tuple[Any, ...], keys: BytesIO) -> Dag:
+    """Rebuild a DAG from its shape in a row, reading the keys of its blocks from `keys`."""
+    sizes, interior_count, interior_bytes, content_bytes = shape
+    dag = Dag(interior_bytes=interior_bytes, content_bytes=content_bytes)
+    dag.leaves.extend_known(keys.read(len(sizes) * KEY_BYTES), sizes)
+    if interior_count:
+        dag.interior.extend_packed(keys.read(interior_count * KEY_BYTES))
+    return dag
+
+
+def _from_row(row: tuple[Any, ...], dag: Dag | None) -> IngestedFile:
+    """Rebuild an entry from the values of `_row`."""
+    path, kind, stamp, fields, built, _, content = row
     unchanged = content and Content(Kind(content[0]), *content[1:])
     return IngestedFile(Item(path, kind, Stamp(*stamp), *fields), built and Built(*built), dag, unchanged)

@@ -61,7 +61,7 @@ def _without_machine_name(origin: str) -> str:
     return re.sub(r"^([0-9a-f]{12}) .*?:/", r"\1:/", origin)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class NewFile:
     """One file or folder to add. `path` is relative to the add's target, and is empty for a single file."""
 
@@ -165,10 +165,11 @@ class _Add:
 
     def _create(self) -> None:
         self._batch.check_free(self._path, self._files[0].content.kind if self._is_single else Kind.FOLDER, None)
-        for name, file in self._named:
-            self._batch.check_name(name)
-            self._batch.put_new(name, file.content, file.facts)
-            self._count("new", file)
+        self._put_new(self._named)
+
+    def _put_new(self, named: _Named) -> None:
+        self._batch.put_all_new([(name, file.content, file.facts) for name, file in named])
+        self._counts["new"] += sum(file.content.kind is not Kind.FOLDER for _, file in named)
 
     def _update(self) -> None:
         if self._newcomers or self._target.keeps_both:

@@ -178,6 +178,18 @@ class WriteBatch:
         self._admit(path, content, facts)
         self.rows.insert_live(path, content, facts)
 
+    def put_all_new(self, rows: Sequence[tuple[str, Content, bytes]]) -> None:
+        """Do what `put_new` does for each path with its content and facts. Raises BadNameError and QuotaError."""
+        if any(map(self.policies.in_entry, {entry_of(path) for path, _, _ in rows})):
+            for row in rows:  # a quota must count each row before it admits the next
+                self.check_name(row[0])
+                self.put_new(*row)
+            return
+        for row in rows:
+            self.check_name(row[0])
+            self._admit(*row)
+        self.rows.insert_all_live(rows)
+
     def _admit(self, path: str, content: Content, facts: bytes) -> None:
         """Apply the policy of a path to a file that is about to be written there. Raises BadNameError and QuotaError."""
         if not (self._is_restoring or self._is_keeping_depth):

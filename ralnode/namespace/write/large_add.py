@@ -217,11 +217,7 @@ class _Part(_Add):
         self._clear_other_kind()
         is_blocked = any(self._rows[name].content.kind is not Kind.FOLDER for name in self._folders & self._rows.keys())
         are_new = [not is_blocked and self._is_new(name) for name, _ in self._named]
-        for (name, file), is_new in zip(self._named, are_new, strict=True):
-            if is_new:
-                self._batch.check_name(name)
-                self._batch.put_new(name, file.content, file.facts)
-                self._count("new", file)
+        self._put_new([each for each, is_new in zip(self._named, are_new, strict=True) if is_new])
         self._named = [each for each, is_new in zip(self._named, are_new, strict=True) if not is_new]
         self._update()
         if is_first:

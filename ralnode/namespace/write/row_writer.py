@@ -104,6 +104,12 @@ class RowWriter:
         self.insert(self.next_key(), path, content, facts, (self.clock, NEVER, NEVER, 0), split(path)[1])
         return Dot(self._writer, self._number)
 
+    def insert_all_live(self, rows: Iterable[tuple[str, Content, bytes]]) -> None:
+        """Do what `insert_live` does for each path with its content and facts, in one statement."""
+        times = (self.clock, NEVER, NEVER, 0)
+        records = [self._record(self.next_key(), *row, times, split(row[0])[1]) for row in rows]
+        self.table.db.executemany(_INSERT, records)
+
     def insert_ended(self, path: str, content: Content, facts: bytes, born: int, ended: int, until: int) -> None:
         """Insert a row that has already ended, with a new dot."""
         self.insert(self.next_key(), path, content, facts, (born, ended, until, 0), None)

@@ -45,7 +45,14 @@ class Lab:
         def send():
             found = count_upload(top, lambda items: [0] * len(items), hidden=False)
             selection = Selection(Excludes.of(excludes))
-            body = pack(top, lambda items: [0] * len(items), lambda _: "", hidden=False, selection=selection)
+            body = pack(
+                top,
+                lambda items: [0] * len(items),
+                lambda _: "",
+                hidden=False,
+                selection=selection,
+                joins_small_files=in_parts,
+            )
             query = {"name": name, "origin": str(top), "chunk_size": 64, "content_bytes": found.content_bytes}
             query |= {"entry_count": found.entry_count if in_parts else 0, **params}
             return list(self._client.upload("/v1/add", query, body))[-1]["result"]
