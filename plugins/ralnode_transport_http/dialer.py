@@ -99,6 +99,8 @@ class PeerConnection:
         self.socket = tls
         self.idle_since = 0.0
         self.is_reused = False
+        self.first_choice = address
+        """The address that was tried first. It differs from `address` if the peer did not answer there."""
 
     @property
     def is_alive(self) -> bool:
@@ -149,10 +151,13 @@ class Dialer:
         """Return an idle connection to the peer, or dial a new one. Raise UnavailableError if the node answers at none
         of its addresses.
 
+        An idle connection is closed instead if the peer has got a better address since it was dialled.
         With `fresh`, always dial: an idle connection may prove dead only after the request has been sent.
         """
         while not fresh and peer.id is not None and (connection := self._take_idle(peer.id)) is not None:
-            if connection.is_alive:
+            if connection.is_alive and (
+                not peer.addresses or peer.addresses[0] in (connection.address, connection.first_choice)
+            ):
                 try:
                     cancel.watch(connection.socket)
                 except UnavailableError:
@@ -199,11 +204,14 @@ class Dialer:
         for address in peer.addresses[: bounds.ADDRESSES_MAX]:
             cancel.check()  # each address that does not answer holds this thread for seconds
             try:
-                return self._connect(peer.id, address, cancel)
+                connection = self._connect(peer.id, address, cancel)
             except (OSError, ValueError, http.client.HTTPException, PeerError) as error:
                 # ValueError: a peer's address may not be a valid host name
                 cancel.unwatch()
                 failures.append(f"{address}: {explain(error)}")
+            else:
+                connection.first_choice = peer.addresses[0]
+                return connection
         raise UnavailableError(f"cannot reach the peer: {'; '.join(failures) or 'no address of it is known'}")
 
     def _connect(self, expected: NodeId | None, address: Address, cancel: CancelToken) -> PeerConnection:

@@ -6,9 +6,12 @@ addresses to announce. `ralnode.api` does not import this module, because zeroco
 
 from __future__ import annotations
 
+import fcntl
 import socket
+import struct
 from collections.abc import Iterable, Sequence
 from ipaddress import IPv4Address, IPv4Interface, IPv6Address, IPv6Interface, ip_address, ip_interface, ip_network
+from pathlib import Path
 from typing import Final, NamedTuple, TypeAlias
 
 import ifaddr
@@ -20,6 +23,14 @@ ANY: Final = ("", "0.0.0.0", "::")
 """The listen hosts that mean "all interfaces"."""
 _INNER: Final = ("docker", "br-", "veth", "virbr", "cni", "flannel", "podman", "lxc", "lxd")
 """Name prefixes of container bridges. These have the same address on every machine, so dialling it reaches oneself."""
+_TUNNELS: Final = ("zt", "tap", "ham")
+"""Name prefixes of VPN interfaces that have the flags of an Ethernet card: ZeroTier, OpenVPN and Hamachi."""
+_VPN_RANGE: Final = ip_network("100.64.0.0/10")
+_SIOCGIFFLAGS: Final = 0x8913
+_LAN_FLAGS: Final = 0x2 | 0x1000
+"""IFF_BROADCAST and IFF_MULTICAST. WireGuard and TUN interfaces lack at least one of them."""
+_PASSING_FLAGS: Final = 0x01 | 0x20
+"""IFA_F_TEMPORARY and IFA_F_DEPRECATED, which mark IPv6 addresses that will soon be gone."""
 _MDNS_GROUP: Final = "224.0.0.251"
 _AT_HOME: Final = tuple(
     map(ip_network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "169.254.0.0/16", "fc00::/7", "fe80::/10"))
@@ -59,12 +70,62 @@ def own_addresses(*, with_v6: bool = True, with_inner: bool = True) -> list[Ip]:
     return sorted(found, key=lambda ip: (ip.version, int(ip)))
 
 
+def is_outside_ipv6(host: str) -> bool:
+    """Tell whether a client comes over IPv6 from beyond the LAN. No NAT keeps such a client away, as it does with IPv4."""
+    return ":" in host and "." not in host and not is_lan(host)
+
+
+def lan_networks() -> tuple[str, ...]:
+    """Return the subnets of the interfaces that lead to a LAN, without those of VPNs and container bridges."""
+    adapters = [each for each in ifaddr.get_adapters() if not each.nice_name.startswith((*_INNER, *_TUNNELS))]
+    found = [own for adapter in adapters if _is_ethernet(adapter.nice_name) for own in _addresses_on(adapter)]
+    return tuple(sorted({str(own.network) for own in found if not (own.ip in _VPN_RANGE or own.ip.is_link_local)}))
+
+
+def published_hosts(listen_host: str, *, is_dual_stack: bool = False) -> list[str]:
+    """Return the addresses at which other machines should dial a listener on a wildcard host, those on a LAN first.
+
+    With `is_dual_stack`, IPv6 addresses appear only if no LAN has IPv4. A node of an earlier release would dial them,
+    and then send its gossip there from a socket that has only IPv4.
+    """
+    networks, passing = [ip_network(each) for each in lan_networks()], _passing_addresses()
+    found = own_addresses(with_v6=listen_host == "::" or is_dual_stack, with_inner=False)
+    found = [ip for ip in found if _useful([ip]) and not ip.is_link_local and ip not in passing]
+    on_lan = {ip for ip in found if any(ip in network for network in networks)}
+    if listen_host != "::" and any(ip.version == 4 for ip in on_lan or found):
+        found = [ip for ip in found if ip.version == 4]
+    return [
+        str(ip) for ip in sorted(found, key=lambda ip: (ip not in on_lan, ip.version, ip.version == 6 and ip.is_global))
+    ]
+
+
+def _is_ethernet(name: str) -> bool:
+    try:
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+            answer = fcntl.ioctl(probe, _SIOCGIFFLAGS, struct.pack("16s24x", name.encode()))
+    except OSError:  # the interface has just gone
+        return False
+    return bool(struct.unpack_from("H", answer, 16)[0] & _LAN_FLAGS == _LAN_FLAGS)
+
+
+def _passing_addresses() -> set[IPv6Address]:
+    try:
+        rows = [line.split() for line in Path("/proc/self/net/if_inet6").read_text(errors="replace").splitlines()]
+    except OSError:  # the kernel has no IPv6
+        return set()
+    return {IPv6Address(int(row[0], 16)) for row in rows if int(row[4], 16) & _PASSING_FLAGS}
+
+
+def _addresses_on(adapter: ifaddr.Adapter) -> list[IPv4Interface | IPv6Interface]:
+    return [ip_interface((ip.ip if isinstance(ip.ip, str) else ip.ip[0], ip.network_prefix)) for ip in adapter.ips]
+
+
 def _interfaces(*, with_inner: bool) -> list[IPv4Interface | IPv6Interface]:
     return [
-        ip_interface((ip.ip if isinstance(ip.ip, str) else ip.ip[0], ip.network_prefix))
+        own
         for adapter in ifaddr.get_adapters()
         if with_inner or not adapter.nice_name.startswith(_INNER)
-        for ip in adapter.ips
+        for own in _addresses_on(adapter)
     ]
 
 
@@ -82,8 +143,9 @@ class Interfaces(NamedTuple):
     """
 
 
-def usable(listen_host: str) -> Interfaces:
-    """Choose the interfaces for multicast DNS: all of them, or the one that has `listen_host`.
+def usable(listen_host: str, *, is_dual_stack: bool = False) -> Interfaces:
+    """Choose the interfaces for multicast DNS: all of them, or the one that has `listen_host`. `is_dual_stack` is that
+    of `Settings`.
 
     Raises OSError if none carries multicast. That is tested here because zeroconf leaves a socket open when it fails.
     `InterfaceChoice.Default` is avoided because it fails without a default route.
@@ -94,6 +156,8 @@ def usable(listen_host: str) -> Interfaces:
         return Interfaces([listen_host], IPVersion.V6Only, [listen_host.partition("%")[0]])
     if listen_host not in ANY:
         return Interfaces(_joinable([listen_host]), IPVersion.V4Only, [listen_host])
+    if is_dual_stack and any(":" in host for host in published_hosts("::")):
+        return Interfaces(InterfaceChoice.All, IPVersion.All, published_hosts(listen_host, is_dual_stack=True))
     announced = _useful(own_addresses(with_v6=listen_host == "::", with_inner=False)) or ["127.0.0.1"]
     if listen_host == "::":
         return Interfaces(InterfaceChoice.All, IPVersion.All, announced)

@@ -317,6 +317,8 @@ class NodeChanged:
     replaces: NodeId | None = None
     """The old or dead node whose share this one takes over."""
     upload_bytes: int | None = None
+    lan_networks: tuple[str, ...] | None = None
+    """The subnets of this machine's LAN interfaces. They are not published."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,6 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from ralnode.api import READERS_SENTENCES, Address, LocalError, NodeId, Readers, RefusedError
+from ralnode.api.lan import lan_networks
 from ralnode.api.quantities import format_size
 from ralnode.blocks.capacity import fitting_capacity
 from ralnode.core import limits
@@ -163,7 +164,11 @@ class Admin:
         who may read.
         """
         readers = self._node.readers()
+        networks: tuple[str, ...] = ()
         while True:
+            if (current := await asyncio.to_thread(lan_networks)) != networks:
+                networks = current
+                await self._node.inbox.put(NodeChanged(lan_networks=networks))
             await asyncio.sleep(every_seconds)
             if self._node.readers() != readers:
                 readers = self._node.readers()

@@ -210,6 +210,9 @@ class Cluster:
                 effects += state.anti_entropy.push(result.body, event.asked, event.peer, now)
         except PeerError as error:
             state.log.add(now, "warning", f"{event.seen_at}: {error}")
+        for address in state.membership.answered(event.peer, event.asked, event.seen_at, now):
+            if address not in state.me.addresses:
+                state.sync_scheduler.probe(address, now.seconds)
         return effects
 
     def sync_failed(self, event: ev.SyncFailed, now: Instant) -> None:

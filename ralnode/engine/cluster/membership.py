@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from ralnode.api import Address, Instant, Liveness, Member, NodeId, NodeInfo, Peer
+from ralnode.engine.cluster.near_addresses import NearAddresses
 from ralnode.engine.cluster.node_records import NodeRecords
 
 LIVE: Final = (Liveness.ALIVE, Liveness.SUSPECT)
@@ -20,6 +21,7 @@ class Membership:
 
     def __init__(self, me: NodeId, node_records: NodeRecords) -> None:
         self.me = me
+        self.near = NearAddresses()
         self._node_records = node_records
         self._members: dict[NodeId, Member] = {}
         self._heard_at: dict[NodeId, float] = {}
@@ -39,6 +41,16 @@ class Membership:
         if member.liveness is not Liveness.DEAD:
             self._heard_at[member.id] = now.seconds
         return before.liveness if before else None
+
+    def answered(self, node: NodeId, asked: Peer, seen_at: Address, now: Instant) -> list[Address]:
+        """Note where a peer has answered an exchange. Return the addresses at which it may be nearer, to be tried."""
+        before = self.near.confirmed.get(node)
+        self.near.answered(node, asked, seen_at)
+        if self.near.confirmed.get(node) != before:
+            self._peers.pop(node, None)
+            self._live_peers = None
+        info = self._node_records.node_info(node)
+        return self.near.due_probes(node, info.addresses if info else (), now.seconds)
 
     def all(self) -> list[Member]:
         return list(self._members.values())
@@ -95,15 +107,15 @@ class Membership:
         return [peer for peer in map(self.peer, lost) if peer.addresses]
 
     def peer(self, node: NodeId) -> Peer:
-        """Return a node with all its known addresses, beginning with the one that gossip uses."""
+        """Return a node with all its known addresses: first the one on a shared LAN, then the one that gossip uses."""
         member, info = self._members.get(node), self._node_records.node_info(node)
         known = self._peers.get(node)
         if known is None or known[0] is not member or known[1] is not info:
-            known = self._peers[node] = (member, info, _peer(node, member, info))
+            known = self._peers[node] = (member, info, _peer(node, member, info, self.near.confirmed.get(node)))
         return known[2]
 
 
-def _peer(node: NodeId, member: Member | None, info: NodeInfo | None) -> Peer:
+def _peer(node: NodeId, member: Member | None, info: NodeInfo | None, near: Address | None) -> Peer:
     addresses = [Address(member.address.host, member.transport_port)] if member else []
     addresses += [address for address in (info.addresses if info else ()) if address not in addresses]
-    return Peer(node, tuple(addresses))
+    return Peer(node, tuple(dict.fromkeys([near, *addresses] if near else addresses)))

@@ -65,6 +65,8 @@ class SyncScheduler:
         self._roster = roster
         self._options = options
         self._rng = rng
+        self._probes: set[Address] = set()
+        """The addresses of live peers that are to be tried once, although the peers are reached already."""
         self._soon: dict[NodeId, float] = {}
         """The nodes that have announced a change, and when to ask them."""
         self._queue: list[tuple[float, NodeId]] = []
@@ -99,6 +101,11 @@ class SyncScheduler:
         spread = 0.0 if at_once else self._spread_seconds
         earliest = self._last.get(node, -_NEVER) + max(_GAP_SECONDS, spread)
         self._schedule(node, max(now_seconds, earliest) + spread * self._rng.random())
+
+    def probe(self, address: Address, now_seconds: float) -> None:
+        """Begin one exchange at this address of a live peer, to learn whether the peer answers there."""
+        self._probes.add(address)
+        self.hinted(address, now_seconds)
 
     def answered(self, asked: Peer, peer: NodeId, now_seconds: float) -> None:
         self._end_exchange(_key(asked))
@@ -158,7 +165,9 @@ class SyncScheduler:
 
     def _untried_hints(self, now_seconds: float) -> list[Peer]:
         reached = {address for peer in self._roster.live_peers() for address in peer.addresses}
-        return [Peer(None, (where,)) for where in self._hints.due(now_seconds) if where not in reached]
+        due = [where for where in self._hints.due(now_seconds) if where not in reached or where in self._probes]
+        self._probes.difference_update(due)
+        return [Peer(None, (where,)) for where in due]
 
     def _longest_untried(self, lost: Sequence[Peer]) -> list[Peer]:
         fewest, most = _REJOIN_AT_ONCE
