@@ -29,6 +29,7 @@ class MdnsDiscovery:
     def __init__(self, context: Context, options: MdnsOptions) -> None:
         self._identity = context.identity
         self._listen_host = context.settings.listen_host
+        self._is_dual_stack = context.settings.is_dual_stack
         self._log = context.log
         self._random = context.random
         self._options = options
@@ -79,7 +80,8 @@ class MdnsDiscovery:
     # --- announcing
 
     async def _open(self, port: int) -> None:
-        self._interfaces = usable(self._listen_host)
+        self._port = port
+        self._interfaces = usable(self._listen_host, is_dual_stack=self._is_dual_stack)
         self._announcement = service.describe(self._identity, port, self._interfaces.announced)
         self._zeroconf = AsyncZeroconf(interfaces=self._interfaces.spoken_on, ip_version=self._interfaces.ip_version)
         await self._zeroconf.zeroconf.async_wait_for_start()
@@ -92,7 +94,11 @@ class MdnsDiscovery:
         """Repeat the announcement, with new addresses if a cable was plugged in or a lease has changed."""
         if self._zeroconf is None:
             raise ZeroconfError("not started")
-        interfaces = usable(self._listen_host)
+        interfaces = usable(self._listen_host, is_dual_stack=self._is_dual_stack)
+        if interfaces.ip_version != self._interfaces.ip_version:  # zeroconf's sockets are made for their families
+            await self.stop()
+            await self._open(self._port)
+            return
         if interfaces != self._interfaces:
             self._log.info("mdns: this machine is now at %s", ", ".join(interfaces.announced))
             self._interfaces = interfaces

@@ -13,7 +13,9 @@ from typing import Final
 
 from zeroconf import ServiceBrowser, ServiceStateChange, Zeroconf
 
+from ralnode.api import Address
 from ralnode.api.checks import Finding
+from ralnode.api.lan import usable
 from ralnode.cli.text import clean, count
 from ralnode.identity.identity import NodeIdentity
 from ralnode_doctor.finding import Target, ok, warning
@@ -82,12 +84,13 @@ def listen(seconds: float = SECONDS) -> dict[str, tuple[bytes, str]]:
             names[name] = None
 
     found = {}
-    with Zeroconf() as zeroconf:
+    interfaces = usable("0.0.0.0", is_dual_stack=True)
+    with Zeroconf(interfaces.spoken_on, ip_version=interfaces.ip_version) as zeroconf:
         browser = ServiceBrowser(zeroconf, SERVICE_TYPE, handlers=[changed])
         time.sleep(seconds)
         browser.cancel()
         for name in list(names):
             if info := zeroconf.get_service_info(SERVICE_TYPE, name, timeout=_LOOKUP_MILLISECONDS):
-                where = f"{next(iter(info.parsed_scoped_addresses()), info.server)}:{info.port}"
+                where = str(Address(next(iter(info.parsed_scoped_addresses()), info.server or ""), info.port or 0))
                 found[name.removesuffix("." + SERVICE_TYPE)] = (info.properties.get(TAG_KEY) or b"", where)
     return found

@@ -30,6 +30,7 @@ from ralnode_doctor.finding import Target, bad, ok, warning
 
 DIALLED_MAX: Final = 12
 SECONDS: Final = 2.0
+_IPV6_REMEDY: Final = '; set [node] listen_host = "::" there if that machine is on another network, runs 0.2.0 or earlier, or has "0.0.0.0"'
 
 
 def check(target: Target) -> Iterator[Finding]:
@@ -104,6 +105,7 @@ def dial(address: Address, identity: NodeIdentity, online_ids: Set[str] | None, 
     None if no node runs here.
     """
     at = clean(str(address))
+    ipv6 = _IPV6_REMEDY if ":" in address.host else ""
     try:
         with (
             socket.create_connection(address, seconds) as connected,
@@ -119,10 +121,12 @@ def dial(address: Address, identity: NodeIdentity, online_ids: Set[str] | None, 
         remedy = "is that machine on? does its firewall let this TCP port through?"
         return warning("peers", f"no answer from {at}", remedy)
     except (ssl.SSLError, RalnodeError, ConnectionResetError) as error:
-        return warning("peers", f"{at} is not a ralnode node ({clean(str(error))})", "correct the address or port")
+        return warning(
+            "peers", f"{at} is not a ralnode node ({clean(str(error))})", f"correct the address or port{ipv6}"
+        )
     except (OSError, ValueError) as error:  # ValueError: what is written there is no host name
         reason = clean(getattr(error, "strerror", None) or str(error))
-        return warning("peers", f"{at} cannot be reached: {reason}", "start that node, or correct the address")
+        return warning("peers", f"{at} cannot be reached: {reason}", f"start that node, or correct the address{ipv6}")
     if online_ids is not None and node not in online_ids:
         remedy = "let UDP through between the two machines, both ways: the [node] gossip_port of each (9090)"
         return bad("peers", f"{at} is in this pool and answers on TCP, but not on UDP", remedy)

@@ -8,6 +8,8 @@ import socket
 from collections.abc import Iterator
 
 from ralnode.api.checks import Finding
+from ralnode.api.sockets import socket_for
+from ralnode.core.config.addresses import is_dual_stack
 from ralnode_doctor.finding import Target, bad, ok, warning
 
 
@@ -24,9 +26,10 @@ def check(target: Target) -> Iterator[Finding]:
                 yield warning("this machine", me.other_warning, remedy)
         return
     node = target.config.node
+    listen_host = "::" if is_dual_stack(node.listen_host) else node.listen_host
     wanted = (
-        (socket.SOCK_STREAM, node.listen_host, node.transport_port, "transport_port", "TCP, for the other nodes"),
-        (socket.SOCK_DGRAM, node.listen_host, node.gossip_port, "gossip_port", "UDP, for membership"),
+        (socket.SOCK_STREAM, listen_host, node.transport_port, "transport_port", "TCP, for the other nodes"),
+        (socket.SOCK_DGRAM, listen_host, node.gossip_port, "gossip_port", "UDP, for membership"),
         (socket.SOCK_STREAM, "127.0.0.1", node.page_port, "page_port", "TCP, for the status page"),
     )
     for kind, host, port, option, use in wanted:
@@ -39,9 +42,8 @@ def check(target: Target) -> Iterator[Finding]:
 
 def bind_error(kind: socket.SocketKind, host: str, port: int) -> str:
     """Return the reason why a port cannot be bound, or an empty string if it can."""
-    family = socket.AF_INET6 if ":" in host else socket.AF_INET
     try:
-        with socket.socket(family, kind) as probe:
+        with socket_for(host, kind) as probe:
             if kind == socket.SOCK_STREAM:
                 probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # as servers do, for TIME_WAIT
             probe.bind((host, port))

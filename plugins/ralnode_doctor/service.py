@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from ipaddress import ip_network
 
 from ralnode.api.checks import Finding
-from ralnode.api.lan import Ip, own_addresses
+from ralnode.api.lan import Ip, own_addresses, published_hosts
 from ralnode.core.process.address_filter import lift_command
 from ralnode.internal import units
 from ralnode.internal.layout import Layout
@@ -23,7 +23,10 @@ def check(target: Target) -> Iterator[Finding]:
     unit = layout.unit_of(config.path)
     if units.show(unit, "IPAddressDeny"):
         is_public = any(table.get("dht") == "public" for table in config.tables.get("gateway", {}).values())
-        addresses = own_addresses(with_v6=":" in config.node.listen_host, with_inner=False)
+        hosts = published_hosts(config.node.listen_host, is_dual_stack=not config.node.listen_host)
+        addresses = own_addresses(
+            with_v6=any(":" in host for host in (config.node.listen_host, *hosts)), with_inner=False
+        )
         yield judge_filter(unit, units.show(unit, "IPAddressAllow").split(), addresses, has_public_dht=is_public)
 
 

@@ -15,6 +15,7 @@ from typing import Any, Final
 from starlette.types import Scope
 
 from ralnode.api import GatewayStatus, NodeApi, NodeInfo
+from ralnode.api.sockets import unmapped
 from ralnode.dag import cid as cids
 from ralnode.dag.trustless import GatewayError
 from ralnode_gateway_ipfs.answer import Answer
@@ -91,7 +92,7 @@ class RoutingHandler:
         listens on them.
         """
         others = [address.host for address in me.addresses] if me.gateway_port else []
-        return _addresses([scope["server"][0], *others], self._listening().port)
+        return _addresses([unmapped(scope["server"][0]), *others], self._listening().port)
 
 
 def _addresses(hosts: Sequence[str], port: int) -> list[str]:

@@ -36,7 +36,7 @@ class IpfsGateway:
         return self._server.listening()
 
     def _host(self) -> str:
-        return self._context.settings.listen_host if self._context.node.readers() == "lan" else _LOOPBACK
+        return self._context.settings.dual_stack_host if self._context.node.readers() == "lan" else _LOOPBACK
 
 
 def check_options(options: IpfsOptions) -> None:

@@ -50,4 +50,4 @@ class WebdavGateway:
         return SignIn("WebDAV, for Finder, GNOME, KDE, Windows, phones, Kodi and rclone", fields)
 
     def _host(self) -> str:
-        return self._context.settings.listen_host if self._context.node.program_keys() else ""
+        return self._context.settings.dual_stack_host if self._context.node.program_keys() else ""

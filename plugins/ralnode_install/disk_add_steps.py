@@ -269,7 +269,7 @@ def _addresses(pool: _Pool) -> list[Address]:
     changes.
     """
     options = pool.main.options
-    host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(options.listen_host, options.listen_host)
+    host = {"": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}.get(options.listen_host, options.listen_host)
     return [*([Address(host, options.transport_port)] if options.transport_port else []), *pool.code.addresses]
 
 

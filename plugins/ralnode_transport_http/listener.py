@@ -12,7 +12,8 @@ from typing import Final
 
 from ralnode.api import Address, LocalError
 from ralnode.api.buckets import Buckets
-from ralnode.api.sockets import accept
+from ralnode.api.lan import is_outside_ipv6
+from ralnode.api.sockets import accept, unmapped
 from ralnode_transport_http import bounds
 from ralnode_transport_http.admission import Gate
 from ralnode_transport_http.connection import Connection, ServerState
@@ -31,13 +32,21 @@ class Listener:
         self._handshakes = Gate(bounds.HANDSHAKES_MAX, bounds.HANDSHAKES_PER_ADDRESS_MAX)
         self._tasks: set[asyncio.Task[None]] = set()
         self._socket: socket.socket | None = None
+        self._is_lan_only = False
         self.port = 0
 
-    def bind(self, host: str, port: int) -> None:
-        """Open the listening socket. Raise LocalError if the address is taken or does not belong to this machine."""
+    def bind(self, host: str, port: int, *, is_lan_only: bool = False) -> None:
+        """Open the listening socket. Raise LocalError if the address is taken or does not belong to this machine.
+
+        `is_lan_only` turns away IPv6 clients from beyond the LAN.
+        """
+        self._is_lan_only = is_lan_only
         try:
             self._socket = socket.create_server(
-                (host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET, backlog=128
+                (host, port),
+                family=socket.AF_INET6 if ":" in host else socket.AF_INET,
+                backlog=128,
+                dualstack_ipv6=host == "::" and socket.has_dualstack_ipv6(),
             )
         except OSError as error:
             raise LocalError(
@@ -60,8 +69,9 @@ class Listener:
                 self._server.log.warning("cannot accept connections for now: %s", error.strerror)
                 await asyncio.sleep(_RETRY_SECONDS)
                 continue
-            if self._admit(where[0]):
-                task = loop.create_task(self._handshake(accepted, where[0]))
+            host = unmapped(where[0])
+            if not (self._is_lan_only and is_outside_ipv6(host)) and self._admit(host):
+                task = loop.create_task(self._handshake(accepted, host))
                 self._tasks.add(task)
                 task.add_done_callback(self._tasks.discard)
             else:

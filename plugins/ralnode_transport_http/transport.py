@@ -82,7 +82,8 @@ class HttpTransport:
             answering=routes.answering,
         )
         listener = Listener(state, context.identity.server_tls(), options)
-        listener.bind(context.settings.listen_host, context.settings.transport_port)
+        settings = context.settings
+        listener.bind(settings.dual_stack_host, settings.transport_port, is_lan_only=settings.is_dual_stack)
         self._listener = listener
         self._accepting = asyncio.create_task(listener.accept_all())
         self._control = ThreadPoolExecutor(bounds.CONTROL_THREADS, "ralnode-ask")

@@ -16,6 +16,7 @@ from typing import Any
 
 from ralnode.api import ConfigError, Context, LocalError, RalnodeError, UnavailableError, UsageError
 from ralnode.api.certificate import Certificate
+from ralnode.api.lan import is_outside_ipv6
 from ralnode.api.peer_text import is_ip
 from ralnode.api.serve import AsgiServer, BoundedBodyProtocol, Limits, bind_port
 from ralnode_ui_web.accounts import ROLES, Accounts
@@ -32,14 +33,25 @@ certificate.
 """
 
 
+class _LanProtocol(BoundedBodyProtocol):
+    """The page's protocol when the owner has chosen no address. It disconnects IPv6 clients from beyond the LAN."""
+
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
+        super().connection_made(transport)
+        if is_outside_ipv6((transport.get_extra_info("peername") or ("",))[0]):
+            transport.abort()
+
+
 class Listener:
     """The page's HTTP server and its socket. Call `open`, then `move` any number of times, then `close`."""
 
-    def __init__(self, app: Any) -> None:
+    def __init__(self, app: Any, *, is_lan_only: bool = False) -> None:
         self.host = ""
         self.port = 0
         self._tls: ssl.SSLContext | None = None
-        self._server = AsgiServer(app, Limits(CONNECTIONS_MAX, CLOSE_SECONDS), BoundedBodyProtocol)
+        self._server = AsgiServer(
+            app, Limits(CONNECTIONS_MAX, CLOSE_SECONDS), _LanProtocol if is_lan_only else BoundedBodyProtocol
+        )
 
     async def open(self, host: str, port: int, tls: ssl.SSLContext | None = None) -> None:
         """Start listening. Raises LocalError if the port cannot be used."""
@@ -83,7 +95,9 @@ class WebUi:
             options.hosts, socket.gethostname(), lambda: self._certificate.names if self._certificate else ()
         )
         self._site = Site(context.node, options, self._auth, self._hosts, self._password_changed)
-        self._listener = Listener(self._site.app)
+        self._listener = Listener(
+            self._site.app, is_lan_only=context.settings.is_dual_stack and not options.listen_host
+        )
         self._certificate: Certificate | None = (
             Certificate(options.tls_certificate, options.tls_key, "the status page", context.log)
             if options.tls_certificate
@@ -175,7 +189,7 @@ class WebUi:
         # it.
         is_unguarded = self._options.view_without_sign_in == "always"
         may_leave = self._accounts.has_own_password if is_unguarded else bool(self._accounts.roles)
-        return self._context.settings.listen_host if may_leave else _LOOPBACK
+        return self._context.settings.dual_stack_host if may_leave else _LOOPBACK
 
     def _shown_host(self) -> str:
         """Return the host for the page's URL. If the page listens on all addresses, choose one that other machines can

@@ -15,6 +15,7 @@ from starlette.datastructures import Headers
 from starlette.requests import HTTPConnection
 from starlette.types import Scope
 
+from ralnode.api.sockets import unmapped
 from ralnode_ui_web.accounts import Accounts
 from ralnode_ui_web.bounds import FLASHES_MAX
 from ralnode_ui_web.options import WebOptions
@@ -88,7 +89,7 @@ class Authenticator:
     def recognise(self, scope: Scope) -> Visitor | None:
         """Return the visitor who sent a request, or None if it carries an unknown or expired token."""
         headers = Headers(scope=scope)
-        address = (scope.get("client") or ("", 0))[0]
+        address = unmapped((scope.get("client") or ("", 0))[0])
         is_local = _is_loopback(address) and not any(name in headers for name in _FORWARDED)
         needs_password = not self.accounts.roles
         scheme, _, secret = headers.get("authorization", "").partition(" ")

@@ -21,6 +21,7 @@ from uvicorn.server import ServerState
 
 from ralnode.api.errors import LocalError
 from ralnode.api.httpconditions import http_date
+from ralnode.api.sockets import socket_for, unmapped
 
 HEAD_BYTES_MAX: Final = 16 * 1024
 HEAD_SECONDS_MAX: Final = 10.0
@@ -281,7 +282,7 @@ def bind_port(host: str, port: int, what: str, cure: str) -> socket.socket:
     """Bind a TCP socket for `AsgiServer.listen`. Raises LocalError, naming the listener `what` and the remedy
     `cure`.
     """
-    listener = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
+    listener = socket_for(host)
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     try:
         listener.bind((host, port))
@@ -330,7 +331,7 @@ def client_of(address: str) -> str:
     127.0.0.1, ::1 and Unix sockets give an empty key and so have no limit, because many users or a proxy may be behind
     them.
     """
-    return "" if address in ("", "127.0.0.1", "::1") else group_of(address)
+    return "" if unmapped(address) in ("", "127.0.0.1", "::1") else group_of(address)
 
 
 def group_of(address: str) -> str:

@@ -225,7 +225,7 @@ async def _open_network(node: Node, stack: AsyncExitStack) -> None:
     """
     node.exchanges = PeerExchanges(node.transport, node.inbox, node.tasks)
     _on_close(stack, "the gossip socket", node.udp.close, limits.TASKS_STOP_SECONDS)
-    await node.udp.open(node.settings.listen_host, node.settings.gossip_port)
+    await node.udp.open(node.settings.dual_stack_host, node.settings.gossip_port)
     _on_close(stack, "the running tasks", node.tasks.close, limits.TASKS_STOP_SECONDS)
     _on_close(stack, "the core", node.core_tasks.close, limits.TASKS_STOP_SECONDS)
     _on_close(stack, "the transport", node.transport.stop, limits.TRANSPORT_STOP_SECONDS)

@@ -217,7 +217,8 @@ class Node:
 
     def addresses(self) -> tuple[Address, ...]:
         """Return the addresses at which peers should dial this node's transport."""
-        return addresses_of(self.settings.listen_host, self.transport.port, self.config.node.announce)
+        settings, announced = self.settings, self.config.node.announce
+        return addresses_of(settings.listen_host, self.transport.port, announced, is_dual_stack=settings.is_dual_stack)
 
     def check_clock(self) -> None:
         """Raise RefusedError while this machine's clock is wrong, since no peer would accept a change made here."""

@@ -69,6 +69,15 @@ class Settings:
     """The configured identifier of this machine; empty for the default."""
     disk_timeout_seconds: float = DISK_TIMEOUT_SECONDS
     """A disk that leaves one operation unanswered for this long counts as failed until it answers."""
+    is_dual_stack: bool = False
+    """Whether the owner has set no `listen_host` and the kernel has IPv6. A listener may then bind `dual_stack_host`, if it
+    turns away the clients for which `ralnode.api.lan.is_outside_ipv6` holds.
+    """
+
+    @property
+    def dual_stack_host(self) -> str:
+        """`::` if `is_dual_stack`, and otherwise `listen_host`."""
+        return "::" if self.is_dual_stack else self.listen_host
 
 
 def _discard(_line: str) -> None:

@@ -10,12 +10,15 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from ralnode.api import Address, Gateway, GatewayStatus, Listening
-from ralnode.api.lan import ANY, own_addresses
+from ralnode.api.lan import ANY, published_hosts
+from ralnode.api.sockets import socket_for
 from ralnode.core.limits import ADDRESSES_MAX
 from ralnode.core.plugins.construction import Named
 
 
-def addresses_of(listen_host: str, port: int, announced: Sequence[Address] = ()) -> tuple[Address, ...]:
+def addresses_of(
+    listen_host: str, port: int, announced: Sequence[Address] = (), *, is_dual_stack: bool = False
+) -> tuple[Address, ...]:
     """Return the addresses to publish for the transport: first those of `[node] announce`, then those on which it
     listens.
 
@@ -25,17 +28,21 @@ def addresses_of(listen_host: str, port: int, announced: Sequence[Address] = ())
     if listen_host not in ANY:
         found = [listen_host]
     else:
-        found = _reachable_hosts(with_v6=listen_host == "::") or ["127.0.0.1"]
+        found = published_hosts(listen_host, is_dual_stack=is_dual_stack) or ["127.0.0.1"]
     listed = [*announced, *(Address(host, port) for host in found)]
     return tuple(dict.fromkeys(Address(*each) for each in listed))[:ADDRESSES_MAX]
 
 
-def _reachable_hosts(*, with_v6: bool) -> list[str]:
-    """List this machine's IP addresses, IPv4 first. Leave out those that are useless to other machines, such as
-    link-local ones.
-    """
-    found = own_addresses(with_v6=with_v6, with_inner=False)
-    return [str(ip) for ip in found if not (ip.is_loopback or ip.is_link_local or ip.is_unspecified or ip.is_multicast)]
+def is_dual_stack(listen_host: str) -> bool:
+    """Tell whether `[node] listen_host` leaves the choice to the node, and the kernel lets it listen on both families."""
+    if listen_host:
+        return False
+    try:
+        with socket_for("::") as probe:
+            probe.bind(("::", 0))
+    except OSError:
+        return False
+    return True
 
 
 def gateways_of(gateways: Sequence[Named[Gateway]], addresses: Sequence[Address]) -> tuple[GatewayStatus, ...]:

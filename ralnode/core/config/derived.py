@@ -10,6 +10,7 @@ from pathlib import Path
 
 from ralnode import __version__
 from ralnode.api import Address, NodeId, NodeInfo, Planner, Settings
+from ralnode.core.config.addresses import is_dual_stack
 from ralnode.core.config.host import boot_id, default_host
 from ralnode.core.config.schema import NodeOptions
 from ralnode.dag import cid
@@ -27,7 +28,8 @@ def settings_of(node: NodeOptions, data_dir: Path, capacity_bytes: int, invited_
         group=node.group,
         zone=node.zone,
         data_dir=data_dir,
-        listen_host=node.listen_host,
+        listen_host=node.listen_host or "0.0.0.0",
+        is_dual_stack=is_dual_stack(node.listen_host),
         transport_port=node.transport_port,
         gossip_port=node.gossip_port,
         page_port=node.page_port,

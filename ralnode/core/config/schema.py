@@ -58,7 +58,8 @@ class NodeOptions:
     data_dir: Path | None = None
     sources_dir: Path | None = None
     """A folder to watch. Its files are added to the pool as linked blocks."""
-    listen_host: str = "0.0.0.0"
+    listen_host: str = ""
+    """The address to listen on. The default is every address, with IPv6 only for clients on the LAN."""
     announce: tuple[KnownPeer, ...] = ()
     """Addresses to publish to peers that cannot find the right one themselves, as behind NAT."""
     transport_port: int = TRANSPORT_PORT

@@ -8,10 +8,12 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import socket
+from contextlib import ExitStack
 from typing import cast
 
 from ralnode.api import Address, LocalError, SendDatagram
 from ralnode.api.limits import DATAGRAM_BYTES_MAX
+from ralnode.api.sockets import socket_for, unmapped
 from ralnode.core.limits import DATAGRAMS_PER_SOCKET_BYTES
 from ralnode.core.loop.inbox import Inbox
 from ralnode.engine.events import DatagramReceived
@@ -29,6 +31,7 @@ class UdpEndpoint(asyncio.DatagramProtocol):
         self.oversize_count = 0
         self.send_error_count = 0
         self._inbox = inbox
+        self._is_dual_stack = False
         self._transport: asyncio.DatagramTransport | None = None
         self._ended: asyncio.Future[None] | None = None
 
@@ -36,8 +39,13 @@ class UdpEndpoint(asyncio.DatagramProtocol):
         """Bind the socket. Raise LocalError if the port is taken or the address does not belong to this machine."""
         loop = asyncio.get_running_loop()
         self._ended = loop.create_future()
+        self._is_dual_stack = host == "::"
         try:
-            await loop.create_datagram_endpoint(lambda: self, local_addr=(host, port))
+            with ExitStack() as on_failure:
+                bound = on_failure.enter_context(socket_for(host, socket.SOCK_DGRAM))
+                bound.bind(socket.getaddrinfo(host or "0.0.0.0", port, bound.family, bound.type)[0][4])
+                await loop.create_datagram_endpoint(lambda: self, sock=bound)
+                on_failure.pop_all()
         except OSError as error:
             raise LocalError(
                 f"cannot listen for gossip on UDP {Address(host, port)}: {error.strerror or error}. "
@@ -57,8 +65,11 @@ class UdpEndpoint(asyncio.DatagramProtocol):
         if self._transport is None or self._transport.is_closing() or not _is_ip(effect.address.host):
             self.send_error_count += 1
             return
+        host, port = effect.address
         try:
-            self._transport.sendto(effect.data, (effect.address.host, effect.address.port))
+            self._transport.sendto(
+                effect.data, (f"::ffff:{host}" if self._is_dual_stack and ":" not in host else host, port)
+            )
             self.sent_count += 1
         except (OSError, ValueError):  # no route, or the wrong address family: the datagram counts as lost
             self.send_error_count += 1
@@ -83,7 +94,7 @@ class UdpEndpoint(asyncio.DatagramProtocol):
         if len(data) > DATAGRAM_BYTES_MAX:
             self.oversize_count += 1
             return
-        self._inbox.offer(DatagramReceived(bytes(data), Address(addr[0], addr[1])))
+        self._inbox.offer(DatagramReceived(bytes(data), Address(unmapped(addr[0]), addr[1])))
 
     def error_received(self, exc: Exception) -> None:
         """Count an ICMP error for an earlier datagram, such as a closed port. Gossip detects dead peers by itself."""

@@ -3,7 +3,7 @@
 import ifaddr
 import pytest
 
-from ralnode.api import Address
+from ralnode.api import Address, lan
 from ralnode.core.config import addresses as module
 from ralnode.core.config.addresses import addresses_of
 
@@ -24,6 +24,7 @@ ADAPTERS = [
 @pytest.fixture(autouse=True)
 def _machine(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ifaddr, "get_adapters", lambda: ADAPTERS)
+    monkeypatch.setattr(lan, "_is_ethernet", lambda name: name not in ("lo", "wg0"))
 
 
 CASES = [
@@ -38,6 +39,21 @@ CASES = [
 @pytest.mark.parametrize(("listen", "hosts"), CASES)
 def test_what_peers_can_reach_is_reported(listen: str, hosts: list[str]) -> None:
     assert addresses_of(listen, 10) == tuple(Address(host, 10) for host in hosts)
+
+
+@pytest.mark.parametrize(
+    ("on_lan", "hosts"),
+    [
+        (["192.168.1.7", "fd00::7"], ["192.168.1.7", "10.8.0.7", "100.64.0.7"]),
+        (["2001:db8::7", "fe80::7"], ["2001:db8::7", "10.8.0.7", "100.64.0.7"]),
+    ],
+)
+def test_the_lan_comes_before_a_vpn_and_ipv6_is_published_only_where_it_is_needed(
+    monkeypatch: pytest.MonkeyPatch, on_lan: list[str], hosts: list[str]
+) -> None:
+    adapters = [adapter("wg0", "10.8.0.7"), adapter("vpn", "100.64.0.7"), adapter("eth0", *on_lan)]
+    monkeypatch.setattr(ifaddr, "get_adapters", lambda: adapters)
+    assert [address.host for address in addresses_of("0.0.0.0", 10, is_dual_stack=True)] == hosts
 
 
 def test_announced_addresses_come_first() -> None:
