@@ -10,12 +10,21 @@ from typing import Final
 
 from ralnode.api import ConfigError, Context, GatewayStatus
 from ralnode.api.lanserver import LanServer
-from ralnode.api.serve import AsgiServer, Limits
+from ralnode.api.serve import AsgiServer, BoundedBodyProtocol, BoundedProtocol, Limits
 from ralnode_gateway_ipfs.app import App
 from ralnode_gateway_ipfs.options import IpfsOptions
 
 _LOOPBACK: Final = "127.0.0.1"
 CLOSE_SECONDS: Final = 1.0
+
+
+class GatewayProtocol(BoundedBodyProtocol):
+    """A connection with the limits of `BoundedProtocol` that sends a head and its block in one write, so that the
+    client wakes once.
+    """
+
+    takes_bodies = False
+    taking_seconds = BoundedProtocol.taking_seconds
 
 
 class IpfsGateway:
@@ -24,7 +33,8 @@ class IpfsGateway:
     def __init__(self, context: Context, options: IpfsOptions) -> None:
         check_options(options)
         self._context = context
-        server = AsgiServer(App(context, options, self.listening), Limits(options.connections_max, CLOSE_SECONDS))
+        limits = Limits(options.connections_max, CLOSE_SECONDS)
+        server = AsgiServer(App(context, options, self.listening), limits, GatewayProtocol)
         self._server = LanServer("ipfs", options, server, self._host, context.log)
         self.start, self.wait, self.stop = self._server.start, self._server.wait, self._server.stop
 

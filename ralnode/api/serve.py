@@ -31,7 +31,7 @@ BACKLOG: Final = 2048
 """The most clients that wait to be accepted while the node is busy. They take only kernel memory."""
 _TOO_LARGE: Final = b"HTTP/1.1 431 Request Header Fields Too Large\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
 _JOINED_BYTES_MAX: Final = 64 * 1024
-"""The largest body to send in one write with its head. Copying more takes longer than a second write."""
+"""The largest body that is copied behind its head. A larger one is sent with it from its own buffer."""
 _CLOSING_SECONDS: Final = 0.01
 """The interval between checks for open connections while a server closes."""
 
@@ -81,6 +81,9 @@ class _HeadJoiner:
         elif self._head and len(data) <= _JOINED_BYTES_MAX:
             self._head += data
             self.flush()
+        elif self._head and not self._transport.is_closing():
+            head, self._head = self._head, b""
+            self._transport.writelines([head, data])
         else:
             self.flush()
             self._transport.write(data)

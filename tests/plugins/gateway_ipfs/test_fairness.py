@@ -7,13 +7,14 @@ import socket
 import pytest
 from certificates import make_certificate
 
-from ralnode.api.serve import CONNECTIONS_PER_CLIENT_MAX, BoundedProtocol
+from ralnode.api.serve import CONNECTIONS_PER_CLIENT_MAX
 from ralnode.dag import cid as cids
 from ralnode.dag import pb, unixfs
 from ralnode.dag.pb import Link
 from ralnode_gateway_ipfs import request_limiter
 from ralnode_gateway_ipfs.options import IpfsOptions
 from ralnode_gateway_ipfs.request_limiter import RequestLimiter
+from ralnode_gateway_ipfs.server import GatewayProtocol
 
 
 @pytest.fixture
@@ -33,7 +34,7 @@ class TestWhoTakesNothing:
         return IpfsOptions(port=0, requests_max=1)
 
     async def test_loses_its_answer_and_the_next_has_its_turn(self, client, film, monkeypatch) -> None:
-        monkeypatch.setattr(BoundedProtocol, "taking_seconds", 0.2)
+        monkeypatch.setattr(GatewayProtocol, "taking_seconds", 0.2)
         with socket.create_connection(("127.0.0.1", client.port)) as lazy:
             lazy.sendall(f"GET {film} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
             assert await asyncio.to_thread(lazy.recv, 12) == b"HTTP/1.1 200"
