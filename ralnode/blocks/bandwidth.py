@@ -20,6 +20,8 @@ from ralnode.api.quantities import format_size
 
 _PORTION_SECONDS: Final = 0.25
 """One request asks for as much as the limit allows in this time, and for at least one block."""
+_BURST_SECONDS: Final = 0.75
+"""The time by which pushes, which do not wait for the limit, may get ahead of it."""
 _SILENCE_SECONDS_MAX: Final = 25.0
 """The longest pause between two blocks of a stream. Receivers of every release give up after 30 s."""
 _STREAMS_MAX: Final = 16
@@ -43,7 +45,7 @@ class Pacer:
         clock: Callable[[], float] = time.monotonic,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
     ) -> None:
-        self._bytes_per_second = bytes_per_second
+        self.bytes_per_second = bytes_per_second
         self._clock = clock
         self._sleep = sleep
         self._free_at = self._paused_until = float("-inf")
@@ -55,17 +57,28 @@ class Pacer:
     async def take(self, size_bytes: int) -> None:
         """Account for a transfer of this size, and wait until the rate allows it to begin."""
         now = self._clock()
-        turn_at = max(self._free_at, now - _PORTION_SECONDS)  # a timer that was late costs no bandwidth
-        self._free_at = turn_at + size_bytes / self._bytes_per_second
-        if turn_at > now:
+        if (turn_at := self.charge(size_bytes)) > now:
             self._paused_until = turn_at
             await self._sleep(turn_at - now)
+
+    def allows_now(self, size_bytes: int) -> bool:
+        """Tell whether a transfer of this size may begin at once, as a short burst that later transfers pay for."""
+        return self._next_turn_at() + size_bytes / self.bytes_per_second <= self._clock() + _BURST_SECONDS
+
+    def charge(self, size_bytes: int) -> float:
+        """Account for a transfer of this size, and return the time at which the rate allows it to begin."""
+        turn_at = self._next_turn_at()
+        self._free_at = turn_at + size_bytes / self.bytes_per_second
+        return turn_at
+
+    def _next_turn_at(self) -> float:
+        return max(self._free_at, self._clock() - _PORTION_SECONDS)  # a timer that was late costs no bandwidth
 
     def correct(self, more_bytes: int) -> None:
         """Account for the difference between the bytes that arrived and those given to `take`. It is negative if fewer
         arrived.
         """
-        self._free_at += more_bytes / self._bytes_per_second
+        self._free_at += more_bytes / self.bytes_per_second
 
 
 class BandwidthLimit:
@@ -75,13 +88,13 @@ class BandwidthLimit:
 
     def __init__(self, bytes_per_second: int, make_pacer: Callable[[int], Pacer] = Pacer) -> None:
         self._bytes_per_second = bytes_per_second
-        self._receiving, self._sending = make_pacer(bytes_per_second), make_pacer(bytes_per_second)
+        self.receiving, self.sending = make_pacer(bytes_per_second), make_pacer(bytes_per_second)
         self._streams_left = min(_STREAMS_MAX, int(bytes_per_second * _SILENCE_SECONDS_MAX / BLOCK_BYTES_MAX))
 
     @property
     def status_text(self) -> str:
         """Return a sentence for the status, or an empty string unless the limit is slowing replication now."""
-        if not (self._receiving.is_slowing or self._sending.is_slowing):
+        if not (self.receiving.is_slowing or self.sending.is_slowing):
             return ""
         return f"This machine limits copying to {format_size(self._bytes_per_second)}/s."
 
@@ -91,7 +104,7 @@ class BandwidthLimit:
         """
         received, sent = measured
         rate = self._bytes_per_second
-        return rate if self._receiving.is_slowing else received, rate if self._sending.is_slowing else sent
+        return rate if self.receiving.is_slowing else received, rate if self.sending.is_slowing else sent
 
     async def receive(self, fetch: Callable[[Keys], Batches], keys: Keys, size_bytes: int) -> Batches:
         """Fetch these blocks in several paced requests, and yield the batches. `size_bytes` is their total size."""
@@ -101,13 +114,13 @@ class BandwidthLimit:
             portion = keys[at : at + count]
             expected_bytes, came_bytes = len(portion) * block_bytes, 0
             try:
-                await self._receiving.take(expected_bytes)
+                await self.receiving.take(expected_bytes)
                 async with aclosing(fetch(portion)) as batches:
                     async for batch in batches:
                         came_bytes += sum(len(block.data) for block in batch)
                         yield batch
             finally:
-                self._receiving.correct(came_bytes - expected_bytes)
+                self.receiving.correct(came_bytes - expected_bytes)
 
     async def send(self, storage: Storage, keys: Keys) -> Batches:
         """Yield the stored blocks among `keys`, one at a time and paced. Raise UnavailableError at once if too many
@@ -122,7 +135,7 @@ class BandwidthLimit:
                 read = zip(part, await storage.get_many(part), strict=True)
                 blocks = [Block(key, data) for key, data in read if data is not None]
                 for block in blocks:
-                    await self._sending.take(len(block.data))
+                    await self.sending.take(len(block.data))
                     yield [block]
                 largest_bytes = max((len(block.data) for block in blocks), default=MIB)
                 at, count = at + count, max(1, min(_READ_BLOCKS_MAX, MIB // max(1, largest_bytes)))

@@ -102,6 +102,7 @@ class Engine(PoolView):
             ev.BlocksListed: self._contents.blocks_listed,
             ev.BlocksStored: self._replicator.blocks_stored,
             ev.BlocksKept: self._replicator.blocks_kept,
+            ev.BlocksPushed: self._replicator.blocks_pushed,
             ev.BlocksGone: self._replicator.blocks_gone,
             ev.BlocksRecovered: self._replicator.blocks_recovered,
             ev.EvictedFound: self._replicator.evicted_found,

@@ -238,6 +238,13 @@ class BlocksKept:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
+class BlocksPushed:
+    """A peer's push has made replicas of these blocks, which a known content has. `keys` are ascending."""
+
+    keys: Keys
+
+
+@dataclass(frozen=True, slots=True, eq=False)
 class BlocksGone:
     """The store has lost these blocks: they were damaged or deleted, or their linked file has changed."""
 
@@ -380,6 +387,7 @@ Event: TypeAlias = (
     | BlocksListed
     | BlocksStored
     | BlocksKept
+    | BlocksPushed
     | BlocksGone
     | BlocksRecovered
     | EvictedFound

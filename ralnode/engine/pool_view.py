@@ -45,6 +45,7 @@ class PoolView:
         self.damage = state.damage
         self.liveness = state.membership.liveness
         self.live = state.membership.live
+        self.live_others = state.membership.live_others
         self.peer = state.membership.peer
         self.features_of = state.node_records.features_of
         self.ever_met = state.node_records.known
@@ -80,6 +81,11 @@ class PoolView:
     def active_plan(self) -> ActivePlan | None:
         """The plan in force with its inputs, or None before the first plan."""
         return self._state.planning.active_plan
+
+    @property
+    def given_nodes(self) -> frozenset[NodeId]:
+        """The nodes to which the active plan gives blocks."""
+        return self._state.planning.given
 
     @property
     def plan_moves(self) -> Sequence[Moves]:

@@ -13,6 +13,7 @@ import sqlite3
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
@@ -34,6 +35,7 @@ from ralnode.namespace.model.retention import QuotaExcessError
 from ralnode.namespace.model.rows import AHEAD_MS_MAX, DAY_MS, NEVER, Kind, Writer, node_of
 from ralnode.namespace.model.table import FILE, Table
 from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.sync.bounded_delta import bounded_delta
 from ralnode.namespace.sync.delta_spool import DeltaSpool
 from ralnode.namespace.sync.merge import frames_for, merge, merge_full_state, read_delta
 from ralnode.namespace.sync.merge_overflow import MergeOverflow
@@ -329,6 +331,17 @@ class NamespaceStore:
         frames: list[bytes] = []
         self.write_delta(vector, self.table, frames.append)
         return b"".join(frames)
+
+    def small_delta(self, vector: Mapping[Writer, int]) -> bytes | None:
+        """Return the delta for a peer if it is small and quick to make, or else None. It is empty if the peer lacks
+        nothing. Raises what `write_delta` does.
+        """
+        if vector.get(self._writer, 0) > max(self._number_at_start, self._sent_number):
+            with self._transaction():
+                self._renumber_if_rolled_back(vector)
+        if not repair_state.ahead_of(self.table.version_vector(), vector):
+            return b""
+        return bounded_delta(self.table, partial(self.write_delta, vector, self.table))
 
     def check_peer_vector(self, vector: Mapping[Writer, int]) -> NamesChanged | None:
         """Examine a requesting peer's version vector. Call this before `write_delta`.

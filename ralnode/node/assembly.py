@@ -63,6 +63,11 @@ from ralnode.files.ingest.model import Added
 from ralnode.files.ingest.previous_adds import PreviousAdds
 from ralnode.files.ingest.resume import forget_stale_checkpoints
 from ralnode.files.ingest.staging import StagingArea
+from ralnode.files.push.leases import Leases
+from ralnode.files.push.pusher import Pusher
+from ralnode.files.push.receiver import PushReceiver
+from ralnode.files.push.recipients import Recipients
+from ralnode.files.push.targets import Targets
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.browser import Browser
 from ralnode.files.tree.keys import ProgramKeys
@@ -325,13 +330,14 @@ def open_files(node: Node, stack: AsyncExitStack) -> None:
     node.finder = BlockFinder(
         node.storage, node.transport, engine, node.folders, node.holder_ranking, small_blocks=small_blocks
     )
-    node.namespace = NamespaceAccess(database, engine, node.finder, clock, node.check_clock)
+    _open_pushes(node, stack)
+    node.namespace = NamespaceAccess(database, engine, node.finder, clock, node.check_clock, node.pusher)
     node.program_keys = ProgramKeys(node.identity, engine, node.namespace)
     node.trash = Trash(database, engine, clock, lambda wanted: node.writes.copies.with_enough_replicas(wanted))  # noqa: PLW0108 - `writes` is built below
     node.policies = PathPolicies(node.namespace, engine, clock, default_copies, node.admin.require_feature)
     node.writes = WritePath(
         storage=node.storage, index=node.dag, engine=engine, namespace_db=database, finder=node.finder,
-        guard=node.gc_guard, trash=node.trash,
+        guard=node.gc_guard, trash=node.trash, pusher=node.pusher,
         destinations=Destinations(database, default_copies, node.policies.prepare),
         log_event=partial(node.log_event, "info"),
     )  # fmt: skip
@@ -350,6 +356,29 @@ def open_files(node: Node, stack: AsyncExitStack) -> None:
     stack.callback(node.ingest.close)
     stack.callback(node.staging.close)
     _on_close(stack, "the verification", node.verify_job.close, limits.TASKS_STOP_SECONDS)
+
+
+def _open_pushes(node: Node, stack: AsyncExitStack) -> None:
+    """Build both ends of the pushes between writers and their peers. They reach `node.writes` only once it exists."""
+    targets = Targets(node.engine, node.planner)
+    stack.callback(targets.close)
+    node.pusher = Pusher(
+        engine=node.engine, storage=node.storage, namespace_db=node.namespace_db, targets=targets,
+        recipients=Recipients(node.peer_calls, node.bandwidth),
+        wait_seconds=node.config.node.second_copy_wait_seconds,
+        is_overcommitted=lambda: node.writes.admission.is_overcommitted(),  # noqa: PLW0108
+    )  # fmt: skip
+    node.leases = Leases(
+        node.storage, node.gc_guard, node.engine,
+        emit=lambda event: node.core_loop.turn([event]),
+        discard=lambda keys: node.writes.committer.discard(keys),  # noqa: PLW0108
+    )  # fmt: skip
+    receiver = PushReceiver(
+        storage=node.storage, engine=node.engine, namespace_db=node.namespace_db, leases=node.leases,
+        limit=node.bandwidth, fault_boundary=node.fault_boundary,
+    )  # fmt: skip
+    receiver.register(node.peer_calls)
+    _on_close(stack, "the pushes of peers", receiver.close, limits.TASKS_STOP_SECONDS)
 
 
 async def _start_engine(node: Node, names: NamespaceStore, repairs: Sequence[str]) -> bool:
@@ -421,6 +450,7 @@ def _start_tasks(node: Node, *, is_loading: bool) -> None:
         "repair of names": node.names_guard.repair_when_damaged(),
         "comparison of names": node.names_guard.compare_after_starts(),
         "small files": node.writes.group_commit.run(),
+        "pushed blocks": node.leases.run(),
         "trash": node.trash.run(),
     }
     for name, work in essential.items():

@@ -70,6 +70,8 @@ from ralnode.files.ingest.ingest import Ingest
 from ralnode.files.ingest.model import Added
 from ralnode.files.ingest.publish import publish
 from ralnode.files.ingest.staging import StagingArea
+from ralnode.files.push.leases import Leases
+from ralnode.files.push.pusher import Pusher
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.keys import ProgramKeys
 from ralnode.files.tree.node_tree import NodeTree
@@ -148,6 +150,8 @@ class Node:
     peer_reads: PeerReads
 
     # From `assembly.open_files`.
+    pusher: Pusher
+    leases: Leases
     writes: WritePath
     trash: Trash
     policies: PathPolicies

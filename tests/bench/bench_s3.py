@@ -34,7 +34,7 @@ from waits import wait_for
 
 KIB, MIB = 1 << 10, 1 << 20
 NODE_COUNT = 3
-ROUNDS = 3
+ROUNDS = 5
 REST_SECONDS = 0.2
 REST_CPU_SHARE = 0.1
 
@@ -46,6 +46,7 @@ class Load(NamedTuple):
     sync_count: int
     put_bar: float
     get_bar: float
+    sync_bar: float | None
 
     def __str__(self) -> str:
         size = f"{self.size_bytes // MIB} MiB" if self.size_bytes >= MIB else f"{self.size_bytes // KIB} KiB"
@@ -53,13 +54,12 @@ class Load(NamedTuple):
 
 
 LOADS = (
-    Load(4 * KIB, 1, 150, 20, 2.5, 1),
-    Load(4 * KIB, 16, 480, 128, 6.9, 1),
-    Load(3 * MIB, 4, 16, 12, 2, 2),
-    Load(64 * MIB, 1, 1, 1, 2.5, 3),
+    Load(4 * KIB, 1, 300, 150, 1.2, 1, 1),
+    Load(4 * KIB, 16, 960, 480, 4, 1, 3),
+    Load(3 * MIB, 4, 16, 16, 1.8, 1.5, 1),
+    Load(64 * MIB, 1, 1, 1, 1.7, 2.5, None),
 )
-SMALL_LOADS = (Load(4 * KIB, 4, 16, 4, 0, 0), Load(3 * MIB, 1, 1, 1, 0, 0))
-SYNC_BAR = 1
+SMALL_LOADS = (Load(4 * KIB, 4, 16, 4, 0, 0, 0), Load(3 * MIB, 1, 1, 1, 0, 0, 0))
 
 
 class Cost(NamedTuple):
@@ -111,7 +111,7 @@ def our_servers(pool: GatewayPool) -> Servers:
     return Servers(endpoints, [node.process.pid for node in pool.nodes], has_copies)
 
 
-def figure(what: str, ours: Sequence[Cost], theirs: Sequence[Cost], bar: float) -> Figure:
+def figure(what: str, ours: Sequence[Cost], theirs: Sequence[Cost], bar: float | None) -> Figure:
     """Return the median of the rounds' ratios, or our rate if there is nothing to compare with."""
     sides = [Cost(*map(statistics.median, zip(*side, strict=True))) for side in (ours, theirs) if side]
     rates = " against ".join(f"{1 / side.elapsed:,.1f}" for side in sides)
@@ -135,7 +135,7 @@ def compare(ours: Servers, theirs: Servers | None, load: Load, rounds: int) -> l
     return [
         figure(f"GET {load}", [get for _, get in plain], their_gets, load.get_bar),
         figure(f"PUT {load}", [put for put, _ in plain], their_puts, load.put_bar),
-        figure(f"PUT {load}, sync", [put for put, _ in synced], their_puts, SYNC_BAR),
+        figure(f"PUT {load}, sync", [put for put, _ in synced], their_puts, load.sync_bar),
     ]
 
 

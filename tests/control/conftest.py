@@ -16,7 +16,7 @@ from unittest.mock import AsyncMock
 
 import numpy as np
 import pytest
-from lone_writes import NoTrash
+from lone_writes import NoPeers, NoTrash
 from named_files import MakeMachine
 from tables import computed
 
@@ -358,13 +358,13 @@ class ControlNode:
         self.gc_guard = GcGuard()
         self.compat = ControlAdapter()
         self.namespace = NamespaceAccess(
-            self.namespace_db, self.engine, self.finder, lambda: self.now, self.check_clock
+            self.namespace_db, self.engine, self.finder, lambda: self.now, self.check_clock, NoPeers()
         )
         self.policies = PathPolicies(self.namespace, self.engine, lambda: self.now, 2, AsyncMock())
         browser = Browser(self.namespace, self.policies, self.engine, self.finder, self.status)
         self.program_keys = ProgramKeys(self.identity, self.engine, self.namespace)
         self.writes = WritePath(
-            log_event=print,
+            log_event=print, pusher=NoPeers(),
             storage=self.storage, index=self.dag, engine=self.engine, namespace_db=self.namespace_db, finder=self.finder,
             guard=self.gc_guard, trash=NoTrash(), destinations=Destinations(self.namespace_db, 2, self.policies.prepare),
         )  # fmt: skip

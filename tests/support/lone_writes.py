@@ -22,6 +22,25 @@ class NoSettings:
         return Destination(target.path)
 
 
+class NoPeers:
+    """Stands in for the `Pusher` of a node whose transport makes no calls."""
+
+    def wants_second_copy(self, _copies):
+        return False
+
+    def is_overcommitted(self):
+        return False
+
+    def begin_sync(self):
+        return None
+
+    async def tell_second_machine(self):
+        pass
+
+    async def tell_all(self):
+        return False
+
+
 def lone_writes(storage, index, names=None):
     """Return a write path. Without `names` it cannot commit."""
     engine = SimpleNamespace(
@@ -35,5 +54,5 @@ def lone_writes(storage, index, names=None):
     )
     return WritePath(
         storage=storage, index=index, engine=engine, namespace_db=names, finder=None, guard=GcGuard(), trash=NoTrash(),
-        destinations=NoSettings(), log_event=print,
+        destinations=NoSettings(), log_event=print, pusher=NoPeers(),
     )  # fmt: skip

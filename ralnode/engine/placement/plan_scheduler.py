@@ -92,7 +92,7 @@ class PlanScheduler:
         self._stalls = stalls
         self._content_set = content_set
         self._pending_plan: ActivePlan | None = None
-        self._given: frozenset[NodeId] = frozenset()
+        self.given: frozenset[NodeId] = frozenset()
         """The nodes to which the active plan gives blocks."""
         self._due_at = _NEVER
         self._is_for_files = False
@@ -157,7 +157,7 @@ class PlanScheduler:
 
     def nodes(self, infos: Mapping[NodeId, NodeInfo], now: Instant) -> tuple[tuple[PlanNode, ...], tuple[NodeId, ...]]:
         """Return the nodes to plan with and the real id of each, and note when that selection must be checked again."""
-        given = self._given if len(self._table) else ()
+        given = self.given if len(self._table) else ()
         idle, recheck_at = self._stalls.among(infos.values(), given, now)
         nodes, holders, changes_at = self._eligibility.nodes(
             (info for info in infos.values() if info.id not in idle),
@@ -215,7 +215,7 @@ class PlanScheduler:
         self._hurry_allowed_at = now.seconds + 3 * event.seconds
         self.active_plan = replace(pending_plan, rule=outcome.rule)
         self._table.take_plan(pending_plan.version, outcome.placed, outcome.totals, is_whole=outcome.is_whole)
-        self._given = frozenset(pending_plan.holders[place] for place in outcome.given)
+        self.given = frozenset(pending_plan.holders[place] for place in outcome.given)
         is_expensive = outcome.rule is None and pending_plan.demand.block_count > SMALL_POOL_BLOCKS_MAX
         rest_seconds = min(_REST_SECONDS_MAX, _REST_FACTOR * event.seconds)
         self._rested_at = now.seconds + rest_seconds if is_expensive else -_NEVER

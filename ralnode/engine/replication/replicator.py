@@ -164,6 +164,12 @@ class Replicator:
         self._state.releaser.stored(now.seconds)
         self._state.changes |= Change.FIGURES
 
+    def blocks_pushed(self, event: ev.BlocksPushed, now: Instant) -> None:
+        self._state.table.set_held(event.keys, COPY)
+        self._state.releaser.keeps(event.keys)
+        self._state.releaser.stored(now.seconds)
+        self._state.changes |= Change.FIGURES
+
     def blocks_gone(self, event: ev.BlocksGone, now: Instant) -> None:
         """Mark these blocks as absent, and list again the contents that have lost an interior node."""
         self._state.losses.blocks_gone(event.keys, now)

@@ -18,6 +18,7 @@ from ralnode.blocks.reader import Reader
 from ralnode.blocks.replica_counts import ReplicaCounter
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.engine.pool_view import PoolView
+from ralnode.files.push.pusher import Pusher
 from ralnode.files.tree.damaged import DamageIndex
 from ralnode.files.tree.expander import DagExpander
 from ralnode.files.tree.former_names import FormerNames
@@ -47,9 +48,11 @@ class NamespaceAccess:
         finder: BlockFinder,
         now: Callable[[], Instant],
         check_clock: Callable[[], None],
+        pusher: Pusher,
     ) -> None:
         self.db = namespace_db
         self._engine = engine
+        self._pusher = pusher
         self.check_clock = check_clock
         self.read = namespace_db.read
         self.reader = Reader(finder, engine, namespace_db, now)
@@ -95,13 +98,16 @@ class NamespaceAccess:
         result, path = await commit(lambda batch: (work(batch), synced_path(batch)))
         if path is not None:
             await self.wait_for_peers(path)
+        else:
+            await self._pusher.tell_second_machine()
         return result
 
     async def wait_for_peers(self, path: str) -> None:
         """Wait until every reachable machine knows all changes so far. On a timeout, raise an UnavailableError that
         names `path`.
         """
-        await wait_until_known(path, partial(self.copies.have_all_merged, dict(self._engine.version_vector())))
+        if not await self._pusher.tell_all():
+            await wait_until_known(path, partial(self.copies.have_all_merged, dict(self._engine.version_vector())))
 
     async def prepare(self, path: str) -> None:
         """Make a path writable, by expanding any folder above it that was added by its CID. Raise the errors of

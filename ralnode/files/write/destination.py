@@ -6,7 +6,7 @@ All lookups read the namespace, and change nothing in it.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
 from ralnode.api import Root
@@ -73,6 +73,15 @@ class Destinations:
             nearby = {**policies.along(path), **below}
             quota_folders = [folder for folder, settings in nearby.items() if settings.get("quota_bytes")]
             return Destination(path, policy, requested, has_sync, tuple(quota_folders))
+
+        return await self._namespace_db.read(read)
+
+    async def policies_of(self, paths: Sequence[str]) -> list[Policy]:
+        """Return the policy that a file written to each of these paths would get."""
+
+        def read(txn: ReadTransaction) -> list[Policy]:
+            policies = Policies(txn.table)
+            return [policies.for_write(path, self.default_copies) for path in paths]
 
         return await self._namespace_db.read(read)
 

@@ -1,26 +1,33 @@
 """Commits concurrent files of one block together, with one write to the store and one change of the namespace.
 
 Programs that copy many small files through a gateway would otherwise pay these two commits for each file.
-`WritePath.write_block` tries this path first, and falls back to a full transaction.
+`WritePath.write_block` tries this path first, and falls back to a full transaction. A group also shares one
+push to its peers (files/push/).
 """
 
 from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import closing, nullcontext
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, Generic, NamedTuple, TypeAlias, TypeVar
 
 import numpy as np
 
 from ralnode.api import BadNameError, Block, ChangedError, Keys, OccupiedError, RalnodeError, Storage
-from ralnode.api.policy import QuotaError
+from ralnode.api.policy import Policy, QuotaError
 from ralnode.blocks.gc_guard import GcGuard
+from ralnode.blocks.writer import await_all
 from ralnode.dag import cid as cids
 from ralnode.engine.blockmap.block_lists import Leaves
 from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.events import Listed
+from ralnode.files.push.push import Push
+from ralnode.files.push.pusher import Pusher
+from ralnode.files.push.targets import Placement
+from ralnode.files.write.destination import Destination, Destinations
 from ralnode.namespace.service.database import NamespaceDb, resolve_all
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -31,37 +38,58 @@ anyway, since each has a waiting request.
 """
 _WAIT_SECONDS_MAX: Final = 0.005
 """The longest that a group waits for the next files of the clients that were just answered."""
+_PEERS_SECONDS_MAX: Final = 0.1
+"""The longest that the next group waits while the last one waits only for peers."""
 
 
 class NeedsTransactionError(RalnodeError):
-    """A file cannot be committed in a group, because its path has `sync` or its replicas need admission."""
+    """A file cannot be committed in a group, because its replicas need admission, or `sync` could not push them."""
+
+
+class Committed(NamedTuple, Generic[T]):
+    """The outcome for one file."""
+
+    result: T
+    unconfirmed_copies: int = 0
+    """The copies that `sync` asks for, if the peers have not confirmed the file's name. The caller must wait for that."""
 
 
 class _File(NamedTuple):
+    path: str
     block: Block
     name: Callable[[WriteBatch], Any]
-    done: asyncio.Future[Any]
+    done: asyncio.Future[Committed[Any]]
+
+
+_Files: TypeAlias = Sequence[tuple[_File, Policy]]
+"""Files, each with the policy that its path had when the group began."""
 
 
 class GroupCommit:
     """The queue of small files of one node. The node cannot work without the task that calls `run`."""
 
-    def __init__(self, storage: Storage, guard: GcGuard, namespace_db: NamespaceDb) -> None:
+    def __init__(
+        self, storage: Storage, guard: GcGuard, namespace_db: NamespaceDb, destinations: Destinations, pusher: Pusher
+    ) -> None:
         self._storage = storage
         self._guard = guard
         self._namespace_db = namespace_db
+        self._destinations = destinations
+        self._pusher = pusher
         self._waiting: list[_File] = []
         self._wanted_count = 1
         self._enough = asyncio.Event()
+        self._running: set[asyncio.Task[None]] = set()
 
-    def put(self, block: Block, name: Callable[[WriteBatch], T]) -> asyncio.Future[T]:
-        """Store a block and apply `name`, the change that writes its row. The future is done when both are durable.
+    def put(self, path: str, block: Block, name: Callable[[WriteBatch], T]) -> asyncio.Future[Committed[T]]:
+        """Store a block and apply `name`, the change that writes its row. The future is done when both are durable, and
+        the push has ended.
 
-        `name` may raise BadNameError, ChangedError, OccupiedError, QuotaError or NeedsTransactionError before it
-        changes anything. That fails only this file, whose block stays stored. Any other error fails the whole group.
+        `name` may raise BadNameError, ChangedError, OccupiedError or QuotaError before it changes anything. That fails
+        only this file, as NeedsTransactionError does, and its block stays stored. Any other error fails the whole group.
         """
-        done: asyncio.Future[T] = asyncio.get_running_loop().create_future()
-        self._waiting.append(_File(block, name, done))
+        done: asyncio.Future[Committed[T]] = asyncio.get_running_loop().create_future()
+        self._waiting.append(_File(path, block, name, done))
         if len(self._waiting) >= self._wanted_count:
             self._enough.set()
         return done
@@ -72,13 +100,20 @@ class GroupCommit:
         A program that copies a folder sends its next file as soon as it is answered. So the next group waits for as
         many files as the last one had, but no longer than that group took. A single client never waits.
         """
+        try:
+            await self._commit_groups()
+        finally:
+            for task in self._running:
+                task.cancel()
+
+    async def _commit_groups(self) -> None:
         while True:
             await self._wait_for(1)
             group = [file for file in self._waiting[:_GROUP_FILES_MAX] if not file.done.cancelled()]
             del self._waiting[:_GROUP_FILES_MAX]
             count, begun = len(group), time.monotonic()
             if group:
-                await self._answer(group)
+                await self._commit(group)
             del group  # it may hold megabytes
             seconds = min(time.monotonic() - begun, _WAIT_SECONDS_MAX)
             timer = asyncio.get_running_loop().call_later(seconds, self._enough.set)
@@ -91,31 +126,100 @@ class GroupCommit:
             self._enough.clear()
             await self._enough.wait()
 
-    async def _answer(self, group: Sequence[_File]) -> None:
+    async def _commit(self, group: Sequence[_File]) -> None:
+        """Write a group, and return when its files are answered or have waited a while for a slow peer."""
         try:
-            results = await self._write(group)
+            policies = await self._destinations.policies_of([file.path for file in group])
         except Exception as error:
-            results = [error for _ in group]
-        resolve_all([file.done for file in group], results)
+            resolve_all([file.done for file in group], [error for _ in group])
+            return
+        pairs = list(zip(group, policies, strict=True))
+        tasks, is_written = list[asyncio.Task[None]](), asyncio.Event()
+        if synced := [(file, policy) for file, policy in pairs if policy.sync]:
+            tasks.append(self._start(synced, self._write_synced))
+        if plain := [(file, policy) for file, policy in pairs if not policy.sync]:
+            tasks.append(self._start(plain, partial(self._write_plain, is_written=is_written)))
+            await is_written.wait()
+        await asyncio.wait(tasks, timeout=_PEERS_SECONDS_MAX)
 
-    async def _write(self, group: Sequence[_File]) -> list[Any]:
-        blocks = [file.block for file in group]
+    def _start(self, files: _Files, write: Callable[[_Files], Awaitable[list[Any]]]) -> asyncio.Task[None]:
+        async def answer() -> None:
+            try:
+                results = await write(files)
+            except Exception as error:
+                results = [error for _ in files]
+            resolve_all([file.done for file, _ in files], results)
+
+        self._running.add(task := asyncio.create_task(answer(), name="write small files"))
+        task.add_done_callback(self._running.discard)
+        return task
+
+    async def _write_plain(self, files: _Files, is_written: asyncio.Event) -> list[Any]:
+        """Write files without `sync`, and set `is_written` once only a peer is left to wait for."""
+        try:
+            is_pushed = self._pusher.wants_second_copy(max(policy.copies for _, policy in files))
+            async with self._pusher.second_copy(partial(_push_blocks, files)) if is_pushed else nullcontext():
+                results = await self._write_here(files)
+                is_written.set()
+        finally:
+            is_written.set()
+        return [each if isinstance(each, Exception) else Committed(each) for each in results]
+
+    async def _write_synced(self, files: _Files) -> list[Any]:
+        """Write files with `sync`. They get their names only once their copies exist."""
+        push, most = self._pusher.begin_sync(), max(policy.copies for _, policy in files)
+        if push is None or (most > 1 and not self._pusher.ready_peers()):
+            raise NeedsTransactionError
+
+        async def make_copies() -> None:
+            if not await _push_blocks(files, push):
+                raise NeedsTransactionError
+
+        with closing(push):
+            results = await self._write_here(files, make_copies)
+            is_confirmed = await push.send_names()
+        return [
+            each if isinstance(each, Exception) else Committed(each, 0 if is_confirmed else policy.copies)
+            for each, (_, policy) in zip(results, files, strict=True)
+        ]
+
+    async def _write_here(self, files: _Files, alongside: Callable[[], Awaitable[None]] | None = None) -> list[Any]:
+        """Store the blocks while `alongside` runs, and then write the rows. Return each file's result or refusal."""
+        blocks = [file.block for file, _ in files]
         keys = cids.short_keys([block.key for block in blocks])
-        ascending = np.sort(keys)
-        async with self._guard.protecting(ascending):
-            await self._storage.put(blocks)
-            change = partial(_name_all, [file.name for file in group])
+        async with self._guard.protecting(np.sort(keys)):
+            storing = self._storage.put(blocks)
+            await (storing if alongside is None else await_all(alongside(), storing))
+            change = partial(_name_all, files, is_overcommitted=self._pusher.is_overcommitted())
             return await self._namespace_db.change(change, _listed(blocks, keys))
 
 
-def _name_all(names: Sequence[Callable[[WriteBatch], Any]], batch: WriteBatch) -> list[Any]:
+async def _push_blocks(files: _Files, push: Push) -> bool:
+    """Send the files' blocks to peers, and return whether each is on enough machines."""
+    blocks: dict[Placement, list[Block]] = {}
+    for file, policy in files:
+        blocks.setdefault(Placement(policy.copies, policy.priority), []).append(file.block)
+    return all([await push.store(some, placement) for placement, some in blocks.items()])
+
+
+def _name_all(files: _Files, batch: WriteBatch, *, is_overcommitted: bool) -> list[Any]:
     results: list[Any] = []
-    for name in names:
+    for file, expected in files:
         try:
-            results.append(name(batch))
+            _check_policy(batch, file.path, expected, is_overcommitted=is_overcommitted)
+            results.append(file.name(batch))
         except (BadNameError, ChangedError, OccupiedError, QuotaError, NeedsTransactionError) as error:
             results.append(error)
     return results
+
+
+def _check_policy(batch: WriteBatch, path: str, expected: Policy, *, is_overcommitted: bool) -> None:
+    """Raise NeedsTransactionError if a file's replicas need admission, or if `sync` now asks for more than was pushed."""
+    if batch.policies.along(path):
+        policy = batch.policies.at(path, expected.copies)
+        lacks_copies = policy.sync and not (expected.sync and expected.copies >= policy.copies)
+        if lacks_copies or (is_overcommitted and Destination(path, policy).needs_all_copies):
+            raise NeedsTransactionError
 
 
 def _listed(blocks: Sequence[Block], keys: Keys) -> list[Listed]:

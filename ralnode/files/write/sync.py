@@ -1,8 +1,11 @@
 """Commits writes to paths with the `sync` policy, which succeed only once their replicas exist.
 
-The commit has three steps. It first publishes the content under a hidden name, and waits until peers have replicated
-it. It then writes the real rows and erases the hidden ones. Finally it waits until the peers know the new rows.
-`WriteTransaction` calls `SyncCommitter` instead of the plain `Committer` for such paths.
+`WriteTransaction` calls `SyncCommitter` instead of the plain `Committer` for such paths. It pushes the blocks to peers,
+writes the rows, and pushes those too (files/push/).
+
+If the peers do not take the blocks, for example because they must first make room, replication makes the copies. The
+commit then publishes the content under a hidden name, and waits until peers have replicated it. It writes the real rows
+and erases the hidden ones. Finally it waits until the peers know the new rows.
 
 All waiting writes share the one polling task of `ReplicaAcks`, so the number of have requests does not grow with the
 number of writes.
@@ -13,14 +16,22 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
+from contextlib import closing, suppress
 from contextvars import Context
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, TypeVar
 
-from ralnode.api import RalnodeError, Root, UnavailableError
+import numpy as np
+
+from ralnode.api import RalnodeError, Root, StorageError, UnavailableError
+from ralnode.blocks.block_listing import all_keys, count_blocks, in_thread_if_many, states_of
 from ralnode.core.limits import ROOM_SECONDS
+from ralnode.dag.keys import KeyList
+from ralnode.engine.blockmap.block_rows import CACHED, COPY
+from ralnode.files.push.push import Push
+from ralnode.files.push.pusher import Pusher
+from ralnode.files.push.targets import Placement
 from ralnode.files.write.admission import Admission
 from ralnode.files.write.commit import Committer, Dags
 from ralnode.files.write.copy_check import CopyCheck
@@ -141,6 +152,7 @@ class SyncCommitter:
     committer: Committer
     spiller: Spiller
     admission: Admission
+    pusher: Pusher
 
     def check_machines(self, path: str, copies: int) -> None:
         """Raise UnavailableError if too few machines are online to hold this many copies."""
@@ -156,8 +168,38 @@ class SyncCommitter:
         """Apply a change once each of its contents has the `wanted` replicas. Raise UnavailableError if too few
         machines are online, or on a timeout.
         """
+        path = destination.path
+        self.check_machines(path, max(wanted.values(), default=1))
+        push = self.pusher.begin_sync()
+        if push is not None and (blocks := await _blocks_by_copies(dags, wanted)) is not None:
+            with closing(push):
+                if await self._push_blocks(push, blocks, destination.policy.priority):
+                    result = await self.committer.commit(path, dags, change)
+                    is_known, is_here = await asyncio.gather(push.send_names(), self._are_held(blocks, COPY))
+                    if not (is_known and is_here):
+                        await self.confirm(path, wanted)
+                    return result
+        return await self._commit_by_replication(destination, dags, wanted, change)
+
+    async def _push_blocks(self, push: Push, blocks: Mapping[int, KeyList], priority: int) -> bool:
+        """Return whether all blocks are on this node, and have been pushed to enough other machines."""
+        if not await self._are_held(blocks, CACHED, COPY):
+            return False
+        for copies, keys in blocks.items():
+            if not await push.store_from_disk(keys, Placement(copies, priority)):
+                return False
+        return True
+
+    async def _are_held(self, blocks: Mapping[int, KeyList], *states: int) -> bool:
+        """Tell whether this node's store holds each block in one of these states."""
+        with suppress(StorageError):
+            return all([np.isin(await states_of(self.pusher.storage, keys), states).all() for keys in blocks.values()])
+        return False
+
+    async def _commit_by_replication(
+        self, destination: Destination, dags: Dags, wanted: Mapping[Content, int], change: Callable[[WriteBatch], T]
+    ) -> T:
         path, most = destination.path, max(wanted.values(), default=1)
-        self.check_machines(path, most)
         spills = [self.spiller.open(copies, destination.policy.priority) for copies in set(wanted.values())]
 
         def hide(batch: WriteBatch) -> None:
@@ -207,6 +249,19 @@ class SyncCommitter:
                 await self.acks.wait({content.root: copies for content, copies in wanted.items()}, check)
                 return True
         return False
+
+
+async def _blocks_by_copies(dags: Dags, wanted: Mapping[Content, int]) -> dict[int, KeyList] | None:
+    """Return the blocks of the wanted contents, by their number of copies. Return None if `dags` lacks a content, as it
+    does that of an unchanged file.
+    """
+    by_root, blocks = dict(dags), dict[int, KeyList]()
+    if not all(content.root in by_root for content in wanted):
+        return None
+    for copies in set(wanted.values()):
+        some = [by_root[content.root] for content, count in wanted.items() if count == copies]
+        blocks[copies] = await in_thread_if_many(count_blocks(some), partial(all_keys, some))
+    return blocks
 
 
 async def wait_until_known(path: str, is_known: Callable[[], Awaitable[bool]]) -> None:

@@ -13,7 +13,6 @@ from __future__ import annotations
 import asyncio
 import time
 from array import array
-from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
@@ -38,18 +37,22 @@ from ralnode.dag.walk import Bounds, Dag, enumerate_dag
 from ralnode.engine.blockmap.block_rows import ABSENT
 from ralnode.engine.blockmap.key_sets import NO_KEYS, Flags
 from ralnode.engine.pool_view import PoolView
+from ralnode.files.push.preloader import Preloader
+from ralnode.files.push.pusher import Pusher
+from ralnode.files.push.targets import Placement
 from ralnode.files.write.admission import Admission, InterruptedWrite, SpaceRequest
 from ralnode.files.write.commit import Committer, Dags, UncommittedBlocks
 from ralnode.files.write.copy_check import CopyCheck
 from ralnode.files.write.destination import Destination, Destinations
 from ralnode.files.write.group_commit import GroupCommit, NeedsTransactionError
+from ralnode.files.write.second_copy import with_second_copy
 from ralnode.files.write.sizes import WriteSize, most_charged_bytes
 from ralnode.files.write.spill import Spiller, leaves_among
 from ralnode.files.write.spool import Record, Spool
 from ralnode.files.write.sync import ReplicaAcks, SyncCommitter
 from ralnode.files.write.trash import Trash
 from ralnode.files.write.unfinished import UnfinishedUploads, UploadEvictor, UploadPart, peers_upload_bytes
-from ralnode.namespace.model.rows import Content, Kind, entry_of, is_within
+from ralnode.namespace.model.rows import Content, Kind, is_within
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.add_rules import AddTarget
 from ralnode.namespace.write.batch import WriteBatch
@@ -58,7 +61,6 @@ T = TypeVar("T")
 UNCOMMITTED_SECONDS: Final = 86_400.0
 """The time for which stored content waits for its commit before it is discarded."""
 _MAINTENANCE_SECONDS: Final = 10.0
-_SYNCED_ENTRIES_MAX: Final = 16
 _RESERVED_GROUP_BYTES: Final = 8 * MIB
 """The size of a group of blocks if the write has a reservation. Groups of half this size took a tenth longer."""
 _GROUP_BYTES: Final = 2 * MIB
@@ -111,6 +113,8 @@ class WriteTransaction:
         self._limit_bytes = 0
         self._staged_bytes = 0
         self._inherited = NO_KEYS
+        self._placement = Placement(destination.policy.copies, destination.policy.priority)
+        self._preloader = Preloader(writes.pusher, self._placement, is_sync=destination.policy.sync)
         if options.is_resumable and (earlier := writes.admission.interrupted.pop(destination.path, None)):
             self._track(earlier.keys)
             self._staged_bytes = earlier.size_bytes
@@ -134,6 +138,7 @@ class WriteTransaction:
         try:
             if error is None:
                 await self.flush()
+                await self._preloader.finish()
         except BaseException as failure:
             error = failure
             raise
@@ -241,6 +246,8 @@ class WriteTransaction:
 
         self._writer = self._writer or self._open_writer()
         await self._writer.add(blocks, stored)
+        if not self.is_spilling:
+            await self._preloader.add(blocks)
 
     async def flush(self, *, waits: bool = True) -> None:
         """Hand all blocks that were put to the store. With `waits`, return only once they are durable."""
@@ -309,6 +316,7 @@ class WriteTransaction:
     async def _end_storing(self, error: BaseException | None) -> None:
         if error is not None:
             self._writes.admission.withdraw(self._request)
+            self._preloader.cancel()
         self.expires_at = time.monotonic() + UNCOMMITTED_SECONDS
         may_resume = self._options.is_resumable and not self.is_spilling and not isinstance(error, StorageFullError)
         writer, self._writer = self._writer, None
@@ -377,7 +385,8 @@ class WriteTransaction:
             charged_bytes = most_charged_bytes(sum(dag.content_bytes for _, dag in dags), len(dags))
             await writes.admission.check_early_copies(destination, await self._unpooled_bytes(dags), charged_bytes)
             return await writes.sync.commit(destination, dags, wanted, change)
-        return await writes.committer.commit(destination.path, dags, change, self._inherited)
+        async with with_second_copy(writes.pusher, dags, self._inherited, self._placement):
+            return await writes.committer.commit(destination.path, dags, change, self._inherited)
 
     async def abort(self) -> None:
         """End the transaction, and free at once the blocks that nothing else needs. Idempotent."""
@@ -432,6 +441,7 @@ class WritePath:
         guard: GcGuard,
         trash: Trash,
         destinations: Destinations,
+        pusher: Pusher,
         log_event: Callable[[str], None],
     ) -> None:
         self.storage = storage
@@ -441,6 +451,7 @@ class WritePath:
         self.finder = finder
         self.trash = trash
         self.destinations = destinations
+        self.pusher = pusher
         self.copies = CopyCheck(engine, finder, index)
         self.committer = Committer(storage, guard, namespace_db, engine, self.copies)
         self.spiller = Spiller(storage, index, engine, namespace_db, self.committer)
@@ -448,14 +459,10 @@ class WritePath:
         upload_evictor = UploadEvictor(self.uploads, destinations, self.spiller, engine, log_event)
         self.admission = Admission(storage, engine, self.spiller, trash, self.committer, upload_evictor)
         acks = ReplicaAcks(self.copies, engine.version_vector)
-        self.sync = SyncCommitter(acks, namespace_db, self.copies, self.committer, self.spiller, self.admission)
-        self.group_commit = GroupCommit(storage, guard, namespace_db)
+        self.sync = SyncCommitter(acks, namespace_db, self.copies, self.committer, self.spiller, self.admission, pusher)
+        self.group_commit = GroupCommit(storage, guard, namespace_db, destinations, pusher)
         self.open: dict[str, WriteTransaction] = {}
         """The open transactions, by id."""
-        self._synced_entries: deque[str] = deque(maxlen=_SYNCED_ENTRIES_MAX)
-        """The top-level names under which a file recently had `sync`. For these, the policy is checked first, to avoid
-        a group commit that would be refused.
-        """
 
     async def begin(
         self, target: AddTarget, size: WriteSize | None = None, options: WriteOptions = _PLAIN
@@ -487,31 +494,22 @@ class WritePath:
         """Write a file that consists of one raw block. `name` writes its row, and must raise any refusal before it
         changes anything.
 
-        The file is committed in a group with others, unless space must be freed for it or its path has `sync`.
+        The file is committed in a group with others, unless space must be freed for it or `sync` cannot push it.
         """
-        size_bytes, is_overcommitted = len(block.data), self.admission.is_overcommitted()
+        size_bytes = len(block.data)
         content = Content(Kind.FILE, block.key, size_bytes, size_bytes, 1, size_bytes)
-
-        def change(batch: WriteBatch) -> T:
-            if batch.policies.along(path):
-                policy = batch.policies.at(path)
-                if policy.sync or (is_overcommitted and Destination(path, policy).needs_all_copies):
-                    raise NeedsTransactionError
-            return name(content, batch)
-
-        if not (
-            entry_of(path) in self._synced_entries and (await self.destinations.resolve(AddTarget(path))).policy.sync
-        ):
-            try:
-                return await self.group_commit.put(block, change)
-            except RalnodeError as error:
-                with suppress(RalnodeError):
-                    await self.committer.discard(cids.short_keys([block.key]))
-                if not isinstance(error, NeedsTransactionError | StorageFullError):
-                    raise
+        try:
+            result, unconfirmed_copies = await self.group_commit.put(path, block, partial(name, content))
+        except RalnodeError as error:
+            with suppress(RalnodeError):
+                await self.committer.discard(cids.short_keys([block.key]))
+            if not isinstance(error, NeedsTransactionError | StorageFullError):
+                raise
+        else:
+            if unconfirmed_copies:
+                await self.sync.confirm(path, {content: unconfirmed_copies})
+            return result
         async with await self.begin(AddTarget(path), WriteSize(size_bytes, size_bytes)) as transaction:
-            if transaction.destination.policy.sync and entry_of(path) not in self._synced_entries:
-                self._synced_entries.append(entry_of(path))
             await transaction.put([block])
         dag = Dag(content_bytes=size_bytes)
         dag.leaves.append(block.key, size_bytes)

@@ -379,6 +379,23 @@ class NamespaceDb:
         await self._shielded(compare())
         await self._run_read(self._delta_sender, lambda: self.store.write_delta(vector, self._delta_table, write))
 
+    async def small_deltas(self, vectors: Sequence[Mapping[bytes, int]]) -> list[bytes | None]:
+        """Return `NamespaceStore.small_delta` for each version vector. Raises PeerError while the table is being checked
+        or repaired.
+        """
+
+        def work() -> list[bytes | None]:
+            made: list[bytes | None] = []
+            for at, vector in enumerate(vectors):
+                first = vectors.index(vector)
+                made.append(made[first] if first < at else self.store.small_delta(vector))
+            return made
+
+        async with self._lock:
+            if self.is_damaged.is_set():
+                raise PeerError("its list of files is damaged, and is being repaired")
+            return await self._run_in(self._writer, work)
+
     async def agrees_with(self, data: bytes | DeltaSpool) -> bool | None:
         """Tell whether the sender of a merged delta has the same rows. Return None if one side has seen more
         changes.

@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable, Mapping, Set
 from contextlib import closing
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 from ralnode.api import NodeId, Peer, PeerError, RalnodeError, Transport, limits
 from ralnode.core.limits import SYNC_SECONDS_MAX
@@ -62,18 +62,25 @@ def is_request(body: bytes) -> bool:
 
 def encode_request(vector: Mapping[bytes, int], number: int = 0, offset: int = 0, version: int = VERSION) -> bytes:
     """Encode a request: for a new delta beyond `vector` if `number` is 0, or else for that delta's piece at `offset`."""
-    packed = b"".join(_VECTOR_ENTRY.pack(*each) for each in sorted(vector.items()))
-    return dagcbor.encode([version, TYPE_NAMES, packed, number, offset, True])
+    return dagcbor.encode([version, TYPE_NAMES, pack_vector(vector), number, offset, True])
 
 
 def decode_request(body: bytes) -> tuple[Mapping[bytes, int], int, int]:
     """Return a request's version vector, delta number and offset. Raises ValueError if it is malformed."""
     _, _, packed, number, offset = fields.array(dagcbor.decode(body), "the request", 5)[:5]
-    packed = fields.binary(packed, "the numbers seen", limits.SYNC_BYTES_MAX)
+    return unpack_vector(packed), fields.integer(number, "the number"), fields.integer(offset, "the offset")
+
+
+def pack_vector(vector: Mapping[bytes, int]) -> bytes:
+    return b"".join(_VECTOR_ENTRY.pack(*each) for each in sorted(vector.items()))
+
+
+def unpack_vector(value: Any) -> Mapping[bytes, int]:
+    """Decode a field that `pack_vector` has made. Raises ValueError if it is malformed."""
+    packed = fields.binary(value, "the numbers seen", limits.SYNC_BYTES_MAX)
     if len(packed) % _VECTOR_ENTRY.size:
         raise ValueError("the numbers seen have a wrong length")
-    vector = dict(_VECTOR_ENTRY.iter_unpack(packed))
-    return vector, fields.integer(number, "the number"), fields.integer(offset, "the offset")
+    return dict(_VECTOR_ENTRY.iter_unpack(packed))
 
 
 def _can_poll(request: bytes) -> bool:

@@ -1,0 +1,156 @@
+"""The bodies of the calls with which a writer pushes, and of their answers.
+
+Each body is a DAG-CBOR head preceded by its length. Blocks and deltas follow the head as they are. Every decoder raises
+PeerError for a malformed body.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import Any, Final, NamedTuple
+
+from ralnode.api import Block, BlockKey, PeerError
+from ralnode.api.limits import BLOCK_BYTES_MAX, MIB
+from ralnode.dag import cid as cids
+from ralnode.engine.encoding import dagcbor, fields
+from ralnode.namespace.service.peer_sync import pack_vector, unpack_vector
+
+KEYS_MAX: Final = 1024
+"""The most blocks that one call sends, and the most that it claims."""
+CONTENT_BYTES_MAX: Final = 4 * MIB
+"""The most bytes of blocks in one call."""
+LEASE_BYTES: Final = 8
+_LENGTH_BYTES: Final = 4
+_HEAD_BYTES_MAX: Final = 512 * 1024
+
+
+class StoreRequest(NamedTuple):
+    """A request to keep blocks as replicas, and to protect them under a lease until their names have come.
+
+    Without blocks and claims, it only asks for the version vector. A preload has the same form, and no lease.
+    """
+
+    lease: bytes = b""
+    blocks: Sequence[Block] = ()
+    claimed: Sequence[BlockKey] = ()
+    """Further blocks to keep, if the peer has them already."""
+    continues_lease: bool = False
+    """Whether the peer has stored blocks under this lease before. It must then refuse if it has lost the lease."""
+
+
+class StoreAnswer(NamedTuple):
+    version_vector: Mapping[bytes, int]
+    bytes_per_second: int
+    """The peer's bandwidth limit, or 0 if it has none."""
+    missing: Sequence[BlockKey] = ()
+    """The claimed blocks that the peer lacks."""
+
+
+class NamesRequest(NamedTuple):
+    """A request to merge a delta, and then to end a lease. Either may be empty."""
+
+    lease: bytes
+    feature_count: int = 0
+    """The number of features that are active on the sender. The receiver must have as many."""
+    version_vector: Mapping[bytes, int] = {}
+    """The receiver's version vector, for which the delta was made."""
+    delta: bytes = b""
+
+
+def in_calls(blocks: Sequence[Block]) -> Iterator[Sequence[Block]]:
+    """Split blocks into parts that each fit one call."""
+    start = size_bytes = 0
+    for at, block in enumerate(blocks):
+        if at - start >= KEYS_MAX or size_bytes + len(block.data) > CONTENT_BYTES_MAX:
+            yield blocks[start:at]
+            start, size_bytes = at, 0
+        size_bytes += len(block.data)
+    if blocks:
+        yield blocks[start:]
+
+
+def encode_store(request: StoreRequest) -> bytes:
+    keys, contents = [block.key for block in request.blocks], [block.data for block in request.blocks]
+    head = [request.lease, keys, list(map(len, contents)), list(request.claimed), request.continues_lease]
+    return _joined(head, *contents)
+
+
+def decode_store(body: bytes) -> StoreRequest:
+    """Decode a request, and verify its blocks against their keys."""
+    with _well_formed():
+        (lease, keys, sizes, claimed, continues_lease), start = _split(body, 5)
+        blocks = []
+        for key, size_bytes in zip(_keys(keys), fields.array(sizes, "the sizes"), strict=True):
+            end = start + fields.integer(size_bytes, "a size", BLOCK_BYTES_MAX)
+            blocks.append(Block(key, body[start:end]))
+            start = end
+        if start != len(body):
+            raise ValueError("the blocks have a wrong length")
+        if not all(cids.verify(*block) for block in blocks):
+            raise ValueError("a block does not hash to its key")
+        lease = fields.binary(lease, "the lease", LEASE_BYTES)
+        return StoreRequest(lease, blocks, _keys(claimed), fields.boolean(continues_lease, "the state of the lease"))
+
+
+def encode_store_answer(answer: StoreAnswer) -> bytes:
+    return _joined([pack_vector(answer.version_vector), answer.bytes_per_second, list(answer.missing)])
+
+
+def decode_store_answer(body: bytes) -> StoreAnswer:
+    with _well_formed():
+        (vector, bytes_per_second, missing), _ = _split(body, 3)
+        return StoreAnswer(unpack_vector(vector), fields.integer(bytes_per_second, "the limit"), _keys(missing))
+
+
+def encode_names(request: NamesRequest) -> bytes:
+    return _joined([request.lease, request.feature_count, pack_vector(request.version_vector)], request.delta)
+
+
+def decode_names(body: bytes) -> NamesRequest:
+    """Decode a request. Its delta is validated when it is merged."""
+    with _well_formed():
+        (lease, feature_count, vector), start = _split(body, 3)
+        lease = fields.binary(lease, "the lease", LEASE_BYTES)
+        return NamesRequest(lease, fields.integer(feature_count, "the features"), unpack_vector(vector), body[start:])
+
+
+def encode_names_answer(*, had_lease: bool) -> bytes:
+    return _joined([had_lease])
+
+
+def decode_names_answer(body: bytes) -> bool:
+    """Return whether the lease had lasted until the delta was merged."""
+    with _well_formed():
+        (had_lease,), _ = _split(body, 1)
+        return fields.boolean(had_lease, "the state of the lease")
+
+
+def _joined(head: list[Any], *rest: bytes) -> bytes:
+    encoded = dagcbor.encode(head)
+    return b"".join((len(encoded).to_bytes(_LENGTH_BYTES), encoded, *rest))
+
+
+def _split(body: bytes, field_count: int) -> tuple[list[Any], int]:
+    """Return the first fields of a body's head, and the offset of what follows the head. A later release may add
+    fields.
+    """
+    end = _LENGTH_BYTES + int.from_bytes(body[:_LENGTH_BYTES])
+    if end > min(len(body), _HEAD_BYTES_MAX):
+        raise ValueError("the head has a wrong length")
+    return fields.array(dagcbor.decode(body[_LENGTH_BYTES:end]), "the head", field_count)[:field_count], end
+
+
+def _keys(value: Any) -> list[BlockKey]:
+    keys = [fields.binary(each, "a key", cids.CID_BYTES_MAX) for each in fields.array(value, "the keys", 0, KEYS_MAX)]
+    if not all(cids.is_hash(key) and cids.to_key(key) == key for key in keys):
+        raise ValueError("a key is the CID of no block")
+    return keys
+
+
+@contextmanager
+def _well_formed() -> Iterator[None]:
+    try:
+        yield
+    except ValueError as error:
+        raise PeerError(f"a message of a push is malformed: {error}") from error

@@ -1,0 +1,216 @@
+"""`Push` takes one write to its peers, in the two steps that surround the local commit.
+
+1. The peers store the blocks durably, and protect them from garbage collection under a lease.
+2. After the commit, the peers merge the ordinary delta of the namespace, and end the lease.
+
+A replica counts only if its lease has lasted until the merge. From then on the peer knows the file, and the usual rules
+keep the block. No method raises for a peer's failure; each says whether it has achieved its aim.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import aclosing, contextmanager, suppress
+from typing import TYPE_CHECKING, Final
+
+from ralnode.api import Block, BlockKey, NodeId, RalnodeError, UnavailableError
+from ralnode.blocks.peer_calls import Method
+from ralnode.blocks.read_groups import find_blocks
+from ralnode.dag import cid as cids
+from ralnode.engine.cluster.hosts import Machine
+from ralnode.files.push import messages
+from ralnode.files.push.messages import NamesRequest, StoreAnswer, StoreRequest
+from ralnode.files.push.recipients import REFUSED_SPARED_SECONDS, SILENT_SPARED_SECONDS
+from ralnode.files.push.targets import Placement
+
+if TYPE_CHECKING:
+    from ralnode.files.push.pusher import Pusher
+
+_CHANGES_MAX: Final = 5000
+"""The most changes that a peer may lack. A larger delta is left to its pull."""
+
+
+class Push:
+    """The push of one write. Call `close` when the write has ended, whether or not it has succeeded.
+
+    With `is_sync` it aims at all copies of each block, and at every peer for the names. Otherwise it aims at one
+    further machine.
+    """
+
+    def __init__(self, pusher: Pusher, *, is_sync: bool) -> None:
+        self._pusher = pusher
+        self._recipients = pusher.recipients
+        self._engine = pusher.engine
+        self._is_sync = is_sync
+        self._lease = secrets.token_bytes(messages.LEASE_BYTES)
+        self._leased: set[NodeId] = set()
+        """The peers that may hold the lease."""
+        self._holders: set[NodeId] = set()
+        """The peers whose replicas this write counts."""
+        self._failed: set[NodeId] = set()
+        self._awaited = Counter[NodeId]()
+        """The number of running steps for each peer."""
+        self._vectors: dict[NodeId, Mapping[bytes, int]] = {}
+        """The version vectors that peers have reported to this push. An older one would not do, because a vector also
+        reveals whether this node was rolled back to a snapshot.
+        """
+
+    def close(self) -> None:
+        while self._leased:
+            self._recipients.end_lease(self._leased.pop(), self._lease)
+
+    def spare_awaited_peers(self) -> None:
+        """Spare the peers whose answers are outstanding, because the write will wait no longer."""
+        for node in +self._awaited:
+            self._recipients.spare(node, SILENT_SPARED_SECONDS)
+
+    # --- blocks -------------------------------------------------------------------------------------------------------
+
+    async def store(self, blocks: Sequence[Block], placement: Placement) -> bool:
+        """Send blocks from memory. Return whether each is now on enough other machines."""
+
+        async def send(node: NodeId, share: Sequence[int]) -> None:
+            await self._send_blocks(node, [blocks[at] for at in share])
+
+        return await self._place([block.key for block in blocks], placement, send)
+
+    async def store_from_disk(self, keys: Sequence[BlockKey], placement: Placement) -> bool:
+        """Do what `store` does for blocks in this node's store, and send only those that a peer lacks."""
+        for start in range(0, len(keys), messages.KEYS_MAX):
+            if not await self._store_page(list(keys[start : start + messages.KEYS_MAX]), placement):
+                return False
+        return True
+
+    async def _store_page(self, keys: Sequence[BlockKey], placement: Placement) -> bool:
+        async def send(node: NodeId, share: Sequence[int]) -> None:
+            answer = await self._send(node, StoreRequest(self._lease, claimed=[keys[at] for at in share]))
+            if not (missing := set(answer.missing).intersection(keys)):
+                return
+            async with aclosing(find_blocks(self._pusher.storage, cids.short_keys(missing))) as batches:
+                async for batch in batches:
+                    await self._send_blocks(node, [block for block in batch if block.key in missing])
+                    missing.difference_update(block.key for block in batch)
+            if missing:
+                raise UnavailableError("blocks of this write are not on this node")
+
+        return await self._place(keys, placement, send)
+
+    async def _place(
+        self,
+        keys: Sequence[BlockKey],
+        placement: Placement,
+        send: Callable[[NodeId, Sequence[int]], Awaitable[None]],
+    ) -> bool:
+        """Call `send` with each chosen peer and the positions of its blocks. The share of a peer that fails goes to the
+        next choice.
+        """
+        wanted_count = (placement.copies if self._is_sync else min(placement.copies, 2)) - 1
+        if not wanted_count:
+            return True
+        orders = await self._pusher.rank(keys, placement, prefers_near=not self._is_sync)
+        machines: list[set[Machine]] = [set() for _ in keys]
+
+        async def send_share(node: NodeId, share: Sequence[int]) -> None:
+            with self._attempt(node):
+                await send(node, share)
+                self._holders.add(node)
+                for at in share:
+                    machines[at].add(self._engine.machines().of(node))
+
+        while shares := self._shares(orders, machines, wanted_count):
+            await asyncio.gather(*(send_share(node, share) for node, share in shares.items()))
+        return shares is not None
+
+    def _shares(
+        self, orders: Sequence[Sequence[NodeId]], machines: Sequence[set[Machine]], wanted_count: int
+    ) -> dict[NodeId, list[int]] | None:
+        """Choose peers for the copies that are still missing. Return None if some block cannot get enough."""
+        shares: dict[NodeId, list[int]] = {}
+        machine_of = self._engine.machines().of
+        for at, order in enumerate(orders):
+            chosen = set(machines[at])
+            for node in order:
+                if len(chosen) < wanted_count and node not in self._failed and machine_of(node) not in chosen:
+                    chosen.add(machine_of(node))
+                    shares.setdefault(node, []).append(at)
+            if len(chosen) < wanted_count:
+                return None
+        return shares
+
+    async def _send_blocks(self, node: NodeId, blocks: Sequence[Block]) -> None:
+        for part in messages.in_calls(blocks):
+            await self._send(node, StoreRequest(self._lease, part))
+
+    async def _send(self, node: NodeId, request: StoreRequest) -> StoreAnswer:
+        if request.lease:
+            request = request._replace(continues_lease=node in self._vectors and node in self._leased)
+            self._leased.add(node)
+        answer = await self._recipients.send_blocks(node, Method.STORE_BLOCKS, request)
+        self._vectors[node] = answer.version_vector
+        return answer
+
+    # --- names --------------------------------------------------------------------------------------------------------
+
+    async def send_names(self) -> bool:
+        """Send the committed changes to the peers that have stored blocks, and with `is_sync` to all live peers.
+
+        Return whether all of those have merged the changes and still had their leases.
+        """
+        nodes = self._holders.union(self._engine.live_others() if self._is_sync else ())
+        return await self.send_names_to(sorted(nodes))
+
+    async def send_names_to(self, nodes: Sequence[NodeId]) -> bool:
+        """Send the committed changes to these peers. Return whether all have merged them, and kept any leases."""
+        unasked = [node for node in nodes if node not in self._vectors and self._recipients.is_ready(node)]
+        await asyncio.gather(*map(self._ask_for_vector, unasked))
+        deltas = await self._deltas([node for node in nodes if node in self._vectors and node not in self._failed])
+        done: list[NodeId] = []
+
+        async def send(node: NodeId, delta: bytes) -> None:
+            with self._attempt(node):
+                if node not in self._leased and not delta:
+                    done.append(node)
+                    return
+                request = NamesRequest(self._lease, len(self._engine.active_features), self._vectors[node], delta)
+                had_lease = await self._recipients.send_names(node, request)
+                self._leased.discard(node)
+                if had_lease or node not in self._holders:
+                    done.append(node)
+
+        await asyncio.gather(*(send(node, delta) for node, delta in deltas.items()))
+        return len(done) == len(nodes)
+
+    async def _ask_for_vector(self, node: NodeId) -> None:
+        with self._attempt(node):
+            await self._send(node, StoreRequest())
+
+    async def _deltas(self, nodes: Sequence[NodeId]) -> dict[NodeId, bytes]:
+        """Return the delta for each of these peers, except for those that are too far behind."""
+        own = self._engine.version_vector()
+        near = [node for node in nodes if _lacking_count(self._vectors[node], own) <= _CHANGES_MAX]
+        deltas: dict[NodeId, bytes] = {}
+        with suppress(RalnodeError):  # the table is being checked or repaired, or the node stops
+            if near:
+                made = await self._pusher.namespace_db.small_deltas([self._vectors[node] for node in near])
+                deltas = {node: delta for node, delta in zip(near, made, strict=True) if delta is not None}
+        for node in set(nodes).difference(deltas):
+            self._recipients.spare(node, REFUSED_SPARED_SECONDS)
+        return deltas
+
+    @contextmanager
+    def _attempt(self, node: NodeId) -> Iterator[None]:
+        """Enclose a step with one peer. If it fails, swallow the error and use that peer no more."""
+        self._awaited[node] += 1
+        try:
+            yield
+        except (RalnodeError, TimeoutError):
+            self._failed.add(node)
+        finally:
+            self._awaited[node] -= 1
+
+
+def _lacking_count(theirs: Mapping[bytes, int], own: Mapping[bytes, int]) -> int:
+    return sum(max(0, counter - theirs.get(writer, 0)) for writer, counter in own.items())

@@ -1,0 +1,121 @@
+"""`Pusher` is the write path's way into this package. It begins pushes, and runs those of writes without `sync`.
+
+Such a write is answered once a second machine has it, but never waits longer than `wait_seconds` for that. Writes with
+`sync` use their `Push` directly (write/sync.py, write/group_commit.py), because they must not commit before their
+copies exist.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager, closing
+from dataclasses import dataclass
+from typing import Final, TypeAlias
+
+from ralnode.api import BlockKey, NodeId, Storage
+from ralnode.api.limits import MIB
+from ralnode.blocks.writer import MemoryBudget
+from ralnode.dag import cid as cids
+from ralnode.engine.placement.space_offer import has_failed
+from ralnode.engine.pool_view import PoolView
+from ralnode.files.push.push import Push
+from ralnode.files.push.recipients import Recipients
+from ralnode.files.push.targets import Placement, Targets
+from ralnode.namespace.service.database import NamespaceDb
+
+Store: TypeAlias = Callable[[Push], Awaitable[object]]
+"""A function that sends the blocks of a write through a push."""
+_PRELOAD_BYTES_MAX: Final = 12 * MIB
+"""The most content that all preloads together hold in memory."""
+
+
+@dataclass(eq=False, repr=False, kw_only=True)
+class Pusher:
+    """The state that all pushes of one node share."""
+
+    engine: PoolView
+    storage: Storage
+    namespace_db: NamespaceDb
+    recipients: Recipients
+    targets: Targets
+    wait_seconds: float
+    """The longest that a write without `sync` waits for a second machine. With 0 it pushes nothing."""
+    is_overcommitted: Callable[[], bool]
+    """A function that tells whether the pool lacks room for some copies. Then only the plan may assign that room."""
+
+    def __post_init__(self) -> None:
+        self.preload_budget = MemoryBudget(_PRELOAD_BYTES_MAX)
+        self.preload_ended = asyncio.Event()
+        self.recipients.call_seconds = max(self.recipients.call_seconds, self.wait_seconds)
+
+    def ready_peers(self) -> list[NodeId]:
+        """Return the peers to which blocks can be pushed now."""
+        peers = self._listening_peers()
+        return peers if peers and not self.is_overcommitted() else []
+
+    def _listening_peers(self) -> list[NodeId]:
+        return [node for node in self.targets.storing_peers() if self.recipients.is_ready(node)]
+
+    async def rank(
+        self, keys: Sequence[BlockKey], placement: Placement, *, prefers_near: bool
+    ) -> list[Sequence[NodeId]]:
+        """Order the ready peers for each block; see `Targets.rank`."""
+        return await self.targets.rank(cids.short_keys(keys), placement, self.ready_peers(), prefers_near=prefers_near)
+
+    def begin_sync(self) -> Push | None:
+        """Begin the push of a write with `sync`. Return None if this node's own replica would not count as a copy."""
+        return None if self.engine.me.draining or has_failed(self.engine.usage) else Push(self, is_sync=True)
+
+    def wants_second_copy(self, copies: int) -> bool:
+        """Tell whether a write without `sync` should be pushed now."""
+        return copies > 1 and self.wait_seconds > 0 and bool(self.ready_peers())
+
+    @asynccontextmanager
+    async def second_copy(self, store: Store) -> AsyncIterator[None]:
+        """Enclose the local commit of a write without `sync`. Its blocks are sent meanwhile, and its names afterwards.
+
+        The exit waits for at most `wait_seconds`, and never fails because of a peer.
+        """
+        is_committed = asyncio.Event()
+
+        async def send(push: Push) -> None:
+            await store(push)
+            await is_committed.wait()
+            if not await push.send_names():  # the blocks may be on one peer, and the names on another
+                await self._tell_one(push)
+
+        async with self._briefly_awaited(send):
+            yield
+            is_committed.set()
+
+    async def tell_second_machine(self) -> None:
+        """Wait for at most `wait_seconds` until another machine has a committed change that stored no blocks."""
+        if self.wait_seconds and self._listening_peers():
+            async with self._briefly_awaited(self._tell_one):
+                pass
+
+    async def _tell_one(self, push: Push) -> None:
+        for node in sorted(self._listening_peers(), key=self.targets.is_far):
+            if await push.send_names_to([node]):
+                return
+
+    async def tell_all(self) -> bool:
+        """Send the committed changes to all live peers, and return whether each has merged them."""
+        with closing(Push(self, is_sync=True)) as push:
+            return await push.send_names()
+
+    @asynccontextmanager
+    async def _briefly_awaited(self, send: Store) -> AsyncIterator[None]:
+        """Run a push in the background, and give it `wait_seconds` more at the exit, unless the body raises."""
+        with closing(Push(self, is_sync=False)) as push:
+            sending = asyncio.ensure_future(send(push))
+            try:
+                yield
+                await asyncio.wait([sending], timeout=self.wait_seconds)
+                if sending.done():
+                    sending.result()
+                else:
+                    push.spare_awaited_peers()
+            finally:
+                sending.cancel()

@@ -1,0 +1,151 @@
+"""`PushReceiver` answers the calls of a peer's `Push` and `Preloader`.
+
+It verifies every block, and answers only once the blocks or rows are durable. It refuses whatever it cannot take at
+once, since replication will bring it later.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from contextvars import Context
+from dataclasses import dataclass
+from functools import partial
+from typing import Final, TypeAlias
+
+import numpy as np
+
+from ralnode.api import BlockKey, NodeId, PeerError, Storage, UnavailableError
+from ralnode.api.limits import KIB
+from ralnode.blocks.bandwidth import BandwidthLimit
+from ralnode.blocks.peer_calls import Method, PeerCalls
+from ralnode.blocks.writer import await_all
+from ralnode.dag import cid as cids
+from ralnode.engine.cluster.fault_boundary import PeerFaultBoundary
+from ralnode.engine.placement.space_offer import SWAP_BYTES_MIN, has_failed
+from ralnode.engine.pool_view import PoolView
+from ralnode.files.push import messages
+from ralnode.files.push.leases import Leases
+from ralnode.files.push.messages import StoreAnswer, StoreRequest
+from ralnode.namespace.service.database import NamespaceDb
+
+_Handler: TypeAlias = Callable[[NodeId, bytes], Awaitable[bytes]]
+_INLINE_BYTES_MAX: Final = 128 * KIB
+"""Requests up to this size are decoded and verified on the event loop, which costs less than a trip to a thread."""
+_HELD_BYTES_MAX: Final = 8 * messages.CONTENT_BYTES_MAX
+"""The most bytes of requests that are handled at once. Their calls pile up while a disk hangs."""
+
+
+@dataclass(eq=False, repr=False, kw_only=True)
+class PushReceiver:
+    storage: Storage
+    engine: PoolView
+    namespace_db: NamespaceDb
+    leases: Leases
+    limit: BandwidthLimit | None
+    fault_boundary: PeerFaultBoundary
+
+    def __post_init__(self) -> None:
+        self._running: set[asyncio.Task[bytes]] = set()
+        self._held_bytes = 0
+        self._is_closed = False
+
+    def register(self, calls: PeerCalls) -> None:
+        calls.handlers[Method.PRELOAD_BLOCKS] = partial(self._start, self._preload)
+        calls.handlers[Method.STORE_BLOCKS] = partial(self._start, self._store)
+        calls.handlers[Method.MERGE_NAMES] = partial(self._start, self._merge)
+
+    async def close(self) -> None:
+        """Refuse further calls, and cancel those that are running."""
+        self._is_closed = True
+        for task in self._running:
+            task.cancel()
+        await asyncio.gather(*self._running, return_exceptions=True)
+
+    def _start(self, handler: _Handler, peer: NodeId, body: bytes) -> asyncio.Future[bytes]:
+        if self._is_closed or self._held_bytes + len(body) > _HELD_BYTES_MAX:
+            raise UnavailableError("this node takes no further pushes now")
+
+        async def answer() -> bytes:
+            try:
+                with self.fault_boundary.around():
+                    return await handler(peer, body)
+            finally:
+                self._held_bytes -= len(body)
+
+        self._held_bytes += len(body)
+        self._running.add(task := asyncio.create_task(answer(), name="take a push", context=Context()))
+        task.add_done_callback(self._running.discard)
+        return task
+
+    # --- blocks -------------------------------------------------------------------------------------------------------
+
+    async def _preload(self, _peer: NodeId, body: bytes) -> bytes:
+        request = await self._admit(body)
+        if request.blocks:
+            await self.storage.put(request.blocks, staged=True)
+            self.leases.note_staged(np.unique(cids.short_keys([block.key for block in request.blocks])))
+        return self._store_answer()
+
+    async def _store(self, peer: NodeId, body: bytes) -> bytes:
+        request, missing = await self._admit(body), list[BlockKey]()
+        lease_id, keys = (peer, request.lease), [*(block.key for block in request.blocks), *request.claimed]
+        if not keys:
+            return self._store_answer()
+        if request.continues_lease and lease_id not in self.leases:
+            raise UnavailableError("the lease of this write has ended")
+
+        async def keep() -> None:
+            missing.extend(await self.storage.keep(request.claimed))
+
+        await self.leases.protect(lease_id, np.unique(cids.short_keys(keys)))
+        await await_all(
+            *([self.storage.put(request.blocks)] if request.blocks else []), *([keep()] if request.claimed else [])
+        )
+        self.leases.note_stored(lease_id, np.unique(cids.short_keys(set(keys).difference(missing))))
+        return self._store_answer(missing)
+
+    async def _admit(self, body: bytes) -> StoreRequest:
+        """Decode and verify a request. Raise UnavailableError if this node should not take its blocks now."""
+        is_small = len(body) <= _INLINE_BYTES_MAX
+        request = messages.decode_store(body) if is_small else await asyncio.to_thread(messages.decode_store, body)
+        self._check_names()
+        if request.blocks or request.claimed:
+            size_bytes = sum(len(block.data) for block in request.blocks)
+            self._check_room(size_bytes)
+            if self.limit is not None:
+                self.limit.receiving.charge(size_bytes)
+                if not self.limit.receiving.allows_now(0):  # several writers have used the whole limit each
+                    raise UnavailableError("this node has reached its bandwidth limit")
+        return request
+
+    def _check_room(self, size_bytes: int) -> None:
+        """Refuse blocks that would take the space of this node's planned replicas, or that for exchanging blocks."""
+        usage = self.storage.usage()
+        if self.engine.me.draining or has_failed(usage) or usage.full_reason:
+            raise UnavailableError("this node takes no copies now")
+        free_bytes = usage.capacity_bytes - usage.used_bytes - usage.reserved_bytes
+        if usage.disk_total_bytes:
+            free_bytes = min(free_bytes, usage.disk_free_bytes)
+        if free_bytes + usage.cache_bytes - self.engine.table.figures().missing_bytes - size_bytes < SWAP_BYTES_MIN:
+            raise UnavailableError("this node has no space to spare")
+
+    def _store_answer(self, missing: Sequence[BlockKey] = ()) -> bytes:
+        bytes_per_second = self.limit.receiving.bytes_per_second if self.limit is not None else 0
+        return messages.encode_store_answer(StoreAnswer(self.engine.version_vector(), bytes_per_second, missing))
+
+    # --- names --------------------------------------------------------------------------------------------------------
+
+    async def _merge(self, peer: NodeId, body: bytes) -> bytes:
+        request = messages.decode_names(body)
+        if request.delta:
+            self._check_names()
+            if request.feature_count != len(self.engine.active_features):
+                raise PeerError("the two nodes do not use the same features of the pool yet")
+            await self.namespace_db.merge(request.delta, request.version_vector)
+        return messages.encode_names_answer(had_lease=self.leases.end((peer, request.lease)))
+
+    def _check_names(self) -> None:
+        """Refuse a push while this node's own table is incomplete. Only a pull of all rows can mend that."""
+        if self.engine.content_set.is_lost or self.namespace_db.is_damaged.is_set():
+            raise UnavailableError("this node's list of files is being checked or repaired")

@@ -1,0 +1,98 @@
+"""`Recipients` sends the calls of all pushes, and remembers which peers to leave alone.
+
+A peer that has failed a call is *spared* for a while, so that one slow machine delays only one write. Bandwidth limits
+are kept here too: a push never waits for a limit, but leaves to replication what the limit does not allow at once.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import Counter
+from typing import Final
+
+from ralnode.api import NodeId, RalnodeError, UnavailableError
+from ralnode.api.limits import KIB
+from ralnode.blocks.bandwidth import BandwidthLimit, Pacer
+from ralnode.blocks.peer_calls import Method, PeerCalls
+from ralnode.files.push import messages
+from ralnode.files.push.messages import NamesRequest, StoreAnswer, StoreRequest
+
+SILENT_SPARED_SECONDS: Final = 30.0
+"""The time for which a peer is spared after it has let a write wait in vain."""
+REFUSED_SPARED_SECONDS: Final = 2.0
+"""The time for which a peer is spared after it has refused blocks or cannot be reached. That costs little time."""
+_CALL_SECONDS: Final = 3.0
+_BYTES_PER_SECOND_MIN: Final = 500_000
+"""A call may take `_CALL_SECONDS`, plus the time that its body takes at this rate."""
+_UNASKED_BYTES_MAX: Final = 64 * KIB
+"""The most that is sent to a peer whose bandwidth limit is not known yet."""
+
+
+class Recipients:
+    """Each sending method raises RalnodeError or TimeoutError if its call fails, and spares the peer."""
+
+    def __init__(self, calls: PeerCalls, limit: BandwidthLimit | None) -> None:
+        self._calls = calls
+        self._limit = limit
+        self._spared_until: dict[NodeId, float] = {}
+        self._pacers: dict[NodeId, Pacer | None] = {}
+        """The bandwidth limit of each peer that has answered, or None if it has no limit."""
+        self.call_seconds = _CALL_SECONDS
+        self.counts = Counter[Method]()
+        """The calls that peers have answered, by method."""
+
+    def is_ready(self, node: NodeId) -> bool:
+        """Tell whether a peer takes pushes and is not being spared."""
+        return self._calls.can_call(node) and self._spared_until.get(node, 0.0) <= time.monotonic()
+
+    def spare(self, node: NodeId, seconds: float) -> None:
+        self._spared_until[node] = max(self._spared_until.get(node, 0.0), time.monotonic() + seconds)
+
+    async def send_blocks(self, node: NodeId, method: Method, request: StoreRequest) -> StoreAnswer:
+        """Send a request to store or preload blocks. If a bandwidth limit forbids that, raise UnavailableError without
+        sparing the peer.
+        """
+        if size_bytes := sum(len(block.data) for block in request.blocks):
+            if node not in self._pacers and size_bytes > _UNASKED_BYTES_MAX:
+                await self.send_blocks(node, Method.STORE_BLOCKS, StoreRequest())
+            self._take_bandwidth(node, size_bytes)
+        answer = messages.decode_store_answer(await self._call(node, method, messages.encode_store(request)))
+        pacer, rate = self._pacers.get(node), answer.bytes_per_second
+        if pacer is None or pacer.bytes_per_second != rate:
+            self._pacers[node] = Pacer(rate) if rate else None
+        return answer
+
+    async def send_names(self, node: NodeId, request: NamesRequest) -> bool:
+        """Have a peer merge a delta and end a lease. Return whether the lease had lasted."""
+        return messages.decode_names_answer(await self._call(node, Method.MERGE_NAMES, messages.encode_names(request)))
+
+    def end_lease(self, node: NodeId, lease: bytes) -> None:
+        """End a lease without waiting for the answer. If the call is lost, the lease expires."""
+        answer = self._calls.call(node, Method.MERGE_NAMES, messages.encode_names(NamesRequest(lease)), _CALL_SECONDS)
+        answer.add_done_callback(_ignore)
+
+    def _take_bandwidth(self, node: NodeId, size_bytes: int) -> None:
+        pacers = [each for each in (self._limit and self._limit.sending, self._pacers.get(node)) if each is not None]
+        if not all(pacer.allows_now(size_bytes) for pacer in pacers):
+            raise UnavailableError("a bandwidth limit does not allow this push now")
+        for pacer in pacers:
+            pacer.charge(size_bytes)
+
+    async def _call(self, node: NodeId, method: Method, body: bytes) -> bytes:
+        try:
+            answer = await self._calls.call(node, method, body, self.call_seconds + len(body) / _BYTES_PER_SECOND_MIN)
+        except TimeoutError:
+            self.spare(node, SILENT_SPARED_SECONDS)
+            raise
+        except RalnodeError:
+            if method is not Method.MERGE_NAMES:  # names are refused for a moment whenever a feature is activated
+                self.spare(node, REFUSED_SPARED_SECONDS)
+            raise
+        self.counts[method] += 1
+        return answer
+
+
+def _ignore(answer: asyncio.Future[bytes]) -> None:
+    if not answer.cancelled():
+        answer.exception()

@@ -1,0 +1,122 @@
+"""`Targets` chooses the peers to which a block is pushed.
+
+The plan places a block only once its file has a name, so the choice is a guess by the planner's rule. A wrong guess
+loses nothing: the replica is later moved like any other surplus one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from functools import partial
+from typing import Final, NamedTuple, cast
+
+import numpy as np
+
+from ralnode.api import Blocks, Demand, Keys, NodeId, Planner, PlanNode, ScalingPlanner, View
+from ralnode.api.workers import Workers
+from ralnode.engine.health.replica_reports import has_disk_problem
+from ralnode.engine.placement.plan_scheduler import ActivePlan
+from ralnode.engine.pool_view import PoolView
+
+_GUESS_SECONDS: Final = 0.25
+"""The longest wait for the planner. A guess takes under a millisecond, but the planner is a plugin and may hang."""
+_RULES_MAX: Final = 16
+
+
+class Placement(NamedTuple):
+    """The settings of a file that decide where its blocks go."""
+
+    copies: int
+    priority: int = 0
+
+
+class Targets:
+    def __init__(self, engine: PoolView, planner: Planner) -> None:
+        self._engine = engine
+        # Test the class, as `place` does: a wrapper that forwards attributes does not follow that planner's rule.
+        self._planner = cast("ScalingPlanner", planner) if issubclass(type(planner), ScalingPlanner) else None
+        self._thread = Workers("guess owners")
+        self._rules: dict[tuple[tuple[PlanNode, ...], Placement], Planner | None] = {}
+        self._late_guess: asyncio.Future[list[tuple[NodeId, ...]]] | None = None
+
+    def close(self) -> None:
+        self._thread.stop()
+
+    def storing_peers(self) -> list[NodeId]:
+        """Return the peers on other hosts that are meant to store copies, and have not reported that they cannot."""
+        engine, plan = self._engine, self._engine.active_plan
+        if plan is None:
+            return []
+        machines = engine.machines()
+        given = engine.given_nodes if self._planner is None and plan.demand.block_count else plan.holders
+        return [
+            node
+            for node, planned in zip(plan.holders, plan.view.nodes, strict=True)
+            if planned.room_bytes > 0 and node in given and machines.of(node) != machines.of(engine.me.id)
+            if (info := engine.node(node)) is not None and not info.draining and not has_disk_problem(info)
+        ]
+
+    def is_far(self, node: NodeId) -> bool:
+        info = self._engine.node(node)
+        return info is None or info.zone != self._engine.me.zone
+
+    async def rank(
+        self, keys: Keys, placement: Placement, peers: Sequence[NodeId], *, prefers_near: bool
+    ) -> list[Sequence[NodeId]]:
+        """Order `peers` for each block: its likely owners first, and among equals those in this node's zone.
+
+        With `prefers_near`, the zone counts for more than ownership.
+        """
+        if len(peers) < 2:
+            return [peers] * len(keys)
+
+        def order_for(owners: tuple[NodeId, ...]) -> Sequence[NodeId]:
+            def disadvantages(node: NodeId) -> tuple[bool, bool, int]:
+                is_far, is_surplus = self.is_far(node), node not in owners
+                rank = 0 if is_surplus else owners.index(node)
+                return (is_far, is_surplus, rank) if prefers_near else (is_surplus, is_far, rank)
+
+            return sorted(peers, key=disadvantages)
+
+        guessed = await self._guess(keys, placement)
+        orders = {owners: order_for(owners) for owners in set(guessed)}
+        return [orders[owners] for owners in guessed]
+
+    async def _guess(self, keys: Keys, placement: Placement) -> list[tuple[NodeId, ...]]:
+        """Return the likely owners of each block, or none if the planner cannot tell."""
+        plan, unknown = self._engine.active_plan, [cast("tuple[NodeId, ...]", ())] * len(keys)
+        if plan is None or self._planner is None or (self._late_guess is not None and not self._late_guess.done()):
+            return unknown
+        guess = self._thread.run(partial(self._owners, self._planner, plan, keys, placement))
+        await asyncio.wait([guess], timeout=_GUESS_SECONDS)
+        if not guess.done():
+            self._late_guess = guess
+            return unknown
+        return guess.result() or unknown
+
+    def _owners(
+        self, planner: ScalingPlanner, plan: ActivePlan, keys: Keys, placement: Placement
+    ) -> list[tuple[NodeId, ...]]:
+        """Apply the planner's rule to these blocks, in the thread. Return an empty list if that fails."""
+        distinct, positions = np.unique(keys, return_inverse=True)
+        count = len(distinct)
+        copies, priority = np.full(count, placement.copies, np.uint8), np.full(count, placement.priority, np.int8)
+        view = View(plan.view.me, plan.view.nodes, Blocks(distinct, np.ones(count, np.uint32), copies, priority))
+        try:
+            rule = self._rule(planner, plan, placement)
+            if rule is None or (owners := rule.plan(view).owners) is None:
+                return []
+            places = owners.T.tolist()
+            return [tuple(plan.holders[place] for place in places[at] if place >= 0) for at in positions.tolist()]
+        except BaseException:  # a planner may do anything, and its failures are reported when it plans
+            return []
+
+    def _rule(self, planner: ScalingPlanner, plan: ActivePlan, placement: Placement) -> Planner | None:
+        if plan.rule is not None and placement in plan.rule.demand.size_bytes:
+            return plan.rule.planner
+        if (key := (plan.view.nodes, placement)) not in self._rules:
+            if len(self._rules) >= _RULES_MAX:
+                self._rules.clear()
+            self._rules[key] = planner.rule_for(plan.view.nodes, Demand(1, {(placement.copies, placement.priority): 1}))
+        return self._rules[key]

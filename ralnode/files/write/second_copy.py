@@ -1,0 +1,53 @@
+"""Decides whether the commit of a transaction is small enough to wait for a second machine, and pushes its blocks.
+
+The limits keep the wait well below a second on a home network. Larger writes are answered from this machine alone.
+"""
+
+from __future__ import annotations
+
+from contextlib import AbstractAsyncContextManager, nullcontext
+from typing import Final
+
+import numpy as np
+
+from ralnode.api import BlockKey, Keys
+from ralnode.api.limits import MIB
+from ralnode.files.push.pusher import Pusher
+from ralnode.files.push.targets import Placement
+from ralnode.files.write.commit import Dags
+
+FILE_BYTES_MAX: Final = MIB
+"""The most new content of each file. For an edit, only the changed leaves count."""
+WRITE_BYTES_MAX: Final = 16 * MIB
+WRITE_BLOCKS_MAX: Final = 1000
+_EDITED_LEAVES_MAX: Final = 100_000
+"""The most leaves of an edited file. Finding the new ones among more would hold up the event loop."""
+
+
+def with_second_copy(
+    pusher: Pusher, dags: Dags, inherited: Keys, placement: Placement
+) -> AbstractAsyncContextManager[None]:
+    """Return the context in which to commit these DAGs. Its exit waits for a second machine if the write is small."""
+    keys = _new_blocks(dags, inherited) if pusher.wants_second_copy(placement.copies) else None
+    if keys is None:
+        return nullcontext()
+    return pusher.second_copy(lambda push: push.store_from_disk(keys, placement))
+
+
+def _new_blocks(dags: Dags, inherited: Keys) -> list[BlockKey] | None:
+    """Return the blocks of the DAGs that are not inherited, or None if the write is not small."""
+    keys: list[BlockKey] = []
+    total_bytes = 0
+    for _, dag in dags:
+        if len(dag.leaves) > (_EDITED_LEAVES_MAX if len(inherited) else WRITE_BLOCKS_MAX):
+            return None
+        new = np.flatnonzero(~np.isin(dag.leaves.keys.short_keys(), inherited)) if len(inherited) else None
+        size_bytes = dag.leaves.total_bytes if new is None else int(dag.leaves.sizes()[new].sum())
+        total_bytes += size_bytes + dag.interior_bytes
+        if size_bytes > FILE_BYTES_MAX or total_bytes > WRITE_BYTES_MAX:
+            return None
+        keys += dag.leaves.keys if new is None else [dag.leaves.keys[at] for at in new.tolist()]
+        keys += dag.interior
+        if len(keys) > WRITE_BLOCKS_MAX:
+            return None
+    return list(dict.fromkeys(keys))

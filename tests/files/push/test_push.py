@@ -1,0 +1,258 @@
+"""Real nodes in one process push their writes to each other. Replication is switched off wherever a test must show that
+the push, and not a fetch, has made a copy.
+"""
+
+import asyncio
+import os
+from contextlib import AsyncExitStack, asynccontextmanager
+
+import pytest
+from home_nodes import Home, add, know_each_other, whole
+from waits import until
+
+from ralnode.api import ChangedError, Condition, Held
+from ralnode.api.limits import KIB, MIB
+from ralnode.blocks.fetch import Fetches
+from ralnode.blocks.peer_calls import Method
+from ralnode.dag import cid as cids
+from ralnode.engine.cluster import features
+from ralnode.files.push import leases, preloader, recipients
+from ralnode.files.write.sync import SyncCommitter
+
+PATIENT = {"node.second_copy_wait_seconds": "30"}
+"""The settings of a node whose pushes succeed on a loaded machine too."""
+
+
+@pytest.fixture(autouse=True)
+def patient_calls(monkeypatch):
+    monkeypatch.setattr(recipients, "_CALL_SECONDS", 30)
+    monkeypatch.setattr(leases, "SWEEP_SECONDS", 0.05)
+
+
+@pytest.fixture
+def no_fetches(monkeypatch):
+    monkeypatch.setattr(Fetches, "begin_fetch", lambda *_: None)
+
+
+@pytest.fixture
+def no_hidden_rows(monkeypatch):
+    monkeypatch.delattr(SyncCommitter, "_commit_by_replication")
+
+
+@asynccontextmanager
+async def pool(tmp_path, *settings):
+    home = Home(tmp_path)
+    async with AsyncExitStack() as stack:
+        nodes = [
+            await stack.enter_async_context(home.node(f"n{at}", **{**PATIENT, **flags}))
+            for at, flags in enumerate(settings)
+        ]
+        await until(lambda: know_each_other(*nodes) and all(has_planned_for(nodes, node) for node in nodes))
+        yield nodes
+
+
+def has_planned_for(nodes, node):
+    return sum(each.room_bytes > 0 for each in node.engine.active_plan.view.nodes) == len(nodes)
+
+
+async def put(node, path, content, **options):
+    async def source():
+        yield content
+
+    return await node.tree.put(path, [await node.tree.stage(source(), path=path)], **options)
+
+
+async def make_folder(node, path, settings):
+    """Make a folder with settings, and wait until the peers use the feature that this may have activated."""
+    await node.policies.set(path, settings, makes_folder=True)
+    engine = node.engine
+    await until(lambda: all(engine.features_of(peer).active == engine.active_features for peer in engine.live_others()))
+
+
+async def has_copy(node, key):
+    return await node.storage.held([key]) == [Held.COPY]
+
+
+async def knows(node, path):
+    return await node.namespace_db.read(lambda txn: txn.table.exists(path))
+
+
+async def holders(nodes, item):
+    """Return the nodes that have both the row and a replica of a small file."""
+    return [node for node in nodes if await knows(node, item.path) and await has_copy(node, item.cid)]
+
+
+async def leaves_of(node, path):
+    return list((await node.dag.walk((await node.tree.stat(path)).cid)).leaves.keys)
+
+
+def silence(node):
+    """Make a node leave all pushed blocks unanswered, and return the list of those calls."""
+    calls = []
+
+    def hold(_peer, _body):
+        calls.append(asyncio.get_running_loop().create_future())
+        return calls[-1]
+
+    node.peer_calls.handlers[Method.STORE_BLOCKS] = hold
+    return calls
+
+
+@pytest.mark.usefixtures("no_fetches")
+async def test_a_small_write_is_answered_when_a_planned_owner_on_another_host_has_it(tmp_path):
+    hosts = [{"node.host": host} for host in ("here", "here", "there", "elsewhere")]
+    async with pool(tmp_path, *hosts) as (writer, other_disk, *others):
+        items = [await put(writer, "one/empty", b"")]
+        items += await asyncio.gather(*(put(writer, f"one/{at}", os.urandom(4 * KIB)) for at in range(30)))
+        items.append(await put(writer, "one/nearly a MiB", os.urandom(MIB - 1)))
+        for item in items:
+            assert len(await holders(others, item)) == 1
+            assert not await has_copy(other_disk, item.cid)
+        await until(lambda: writer.engine.table.is_planned)
+        for item, owners in zip(items, writer.engine.holders_of(cids.short_keys([i.cid for i in items])), strict=True):
+            assert (await holders(others, item))[0].identity.id in [peer.id for peer in owners]
+
+        await writer.tree.move("one/empty", "moved")
+        assert any([await knows(node, "moved") for node in others])
+
+        (folder := tmp_path / "letters").mkdir()
+        for number in range(50):
+            (folder / str(number)).write_bytes(os.urandom(100))
+        before = writer.pusher.recipients.counts[Method.MERGE_NAMES]
+        await add(writer, folder)
+        assert writer.pusher.recipients.counts[Method.MERGE_NAMES] - before <= len(others), "a batch waits once"
+        for number in range(50):
+            assert await holders(others, await writer.tree.stat(f"letters/{number}"))
+
+
+@pytest.mark.usefixtures("no_fetches")
+async def test_nothing_is_pushed_for_one_copy_and_a_refused_write_leaves_no_replica(tmp_path):
+    async with pool(tmp_path, {}, {}) as (writer, peer):
+        await add(writer, tmp_path / "scratch", 100, copies=1)
+        await make_folder(writer, "single", {"copies": 1})
+        await put(writer, "single/file", b"only here")
+        assert (await peer.storage.copies()).size == 0
+
+        first = await put(writer, "file", b"first")
+        with pytest.raises(ChangedError):
+            await put(writer, "file", b"second", only_if=Condition(is_absent=True))
+        await until(lambda: not len(peer.leases))
+
+        async def copies():
+            return (await peer.storage.copies()).tolist()
+
+        await until(copies, equals=[cids.short_key(first.cid)])
+
+
+async def test_a_silent_peer_delays_one_write_and_is_then_spared(tmp_path):
+    async with pool(tmp_path, {"node.second_copy_wait_seconds": "0.3"}, {}) as (writer, peer):
+        calls = silence(peer)
+        items = [await put(writer, f"file {at}", os.urandom(100)) for at in range(5)]
+        await until(lambda: calls)
+        assert len(calls) == 1
+        for item in items:
+            await until(lambda item=item: holders([peer], item))
+
+
+@pytest.mark.usefixtures("no_fetches")
+async def test_the_share_of_a_full_peer_goes_to_another(tmp_path):
+    async with pool(tmp_path, {}, {}, {}) as (writer, full, roomy):
+        usage = full.storage.usage()
+        reservation = await full.storage.reserve(usage.capacity_bytes - usage.used_bytes - 3 * MIB)
+        for at in range(12):
+            assert await holders([full, roomy], await put(writer, f"file {at}", os.urandom(100))) == [roomy]
+        await reservation.release()
+
+
+@pytest.mark.usefixtures("no_fetches")
+@pytest.mark.parametrize("limited", [0, 1], ids=["writer", "peer"])
+async def test_pushes_stay_within_a_bandwidth_limit(tmp_path, limited):
+    settings = [{}, {}]
+    settings[limited] = {"node.bandwidth_limit": "500kB/s"}
+    async with pool(tmp_path, *settings) as (writer, peer):
+        assert not await holders([peer], await put(writer, "large", os.urandom(900 * KIB)))
+        assert await holders([peer], await put(writer, "small", os.urandom(KIB)))
+        began = asyncio.get_running_loop().time()
+        items = [await put(writer, f"file {at}", os.urandom(100_000)) for at in range(20)]
+        seconds = asyncio.get_running_loop().time() - began
+        assert sum([100_000 for item in items if await holders([peer], item)]) <= 500_000 * (1 + seconds)
+
+
+@pytest.mark.usefixtures("no_fetches", "no_hidden_rows")
+async def test_a_write_with_sync_has_its_copies_and_its_name_everywhere_without_replication(tmp_path):
+    async with pool(tmp_path, {}, {}, {}) as nodes:
+        writer = nodes[0]
+        await make_folder(writer, "two", {"sync": True})
+        await make_folder(writer, "three", {"sync": True, "copies": 3})
+        for folder, copies in (("two", 2), ("three", 3)):
+            assert len(await holders(nodes, await put(writer, f"{folder}/small", os.urandom(KIB)))) == copies
+            assert all([await knows(node, f"{folder}/small") for node in nodes])
+            item = await put(writer, f"{folder}/large", content := os.urandom(5 * MIB))
+            for key in [item.cid, *await leaves_of(writer, item.path)]:
+                assert sum([await has_copy(node, key) for node in nodes]) >= copies
+            assert [await whole(node, item.path) for node in nodes] == [content] * 3
+        assert writer.pusher.recipients.counts[Method.PRELOAD_BLOCKS] >= 10
+        sent_bytes = sum(sent for _, sent in writer.transport.traffic().values())
+        assert sent_bytes < (5 + 10 + 5 + 1) * MIB, "three copies and one read of them, and nothing twice"
+
+
+async def test_a_write_with_sync_has_no_name_before_its_copy_and_falls_back_to_replication(tmp_path):
+    async with pool(tmp_path, {}, {}) as (writer, peer):
+        await make_folder(writer, "safe", {"sync": True})
+        calls = silence(peer)
+        writing = asyncio.create_task(put(writer, "safe/file", b"content"))
+        await until(lambda: calls)
+        assert not await knows(writer, "safe/file")
+        calls[0].set_exception(recipients.UnavailableError("the disk is full"))
+        del peer.peer_calls.handlers[Method.STORE_BLOCKS]
+        assert await holders([peer], await writing)
+
+
+async def test_sync_does_not_count_a_replica_whose_lease_was_lost(tmp_path):
+    async with pool(tmp_path, {}, {}) as (writer, peer):
+        await make_folder(writer, "safe", {"sync": True})
+        merge = peer.peer_calls.handlers[Method.MERGE_NAMES]
+
+        async def lose_the_copy_and_merge(node, body):
+            for lease in list(peer.leases._leases):
+                peer.leases.end(lease)
+            await peer.storage.delete(await peer.storage.find(await peer.storage.copies()))
+            return await merge(node, body)
+
+        peer.peer_calls.handlers[Method.MERGE_NAMES] = lambda *call: asyncio.ensure_future(
+            lose_the_copy_and_merge(*call)
+        )
+        assert await holders([peer], await put(writer, "safe/file", b"content"))
+
+
+async def test_a_peer_without_the_feature_gets_no_call_and_fetches_as_before(tmp_path, monkeypatch):
+    async with pool(tmp_path, {}, {}) as (writer, peer):
+        features_of = writer.engine.features_of
+
+        def without_calls(node):
+            return features_of(node)._replace(supported=features.SUPPORTED - {features.PEER_CALLS})
+
+        monkeypatch.setattr(writer.engine, "features_of", without_calls)
+        await make_folder(writer, "safe", {"sync": True})
+        plain = await put(writer, "plain", b"plain")
+        assert await holders([peer], await put(writer, "safe/file", b"synced"))
+        await until(lambda: holders([peer], plain))
+        assert not writer.pusher.recipients.counts
+
+
+@pytest.mark.usefixtures("no_fetches")
+async def test_a_long_write_is_sent_ahead_and_its_blocks_become_replicas_without_a_fetch(tmp_path, monkeypatch):
+    monkeypatch.setattr(preloader, "_UNAWAITED_AFTER_SECONDS", 0)
+    async with pool(tmp_path, {}, {}) as (writer, peer):
+
+        async def source():
+            for number in range(4):
+                yield os.urandom(MIB)
+                await until(lambda number=number: peer.storage.usage().block_count > number)
+
+        await writer.tree.put("film", [await writer.tree.stage(source(), path="film", size_bytes=4 * MIB)])
+        await until(lambda: all_copies(peer, writer, "film"))
+
+
+async def all_copies(node, writer, path):
+    return set(await node.storage.held(await leaves_of(writer, path))) == {Held.COPY}
