@@ -2,17 +2,16 @@
 
 import time
 from importlib import import_module
-from pathlib import Path
 
 import pytest
+from fake_time import clock_in, needs_faketime
 
 from ralnode.api import ClusterStatus
 from ralnode.cli.client import NodeClient
 
-FAKETIME = next((str(path) for path in Path("/usr/lib").glob("*/faketime/libfaketime.so.1")), "")
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.skipif(not FAKETIME, reason="libfaketime is not installed; apt install libfaketime"),
+    needs_faketime,
 ]
 DAY_SECONDS = 86_400
 
@@ -24,9 +23,7 @@ class Clock:
         self._file = file
         self.set(0)
         self.environment = {
-            "LD_PRELOAD": FAKETIME,
-            "FAKETIME_TIMESTAMP_FILE": str(file),
-            "FAKETIME_NO_CACHE": "1",
+            **clock_in(file),
             "FAKETIME_DONT_FAKE_MONOTONIC": "1",
         }
 

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from fake_time import clock_in, needs_faketime
 from waits import free_port
 
 if TYPE_CHECKING:
@@ -16,17 +17,8 @@ if TYPE_CHECKING:
 else:
     CliNode = Any
 
-FAKETIME = next((str(path) for path in Path("/usr/lib").glob("*/faketime/libfaketime.so.1")), "")
 
 pytestmark = pytest.mark.slow
-
-
-def clock_in(file: Path) -> dict[str, str]:
-    """The environment of a program whose clocks are off by what the file says at that moment."""
-    return {"LD_PRELOAD": FAKETIME, "FAKETIME_TIMESTAMP_FILE": str(file), "FAKETIME_NO_CACHE": "1"}
-
-
-needs_faketime = pytest.mark.skipif(not FAKETIME, reason="libfaketime is not installed; apt install libfaketime")
 
 
 @needs_faketime
