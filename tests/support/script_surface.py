@@ -29,7 +29,6 @@ from collections import defaultdict
 from pathlib import Path
 
 import typer.main
-from unix_http import UnixConnection
 
 from ralnode.cli.arguments import CommandLine
 from ralnode.cli.assembly import build
@@ -454,7 +453,10 @@ class Scenario:
     def request(self, server, method, target, body=None):
         headers = {"Content-Type": "application/json"}
         if server == "socket":
-            connection = UnixConnection(self.folder / "s", SECONDS_MAX)
+            connection = http.client.HTTPConnection("localhost")
+            connection.sock = socket.socket(socket.AF_UNIX)
+            connection.sock.settimeout(SECONDS_MAX)
+            connection.sock.connect(str(self.folder / "s"))
         else:
             connection = http.client.HTTPConnection("127.0.0.1", self.ports[server], SECONDS_MAX)
             token = Path("data/pinning.token").read_text().strip() if server == "pinning" else self.variables["TOKEN"]
