@@ -36,7 +36,7 @@ class ShortPathProtocol(BoundedBodyProtocol):
             super()._start_asgi_task(cycle, app)
 
     def _take_file(
-        self, cycle: RequestResponseCycle, app: App, request: S3Request, found: tuple[Item, bytes] | None
+        self, cycle: RequestResponseCycle, app: Any, request: S3Request, found: tuple[Item, bytes] | None
     ) -> None:
         if self.transport.is_closing():
             return

@@ -347,8 +347,9 @@ def open_files(node: Node, stack: AsyncExitStack) -> None:
     node.staging = StagingArea(node.writes, node.namespace.reader, node.namespace.check_write)
     browser = Browser(node.namespace, node.policies, engine, node.finder, node.status)
     node.tree = NodeTree(node.namespace, node.staging, node.writes, browser, node.policies, clock, small_blocks)
-    for reader in filter(None, (small_blocks, node.tree.small_files)):
-        stack.callback(reader.close)
+    for reader in (small_blocks, node.tree.small_files):
+        if reader is not None:
+            stack.callback(reader.close)
     node.verify_job = VerifyJob(
         lambda: node.storage, check_names=node.names_guard.check, missed=partial(missed_blocks, engine)
     )

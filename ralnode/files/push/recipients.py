@@ -73,7 +73,8 @@ class Recipients:
         answer.add_done_callback(_ignore)
 
     def _take_bandwidth(self, node: NodeId, size_bytes: int) -> None:
-        pacers = [each for each in (self._limit and self._limit.sending, self._pacers.get(node)) if each is not None]
+        own = self._limit.sending if self._limit else None
+        pacers = [each for each in (own, self._pacers.get(node)) if each is not None]
         if not all(pacer.allows_now(size_bytes) for pacer in pacers):
             raise UnavailableError("a bandwidth limit does not allow this push now")
         for pacer in pacers:
