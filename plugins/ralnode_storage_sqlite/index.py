@@ -185,9 +185,9 @@ class Index:
         """Return the entries of the held blocks among at most `FEW_KEYS` keys. This blocks."""
         return entries_of(self._query(self._shared, entries_sql(len(keys)), keys))
 
-    def find_few(self, ranges: Sequence[bytes]) -> list[BlockKey]:
-        """Return the keys in at most `RANGES_PER_QUERY` ranges, given as for `find`. This blocks."""
-        return [row[0] for row in self._query(self._shared, _find_sql(len(ranges) // 2), ranges)]
+    def find_few(self, ranges: Sequence[bytes]) -> dict[BlockKey, int]:
+        """Return the keys and sizes in at most `RANGES_PER_QUERY` ranges, given as for `find`. This blocks."""
+        return dict(self._query(self._shared, _find_sql(len(ranges) // 2), ranges))
 
     def first_from(self, key: BlockKey) -> BlockKey | None:
         """Return the smallest key that is not below `key`, or None. This blocks."""
@@ -216,11 +216,11 @@ class Index:
                 kinds[position] = kind
         return kinds
 
-    async def find(self, ranges: Sequence[bytes]) -> list[BlockKey]:
-        """Return the keys in some ranges. `ranges` alternates between an inclusive start and an exclusive end."""
-        found: list[BlockKey] = []
+    async def find(self, ranges: Sequence[bytes]) -> dict[BlockKey, int]:
+        """Return the keys and sizes in some ranges. `ranges` alternates between inclusive starts and exclusive ends."""
+        found: dict[BlockKey, int] = {}
         for piece in pieces(ranges, 2 * RANGES_PER_QUERY):
-            found += [row[0] for row in await self._rows(self._scans, _find_sql(len(piece) // 2), piece)]
+            found.update(await self._rows(self._scans, _find_sql(len(piece) // 2), piece))
         return found
 
     async def short_keys(self, head: bytes, key_bytes: int, first: BlockKey, end: BlockKey) -> list[Keys]:
@@ -369,4 +369,4 @@ def prefix_end(prefix: bytes) -> bytes:
 
 def _find_sql(count: int) -> str:
     marks = ",".join(["(?,?)"] * count)
-    return f"WITH wanted(first, behind) AS (VALUES {marks}) SELECT key FROM wanted CROSS JOIN blocks ON key >= first AND key < behind"  # noqa: S608
+    return f"WITH wanted(first, behind) AS (VALUES {marks}) SELECT key, length FROM wanted CROSS JOIN blocks ON key >= first AND key < behind"  # noqa: S608

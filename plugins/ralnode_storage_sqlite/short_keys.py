@@ -26,31 +26,32 @@ _KINDS: Final = np.array([1, 2, 3], np.uint8)
 """The codes for a cached block, a linked block and a replica, as `ListsHeld` defines them."""
 
 
-async def find(index: Index, threads: Threads, keys: Keys) -> Sequence[BlockKey]:
-    """Return the full keys of the blocks that have any of these short keys."""
+async def find(index: Index, threads: Threads, keys: Keys) -> dict[BlockKey, int]:
+    """Return the full keys and the sizes of the blocks that have any of these short keys."""
     wanted = set(keys.tolist())
     if not wanted:
-        return []
+        return {}
     prefixes = [short.to_bytes(SHORT_BYTES, "big") for short in sorted(wanted)]
     if len(prefixes) <= FEW_KEYS and (few := await threads.read(_find_few, index, prefixes)) is not None:
         return few
-    found: set[BlockKey] = set()
+    found: dict[BlockKey, int] = {}
     async for head, page in _heads(index):
         if head:
             found.update(await index.find(_edges(head, prefixes)))
         else:
-            found.update(key for key in page if cid.short_key(key) in wanted)
-    return list(found)
+            places = await index.places([key for key in page if cid.short_key(key) in wanted])
+            found.update((key, place.length) for key, place in places.items())
+    return found
 
 
-def _find_few(index: Index, prefixes: Sequence[bytes]) -> list[BlockKey] | None:
+def _find_few(index: Index, prefixes: Sequence[bytes]) -> dict[BlockKey, int] | None:
     """Look up a few short keys behind every head, blocking. Return None if the store has many heads, or one with a
     short digest.
     """
     edges, start = list[bytes](), b""
     for _ in range(_FEW_HEADS + 1):
         if (key := index.first_from(start)) is None:
-            return index.find_few(edges) if edges else []
+            return index.find_few(edges) if edges else {}
         head = cid.head(key)
         if len(key) < len(head) + SHORT_BYTES:
             break

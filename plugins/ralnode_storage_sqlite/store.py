@@ -305,9 +305,13 @@ class SqliteStorage:
         return answers
 
     async def find(self, keys: Keys) -> Sequence[BlockKey]:
+        return list(await self.find_sizes(keys))
+
+    async def find_sizes(self, keys: Keys) -> Mapping[BlockKey, int]:
+        """Return the keys that `find` returns, each with its block's size (`FindsSizes`)."""
         opened = self._open
         found = await self._monitor.read(partial(find, opened.parts.index, opened.parts.threads, keys))
-        return opened.losses.without_banned(found)
+        return {key: found[key] for key in opened.losses.without_banned(found)}
 
     async def copies(self) -> Keys:
         found = array("Q")  # grows in place
