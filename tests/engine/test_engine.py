@@ -584,3 +584,32 @@ def test_a_waiting_write_makes_a_node_pull_and_plan_without_pauses(is_urgent: bo
     assert bool(driven.of(ev.ComputePlan, effects)) == is_urgent
     failed = driven.send_event(ev.NamesPulled(ANN.id, "a feature of the pool is not active here yet"))
     assert bool(driven.of(ev.Report, failed)) != is_urgent
+
+
+def offer_after(driven: DrivenEngine, room_mb: int, **facts: Any) -> int:
+    """Report this room of the store, and return the megabytes that the node then offers."""
+    driven.send_event(ev.UsageMeasured(replace(Usage(10**9, 0, room_bytes=room_mb * 10**6), **facts)))
+    return driven.engine.me.room_bytes // 10**6
+
+
+def filling(block_bytes: int = 100) -> DrivenEngine:
+    """Return an engine that offers 989 MB and lacks the ten blocks of its share."""
+    driven, leaves = DrivenEngine(FILM), Leaves(KEYS, np.full(10, block_bytes, np.uint32))
+    driven.send_event(ev.BlocksListed((ev.Listed(FILM.root, leaves, np.zeros(10, np.uint8)),)))
+    driven.plan(range(10))
+    return driven
+
+
+def test_the_offer_stands_until_the_share_has_arrived() -> None:
+    driven = filling()
+    assert [offer_after(driven, room_mb) for room_mb in (1000, 970, 930)] == [989] * 3
+    assert not driven.of(ev.ComputePlan, driven.wait(3))
+    driven.send_event(ev.BlocksStored(1, KEYS, 1000))
+    assert offer_after(driven, 930) < 930
+
+
+def test_a_filling_node_lowers_its_offer_for_anything_but_a_small_drift() -> None:
+    assert offer_after(filling(), 800) < 800
+    assert offer_after(filling(), 950, capacity_bytes=950 * 10**6) < 950
+    assert offer_after(filling(), 950, read_only_reason="I/O error") == 0
+    assert offer_after(filling(block_bytes=90 * 10**6), 950) < 950, "the share nearly fills it"

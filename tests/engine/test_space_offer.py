@@ -79,3 +79,13 @@ def test_the_pause_after_a_refusal_doubles_and_is_short_again_after_a_good_hour(
         return offers.count(0)
 
     assert [pause_seconds(start) for start in (0, 100, 5000)] == [20, 40, 20]
+
+
+def test_a_refusal_lowers_an_offer_that_was_held_and_then_withdraws_it() -> None:
+    room = SpaceOffer()
+    before, usage = measured(room) * MIB, Usage(1000 * MIB, 0, room_bytes=950 * MIB)
+    filling = Intake(0, 950 * MIB, is_refusing=False, can_be_spared=lambda: True, is_filling=True)
+    assert room.measured(usage, 0, Instant(1, 0), filling) == before
+    refusing = filling._replace(is_refusing=True)
+    assert 0 < room.measured(usage, 0, Instant(2, 0), refusing) < 950 * MIB
+    assert room.measured(usage, 0, Instant(12, 0), refusing) == 0

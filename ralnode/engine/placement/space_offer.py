@@ -22,6 +22,10 @@ _KEPT_BITS: Final = 8
 """The significant bits to which an offer is rounded down (losing at most 0.8 %), so that small changes move no
 blocks.
 """
+_HELD_PARTS: Final = 8
+"""The divisor of the offer that gives how far the room may drift from it while blocks arrive. A larger drift would make
+the node fetch many blocks that it then has to release.
+"""
 _DISK_SHORTAGE_SECONDS: Final = 600.0
 """The time for which other programs may fill the disk before the offer shrinks and blocks move away."""
 REFUSAL_SECONDS: Final = 10.0
@@ -45,6 +49,9 @@ class Intake(NamedTuple):
     is_refusing: bool
     can_be_spared: Callable[[], bool]
     """A function that tells whether the other nodes have room for all replicas."""
+    is_filling: bool = False
+    """Whether blocks are arriving, or are about to."""
+    planned_bytes: int = 0
 
 
 def quantised(room_bytes: int) -> int:
@@ -68,6 +75,8 @@ class SpaceOffer:
         self._closed_until: float | None = None
         self._closed_seconds = _CLOSED_SECONDS[0]
         self._closed_last = float("-inf")
+        self._unrestricted: tuple[int, int] | None = None
+        """The last capacity and offer, unless a failure, a refusal or a full disk restricted that offer."""
 
     @property
     def is_closed(self) -> bool:
@@ -78,7 +87,7 @@ class SpaceOffer:
         """Update the offer from the store's usage, and return it. `interior_bytes` is the size of all interior DAG
         nodes, which every node keeps.
         """
-        room = _offer(usage.room_bytes, interior_bytes)
+        room = full_bytes = _offer(usage.room_bytes, interior_bytes)
         if usage.disk_total_bytes:
             overhead_bytes = usage.capacity_bytes - usage.room_bytes
             on_disk = _offer(usage.used_bytes + usage.disk_free_bytes - overhead_bytes, interior_bytes)
@@ -87,11 +96,25 @@ class SpaceOffer:
         if has_failed(usage):
             room = 0
         elif intake is not None:
-            room = self._within_intake(room, _offer(usage.room_bytes, interior_bytes), intake, now.seconds)
+            room = self._within_intake(room, full_bytes, intake, now.seconds)
         step = max(1, self.offered_bytes >> _KEPT_BITS - 1)
-        if not self.offered_bytes <= room < self.offered_bytes + 2 * step:
+        is_only_drift = room == full_bytes and self._unrestricted == (usage.capacity_bytes, self.offered_bytes)
+        is_held = is_only_drift and intake is not None and self._may_hold(room, intake)
+        if not is_held and not self.offered_bytes <= room < self.offered_bytes + 2 * step:
             self.offered_bytes = quantised(room)
+        self._unrestricted = (usage.capacity_bytes, self.offered_bytes) if room == full_bytes else None
         return self.offered_bytes
+
+    def _may_hold(self, room_bytes: int, intake: Intake) -> bool:
+        """Tell whether the offer may stand although the store now estimates another room.
+
+        The estimate follows the mean block size, so it drifts while a node fills, and each new offer makes every node
+        plan all blocks again. A node that is nearly full needs the exact figure.
+        """
+        drift_bytes_max = self.offered_bytes // _HELD_PARTS
+        is_near = abs(room_bytes - self.offered_bytes) <= drift_bytes_max
+        has_spare_room = intake.planned_bytes + drift_bytes_max < min(room_bytes, self.offered_bytes)
+        return intake.is_filling and not intake.is_refusing and is_near and has_spare_room
 
     def _within_intake(self, room_bytes: int, full_bytes: int, intake: Intake, now_seconds: float) -> int:
         """Limit the offer after a lasting refusal: to nothing for a while, and then to the stored replicas plus the

@@ -216,7 +216,12 @@ class Replicator:
         fetcher = state.fetcher
         fetcher.usage_measured(event.usage)
         is_refusing = bool(fetcher.full_reason) or state.interiors.is_refused
-        intake = Intake(state.table.figures().copy_bytes, fetcher.room_bytes, is_refusing, self._can_be_spared)
+        figures = state.table.figures()
+        is_listing = state.indexer.is_busy or state.interiors.count > len(state.interiors.nowhere())
+        is_filling = not state.indexer.is_checking and (is_listing or figures.missing_count > len(fetcher.nowhere))
+        intake = Intake(
+            figures.copy_bytes, fetcher.room_bytes, is_refusing, self._can_be_spared, is_filling, figures.planned_bytes
+        )
         offered_bytes = state.space_offer.measured(event.usage, state.content_set.interior_bytes, now, intake)
         if offered_bytes != state.me.room_bytes:
             state.changes |= Change.SPACE_OFFER
