@@ -259,7 +259,8 @@ class Engine(PoolView):
             planning.put_off(now)
             return []
         may_use_rule = planning.is_large and not self._record.members_without_feature(PLACING_RULES)
-        return planning.begin(self._state.me.id, self._planned_infos(), now, may_use_rule=may_use_rule)
+        infos, has_backlog = self._planned_infos(), self._state.indexer.has_backlog
+        return planning.begin(self._state.me.id, infos, now, may_use_rule=may_use_rule, has_backlog=has_backlog)
 
     def _planned_infos(self) -> Mapping[NodeId, NodeInfo]:
         state = self._state

@@ -9,7 +9,7 @@ from typing import Any
 
 import numpy as np
 import pytest
-from tables import computed
+from tables import computed, shrink_limits
 
 from ralnode.api import (
     Address,
@@ -613,3 +613,32 @@ def test_a_filling_node_lowers_its_offer_for_anything_but_a_small_drift() -> Non
     assert offer_after(filling(), 950, capacity_bytes=950 * 10**6) < 950
     assert offer_after(filling(), 950, read_only_reason="I/O error") == 0
     assert offer_after(filling(block_bytes=90 * 10**6), 950) < 950, "the share nearly fills it"
+
+
+def test_the_files_of_a_large_change_are_listed_in_the_order_of_their_keys(monkeypatch: pytest.MonkeyPatch) -> None:
+    shrink_limits(monkeypatch)
+    driven, files = DrivenEngine(), [another(letter * 32) for letter in "dafcbe"]
+    for part in (files[:3], files[3:]):
+        driven.send_event(ev.ContentsChanged(tuple(part)))
+    effects, requests = driven.send_event(driven.names()), []
+    while asked := [source for each in driven.of(ev.ListBlocks, effects) for source in each.sources]:
+        requests.append({source.name[0] for source in asked})
+        effects = driven.send_event(ev.BlocksListed(tuple(map(listed, asked))))
+    assert requests == [set("ab"), set("cd"), set("ef")]
+
+
+@pytest.mark.parametrize("end", ["time", "listed", "other nodes"])
+def test_the_planner_rests_while_many_files_are_still_to_be_listed(monkeypatch: pytest.MonkeyPatch, end: str) -> None:
+    monkeypatch.setattr("ralnode.engine.blockmap.dag_indexer.ASKED_FILES_MAX", 2)
+    driven, files = DrivenEngine(), [another(letter) for letter in "abcde"]
+    driven.send_event(driven.names(*files))
+    driven.send_event(ev.BlocksListed((listed(files[0]),)))
+    (compute,) = driven.of(ev.ComputePlan, driven.wait(3))
+    driven.send_event(replace(computed(compute, Plan(np.zeros(10, np.uint8))), seconds=2.0))
+    driven.send_event(ev.BlocksListed((listed(files[1], first=10),)))
+    assert not driven.of(ev.ComputePlan, driven.wait(10))
+    if end == "listed":
+        driven.send_event(ev.BlocksListed(tuple(map(listed, files[2:]))))
+    elif end == "other nodes":
+        offer_after(driven, 500)
+    assert driven.of(ev.ComputePlan, driven.wait(12 if end == "time" else 2))

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from typing import Final
 
 import numpy as np
+import numpy.typing as npt
 
 from ralnode.engine.blockmap.block_lists import BlockLists
 from ralnode.engine.blockmap.block_rows import States
@@ -40,6 +41,8 @@ class DagIndexer:
         self._table = table
         self._interiors = interiors
         self._queue: deque[Numbers] = deque()
+        self._unsorted: list[tuple[Numbers, npt.NDArray[np.uint16]]] = []
+        """The contents of a large change that is still arriving, with the first two bytes of their roots' digests."""
         self._asked = RootSet(content_set.roots)
 
     @property
@@ -52,11 +55,19 @@ class DagIndexer:
         """Tell whether the table has yet to follow the names, apart from files whose interior nodes are missing."""
         return self._content_set.is_partial or bool(self.waiting) or not self._table.is_swept
 
+    @property
+    def has_backlog(self) -> bool:
+        """Tell whether more contents wait for a listing, or for their interior nodes, than one request takes."""
+        return max(len(self.waiting), self._interiors.count) > ASKED_FILES_MAX
+
     def follow(self, taken: ContentChanges, known: Sequence[Listed]) -> None:
         """Apply a namespace change to the block table. `known` holds the block lists of the contents that were added on
         this node.
         """
-        self.ask(taken.new)
+        if self._content_set.is_partial and not self._content_set.is_loading:
+            self._ask_in_key_order(taken.new)
+        else:
+            self.ask(taken.new)
         self.take(known, is_certain=True)
         if len(taken.altered):
             self._table.change(taken.altered, self._content_set.options_at(taken.altered))
@@ -73,9 +84,23 @@ class DagIndexer:
         if is_old or self._content_set.is_loading:
             self.unchecked.add(new)
 
+    def _ask_in_key_order(self, numbers: Numbers) -> None:
+        """Queue a part of a large change, to be sorted with the other parts.
+
+        Missing roots are fetched in the order in which they are listed. In key order, a commit of a thousand roots
+        rewrites a few pages of the store's index instead of a thousand. Only digests of 32 bytes are sorted correctly.
+        """
+        new = self.waiting.add(numbers)
+        prefixes = [int.from_bytes(root[-32:-30]) for root in self._content_set.roots.at(new)]
+        self._unsorted.append((new, np.array(prefixes, np.uint16)))
+
     def next(self) -> list[ListBlocks]:
         """Return the requests to make now."""
         effects, must_wait = [], self._content_set.is_partial or self._table.is_congested
+        if self._unsorted and not must_wait:
+            numbers, prefixes = map(np.concatenate, zip(*self._unsorted, strict=True))
+            self._queue.append(numbers[np.argsort(prefixes, kind="stable")])
+            self._unsorted.clear()
         while self._queue and len(self._asked) < ASKED_FILES_MAX and not must_wait:
             parts, count = [], 0
             while self._queue and count < ASKED_FILES_MAX:

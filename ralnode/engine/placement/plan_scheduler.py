@@ -25,7 +25,9 @@ SMALL_POOL_BLOCKS_MAX: Final = 50_000
 """The most blocks of a small pool. Planning this many takes about as long as adding one file."""
 _NEVER: Final = float("inf")
 _REST_FACTOR: Final = 10
-"""After a full plan of a large pool, new files wait this many times as long as that plan took."""
+"""After a full plan of a large pool, new files wait this many times as long as that plan took. They do so after
+every plan while many files are still to be listed, because those change every shard of the table again.
+"""
 _REST_SECONDS_MAX: Final = 60.0
 """The upper limit of the wait that `_REST_FACTOR` gives."""
 _RETRY_SECONDS: Final = 60.0
@@ -102,6 +104,8 @@ class PlanScheduler:
         self._files_at = -_NEVER
         self._placement_changes_at = _NEVER
         self._put_off_until = self._rested_at = -_NEVER
+        self._was_expensive = False
+        """Whether the last plan placed all blocks of a large pool without a rule."""
         self._hurried_until = self._hurry_allowed_at = -_NEVER
 
     @property
@@ -172,9 +176,18 @@ class PlanScheduler:
         return nodes, holders
 
     def begin(
-        self, me: NodeId, infos: Mapping[NodeId, NodeInfo], now: Instant, *, may_use_rule: bool
+        self,
+        me: NodeId,
+        infos: Mapping[NodeId, NodeInfo],
+        now: Instant,
+        *,
+        may_use_rule: bool,
+        has_backlog: bool = False,
     ) -> list[ComputePlan]:
-        """Return a request for a plan, unless the one in force will do. Call it when `wake_at` has come."""
+        """Return a request for a plan, unless the one in force will do. Call it when `wake_at` has come.
+
+        `has_backlog` says that many files are still to be listed.
+        """
         self._due_at = _NEVER
         nodes, holders = self.nodes(infos, now)
         may_use_rule = may_use_rule and not self._options.needs_files
@@ -182,8 +195,12 @@ class PlanScheduler:
         if active is not None and (active.view.nodes, active.holders) != (nodes, holders):
             active = None
         if active is not None and now.seconds < self._rested_at:
-            self._due_at = self._rested_at
-            return []
+            if self._was_expensive:
+                self._due_at = self._rested_at
+                return []
+            if has_backlog and now.seconds >= self._hurried_until:
+                self.schedule(now)  # the backlog may end before the rest does
+                return []
         files = self._view_files() if self._options.needs_files else ()
         if (
             active is not None
@@ -216,9 +233,8 @@ class PlanScheduler:
         self.active_plan = replace(pending_plan, rule=outcome.rule)
         self._table.take_plan(pending_plan.version, outcome.placed, outcome.totals, is_whole=outcome.is_whole)
         self.given = frozenset(pending_plan.holders[place] for place in outcome.given)
-        is_expensive = outcome.rule is None and pending_plan.demand.block_count > SMALL_POOL_BLOCKS_MAX
-        rest_seconds = min(_REST_SECONDS_MAX, _REST_FACTOR * event.seconds)
-        self._rested_at = now.seconds + rest_seconds if is_expensive else -_NEVER
+        self._was_expensive = outcome.rule is None and pending_plan.demand.block_count > SMALL_POOL_BLOCKS_MAX
+        self._rested_at = now.seconds + min(_REST_SECONDS_MAX, _REST_FACTOR * event.seconds)
         return True
 
     def _view_files(self) -> tuple[tuple[Source, Keys], ...]:
