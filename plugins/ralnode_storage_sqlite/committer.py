@@ -79,6 +79,7 @@ class Committer:
         self._disk = parts.disk
         self._threads = parts.threads
         self._verified = parts.verified
+        self._key_filter = parts.key_filter
         self._log = parts.log
         self._admission = admission
 
@@ -103,6 +104,7 @@ class Committer:
         minute = cache.minute
         transaction = Transaction(self._index.writer, group.places, time.time_ns() // 1_000_000, minute)
         answers, sizes = await self._threads.sync(self._make_durable, group, entries, transaction)
+        self._key_filter.add(transaction.added)
         for entry, answer in zip(entries, answers, strict=True):
             if isinstance(answer, StorageError):
                 entry.fail(answer)

@@ -4,12 +4,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from logging import Logger
 
 from ralnode_storage_sqlite.clean_shutdown import Audit
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.index import Index
+from ralnode_storage_sqlite.key_filter import KeyFilter
 from ralnode_storage_sqlite.options import SqliteOptions
 from ralnode_storage_sqlite.segments import SegmentWriter
 from ralnode_storage_sqlite.space_account import SpaceAccount
@@ -32,3 +33,4 @@ class Parts:
     audit: Audit
     options: SqliteOptions
     log: Logger
+    key_filter: KeyFilter = field(default_factory=KeyFilter)

@@ -295,8 +295,9 @@ class SqliteStorage:
     async def held(self, keys: Sequence[BlockKey]) -> list[Held]:
         opened = self._open
         answers: list[Held] = []
+        kinds_of, block_count = opened.parts.key_filter.kinds, self._account.block_count + self._account.linked_count
         for piece in pieces(keys, KEYS_PER_QUERY):
-            kinds = await self._monitor.read(partial(opened.parts.index.kinds, piece))
+            kinds = await self._monitor.read(partial(kinds_of, opened.parts.index, piece, block_count))
             if opened.losses.has_banned:
                 kinds = [0 if opened.losses.is_banned(key) else kind for key, kind in zip(piece, kinds, strict=True)]
             if any(kinds):

@@ -36,6 +36,8 @@ class Transaction:
         self.minute = minute
         """The store's current minute (see cache.py)."""
         self.delta = CountDelta()
+        self.added: list[BlockKey] = []
+        """The blocks whose rows this transaction has inserted."""
 
     def begin(self) -> None:
         self._connection.execute("BEGIN IMMEDIATE")
@@ -77,6 +79,7 @@ class Transaction:
         for place in linked:
             self._count(b"", place, -1)
         rows = [(key, self.appended[key]) for key in sorted(keys)]
+        self.added += keys
         self._count_all(rows, 1)
         self._count_cache(until, sum(place.length for _, place in rows))
         for piece in pieces(rows, _ROWS_PER_INSERT):
@@ -114,6 +117,7 @@ class Transaction:
     def link(self, rows: Sequence[tuple[BlockKey, Place]]) -> None:
         """Record blocks whose bytes are in their places already. None of them may be held."""
         for key, place in rows:
+            self.added.append(key)
             self._count(key, place, 1)
         self.many(
             "INSERT INTO blocks(key, file, offset, length) VALUES(?, ?, ?, ?)", sorted((key, *at) for key, at in rows)
