@@ -142,6 +142,13 @@ class PoolView:
             answer.append([self.peer(holders[place]) for place in named if place >= 0 and holders[place] in live])
         return answer
 
+    def holders_if_small(self, key: int, size_bytes_max: int) -> list[Peer]:
+        """Return the live peers to which the plan assigns one block, or none if the block exceeds this size."""
+        size_bytes, places = self.table.size_and_owners(key)
+        holders, membership = self._state.planning.holders, self._state.membership
+        nodes = [holders[place] for place in places] if size_bytes <= size_bytes_max else []
+        return [membership.peer(node) for node in nodes if membership.is_live(node)]
+
     def names_of_absent(self, keys: Keys) -> list[str]:
         """Name the offline nodes that hold some of these blocks, by the plan or by what they held when they went."""
         state, places = self._state, np.unique(self.table.lookup(keys)[0].owner_table())

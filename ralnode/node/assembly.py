@@ -28,7 +28,7 @@ from ralnode.blocks.guarded_transport import GuardedTransport
 from ralnode.blocks.holder_ranking import HolderRanking
 from ralnode.blocks.inventory import Inventory
 from ralnode.blocks.list_cache import ListCache
-from ralnode.blocks.peer_calls import PeerCalls
+from ralnode.blocks.peer_calls import Method, PeerCalls
 from ralnode.blocks.peer_reads import PeerReads
 from ralnode.blocks.recoveries import Recoveries, missed_blocks
 from ralnode.blocks.scrub import VerifyJob
@@ -291,7 +291,6 @@ def open_cluster(node: Node, names: NamespaceStore) -> None:
         node.storage, node.transport, node.dag, node.inbox, node.tasks, node.gc_guard, node.log_event, stored, held,
     )  # fmt: skip
     node.peer_calls = PeerCalls(node.bare_transport, engine)
-    node.peer_reads = PeerReads(node.peer_calls, node.storage)
     node.saver = StateSaver(node.storage, node.log_event)
     node.namespace_sync = NamespaceSync(
         node.namespace_db, node.transport, node.inbox, node.tasks, lambda: engine.active_features
@@ -325,11 +324,12 @@ def open_files(node: Node, stack: AsyncExitStack) -> None:
     node.names_guard = IntegrityGuard(database, node.namespace_sync, node.folders, engine, node.log_event)
     node.problems.sources.append(node.names_guard.problems)
     node.problems.sources.append(node.services.problems)
-    node.holder_ranking = HolderRanking(engine)
-    small_blocks = SmallBlocks(node.store.read_small) if isinstance(node.store, ReadsSmallBlocks) else None
-    node.finder = BlockFinder(
-        node.storage, node.transport, engine, node.folders, node.holder_ranking, small_blocks=small_blocks
-    )
+    ranking, small_blocks = HolderRanking(engine), None
+    if isinstance(node.store, ReadsSmallBlocks):
+        peer_reads = PeerReads(node.peer_calls, engine, ranking)
+        small_blocks = SmallBlocks(node.store.read_small, peer_reads, node.meters.count_served)
+        node.peer_calls.handlers[Method.READ_BLOCK] = small_blocks.answer_call
+    node.finder = BlockFinder(node.storage, node.transport, engine, node.folders, ranking, small_blocks=small_blocks)
     _open_pushes(node, stack)
     node.namespace = NamespaceAccess(database, engine, node.finder, clock, node.check_clock, node.pusher)
     node.program_keys = ProgramKeys(node.identity, engine, node.namespace)

@@ -38,11 +38,9 @@ from ralnode.blocks.bandwidth import BandwidthLimit
 from ralnode.blocks.dag_index import DagIndex
 from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.gc_guard import GcGuard
-from ralnode.blocks.holder_ranking import HolderRanking
 from ralnode.blocks.inventory import Inventory, LostBlocks
 from ralnode.blocks.list_cache import ListCache
 from ralnode.blocks.peer_calls import PeerCalls
-from ralnode.blocks.peer_reads import PeerReads
 from ralnode.blocks.recoveries import Recoveries
 from ralnode.blocks.scrub import VerifyJob
 from ralnode.control.access import RequestAdapter
@@ -147,7 +145,6 @@ class Node:
     list_cache: ListCache
     rates: Rates
     peer_calls: PeerCalls
-    peer_reads: PeerReads
 
     # From `assembly.open_files`.
     pusher: Pusher
@@ -163,7 +160,6 @@ class Node:
     staging: StagingArea
     names_guard: IntegrityGuard
     file_index: FileIndex
-    holder_ranking: HolderRanking
     finder: BlockFinder
     verify_job: VerifyJob
 

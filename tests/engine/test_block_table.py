@@ -73,7 +73,10 @@ class Model:
         assert (table.demand.block_count, table.demand.wanted_bytes(3)) == (len(there), wanted_bytes(rows.blocks, 3))
         assert table.lookup(keys(*KEYS[::-1]))[0].keys.tolist() == there[::-1]
         for key in there:
-            users = table.roots.at(table.files_with([table.lookup(keys(key))[0]]))
+            row = table.lookup(keys(key))[0]
+            owners = [place for place in row.owner_table().flatten().tolist() if place >= 0]
+            assert table.size_and_owners(key) == (row.size_bytes, owners)
+            users = table.roots.at(table.files_with([row]))
             assert sorted(users) == sorted(name.encode() for name, each in self.files.items() if key in each[0])
         found = table.leaves_by_root(name.encode() for name in NAMES)
         assert {root.decode(): set(each.tolist()) for root, each in found.items()} == {

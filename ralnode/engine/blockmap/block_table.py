@@ -32,7 +32,7 @@ from ralnode.engine.blockmap.block_rows import (
     States,
     options_of,
 )
-from ralnode.engine.blockmap.columns import plain
+from ralnode.engine.blockmap.columns import plain, value_at
 from ralnode.engine.blockmap.key_sets import LAST_KEY, NO_KEYS, Flags, distinct, extended, key_ranges, within
 from ralnode.engine.blockmap.packed_arrays import grown
 from ralnode.engine.blockmap.root_numbers import NO_NUMBERS, Numbers, Roots, RootSet
@@ -444,6 +444,14 @@ class BlockTable:
         if not self._shards.main or not parts:
             return parts[0] if parts else self._shards.recent.rows[:0], found
         return Rows.joined(parts)[np.argsort(np.concatenate(order), kind="stable")], found
+
+    def size_and_owners(self, key: int) -> tuple[int, list[int]]:
+        """Return the size of one block, and the positions of its owners in the plan. An unknown block has no owners."""
+        if (found := self._shards.locate_one(key)) is None:
+            return 0, []
+        rows, at = found
+        size_bytes, *places = [value_at(column, at) for column in (rows.stored_sizes, *rows.stored_owners)]
+        return size_bytes, [place for place in places if place >= 0]
 
     def lookup_in_parts(self, keys: Keys) -> Iterator[Rows]:
         """Yield the rows of those of these ascending keys that are known, without having them all in memory."""

@@ -49,6 +49,10 @@ class CodedColumn:
 Column: TypeAlias = Array | SparseColumn | CodedColumn
 
 
+def value_at(column: Column, at: int) -> int:
+    return int(column.item(at) if isinstance(column, np.ndarray) else column[np.array([at])][0])
+
+
 def plain(column: Column) -> Array:
     return column if isinstance(column, np.ndarray) else column[:]
 

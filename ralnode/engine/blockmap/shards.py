@@ -78,6 +78,17 @@ class Shards:
             if len(at):
                 yield shard, at, order[start + found]
 
+    def locate_one(self, key: int) -> tuple[Rows, int] | None:
+        """Return the rows that contain a key, and its index in them. For one key this is much cheaper than `locate`."""
+        wanted, shards = np.uint64(key), [self.recent]
+        if self.main:
+            shards.append(self.main[self._bounds.searchsorted(wanted, "right")])
+        for shard in shards:
+            keys = shard.rows.keys
+            if (at := int(keys.searchsorted(wanted))) < len(keys) and keys.item(at) == key:
+                return shard.rows, at
+        return None
+
     def between(self, first: int, last: int) -> Iterator[Rows]:
         """Yield the rows with first <= key <= last, shard by shard."""
         low, high = np.uint64(first), np.uint64(last)

@@ -12,7 +12,8 @@ from functools import partial
 from typing import TypeAlias
 
 from ralnode.api import Item
-from ralnode.blocks.small_blocks import SMALL_BYTES_MAX, SmallBlocks, StoredBlocks
+from ralnode.blocks.peer_reads import SMALL_BYTES_MAX
+from ralnode.blocks.small_blocks import SmallBlocks, StoredBlocks
 from ralnode.core.shuttle import Shuttle
 from ralnode.dag import cid as cids
 from ralnode.files.tree.access import NamespaceAccess
@@ -62,7 +63,7 @@ class SmallFiles:
         elif (data := self._recent.get(item.cid) if item.size_bytes else b"") is not None:
             then((item, data))
         else:
-            self._blocks.complete(item.cid, partial(self._take_content, item, then), stored)
+            self._blocks.take_or_fetch(item.cid, partial(self._take_content, item, then), stored)
 
     def _take_content(self, item: Item, then: OnFile, data: bytes | None) -> None:
         if data is None or len(data) != item.size_bytes:
