@@ -99,7 +99,7 @@ CHANNEL_BUFFER_BYTES: Final = 2 * limits.MIB
 """The unsent bytes above which a channel refuses further calls, because its peer does not keep up."""
 
 CHANNEL_SILENCE_SECONDS: Final = 5.0
-"""The time without any answer after which a call that times out also drops the connection."""
+"""If a call times out and the peer has answered nothing for this long, the connection is dropped."""
 
 CHANNEL_IDLE_SECONDS: Final = 600.0
 """The time for which the server keeps a channel on which no call arrives."""

@@ -54,7 +54,7 @@ class Channel:
         self._connection: _ChannelProtocol | None = None
         self._dialling: asyncio.Task[None] | None = None
         self._unanswered_since: float | None = None
-        """When the first call was sent since which the peer has answered nothing."""
+        """The time of the first call after the peer's last answer, or None if there has been no such call."""
 
     def call(self, peer: Peer, method: int, body: bytes, timeout_seconds: float) -> asyncio.Future[bytes]:
         """Send a call; see `CallingTransport.call`."""
@@ -126,7 +126,7 @@ class Channel:
     # --- the connection -----------------------------------------------------------------------------------------------
 
     def lost(self, connection: _ChannelProtocol, error: RalnodeError) -> None:
-        """Fail the calls of a lost connection. Those that found it already open are sent once more over a new one."""
+        """Fail the calls of a lost connection. Calls that had reused it are instead retried once on a new one."""
         if connection is not self._connection:
             return
         self._connection = self._unanswered_since = None

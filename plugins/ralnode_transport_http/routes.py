@@ -110,7 +110,7 @@ class Routes:
             return Response(200, _CBOR, await self._service.answer_sync(request.peer, request.address, request.body))
         if path == wire.COMMAND_PATH:
             return Response(200, _CBOR, await self._service.answer_command(request.peer, request.body))
-        if path in (wire.CALL_PATH, wire.CHANNEL_PATH):  # `Connection` opens a channel itself if there are calls
+        if path in (wire.CALL_PATH, wire.CHANNEL_PATH):  # a channel request gets here only to be refused
             return await self._call(request)
         return await self._gateway(request)
 

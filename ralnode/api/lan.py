@@ -71,7 +71,7 @@ def own_addresses(*, with_v6: bool = True, with_inner: bool = True) -> list[Ip]:
 
 
 def is_outside_ipv6(host: str) -> bool:
-    """Tell whether a client comes over IPv6 from beyond the LAN. No NAT keeps such a client away, as it does with IPv4."""
+    """Tell whether a client comes over IPv6 from beyond the LAN. Unlike IPv4, IPv6 has no NAT to keep it out."""
     return ":" in host and "." not in host and not is_lan(host)
 
 
@@ -144,8 +144,8 @@ class Interfaces(NamedTuple):
 
 
 def usable(listen_host: str, *, is_dual_stack: bool = False) -> Interfaces:
-    """Choose the interfaces for multicast DNS: all of them, or the one that has `listen_host`. `is_dual_stack` is that
-    of `Settings`.
+    """Choose the interfaces for multicast DNS: all of them, or the one that has `listen_host`. `is_dual_stack` comes
+    from `Settings`.
 
     Raises OSError if none carries multicast. That is tested here because zeroconf leaves a socket open when it fails.
     `InterfaceChoice.Default` is avoided because it fails without a default route.

@@ -111,7 +111,7 @@ class BlockFinder:
     ranking: HolderRanking
     silence_seconds: float = SILENCE_SECONDS_MAX
     small_blocks: SmallBlocks | None = None
-    """The short way that `get_file` tries first, or None if the store has none."""
+    """The short path that `get_file` tries first, or None if the store has none."""
 
     def __post_init__(self) -> None:
         self._hedge = HedgedRead(self.silence_seconds)

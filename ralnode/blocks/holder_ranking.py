@@ -1,7 +1,7 @@
 """Decides which holder of a block a read asks first.
 
-Holders in this node's zone come before all others, because the link to another zone is often slow or metered. Among
-the rest, a holder that has been much slower than the fastest is asked only now and then, to notice when it recovers.
+Holders in this node's zone come before all others, because the link to another zone is often slow or metered. Within
+a zone, a holder that has been much slower than the fastest is asked only now and then, to notice when it recovers.
 Equally good holders take turns. A holder that has fallen silent comes last for a while, whatever its zone.
 """
 

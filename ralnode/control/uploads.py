@@ -176,7 +176,7 @@ class Uploads:
 
     async def room(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
         """Answer `{"fits": true}` if the write with this query fits even if all of its content is new. Otherwise the
-        client must measure its source first. `"takes_small_files"` announces the frame of that name.
+        client must measure its source first. `"takes_small_files"` says that the node accepts SMALL_FILES frames.
         """
         params, writes = parse_query(AddQuery, query, "add-room"), self._node.writes
         await _read_body(body)

@@ -20,7 +20,9 @@ K = TypeVar("K")
 V = TypeVar("V")
 
 PATIENCE_SECONDS: Final = 0.25
-"""A trip is given up after one to two times this long. A hard disk that is awake serves a full trip in about that time."""
+"""The interval between checks on a trip. A trip that lasts from one check to the next is given up. A spinning hard
+disk serves a full trip in about one interval.
+"""
 _TRIP_ITEMS_MAX: Final = 32
 """The most items in one trip, which bounds its time and its memory."""
 _WAITING_MAX: Final = 1024
@@ -83,7 +85,7 @@ class Shuttle(Generic[K, V]):
             self._is_busy = False
 
     def _watch(self) -> None:
-        """Start the timer that notices an overdue trip. One timer serves many trips, since it costs as much as a read."""
+        """Start the timer that notices an overdue trip. Trips share it, since a timer costs as much as a read."""
         self._is_watched = True
         self._loop.call_later(PATIENCE_SECONDS, self._check, self._trip_count)
 

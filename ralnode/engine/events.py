@@ -239,7 +239,7 @@ class BlocksKept:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class BlocksPushed:
-    """A peer's push has made replicas of these blocks, which a known content has. `keys` are ascending."""
+    """A peer's push has made replicas of these blocks, which belong to known files. `keys` are ascending."""
 
     keys: Keys
 

@@ -1,7 +1,7 @@
 """`NearAddresses` finds the address of each peer on a LAN that this machine shares, so that traffic avoids a VPN.
 
 An address in one of this machine's subnets is only a candidate, because two homes often use the same numbers. It is
-preferred once the peer has answered there, and until a connection has had to fall back to another address.
+preferred once the peer has answered there. The preference ends when a connection falls back to another address.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """`Leases` protects pushed blocks from garbage collection until their names arrive, and cleans up if no names do.
 
-Leases are kept only in memory. After a crash, the scan for replicas of no file cleans up instead.
+Leases are kept only in memory. After a crash, the scan for unreferenced replicas cleans up instead.
 """
 
 from __future__ import annotations
@@ -77,7 +77,7 @@ class Leases:
         await self.guard.wait_for_removals(keys)
 
     def note_stored(self, lease_id: LeaseId, keys: Keys) -> None:
-        """Note that these blocks of a lease have become replicas, which the engine must know if a file has them."""
+        """Note that these blocks of a lease are now replicas. Tell the engine of those in known files."""
         if lease_id not in self._leases:  # it has ended while the disk was busy
             self._sweep_later(self._ended, keys)
         elif (known := self.engine.table.has(keys)).any():
@@ -106,7 +106,7 @@ class Leases:
             await asyncio.sleep(SWEEP_SECONDS)
             for lease_id in [each for each, lease in self._leases.items() if lease.expires_at < time.monotonic()]:
                 self.end(lease_id)
-            with suppress(RalnodeError):  # the disk: staging ends after a day, and so does a replica of no file
+            with suppress(RalnodeError):  # after a disk error, the leftover blocks expire within a day
                 await self._sweep(union(NO_KEYS, *ended), union(NO_KEYS, *staged))
             if not (self._leases or self._ended or self._staged):
                 self._has_work.clear()

@@ -36,8 +36,8 @@ _CHANGES_MAX: Final = 5000
 class Push:
     """The push of one write. Call `close` when the write has ended, whether or not it has succeeded.
 
-    With `is_sync` it aims at all copies of each block, and at every peer for the names. Otherwise it aims at one
-    further machine.
+    With `is_sync` it tries to make all copies of each block, and sends the names to every peer. Otherwise it tries to
+    make one copy on another machine.
     """
 
     def __init__(self, pusher: Pusher, *, is_sync: bool) -> None:
@@ -54,8 +54,8 @@ class Push:
         self._awaited = Counter[NodeId]()
         """The number of running steps for each peer."""
         self._vectors: dict[NodeId, Mapping[bytes, int]] = {}
-        """The version vectors that peers have reported to this push. An older one would not do, because a vector also
-        reveals whether this node was rolled back to a snapshot.
+        """The version vectors that peers have reported to this push. They are not reused, because only a fresh
+        vector reveals whether this node was rolled back to a snapshot.
         """
 
     def close(self) -> None:

@@ -42,7 +42,7 @@ class Pusher:
     wait_seconds: float
     """The longest that a write without `sync` waits for a second machine. With 0 it pushes nothing."""
     is_overcommitted: Callable[[], bool]
-    """A function that tells whether the pool lacks room for some copies. Then only the plan may assign that room."""
+    """A function that tells whether the pool lacks room for some copies. If so, no blocks are pushed."""
 
     def __post_init__(self) -> None:
         self.preload_budget = MemoryBudget(_PRELOAD_BYTES_MAX)

@@ -115,12 +115,12 @@ class PushReceiver:
             self._check_room(size_bytes)
             if self.limit is not None:
                 self.limit.receiving.charge(size_bytes)
-                if not self.limit.receiving.allows_now(0):  # several writers have used the whole limit each
+                if not self.limit.receiving.allows_now(0):  # several writers together can exceed the limit
                     raise UnavailableError("this node has reached its bandwidth limit")
         return request
 
     def _check_room(self, size_bytes: int) -> None:
-        """Refuse blocks that would take the space of this node's planned replicas, or that for exchanging blocks."""
+        """Refuse blocks that would use space needed for planned replicas or for exchanging blocks."""
         usage = self.storage.usage()
         if self.engine.me.draining or has_failed(usage) or usage.full_reason:
             raise UnavailableError("this node takes no copies now")

@@ -1,7 +1,7 @@
 """`Recipients` sends the calls of all pushes, and remembers which peers to leave alone.
 
 A peer that has failed a call is *spared* for a while, so that one slow machine delays only one write. Bandwidth limits
-are kept here too: a push never waits for a limit, but leaves to replication what the limit does not allow at once.
+are enforced here too. A push never waits for bandwidth: blocks that would exceed a limit are left to replication.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from ralnode.files.push.messages import NamesRequest, StoreAnswer, StoreRequest
 SILENT_SPARED_SECONDS: Final = 30.0
 """The time for which a peer is spared after it has let a write wait in vain."""
 REFUSED_SPARED_SECONDS: Final = 2.0
-"""The time for which a peer is spared after it has refused blocks or cannot be reached. That costs little time."""
+"""The time for which a peer is spared after a refusal or a failed connection. It is short, since both fail fast."""
 _CALL_SECONDS: Final = 3.0
 _BYTES_PER_SECOND_MIN: Final = 500_000
 """A call may take `_CALL_SECONDS`, plus the time that its body takes at this rate."""

@@ -143,7 +143,7 @@ class NodeTree:
         return found
 
     def read_small(self, path: str, then: OnFile) -> None:
-        """Read a small file the short way (`ralnode.internal.small_reads.ReadsSmallFiles`)."""
+        """Read a small file on the short path (`ralnode.internal.small_reads.ReadsSmallFiles`)."""
         if self.small_files is None:
             asyncio.get_running_loop().call_soon(then, None)
         else:

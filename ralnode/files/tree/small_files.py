@@ -27,7 +27,7 @@ _Found: TypeAlias = tuple[Item, StoredBlocks]
 
 
 class SmallFiles:
-    """The short way to a file of one small block. It shares its caches with the ordinary way, so a read that it
+    """The short path to a file of one small block. It shares its caches with the ordinary path, so a read that it
     declines need not look up the path again.
     """
 

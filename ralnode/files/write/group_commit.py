@@ -39,7 +39,7 @@ anyway, since each has a waiting request.
 _WAIT_SECONDS_MAX: Final = 0.005
 """The longest that a group waits for the next files of the clients that were just answered."""
 _PEERS_SECONDS_MAX: Final = 0.1
-"""The longest that the next group waits while the last one waits only for peers."""
+"""The longest that a group may delay the next group while it waits for peers."""
 
 
 class NeedsTransactionError(RalnodeError):
@@ -51,7 +51,7 @@ class Committed(NamedTuple, Generic[T]):
 
     result: T
     unconfirmed_copies: int = 0
-    """The copies that `sync` asks for, if the peers have not confirmed the file's name. The caller must wait for that."""
+    """The number of copies that the caller must still confirm for `sync`, or 0 if nothing is left to confirm."""
 
 
 class _File(NamedTuple):

@@ -252,8 +252,8 @@ class SyncCommitter:
 
 
 async def _blocks_by_copies(dags: Dags, wanted: Mapping[Content, int]) -> dict[int, KeyList] | None:
-    """Return the blocks of the wanted contents, by their number of copies. Return None if `dags` lacks a content, as it
-    does that of an unchanged file.
+    """Return the blocks of the wanted contents, by their number of copies. Return None if `dags` lacks a content,
+    which happens when a file is unchanged.
     """
     by_root, blocks = dict(dags), dict[int, KeyList]()
     if not all(content.root in by_root for content in wanted):
