@@ -47,7 +47,7 @@ async def _receive_nothing() -> Message:
 
 
 _NO_BODY: Final = Body(_receive_nothing, Headers())
-_ORDINARY_HEADERS: Final = frozenset({"origin", "expect", "transfer-encoding", "upgrade"})
+_EXCLUDING_HEADERS: Final = frozenset({"origin", "expect", "transfer-encoding", "upgrade"})
 """The headers that rule out the short path. `origin` needs the CORS rules, and the others change the connection."""
 
 
@@ -202,5 +202,5 @@ def _is_plain_get(request: S3Request) -> bool:
     is_file = bool(request.bucket and request.key) and not request.key.endswith("/")
     is_content = not (request.part or "uploadId" in query or "versionId" in query)
     return (
-        is_file and is_content and _ORDINARY_HEADERS.isdisjoint(headers) and headers.get("content-length", "0") == "0"
+        is_file and is_content and _EXCLUDING_HEADERS.isdisjoint(headers) and headers.get("content-length", "0") == "0"
     )

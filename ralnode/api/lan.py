@@ -29,7 +29,7 @@ _VPN_RANGE: Final = ip_network("100.64.0.0/10")
 _SIOCGIFFLAGS: Final = 0x8913
 _LAN_FLAGS: Final = 0x2 | 0x1000
 """IFF_BROADCAST and IFF_MULTICAST. WireGuard and TUN interfaces lack at least one of them."""
-_PASSING_FLAGS: Final = 0x01 | 0x20
+_TEMPORARY_FLAGS: Final = 0x01 | 0x20
 """IFA_F_TEMPORARY and IFA_F_DEPRECATED, which mark IPv6 addresses that will soon be gone."""
 _MDNS_GROUP: Final = "224.0.0.251"
 _AT_HOME: Final = tuple(
@@ -88,7 +88,7 @@ def published_hosts(listen_host: str, *, is_dual_stack: bool = False) -> list[st
     With `is_dual_stack`, IPv6 addresses appear only if no LAN has IPv4. A node of an earlier release would dial them,
     and then send its gossip there from a socket that has only IPv4.
     """
-    networks, passing = [ip_network(each) for each in lan_networks()], _passing_addresses()
+    networks, passing = [ip_network(each) for each in lan_networks()], _temporary_addresses()
     found = own_addresses(with_v6=listen_host == "::" or is_dual_stack, with_inner=False)
     found = [ip for ip in found if _useful([ip]) and not ip.is_link_local and ip not in passing]
     on_lan = {ip for ip in found if any(ip in network for network in networks)}
@@ -108,12 +108,12 @@ def _is_ethernet(name: str) -> bool:
     return bool(struct.unpack_from("H", answer, 16)[0] & _LAN_FLAGS == _LAN_FLAGS)
 
 
-def _passing_addresses() -> set[IPv6Address]:
+def _temporary_addresses() -> set[IPv6Address]:
     try:
         rows = [line.split() for line in Path("/proc/self/net/if_inet6").read_text(errors="replace").splitlines()]
     except OSError:  # the kernel has no IPv6
         return set()
-    return {IPv6Address(int(row[0], 16)) for row in rows if int(row[4], 16) & _PASSING_FLAGS}
+    return {IPv6Address(int(row[0], 16)) for row in rows if int(row[4], 16) & _TEMPORARY_FLAGS}
 
 
 def _addresses_on(adapter: ifaddr.Adapter) -> list[IPv4Interface | IPv6Interface]:

@@ -19,7 +19,7 @@ from ralnode.core.process.logs import logger
 K = TypeVar("K")
 V = TypeVar("V")
 
-PATIENCE_SECONDS: Final = 0.25
+OVERDUE_CHECK_SECONDS: Final = 0.25
 """The interval between checks on a trip. A trip that lasts from one check to the next is given up. A spinning hard
 disk serves a full trip in about one interval.
 """
@@ -87,7 +87,7 @@ class Shuttle(Generic[K, V]):
     def _watch(self) -> None:
         """Start the timer that notices an overdue trip. Trips share it, since a timer costs as much as a read."""
         self._is_watched = True
-        self._loop.call_later(PATIENCE_SECONDS, self._check, self._trip_count)
+        self._loop.call_later(OVERDUE_CHECK_SECONDS, self._check, self._trip_count)
 
     def _check(self, trip_count_before: int) -> None:
         self._is_watched = False

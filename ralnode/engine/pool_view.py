@@ -83,7 +83,7 @@ class PoolView:
         return self._state.planning.active_plan
 
     @property
-    def given_nodes(self) -> frozenset[NodeId]:
+    def assigned_nodes(self) -> frozenset[NodeId]:
         """The nodes to which the active plan gives blocks."""
         return self._state.planning.given
 

@@ -32,7 +32,7 @@ async def store_remotely(writer, reader, size_bytes):
 
 async def test_a_small_block_comes_in_one_call_and_a_failed_call_loses_nothing(tmp_path, monkeypatch):
     monkeypatch.setattr(peer_reads, "_TIMEOUT_SECONDS", 30)
-    monkeypatch.setattr(shuttle, "PATIENCE_SECONDS", 30)
+    monkeypatch.setattr(shuttle, "OVERDUE_CHECK_SECONDS", 30)
     home = Home(tmp_path)
     async with home.node("writer", **{"node.copies": "1"}) as writer, home.node("reader") as reader:
         await until(lambda: know_each_other(writer, reader) and len(reader.engine.active_plan.holders) == 2)

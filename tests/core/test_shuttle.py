@@ -17,7 +17,7 @@ def ask(shuttle, item) -> asyncio.Future:
 
 
 async def test_items_that_come_together_share_trips_and_a_failure_ends_only_its_trip(monkeypatch) -> None:
-    monkeypatch.setattr(module, "PATIENCE_SECONDS", 60)
+    monkeypatch.setattr(module, "OVERDUE_CHECK_SECONDS", 60)
     sizes = []
 
     def serve(items):
@@ -34,11 +34,11 @@ async def test_items_that_come_together_share_trips_and_a_failure_ends_only_its_
 
 
 async def test_a_stuck_trip_keeps_nobody_waiting_and_the_shuttle_works_again_after_it(monkeypatch) -> None:
-    monkeypatch.setattr(module, "PATIENCE_SECONDS", 0.01)
+    monkeypatch.setattr(module, "OVERDUE_CHECK_SECONDS", 0.01)
     disk = threading.Event()
     shuttle = Shuttle("test", lambda items: disk.wait(60) and items)
     assert await asyncio.gather(*(ask(shuttle, item) for item in range(40))) == [None] * 40
-    monkeypatch.setattr(module, "PATIENCE_SECONDS", 60)
+    monkeypatch.setattr(module, "OVERDUE_CHECK_SECONDS", 60)
     assert await ask(shuttle, 41) is None
     disk.set()
     await until(lambda: not shuttle._is_overdue, 20, pause_seconds=0.005)

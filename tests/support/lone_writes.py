@@ -34,10 +34,10 @@ class NoPeers:
     def begin_sync(self):
         return None
 
-    async def tell_second_machine(self):
+    async def push_names_to_second_machine(self):
         pass
 
-    async def tell_all(self):
+    async def push_names_to_all(self):
         return False
 
 

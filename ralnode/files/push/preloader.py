@@ -24,7 +24,7 @@ from ralnode.files.push.targets import Placement
 
 _BLOCK_BYTES_MIN: Final = 64 * KIB
 """The smallest block that is preloaded. Smaller ones travel more cheaply together, after the commit."""
-_UNAWAITED_AFTER_SECONDS: Final = 1.0
+_DELAY_WITHOUT_SYNC_SECONDS: Final = 1.0
 """The time after which a write without `sync` begins to preload. A shorter write would only be slowed down, since its
 peers fetch it a moment later anyway.
 """
@@ -40,7 +40,7 @@ class Preloader:
         self._placement = placement
         self._is_sync = is_sync
         self._machine_count = placement.copies - 1 if is_sync else int(pusher.wants_second_copy(placement.copies))
-        self._begins_at = time.monotonic() + (0 if is_sync else _UNAWAITED_AFTER_SECONDS)
+        self._begins_at = time.monotonic() + (0 if is_sync else _DELAY_WITHOUT_SYNC_SECONDS)
         self._sending: set[asyncio.Task[None]] = set()
 
     async def add(self, blocks: Sequence[Block]) -> None:

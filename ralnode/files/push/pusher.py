@@ -24,7 +24,7 @@ from ralnode.files.push.recipients import Recipients
 from ralnode.files.push.targets import Placement, Targets
 from ralnode.namespace.service.database import NamespaceDb
 
-Store: TypeAlias = Callable[[Push], Awaitable[object]]
+SendBlocks: TypeAlias = Callable[[Push], Awaitable[object]]
 """A function that sends the blocks of a write through a push."""
 _PRELOAD_BYTES_MAX: Final = 12 * MIB
 """The most content that all preloads together hold in memory."""
@@ -51,10 +51,10 @@ class Pusher:
 
     def ready_peers(self) -> list[NodeId]:
         """Return the peers to which blocks can be pushed now."""
-        peers = self._listening_peers()
+        peers = self._peers_for_names()
         return peers if peers and not self.is_overcommitted() else []
 
-    def _listening_peers(self) -> list[NodeId]:
+    def _peers_for_names(self) -> list[NodeId]:
         return [node for node in self.targets.storing_peers() if self.recipients.is_ready(node)]
 
     async def rank(
@@ -72,7 +72,7 @@ class Pusher:
         return copies > 1 and self.wait_seconds > 0 and bool(self.ready_peers())
 
     @asynccontextmanager
-    async def second_copy(self, store: Store) -> AsyncIterator[None]:
+    async def second_copy(self, store: SendBlocks) -> AsyncIterator[None]:
         """Enclose the local commit of a write without `sync`. Its blocks are sent meanwhile, and its names afterwards.
 
         The exit waits for at most `wait_seconds`, and never fails because of a peer.
@@ -83,30 +83,30 @@ class Pusher:
             await store(push)
             await is_committed.wait()
             if not await push.send_names():  # the blocks may be on one peer, and the names on another
-                await self._tell_one(push)
+                await self._push_names_to_one(push)
 
-        async with self._briefly_awaited(send):
+        async with self._pushing_with_deadline(send):
             yield
             is_committed.set()
 
-    async def tell_second_machine(self) -> None:
+    async def push_names_to_second_machine(self) -> None:
         """Wait for at most `wait_seconds` until another machine has a committed change that stored no blocks."""
-        if self.wait_seconds and self._listening_peers():
-            async with self._briefly_awaited(self._tell_one):
+        if self.wait_seconds and self._peers_for_names():
+            async with self._pushing_with_deadline(self._push_names_to_one):
                 pass
 
-    async def _tell_one(self, push: Push) -> None:
-        for node in sorted(self._listening_peers(), key=self.targets.is_far):
+    async def _push_names_to_one(self, push: Push) -> None:
+        for node in sorted(self._peers_for_names(), key=self.targets.is_far):
             if await push.send_names_to([node]):
                 return
 
-    async def tell_all(self) -> bool:
+    async def push_names_to_all(self) -> bool:
         """Send the committed changes to all live peers, and return whether each has merged them."""
         with closing(Push(self, is_sync=True)) as push:
             return await push.send_names()
 
     @asynccontextmanager
-    async def _briefly_awaited(self, send: Store) -> AsyncIterator[None]:
+    async def _pushing_with_deadline(self, send: SendBlocks) -> AsyncIterator[None]:
         """Run a push in the background, and give it `wait_seconds` more at the exit, unless the body raises."""
         with closing(Push(self, is_sync=False)) as push:
             sending = asyncio.ensure_future(send(push))

@@ -25,7 +25,7 @@ REFUSED_SPARED_SECONDS: Final = 2.0
 _CALL_SECONDS: Final = 3.0
 _BYTES_PER_SECOND_MIN: Final = 500_000
 """A call may take `_CALL_SECONDS`, plus the time that its body takes at this rate."""
-_UNASKED_BYTES_MAX: Final = 64 * KIB
+_FIRST_CALL_BYTES_MAX: Final = 64 * KIB
 """The most that is sent to a peer whose bandwidth limit is not known yet."""
 
 
@@ -54,7 +54,7 @@ class Recipients:
         sparing the peer.
         """
         if size_bytes := sum(len(block.data) for block in request.blocks):
-            if node not in self._pacers and size_bytes > _UNASKED_BYTES_MAX:
+            if node not in self._pacers and size_bytes > _FIRST_CALL_BYTES_MAX:
                 await self.send_blocks(node, Method.STORE_BLOCKS, StoreRequest())
             self._take_bandwidth(node, size_bytes)
         answer = messages.decode_store_answer(await self._call(node, method, messages.encode_store(request)))

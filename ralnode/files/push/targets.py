@@ -49,7 +49,7 @@ class Targets:
         if plan is None:
             return []
         machines = engine.machines()
-        given = engine.given_nodes if self._planner is None and plan.demand.block_count else plan.holders
+        given = engine.assigned_nodes if self._planner is None and plan.demand.block_count else plan.holders
         return [
             node
             for node, planned in zip(plan.holders, plan.view.nodes, strict=True)

@@ -99,14 +99,14 @@ class NamespaceAccess:
         if path is not None:
             await self.wait_for_peers(path)
         else:
-            await self._pusher.tell_second_machine()
+            await self._pusher.push_names_to_second_machine()
         return result
 
     async def wait_for_peers(self, path: str) -> None:
         """Wait until every reachable machine knows all changes so far. On a timeout, raise an UnavailableError that
         names `path`.
         """
-        if not await self._pusher.tell_all():
+        if not await self._pusher.push_names_to_all():
             await wait_until_known(path, partial(self.copies.have_all_merged, dict(self._engine.version_vector())))
 
     async def prepare(self, path: str) -> None:

@@ -38,7 +38,7 @@ anyway, since each has a waiting request.
 """
 _WAIT_SECONDS_MAX: Final = 0.005
 """The longest that a group waits for the next files of the clients that were just answered."""
-_PEERS_SECONDS_MAX: Final = 0.1
+_NEXT_GROUP_DELAY_SECONDS_MAX: Final = 0.1
 """The longest that a group may delay the next group while it waits for peers."""
 
 
@@ -140,7 +140,7 @@ class GroupCommit:
         if plain := [(file, policy) for file, policy in pairs if not policy.sync]:
             tasks.append(self._start(plain, partial(self._write_plain, is_written=is_written)))
             await is_written.wait()
-        await asyncio.wait(tasks, timeout=_PEERS_SECONDS_MAX)
+        await asyncio.wait(tasks, timeout=_NEXT_GROUP_DELAY_SECONDS_MAX)
 
     def _start(self, files: _Files, write: Callable[[_Files], Awaitable[list[Any]]]) -> asyncio.Task[None]:
         async def answer() -> None:

@@ -242,7 +242,7 @@ async def test_a_peer_without_the_feature_gets_no_call_and_fetches_as_before(tmp
 
 @pytest.mark.usefixtures("no_fetches")
 async def test_a_long_write_is_sent_ahead_and_its_blocks_become_replicas_without_a_fetch(tmp_path, monkeypatch):
-    monkeypatch.setattr(preloader, "_UNAWAITED_AFTER_SECONDS", 0)
+    monkeypatch.setattr(preloader, "_DELAY_WITHOUT_SYNC_SECONDS", 0)
     async with pool(tmp_path, {}, {}) as (writer, peer):
 
         async def source():

@@ -83,7 +83,7 @@ def node(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Ite
 
     if getattr(request, "param", "") == "short":
         made.tree = ShortTree()
-        monkeypatch.setattr(shuttle, "PATIENCE_SECONDS", 60)  # for a test that brings the tree of a real node
+        monkeypatch.setattr(shuttle, "OVERDUE_CHECK_SECONDS", 60)  # for a test that brings the tree of a real node
         monkeypatch.setattr(Objects, "get", watched_get)
     yield made
     assert not missed

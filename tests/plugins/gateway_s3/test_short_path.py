@@ -61,7 +61,7 @@ async def put(tree, path: str, content: bytes) -> None:
 @pytest.fixture
 async def attic(node, tmp_path, monkeypatch):
     """A node with the file `b/k`, and without its cache of recent files."""
-    monkeypatch.setattr(shuttle, "PATIENCE_SECONDS", 60)
+    monkeypatch.setattr(shuttle, "OVERDUE_CHECK_SECONDS", 60)
     monkeypatch.setattr(RecentFiles, "put", lambda *_: None)
     async with Home(tmp_path / "home").node("attic", "60 MB") as made:
         node.tree = made.api.tree
@@ -107,13 +107,13 @@ async def test_a_stuck_read_leaves_its_request_and_later_ones_to_the_ordinary_pa
         return read(*arguments)
 
     monkeypatch.setattr(disk, "read", stuck_read)
-    monkeypatch.setattr(shuttle, "PATIENCE_SECONDS", 0.01)
+    monkeypatch.setattr(shuttle, "OVERDUE_CHECK_SECONDS", 0.01)
     try:
         assert (await exchange(gateway, get("/b/k", {}), get(*LAST))).count(CONTENT) == 2
         assert gateway.app.short_answer_count == 0
     finally:
         goes_on.set()
-    monkeypatch.setattr(shuttle, "PATIENCE_SECONDS", 60)
+    monkeypatch.setattr(shuttle, "OVERDUE_CHECK_SECONDS", 60)
     await until(lambda: not attic.tree.small_files._shuttle._is_overdue, 20, pause_seconds=0.005)
     assert (await exchange(gateway, get(*LAST))).endswith(CONTENT)
     assert gateway.app.short_answer_count == 1
