@@ -52,13 +52,18 @@ class Channel:
         self._calls: dict[int, _Call] = {}
         self._last_number = 0
         self._connection: _ChannelProtocol | None = None
+        self._dialled: tuple[Address, ...] = ()
+        """The address that the connection tried first, and the address at which the peer answered."""
         self._dialling: asyncio.Task[None] | None = None
         self._unanswered_since: float | None = None
         """The time of the first call after the peer's last answer, or None if there has been no such call."""
 
     def call(self, peer: Peer, method: int, body: bytes, timeout_seconds: float) -> asyncio.Future[bytes]:
         """Send a call; see `CallingTransport.call`."""
-        self._peer, connection = peer, self._connection
+        self._peer = peer
+        if self._connection is not None and peer.addresses and peer.addresses[0] not in self._dialled:
+            self._connection.abort()  # the peer has got a better address, such as one on a shared LAN
+        connection = self._connection
         answer: asyncio.Future[bytes] = self._loop.create_future()
         if len(self._calls) >= bounds.CALLS_PER_PEER_MAX or (connection is not None and connection.is_congested):
             answer.set_exception(UnavailableError("too many calls to this peer are under way"))
@@ -139,13 +144,15 @@ class Channel:
 
     async def _dial(self) -> None:
         failures: list[str] = []
+        addresses = self._peer.addresses[: bounds.ADDRESSES_MAX]
         try:
-            for address in self._peer.addresses[: bounds.ADDRESSES_MAX]:
+            for address in addresses:
                 try:
                     self._connection = connection = await self._connect(address)
                 except (OSError, ValueError, RalnodeError) as error:  # ValueError: the host name may be invalid
                     failures.append(f"{address}: {explain(error)}")
                     continue
+                self._dialled = (addresses[0], address)
                 for number in self._calls:
                     self._send(connection, number)
                 return

@@ -121,6 +121,15 @@ class TestCalls(TransportUnderTest):
         await us.transport.call(them.peer, ECHO, b"", LONG)
         assert connections_of(them) - first
 
+    async def test_a_channel_is_dialled_again_only_when_the_best_address_changes(self, us, them, free_address):
+        await us.transport.call(them.peer, ECHO, b"", LONG)
+        first, moved = connections_of(them), Peer(them.identity.id, (free_address, them.address))
+        await us.transport.call(moved, ECHO, b"", LONG)
+        assert (second := connections_of(them) - first)
+        await us.transport.call(moved, ECHO, b"", LONG)
+        await us.transport.call(them.peer, ECHO, b"", LONG)
+        assert connections_of(them) - first == second
+
     async def test_only_the_intended_node_gets_a_call(self, us, them, third, stranger, free_address):
         wrong = (free_address, stranger.address, third.address)
         with pytest.raises(UnavailableError, match="another node of the pool answers there"):
