@@ -88,5 +88,7 @@ class Preloader:
         await asyncio.gather(*(self._send_share(node, share) for node, share in shares.items()))
 
     async def _send_share(self, node: NodeId, blocks: Sequence[Block]) -> None:
+        if not self._is_sync and self._pusher.recipients.is_limited(node):
+            return  # small writes, which wait for their pushes, need the bandwidth
         with suppress(RalnodeError, TimeoutError):
             await self._pusher.recipients.send_blocks(node, Method.PRELOAD_BLOCKS, StoreRequest(blocks=blocks))

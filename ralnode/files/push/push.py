@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence, Set
 from contextlib import aclosing, contextmanager, suppress
 from typing import TYPE_CHECKING, Final
 
@@ -23,7 +23,7 @@ from ralnode.dag import cid as cids
 from ralnode.engine.cluster.hosts import Machine
 from ralnode.files.push import messages
 from ralnode.files.push.messages import NamesRequest, StoreAnswer, StoreRequest
-from ralnode.files.push.recipients import REFUSED_SPARED_SECONDS, SILENT_SPARED_SECONDS
+from ralnode.files.push.recipients import REFUSED_SPARED_SECONDS
 from ralnode.files.push.targets import Placement
 
 if TYPE_CHECKING:
@@ -37,10 +37,10 @@ class Push:
     """The push of one write. Call `close` when the write has ended, whether or not it has succeeded.
 
     With `is_sync` it tries to make all copies of each block, and sends the names to every peer. Otherwise it tries to
-    make one copy on another machine.
+    make one copy on another machine. It sends nothing to the `avoided` peers.
     """
 
-    def __init__(self, pusher: Pusher, *, is_sync: bool) -> None:
+    def __init__(self, pusher: Pusher, *, is_sync: bool, avoided: Set[NodeId] = frozenset()) -> None:
         self._pusher = pusher
         self._recipients = pusher.recipients
         self._engine = pusher.engine
@@ -50,7 +50,7 @@ class Push:
         """The peers that may hold the lease."""
         self._holders: set[NodeId] = set()
         """The peers whose replicas this write counts."""
-        self._failed: set[NodeId] = set()
+        self._failed = set(avoided)
         self._awaited = Counter[NodeId]()
         """The number of running steps for each peer."""
         self._vectors: dict[NodeId, Mapping[bytes, int]] = {}
@@ -62,10 +62,15 @@ class Push:
         while self._leased:
             self._recipients.end_lease(self._leased.pop(), self._lease)
 
-    def spare_awaited_peers(self) -> None:
-        """Spare the peers whose answers are outstanding, because the write will wait no longer."""
-        for node in +self._awaited:
-            self._recipients.spare(node, SILENT_SPARED_SECONDS)
+    @property
+    def awaited_peers(self) -> set[NodeId]:
+        """The peers whose answers are outstanding."""
+        return set(+self._awaited)
+
+    @property
+    def has_holders(self) -> bool:
+        """Tell whether any peer has stored blocks of this write."""
+        return bool(self._holders)
 
     # --- blocks -------------------------------------------------------------------------------------------------------
 
@@ -164,9 +169,10 @@ class Push:
 
     async def send_names_to(self, nodes: Sequence[NodeId]) -> bool:
         """Send the committed changes to these peers. Return whether all have merged them, and kept any leases."""
-        unasked = [node for node in nodes if node not in self._vectors and self._recipients.is_ready(node)]
+        usable = [node for node in nodes if node not in self._failed]
+        unasked = [node for node in usable if node not in self._vectors and self._recipients.is_ready(node)]
         await asyncio.gather(*map(self._ask_for_vector, unasked))
-        deltas = await self._deltas([node for node in nodes if node in self._vectors and node not in self._failed])
+        deltas = await self._deltas([node for node in usable if node in self._vectors])
         done: list[NodeId] = []
 
         async def send(node: NodeId, delta: bytes) -> None:
@@ -190,12 +196,12 @@ class Push:
     async def _deltas(self, nodes: Sequence[NodeId]) -> dict[NodeId, bytes]:
         """Return the delta for each of these peers, except for those that are too far behind."""
         own = self._engine.version_vector()
-        near = [node for node in nodes if _lacking_count(self._vectors[node], own) <= _CHANGES_MAX]
+        current = [node for node in nodes if _lacking_count(self._vectors[node], own) <= _CHANGES_MAX]
         deltas: dict[NodeId, bytes] = {}
         with suppress(RalnodeError):  # the table is being checked or repaired, or the node stops
-            if near:
-                made = await self._pusher.namespace_db.small_deltas([self._vectors[node] for node in near])
-                deltas = {node: delta for node, delta in zip(near, made, strict=True) if delta is not None}
+            if current:
+                made = await self._pusher.namespace_db.small_deltas([self._vectors[node] for node in current])
+                deltas = {node: delta for node, delta in zip(current, made, strict=True) if delta is not None}
         for node in set(nodes).difference(deltas):
             self._recipients.spare(node, REFUSED_SPARED_SECONDS)
         return deltas

@@ -8,7 +8,8 @@ copies exist.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence, Set
 from contextlib import asynccontextmanager, closing
 from dataclasses import dataclass
 from typing import Final, TypeAlias
@@ -20,12 +21,14 @@ from ralnode.dag import cid as cids
 from ralnode.engine.placement.space_offer import has_failed
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.push.push import Push
-from ralnode.files.push.recipients import Recipients
+from ralnode.files.push.recipients import SILENT_SPARED_SECONDS, Recipients
 from ralnode.files.push.targets import Placement, Targets
 from ralnode.namespace.service.database import NamespaceDb
 
-SendBlocks: TypeAlias = Callable[[Push], Awaitable[object]]
-"""A function that sends the blocks of a write through a push."""
+SendBlocks: TypeAlias = Callable[[Push], Awaitable[bool]]
+"""A function that sends the blocks of a write through a push, and returns whether peers have stored them all."""
+_HEDGE_SECONDS: Final = 0.3
+"""The wait for one peer, after which the others are tried too. A hard disk that is awake has answered by then."""
 _PRELOAD_BYTES_MAX: Final = 12 * MIB
 """The most content that all preloads together hold in memory."""
 
@@ -79,11 +82,11 @@ class Pusher:
         """
         is_committed = asyncio.Event()
 
-        async def send(push: Push) -> None:
-            await store(push)
+        async def send(push: Push) -> bool:
+            is_stored = await store(push)
             await is_committed.wait()
-            if not await push.send_names():  # the blocks may be on one peer, and the names on another
-                await self._push_names_to_one(push)
+            is_known = (push.has_holders and await push.send_names()) or await self._push_names_to_one(push)
+            return is_stored and is_known
 
         async with self._pushing_with_deadline(send):
             yield
@@ -95,10 +98,11 @@ class Pusher:
             async with self._pushing_with_deadline(self._push_names_to_one):
                 pass
 
-    async def _push_names_to_one(self, push: Push) -> None:
+    async def _push_names_to_one(self, push: Push) -> bool:
         for node in sorted(self._peers_for_names(), key=self.targets.is_far):
             if await push.send_names_to([node]):
-                return
+                return True
+        return False
 
     async def push_names_to_all(self) -> bool:
         """Send the committed changes to all live peers, and return whether each has merged them."""
@@ -106,16 +110,39 @@ class Pusher:
             return await push.send_names()
 
     @asynccontextmanager
-    async def _pushing_with_deadline(self, send: SendBlocks) -> AsyncIterator[None]:
-        """Run a push in the background, and give it `wait_seconds` more at the exit, unless the body raises."""
-        with closing(Push(self, is_sync=False)) as push:
-            sending = asyncio.ensure_future(send(push))
-            try:
-                yield
-                await asyncio.wait([sending], timeout=self.wait_seconds)
-                if sending.done():
-                    sending.result()
-                else:
-                    push.spare_awaited_peers()
-            finally:
+    async def _pushing_with_deadline(self, send: Callable[[Push], Awaitable[bool]]) -> AsyncIterator[None]:
+        """Run a push in the background, and give it `wait_seconds` more at the exit, unless the body raises.
+
+        `send` returns whether it has succeeded. If its peer is slow, a second push tries the other peers meanwhile.
+        """
+        pushes: dict[asyncio.Future[bool], Push] = {}
+
+        def start(avoided: Set[NodeId]) -> Push:
+            push = Push(self, is_sync=False, avoided=avoided)
+            pushes[asyncio.ensure_future(send(push))] = push
+            return push
+
+        first = start(frozenset())
+        try:
+            yield
+            deadline = time.monotonic() + self.wait_seconds
+            _, running = await asyncio.wait(pushes, timeout=min(_HEDGE_SECONDS, self.wait_seconds))
+            if running and (slow := first.awaited_peers) and not slow.issuperset(self._peers_for_names()):
+                start(slow)
+            await _wait_for_success(set(pushes), deadline)
+            is_overdue = time.monotonic() >= deadline
+            for node in first.awaited_peers.union(*(push.awaited_peers for push in pushes.values() if is_overdue)):
+                self.recipients.spare(node, SILENT_SPARED_SECONDS)
+        finally:
+            for sending, push in pushes.items():
                 sending.cancel()
+                push.close()
+
+
+async def _wait_for_success(attempts: Set[asyncio.Future[bool]], deadline: float) -> None:
+    """Wait until one attempt has returned True, all have ended, or the monotonic deadline has passed."""
+    while not any(each.result() for each in attempts if each.done()):
+        running, seconds = [each for each in attempts if not each.done()], deadline - time.monotonic()
+        if not running or seconds <= 0:
+            return
+        await asyncio.wait(running, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)

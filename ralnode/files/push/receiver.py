@@ -112,7 +112,7 @@ class PushReceiver:
         self._check_names()
         if request.blocks or request.claimed:
             size_bytes = sum(len(block.data) for block in request.blocks)
-            self._check_room(size_bytes)
+            self._check_room(self._held_bytes)  # this includes the requests that are being stored meanwhile
             if self.limit is not None:
                 self.limit.receiving.charge(size_bytes)
                 if not self.limit.receiving.allows_now(0):  # several writers together can exceed the limit

@@ -46,6 +46,10 @@ class Recipients:
         """Tell whether a peer takes pushes and is not being spared."""
         return self._calls.can_call(node) and self._spared_until.get(node, 0.0) <= time.monotonic()
 
+    def is_limited(self, node: NodeId) -> bool:
+        """Tell whether a known bandwidth limit applies to what this node sends to a peer."""
+        return self._limit is not None or self._pacers.get(node) is not None
+
     def spare(self, node: NodeId, seconds: float) -> None:
         self._spared_until[node] = max(self._spared_until.get(node, 0.0), time.monotonic() + seconds)
 

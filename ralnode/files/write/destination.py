@@ -30,6 +30,8 @@ class Destination:
     """Whether `sync` is in force at the path or anywhere below it."""
     quota_folders: tuple[str, ...] = ()
     """The paths whose quotas can refuse the write: those above the path, the path itself, and those below it."""
+    has_copies_below: bool = False
+    """Whether a path below this one has its own number of copies."""
 
     @property
     def needs_all_copies(self) -> bool:
@@ -72,7 +74,8 @@ class Destinations:
             has_sync = policy.sync or any(each.get("sync") for each in below.values())
             nearby = {**policies.along(path), **below}
             quota_folders = [folder for folder, settings in nearby.items() if settings.get("quota_bytes")]
-            return Destination(path, policy, requested, has_sync, tuple(quota_folders))
+            has_copies_below = any("copies" in settings for folder, settings in below.items() if folder != path)
+            return Destination(path, policy, requested, has_sync, tuple(quota_folders), has_copies_below)
 
         return await self._namespace_db.read(read)
 
@@ -117,14 +120,18 @@ class Destinations:
 
         return await self._namespace_db.read(read)
 
-    async def under_sync(self, destination: Destination, files: Iterable[tuple[str, Content]]) -> dict[Content, int]:
-        """Return the contents of those files whose paths have `sync`, with the copies that each needs."""
+    async def copies_of(
+        self, destination: Destination, files: Iterable[tuple[str, Content]], *, only_sync: bool
+    ) -> dict[Content, int]:
+        """Return the contents of these files, with the copies that each needs. With `only_sync`, leave out the files
+        whose paths lack `sync`.
+        """
 
         def read(txn: ReadTransaction) -> dict[Content, int]:
             policies, found = Policies(txn.table), dict[Content, int]()
             for path, content in files:
                 policy = policies.at(path, destination.policy.copies)
-                if policy.sync and content.root:
+                if content.root and (policy.sync or not only_sync):
                     is_own = len(policy.set_at.get("copies", "")) > len(destination.path)
                     copies = policy.copies if is_own else destination.policy.copies
                     found[content] = max(copies, destination.requested_policy.get("copies") or 0, found.get(content, 0))

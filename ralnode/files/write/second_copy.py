@@ -35,19 +35,21 @@ def with_second_copy(
 
 
 def _new_blocks(dags: Dags, inherited: Keys) -> list[BlockKey] | None:
-    """Return the blocks of the DAGs that are not inherited, or None if the write is not small."""
+    """Return the new blocks of the small files, or None if they are too many or all files are large."""
     keys: list[BlockKey] = []
-    total_bytes = 0
+    total_bytes, has_large = 0, False
     for _, dag in dags:
         if len(dag.leaves) > (_EDITED_LEAVES_MAX if len(inherited) else WRITE_BLOCKS_MAX):
-            return None
+            has_large = True
+            continue
         new = np.flatnonzero(~np.isin(dag.leaves.keys.short_keys(), inherited)) if len(inherited) else None
         size_bytes = dag.leaves.total_bytes if new is None else int(dag.leaves.sizes()[new].sum())
+        if size_bytes > FILE_BYTES_MAX:
+            has_large = True
+            continue
         total_bytes += size_bytes + dag.interior_bytes
-        if size_bytes > FILE_BYTES_MAX or total_bytes > WRITE_BYTES_MAX:
-            return None
         keys += dag.leaves.keys if new is None else [dag.leaves.keys[at] for at in new.tolist()]
         keys += dag.interior
-        if len(keys) > WRITE_BLOCKS_MAX:
+        if len(keys) > WRITE_BLOCKS_MAX or total_bytes > WRITE_BYTES_MAX:
             return None
-    return list(dict.fromkeys(keys))
+    return None if has_large and not keys else list(dict.fromkeys(keys))

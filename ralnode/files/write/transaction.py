@@ -381,11 +381,17 @@ class WriteTransaction:
         if destination.needs_all_copies:
             await writes.admission.check_copies(destination, await self._unpooled_bytes(dags))
         if destination.has_sync:
-            wanted = await writes.destinations.under_sync(destination, files)
+            wanted = await writes.destinations.copies_of(destination, files, only_sync=True)
             charged_bytes = most_charged_bytes(sum(dag.content_bytes for _, dag in dags), len(dags))
             await writes.admission.check_early_copies(destination, await self._unpooled_bytes(dags), charged_bytes)
             return await writes.sync.commit(destination, dags, wanted, change)
-        async with with_second_copy(writes.pusher, dags, self._inherited, self._placement):
+        pushed, placement = dags, self._placement
+        if destination.has_copies_below:
+            wanted = await writes.destinations.copies_of(destination, files, only_sync=False)
+            roots = {content.root for content, copies in wanted.items() if copies > 1}
+            pushed = [(root, dag) for root, dag in dags if root in roots]
+            placement = placement._replace(copies=max(2, placement.copies))
+        async with with_second_copy(writes.pusher, pushed, self._inherited, placement):
             return await writes.committer.commit(destination.path, dags, change, self._inherited)
 
     async def abort(self) -> None:
@@ -525,7 +531,7 @@ class WritePath:
         if destination.has_sync:
             files = await self.namespace_db.read(lambda txn: [(row.path, row.content) for _, row in txn.below(path)])
             destination = await self.destinations.resolve(AddTarget(path))  # a move brings settings along
-            await self.sync.confirm(path, await self.destinations.under_sync(destination, files))
+            await self.sync.confirm(path, await self.destinations.copies_of(destination, files, only_sync=True))
 
     def untrusted_bounds(self) -> Bounds:
         """Return the limits for walking a DAG from outside the pool, which may be as large as the pool."""

@@ -16,8 +16,9 @@ from ralnode.blocks.fetch import Fetches
 from ralnode.blocks.peer_calls import Method
 from ralnode.dag import cid as cids
 from ralnode.engine.cluster import features
-from ralnode.files.push import leases, preloader, recipients
+from ralnode.files.push import leases, preloader, pusher, recipients
 from ralnode.files.write.sync import SyncCommitter
+from ralnode.namespace.service.peer_sync import NamespaceSync
 
 PATIENT = {"node.second_copy_wait_seconds": "30"}
 """The settings of a node whose pushes succeed on a loaded machine too."""
@@ -155,6 +156,37 @@ async def test_a_silent_peer_delays_one_write_and_is_then_spared(tmp_path):
 
 
 @pytest.mark.usefixtures("no_fetches")
+async def test_a_third_machine_takes_the_write_that_a_silent_peer_holds_up(tmp_path, monkeypatch):
+    monkeypatch.setattr(pusher, "_HEDGE_SECONDS", 0.05)
+    async with pool(tmp_path, {"node.second_copy_wait_seconds": "20"}, {}, {}) as (writer, silent, healthy):
+        calls = silence(silent)
+        while not calls:
+            assert await holders([healthy], await put(writer, os.urandom(4).hex(), os.urandom(100)))
+
+
+@pytest.mark.usefixtures("no_fetches")
+async def test_each_file_of_a_batch_is_pushed_by_its_own_size_and_copies(tmp_path, monkeypatch):
+    async with pool(tmp_path, {}, {}) as (writer, peer):
+        for folder in ("mixed", "scratch"):
+            (tmp_path / folder).mkdir()
+            await add(writer, tmp_path / folder)
+        await make_folder(writer, "mixed/single", {"copies": 1})
+        await make_folder(writer, "scratch", {"copies": 1})
+        await make_folder(writer, "scratch/kept", {"copies": 2})
+        monkeypatch.setattr(NamespaceSync, "pull", lambda *_, **__: asyncio.Event().wait())
+        small = {"mixed/note": True, "mixed/single/note": False, "scratch/note": False, "scratch/kept/note": True}
+        for path in small:
+            (tmp_path / path).parent.mkdir(exist_ok=True)
+            (tmp_path / path).write_text(path)
+        (tmp_path / "mixed/photo").write_bytes(os.urandom(2 * MIB))
+        (tmp_path / "empty").mkdir()
+        for folder in ("mixed", "scratch", "empty"):
+            await add(writer, tmp_path / folder)
+        assert {path: bool(await holders([peer], await writer.tree.stat(path))) for path in small} == small
+        assert await knows(peer, "empty")
+
+
+@pytest.mark.usefixtures("no_fetches")
 async def test_the_share_of_a_full_peer_goes_to_another(tmp_path):
     async with pool(tmp_path, {}, {}, {}) as (writer, full, roomy):
         usage = full.storage.usage()
@@ -166,12 +198,15 @@ async def test_the_share_of_a_full_peer_goes_to_another(tmp_path):
 
 @pytest.mark.usefixtures("no_fetches")
 @pytest.mark.parametrize("limited", [0, 1], ids=["writer", "peer"])
-async def test_pushes_stay_within_a_bandwidth_limit(tmp_path, limited):
+async def test_pushes_stay_within_a_bandwidth_limit(tmp_path, limited, monkeypatch):
+    monkeypatch.setattr(preloader, "_DELAY_WITHOUT_SYNC_SECONDS", 0)
     settings = [{}, {}]
     settings[limited] = {"node.bandwidth_limit": "500kB/s"}
     async with pool(tmp_path, *settings) as (writer, peer):
         assert not await holders([peer], await put(writer, "large", os.urandom(900 * KIB)))
         assert await holders([peer], await put(writer, "small", os.urandom(KIB)))
+        await put(writer, "film", os.urandom(MIB + 100 * KIB))
+        assert not writer.pusher.recipients.counts[Method.PRELOAD_BLOCKS], "small writes need the bandwidth"
         began = asyncio.get_running_loop().time()
         items = [await put(writer, f"file {at}", os.urandom(100_000)) for at in range(20)]
         seconds = asyncio.get_running_loop().time() - began
