@@ -183,7 +183,7 @@ class Engine(PoolView):
     def wake_at(self) -> float:
         """The monotonic time, in seconds, at which the next `Ticked` is due."""
         parts = (self._state.gossip, self._state.sync_scheduler, self._state.planning, self._state.record_schedule)
-        return min(self._replicator.retry_at, self._contents.sweep_at, *(part.wake_at for part in parts))
+        return min(self._replicator.retry_at, self._contents.wake_at, *(part.wake_at for part in parts))
 
     def _advance(self, now: Instant) -> list[Effect]:
         """End a turn: run every timer that is due, and schedule the work that the turn's events have made possible."""
@@ -200,7 +200,7 @@ class Engine(PoolView):
         if now.seconds >= state.record_schedule.record_at:
             self._record.publish(now)
         self._replicator.is_due |= self._contents.maintain_table(now)
-        effects += state.indexer.next()
+        effects += self._contents.request_listings(now)
         effects += self._plan_if_due(now)
         if (absences := state.eligibility.waited(now)) != self._absences:
             self._absences = absences
@@ -238,7 +238,7 @@ class Engine(PoolView):
         elif Change.FIGURES in changes:  # running fetches keep changing the figures, so then the usual interval applies
             state.record_schedule.record_soon(now, None if state.fetcher.is_busy else 1.0)
         if Change.OWN_VERSION in changes:
-            state.record_schedule.announce_soon(now, 0.0)
+            state.record_schedule.announce_change(now)
 
     def _loaded(self, _event: ev.Loaded, now: Instant) -> list[Effect]:
         self._state.content_set.end_loading()

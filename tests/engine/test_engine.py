@@ -642,3 +642,12 @@ def test_the_planner_rests_while_many_files_are_still_to_be_listed(monkeypatch: 
     elif end == "other nodes":
         offer_after(driven, 500)
     assert driven.of(ev.ComputePlan, driven.wait(12 if end == "time" else 2))
+
+
+def test_the_files_of_a_burst_are_listed_together_and_a_single_file_at_once() -> None:
+    driven = DrivenEngine()
+    for number in range(20):
+        driven.send_event(driven.names(another(str(number))))
+    driven.wait(0.2)
+    driven.send_event(driven.names(another("later")))
+    assert [len(each.sources) for each in driven.of(ev.ListBlocks)] == [*[1] * 9, 11, 1]

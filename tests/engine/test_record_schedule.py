@@ -29,3 +29,15 @@ def test_the_bytes_used_are_published_when_they_are_many_more_than_was_published
 ) -> None:
     announcing, published = RecordSchedule(5.0, 1.0, lambda: 4), NodeInfo(b"n" * 32, "nas", 10**11, 2_100_000)
     assert announcing.is_worth_publishing(published, Usage(10**11, used_bytes)) is is_told
+
+
+def test_a_burst_of_changes_is_announced_once_a_second_and_at_its_end() -> None:
+    schedule, announced = RecordSchedule(5.0, 1.0, lambda: 3), []
+    for version in range(1, 101):
+        schedule.announce_change(now := Instant(version / 32, 0))
+        announced += [version] if schedule.is_due(version, now) else []
+    assert announced == [*range(1, 10), 42, 75]
+    assert schedule.wake_at == 100 / 32 + 0.1
+    assert schedule.is_due(100, Instant(schedule.wake_at, 0))
+    schedule.announce_change(later := Instant(10.0, 0))
+    assert schedule.is_due(101, later)

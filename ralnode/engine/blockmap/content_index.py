@@ -16,6 +16,7 @@ from ralnode.engine import events as ev
 from ralnode.engine.blockmap.block_table import UNUSED_KEYS_MAX
 from ralnode.engine.blockmap.dag_indexer import ASKED_FILES_MAX
 from ralnode.engine.blockmap.key_sets import distinct
+from ralnode.engine.burst import BURST_GAP_SECONDS, BurstDetector
 from ralnode.engine.events import Effect
 from ralnode.engine.state import Change, EngineState
 
@@ -52,6 +53,24 @@ class ContentIndex:
         self._unchanged_since = (0, 0.0)
         """A version of the block table, and the time at which it was first seen."""
         self.sweep_at = float("inf")
+        self._burst = BurstDetector()
+        self._list_at: float | None = None
+        """The time until which the contents of a burst gather, so that one request lists the blocks of them all."""
+
+    @property
+    def wake_at(self) -> float:
+        return self.sweep_at if self._list_at is None else min(self.sweep_at, self._list_at)
+
+    def request_listings(self, now: Instant) -> list[ev.ListBlocks]:
+        """Ask for the blocks of waiting contents, unless the few contents of a burst are still gathering."""
+        if (
+            self._list_at is not None
+            and now.seconds < self._list_at
+            and len(self._state.indexer.waiting) < ASKED_FILES_MAX
+        ):
+            return []
+        self._list_at = None
+        return self._state.indexer.next()
 
     def is_listed(self) -> bool:
         """Tell whether the blocks of every content are known."""
@@ -100,6 +119,8 @@ class ContentIndex:
         number, entries = state.content_set.number_of(state.me.id), state.content_set.entries
         before = {name: entries[name] for name in event.entries if name in entries}
         self.contents_changed(event, now)
+        if self._burst.note_change(now.seconds) and self._list_at is None and state.indexer.waiting:
+            self._list_at = now.seconds + BURST_GAP_SECONDS
         state.log.add_name_changes(before, event, now)
         for note in event.notes[:_LOGGED_NAMES_MAX]:
             state.log.add(now, "warning", note)

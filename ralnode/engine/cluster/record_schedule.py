@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Final
 
 from ralnode.api import Instant, NodeInfo, Usage, limits
+from ralnode.engine.burst import BURST_GAP_SECONDS, BurstDetector
 
 _NEVER: Final = float("inf")
 _USED_HYSTERESIS_BYTES: Final = 64 * limits.MIB
@@ -39,11 +40,13 @@ class RecordSchedule:
         self._record_interval_seconds = record_interval_seconds
         self._announce_interval_seconds = announce_interval_seconds
         self._announced = 0
+        self._burst = BurstDetector()
+        self._burst_ends_at = _NEVER
         self._count_nodes = count_nodes
 
     @property
     def wake_at(self) -> float:
-        return min(self.record_at, self._announce_at)
+        return min(self.record_at, self._announce_at, self._burst_ends_at)
 
     @property
     def _stretch_factor(self) -> float:
@@ -60,11 +63,21 @@ class RecordSchedule:
         delay = self._announce_interval_seconds * self._stretch_factor if delay_seconds is None else delay_seconds
         self._announce_at = min(self._announce_at, now.seconds + delay)
 
+    def announce_change(self, now: Instant) -> None:
+        """Announce this node's change of the namespace at once. During a burst, announce only at the usual interval and
+        at the end, because every announcement makes all peers pull.
+        """
+        if self._burst.note_change(now.seconds):
+            self._burst_ends_at = now.seconds + BURST_GAP_SECONDS
+            self.announce_soon(now)
+        else:
+            self.announce_soon(now, 0.0)
+
     def is_due(self, version: int, now: Instant) -> bool:
         """Tell whether to announce this version now. A true answer counts as the announcement."""
-        if now.seconds < self._announce_at:
+        if now.seconds < min(self._announce_at, self._burst_ends_at):
             return False
-        self._announce_at = _NEVER
+        self._announce_at = self._burst_ends_at = _NEVER
         is_new = version != self._announced
         self._announced = version
         return is_new
