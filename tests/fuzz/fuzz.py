@@ -2,8 +2,10 @@
 
     pip install atheris
     python tests/fuzz/fuzz.py {varint,cid,dag-pb,unixfs,car,dag-cbor,dag-json} [SECONDS] [CORPUS_FOLDER]
+    python tests/fuzz/fuzz.py {frames,push,peer-reads,small-files} [SECONDS] [CORPUS_FOLDER]
 
 What must hold is in ralnode/testing/decoders.py, where it begins too; hypothesis asks the same of it in tests/dag/test_fuzz.py.
+The checks of the second line are in tests/support/message_checks.py.
 A crash leaves its input beside, and ends with code 77.
 """
 
@@ -13,8 +15,14 @@ from pathlib import Path
 
 import atheris
 
-with atheris.instrument_imports(include=["ralnode.dag"]):
+sys.path.append(str(Path(__file__).parents[1] / "support"))
+PARSERS = ["ralnode", "ralnode_transport_http"]
+
+with atheris.instrument_imports(include=PARSERS):
     from ralnode.testing.decoders import CHECKS, seeds
+
+    if sys.argv[1:] and sys.argv[1] not in CHECKS:  # instrumenting these imports takes seconds
+        from message_checks import CHECKS, seeds
 
 
 def main() -> None:

@@ -5,12 +5,13 @@ import subprocess
 import sys
 from pathlib import Path
 
+import message_checks
 import pytest
 
 from ralnode.testing.decoders import CHECKS
 
 
-@pytest.mark.parametrize("name", CHECKS)
+@pytest.mark.parametrize("name", [*CHECKS, *message_checks.CHECKS])
 def test_a_moment_of_fuzzing_finds_nothing(name: str, tmp_path: Path) -> None:
     if importlib.util.find_spec("atheris") is None:
         pytest.skip("atheris is not installed; pip install atheris, where it has a wheel")
