@@ -10,6 +10,7 @@ import fcntl
 import socket
 import struct
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Interface, IPv6Address, IPv6Interface, ip_address, ip_interface, ip_network
 from pathlib import Path
 from typing import Final, NamedTuple, TypeAlias
@@ -156,8 +157,10 @@ def usable(listen_host: str, *, is_dual_stack: bool = False) -> Interfaces:
         return Interfaces([listen_host], IPVersion.V6Only, [listen_host.partition("%")[0]])
     if listen_host not in ANY:
         return Interfaces(_joinable([listen_host]), IPVersion.V4Only, [listen_host])
-    if is_dual_stack and any(":" in host for host in published_hosts("::")):
-        return Interfaces(InterfaceChoice.All, IPVersion.All, published_hosts(listen_host, is_dual_stack=True))
+    if is_dual_stack and (spoken_on := [host for host in published_hosts("::") if ":" in host]):
+        with suppress(OSError):  # IPv6 alone will do
+            spoken_on += _joinable([str(ip) for ip in own_addresses(with_v6=False)])
+        return Interfaces(spoken_on, IPVersion.All, published_hosts(listen_host, is_dual_stack=True))
     announced = _useful(own_addresses(with_v6=listen_host == "::", with_inner=False)) or ["127.0.0.1"]
     if listen_host == "::":
         return Interfaces(InterfaceChoice.All, IPVersion.All, announced)

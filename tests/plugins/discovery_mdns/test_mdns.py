@@ -114,6 +114,11 @@ def test_every_interface_is_used_and_useful_addresses_are_announced(host):
     assert not any(":" in each for each in found.announced)
 
 
+def test_a_lan_with_only_ipv6_is_spoken_on_without_the_loopback_that_cannot_multicast(monkeypatch):
+    monkeypatch.setattr("ralnode.api.lan.published_hosts", lambda *_, **__: ["fd00::7"])
+    assert [host for host in usable("0.0.0.0", is_dual_stack=True).spoken_on if ":" in host] == ["fd00::7"]
+
+
 def test_bound_address_is_the_only_one_used():
     assert usable("127.0.0.1") == (["127.0.0.1"], IPVersion.V4Only, ["127.0.0.1"])
     assert usable("fe80::1%2") == (["fe80::1%2"], IPVersion.V6Only, ["fe80::1"])
