@@ -18,6 +18,7 @@ from ralnode.blocks.finder import BlockFinder
 from ralnode.core import limits
 from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.blockmap.key_sets import union
+from ralnode.engine.health.replica_reports import has_disk_problem
 from ralnode.engine.placement.space_offer import has_failed
 from ralnode.engine.pool_view import PoolView
 
@@ -36,10 +37,11 @@ class ReplicaCounter:
 
     async def have_all_merged(self, version_vector: Mapping[bytes, int]) -> bool:
         """Tell whether every responding peer has merged the changes up to this version vector. The request urges the
-        others to catch up.
+        others to catch up. A peer that reports a disk problem is left out, since it may never be able to.
         """
         answers = await self._finder.who_has(np.zeros(1, np.uint64), version_vector, is_urgent=True)
-        return not any(answer.is_behind for answer in answers.values())
+        behind = (self._engine.node(node) for node, answer in answers.items() if answer.is_behind)
+        return all(info is not None and has_disk_problem(info) for info in behind)
 
     async def of(
         self, roots: Iterable[Root], version_vector: Mapping[bytes, int] | None = None, *, is_urgent: bool = False

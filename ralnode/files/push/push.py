@@ -116,6 +116,8 @@ class Push:
         if not wanted_count:
             return True
         orders = await self._pusher.rank(keys, placement, prefers_near=not self._is_sync)
+        if self._is_sync and (spared := self._pusher.spared_peers()):
+            orders = [[*order, *spared] for order in orders]
         machines: list[set[Machine]] = [set() for _ in keys]
 
         async def send_share(node: NodeId, share: Sequence[int]) -> None:

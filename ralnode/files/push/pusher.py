@@ -21,7 +21,7 @@ from ralnode.dag import cid as cids
 from ralnode.engine.placement.space_offer import has_failed
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.push.push import Push
-from ralnode.files.push.recipients import SILENT_SPARED_SECONDS, Recipients
+from ralnode.files.push.recipients import Recipients
 from ralnode.files.push.targets import Placement, Targets
 from ralnode.namespace.service.database import NamespaceDb
 
@@ -29,6 +29,9 @@ SendBlocks: TypeAlias = Callable[[Push], Awaitable[bool]]
 """A function that sends the blocks of a write through a push, and returns whether peers have stored them all."""
 _HEDGE_SECONDS: Final = 0.3
 """The wait for one peer, after which the others are tried too. A hard disk that is awake has answered by then."""
+_MEETING_SECONDS: Final = 3.0
+"""The time in which a node that has just started meets the peers that are running."""
+_MEETING_POLL_SECONDS: Final = 0.02
 _PRELOAD_BYTES_MAX: Final = 12 * MIB
 """The most content that all preloads together hold in memory."""
 
@@ -48,6 +51,7 @@ class Pusher:
     """A function that tells whether the pool lacks room for some copies. If so, no blocks are pushed."""
 
     def __post_init__(self) -> None:
+        self._started_at = time.monotonic()
         self.preload_budget = MemoryBudget(_PRELOAD_BYTES_MAX)
         self.preload_ended = asyncio.Event()
         self.recipients.call_seconds = max(self.recipients.call_seconds, self.wait_seconds)
@@ -66,13 +70,23 @@ class Pusher:
         """Order the ready peers for each block; see `Targets.rank`."""
         return await self.targets.rank(cids.short_keys(keys), placement, self.ready_peers(), prefers_near=prefers_near)
 
+    def spared_peers(self) -> list[NodeId]:
+        """Return the peers that would be ready if they were not being spared. A write with `sync` tries them last."""
+        peers = filter(self.recipients.takes_pushes, self.targets.storing_peers())
+        return [node for node in peers if not self.recipients.is_ready(node) and not self.is_overcommitted()]
+
+    def _is_meeting_peers(self) -> bool:
+        """Tell whether this node has just started, and has not yet met any of the peers that store copies."""
+        peers = self.targets.storing_peers() if time.monotonic() < self._started_at + _MEETING_SECONDS else []
+        return bool(peers) and set(peers).isdisjoint(self.engine.live_others())
+
     def begin_sync(self) -> Push | None:
         """Begin the push of a write with `sync`. Return None if this node's own replica would not count as a copy."""
         return None if self.engine.me.draining or has_failed(self.engine.usage) else Push(self, is_sync=True)
 
     def wants_second_copy(self, copies: int) -> bool:
         """Tell whether a write without `sync` should be pushed now."""
-        return copies > 1 and self.wait_seconds > 0 and bool(self.ready_peers())
+        return copies > 1 and self.wait_seconds > 0 and bool(self.ready_peers() or self._is_meeting_peers())
 
     @asynccontextmanager
     async def second_copy(self, store: SendBlocks) -> AsyncIterator[None]:
@@ -94,7 +108,7 @@ class Pusher:
 
     async def push_names_to_second_machine(self) -> None:
         """Wait for at most `wait_seconds` until another machine has a committed change that stored no blocks."""
-        if self.wait_seconds and self._peers_for_names():
+        if self.wait_seconds and (self._peers_for_names() or self._is_meeting_peers()):
             async with self._pushing_with_deadline(self._push_names_to_one):
                 pass
 
@@ -117,9 +131,14 @@ class Pusher:
         """
         pushes: dict[asyncio.Future[bool], Push] = {}
 
+        async def meet_and_send(push: Push) -> bool:
+            while self._is_meeting_peers():  # noqa: ASYNC110 - the engine has no event to wait for
+                await asyncio.sleep(_MEETING_POLL_SECONDS)
+            return await send(push)
+
         def start(avoided: Set[NodeId]) -> Push:
             push = Push(self, is_sync=False, avoided=avoided)
-            pushes[asyncio.ensure_future(send(push))] = push
+            pushes[asyncio.ensure_future(meet_and_send(push))] = push
             return push
 
         first = start(frozenset())
@@ -132,7 +151,7 @@ class Pusher:
             await _wait_for_success(set(pushes), deadline)
             is_overdue = time.monotonic() >= deadline
             for node in first.awaited_peers.union(*(push.awaited_peers for push in pushes.values() if is_overdue)):
-                self.recipients.spare(node, SILENT_SPARED_SECONDS)
+                self.recipients.note_late(node)
         finally:
             for sending, push in pushes.items():
                 sending.cancel()

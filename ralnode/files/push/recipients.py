@@ -9,9 +9,10 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter
+from functools import partial
 from typing import Final
 
-from ralnode.api import NodeId, RalnodeError, UnavailableError
+from ralnode.api import NodeId, UnavailableError
 from ralnode.api.limits import KIB
 from ralnode.blocks.bandwidth import BandwidthLimit, Pacer
 from ralnode.blocks.peer_calls import Method, PeerCalls
@@ -24,7 +25,7 @@ REFUSED_SPARED_SECONDS: Final = 2.0
 """The time for which a peer is spared after a refusal or a failed connection. It is short, since both fail fast."""
 _CALL_SECONDS: Final = 3.0
 _BYTES_PER_SECOND_MIN: Final = 500_000
-"""A call may take `_CALL_SECONDS`, plus the time that its body takes at this rate."""
+"""A call may take `_CALL_SECONDS`, plus the time that all bodies on their way to that peer take at this rate."""
 _FIRST_CALL_BYTES_MAX: Final = 64 * KIB
 """The most that is sent to a peer whose bandwidth limit is not known yet."""
 
@@ -36,11 +37,18 @@ class Recipients:
         self._calls = calls
         self._limit = limit
         self._spared_until: dict[NodeId, float] = {}
+        self._late_counts = Counter[NodeId]()
+        """How many times in a row each peer has let a write wait in vain."""
+        self._sending_bytes = Counter[NodeId]()
         self._pacers: dict[NodeId, Pacer | None] = {}
         """The bandwidth limit of each peer that has answered, or None if it has no limit."""
         self.call_seconds = _CALL_SECONDS
         self.counts = Counter[Method]()
         """The calls that peers have answered, by method."""
+
+    def takes_pushes(self, node: NodeId) -> bool:
+        """Tell whether a peer is alive and understands pushes, even if it is being spared."""
+        return self._calls.can_call(node)
 
     def is_ready(self, node: NodeId) -> bool:
         """Tell whether a peer takes pushes and is not being spared."""
@@ -52,6 +60,13 @@ class Recipients:
 
     def spare(self, node: NodeId, seconds: float) -> None:
         self._spared_until[node] = max(self._spared_until.get(node, 0.0), time.monotonic() + seconds)
+
+    def note_late(self, node: NodeId) -> None:
+        """Spare a peer for which a write has stopped waiting. Its late answer ends that, unless the peer was late for
+        the previous write too.
+        """
+        self._late_counts[node] += self.is_ready(node)  # concurrent writes count once
+        self.spare(node, SILENT_SPARED_SECONDS)
 
     async def send_blocks(self, node: NodeId, method: Method, request: StoreRequest) -> StoreAnswer:
         """Send a request to store or preload blocks. If a bandwidth limit forbids that, raise UnavailableError without
@@ -85,17 +100,36 @@ class Recipients:
             pacer.charge(size_bytes)
 
     async def _call(self, node: NodeId, method: Method, body: bytes) -> bytes:
+        """Make a call. It goes on if the write stops waiting, because a late answer shows that the peer works."""
+        self._sending_bytes[node] += len(body)
+        seconds = self.call_seconds + self._sending_bytes[node] / _BYTES_PER_SECOND_MIN
+        answer = self._calls.call(node, method, body, seconds)
+        answer.add_done_callback(partial(self._note_outcome, node, method, len(body)))
         try:
-            answer = await self._calls.call(node, method, body, self.call_seconds + len(body) / _BYTES_PER_SECOND_MIN)
-        except TimeoutError:
+            await asyncio.wait([answer])
+        except asyncio.CancelledError:
+            answer.add_done_callback(partial(self._note_late_outcome, node))
+            raise
+        result = answer.result()
+        if method is Method.MERGE_NAMES:
+            self._late_counts.pop(node, None)
+        return result
+
+    def _note_outcome(self, node: NodeId, method: Method, size_bytes: int, answer: asyncio.Future[bytes]) -> None:
+        self._sending_bytes[node] -= size_bytes
+        if answer.cancelled():
+            return
+        if (error := answer.exception()) is None:
+            self.counts[method] += 1
+        elif isinstance(error, TimeoutError):
             self.spare(node, SILENT_SPARED_SECONDS)
-            raise
-        except RalnodeError:
-            if method is not Method.MERGE_NAMES:  # names are refused for a moment whenever a feature is activated
-                self.spare(node, REFUSED_SPARED_SECONDS)
-            raise
-        self.counts[method] += 1
-        return answer
+        elif method is not Method.MERGE_NAMES:  # names are refused for a moment whenever a feature is activated
+            self.spare(node, REFUSED_SPARED_SECONDS)
+
+    def _note_late_outcome(self, node: NodeId, answer: asyncio.Future[bytes]) -> None:
+        """End the sparing of a peer that was late once. A refusal counts too, since the write has ended its lease."""
+        if self._late_counts[node] == 1 and not answer.cancelled() and not isinstance(answer.exception(), TimeoutError):
+            self._spared_until.pop(node, None)
 
 
 def _ignore(answer: asyncio.Future[bytes]) -> None:

@@ -46,14 +46,17 @@ class Targets:
     def storing_peers(self) -> list[NodeId]:
         """Return the peers on other hosts that are meant to store copies, and have not reported that they cannot."""
         engine, plan = self._engine, self._engine.active_plan
-        if plan is None:
-            return []
         machines = engine.machines()
-        given = engine.assigned_nodes if self._planner is None and plan.demand.block_count else plan.holders
+        if plan is None:  # a node takes writes before its first plan
+            offering = [info.id for info in engine.nodes() if info.room_bytes > 0 and self._planner is not None]
+        else:
+            assigned = engine.assigned_nodes if self._planner is None and plan.demand.block_count else plan.holders
+            planned = zip(plan.holders, plan.view.nodes, strict=True)
+            offering = [node for node, each in planned if each.room_bytes > 0 and node in assigned]
         return [
             node
-            for node, planned in zip(plan.holders, plan.view.nodes, strict=True)
-            if planned.room_bytes > 0 and node in given and machines.of(node) != machines.of(engine.me.id)
+            for node in offering
+            if machines.of(node) != machines.of(engine.me.id)
             if (info := engine.node(node)) is not None and not info.draining and not has_disk_problem(info)
         ]
 

@@ -5,17 +5,20 @@ the push, and not a fetch, has made a copy.
 import asyncio
 import os
 from contextlib import AsyncExitStack, asynccontextmanager
+from types import SimpleNamespace
 
 import pytest
 from home_nodes import Home, add, know_each_other, whole
 from waits import until
 
-from ralnode.api import ChangedError, Condition, Held
+from ralnode.api import ChangedError, Condition, Held, LocalError
 from ralnode.api.limits import KIB, MIB
+from ralnode.api.problems import FILE_FAILING, Problem
 from ralnode.blocks.fetch import Fetches
 from ralnode.blocks.peer_calls import Method
 from ralnode.dag import cid as cids
 from ralnode.engine.cluster import features
+from ralnode.engine.health.replica_reports import has_disk_problem
 from ralnode.files.push import leases, preloader, pusher, recipients
 from ralnode.files.write.sync import SyncCommitter
 from ralnode.namespace.service.peer_sync import NamespaceSync
@@ -162,6 +165,61 @@ async def test_a_third_machine_takes_the_write_that_a_silent_peer_holds_up(tmp_p
         calls = silence(silent)
         while not calls:
             assert await holders([healthy], await put(writer, os.urandom(4).hex(), os.urandom(100)))
+
+
+async def test_a_peer_that_was_late_once_gets_pushes_again_when_it_answers_but_not_after_twice(tmp_path):
+    async with pool(tmp_path, {"node.second_copy_wait_seconds": "0.3"}, {}) as (writer, peer):
+        calls, sender = silence(peer), writer.pusher.recipients
+        for number, is_forgiven in enumerate((True, False), 1):
+            await put(writer, str(number), os.urandom(100))
+            await until(lambda: calls)
+            assert not writer.pusher.ready_peers()
+            calls.pop().set_exception(recipients.UnavailableError("the lease of this write has ended"))
+            await until(lambda: not sender._sending_bytes.total())
+            assert bool(writer.pusher.ready_peers()) == is_forgiven
+
+
+async def test_the_deadline_of_a_call_allows_for_the_other_calls_on_its_link():
+    deadlines, answer = [], asyncio.get_running_loop().create_future()
+    sender = recipients.Recipients(SimpleNamespace(call=lambda *call: deadlines.append(call[-1]) or answer), None)
+    sending = asyncio.gather(*(sender._call(b"peer", Method.PRELOAD_BLOCKS, bytes(500_000)) for _ in range(3)))
+    await until(lambda: len(deadlines) == 3)
+    answer.set_result(b"")
+    await sending
+    await sender._call(b"peer", Method.PRELOAD_BLOCKS, b"")
+    assert deadlines == [31, 32, 33, 30]
+
+
+@pytest.mark.usefixtures("no_fetches")
+async def test_the_first_write_after_a_restart_waits_to_meet_a_peer(tmp_path, monkeypatch):
+    monkeypatch.setattr(pusher, "_MEETING_SECONDS", 60)
+    home = Home(tmp_path)
+    async with home.node("peer") as peer:
+        async with home.node("writer") as writer:
+            await until(lambda: know_each_other(writer, peer) and writer.pusher.ready_peers())
+        async with home.node("writer", **PATIENT) as writer:
+            assert await holders([peer], await put(writer, "file", b"content"))
+
+
+@pytest.mark.usefixtures("no_fetches", "no_hidden_rows")
+async def test_sync_tries_a_spared_peer_if_there_is_no_other(tmp_path):
+    async with pool(tmp_path, {}, {}) as (writer, peer):
+        await make_folder(writer, "safe", {"sync": True})
+        writer.pusher.recipients.spare(peer.identity.id, 600)
+        assert await holders([peer], await put(writer, "safe/file", b"content"))
+
+
+async def test_sync_does_not_wait_for_a_machine_whose_failed_disk_takes_no_names(tmp_path, monkeypatch):
+    async def fail(*_):
+        raise LocalError("the disk has failed")
+
+    monkeypatch.setattr("ralnode.files.write.sync._TIMEOUT_SECONDS", 20)
+    async with pool(tmp_path, {}, {}, {}) as (writer, healthy, failed):
+        await make_folder(writer, "safe", {"sync": True})
+        monkeypatch.setattr(failed.namespace_db, "merge", fail)
+        failed.problems.sources.append(lambda: [Problem(FILE_FAILING, text="the disk has failed")])
+        await until(lambda: has_disk_problem(writer.engine.node(failed.identity.id)))
+        assert await holders([healthy], await put(writer, "safe/file", b"content"))
 
 
 @pytest.mark.usefixtures("no_fetches")
