@@ -24,7 +24,7 @@ from ralnode.files.push.targets import Placement
 
 _BLOCK_BYTES_MIN: Final = 64 * KIB
 """The smallest block that is preloaded. Smaller ones travel more cheaply together, after the commit."""
-_DELAY_WITHOUT_SYNC_SECONDS: Final = 1.0
+_DELAY_WITHOUT_SYNC_SECONDS: Final = 0.25
 """The time after which a write without `sync` begins to preload. A shorter write would only be slowed down, since its
 peers fetch it a moment later anyway.
 """
