@@ -16,7 +16,7 @@ import shutil
 
 import private_network
 import pytest
-from chaos import campaign
+from chaos import campaign, pushes
 
 FAULT_COUNT = int(os.environ.get("RALNODE_CHAOS_FAULTS", "12"))
 SEED = int(os.environ.get("RALNODE_CHAOS_SEED", "0"))
@@ -51,3 +51,12 @@ def test_the_auditor_catches_the_previous_release_which_stays_green_with_a_damag
     assert "false green: a says 'All your files are stored on 2 machines" in complaint
     assert "its table of names has a root that cannot be read" in complaint
     shutil.rmtree(tally.kept[0].parent)
+
+
+@pytest.mark.release
+@pytest.mark.needs_plugin("watch")
+def test_no_promise_is_broken_by_a_kill_between_the_steps_of_a_push():
+    tally = campaign.run([campaign.Plan(seed, "plain", 0, script="interrupt_pushes") for seed in range(3)], POOL_COUNT)
+    print(tally)
+    assert not tally.complaints, "\n".join(tally.complaints)
+    assert tally.audit["pushes interrupted"] == len(pushes.CASES)

@@ -20,14 +20,14 @@ from random import Random
 
 import private_network
 
-from chaos import damage
+from chaos import damage, pushes
 from chaos.auditor import Auditor, Complaint
 from chaos.clocks import History
 from chaos.faults import DISK_SECONDS, FAULTS, SILENCE_SECONDS, UPGRADE, Fault, damage_database
 from chaos.ledger import ABSENT, Ledger
 from chaos.nodes import LAYOUTS, Node
 from chaos.shim import Shim
-from chaos.workload import REFUSALS, Workload
+from chaos.workload import REFUSALS, SYNC_FOLDER, Workload
 from ralnode.identity.join_code import JoinCode
 
 _POLL_SECONDS = 0.7
@@ -123,6 +123,17 @@ class Trial:
         act = partial(damage_database, "names.db", partial(damage.flip_root, path, root))
         self._cause(Fault("names.db: bit flip", 0, "process", act, is_lasting=False), node)
         self._settle()
+
+    def interrupt_pushes(self):
+        """Cause one fault for each of the cases in pushes.py that this seed selects. Three seeds cover them all."""
+        for folder in ("docs", SYNC_FOLDER):
+            self.nodes[0].add(folder + "-first", b"first", "--to", folder)
+        self.nodes[0].client.command("set", {"path": SYNC_FOLDER, "settings": {"sync": True}})
+        self._settle()
+        for number, case in enumerate(pushes.CASES[self._seed % 3 :: 3]):
+            act = partial(pushes.interrupt, case, self._workload)
+            self._cause(Fault("kill", 0, "process", act, is_lasting=False), self.nodes[number % len(self.nodes)])
+            self._settle()
 
     def finish(self):
         """Read every promised file through a node, then from the disks alone."""

@@ -22,6 +22,7 @@ from ralnode.dag.profile import V1_2025
 DELETING = ("cli", "page", "s3", "webdav", "mount")
 REFUSALS = (RalnodeError, OSError, HTTPException, AssertionError)
 """`Entrances` raises AssertionError for an unexpected HTTP status."""
+SYNC_FOLDER = "synced"
 _FILES_MAX = 40
 _SIZES = (*[300, 5_000, 40_000] * 10, 300_000, 1_100_000)
 """The last has two leaves, and the one before it too when it comes in a CAR."""
@@ -103,7 +104,7 @@ class Workload:
             folder = f"scans-{node.name}" if entrance == "watcher" else dice.choice(("docs", "photos", "photos/2026"))
             path, before = f"{folder}/file{next(self._numbers)}", ABSENT
         change = Change(path, before, ABSENT if is_deletion else digest_of(content), node.name, entrance)
-        thread = threading.Thread(target=self._request, args=(node, change, content, dice.random() < 0.3), daemon=True)
+        thread = threading.Thread(target=self.request, args=(node, change, content, dice.random() < 0.3), daemon=True)
         self._threads[node.name, entrance] = thread
         thread.start()
 
@@ -116,7 +117,8 @@ class Workload:
         """Return the digest of a file as this node serves it."""
         return digest_of(self._clients[node.name].read(path))
 
-    def _request(self, node, change, content, waits):
+    def request(self, node, change, content, waits):
+        """Send one change, and note its answer. With `waits`, then ask for its copies."""
         trial, client = self._trial, self._clients[node.name]
         try:
             if change.before != ABSENT and self.read(node, change.path) != change.before:
@@ -138,7 +140,9 @@ class Workload:
         kind = "deletions" if content is None else "new files" if change.before == ABSENT else "overwrites"
         self.counts[change.entrance, kind] += 1
         trial.note(f"acknowledged: {change.path} = {change.after}, through {change.entrance} on {node.name}")
-        if waits and content is not None:
+        if content is not None and change.path.startswith(f"{SYNC_FOLDER}/"):
+            trial.auditor.note_waited(change)  # with `sync` the answer itself is the promise
+        elif waits and content is not None:
             self._wait(node, change)
 
     def _wait(self, node, change):
