@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
+from itertools import compress
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +20,15 @@ from ralnode.cli.client import NodeClient
 from ralnode.cli.context import node_client
 from ralnode.cli.lazy import load
 from ralnode.cli.progress import Meter, read_results
-from ralnode.cli.upload_frames import LENT_BYTES_MIN, SMALL_BYTES_MAX, Offsets, UploadTotals, count_upload, pack
+from ralnode.cli.upload_frames import (
+    LENT_BYTES_MIN,
+    SMALL_BYTES_MAX,
+    Offsets,
+    UploadTotals,
+    batches,
+    count_upload,
+    pack,
+)
 from ralnode.control.protocol.adds import AddedAnswer, SkippedFile
 from ralnode.localfs.excludes import Excludes
 from ralnode.localfs.file_identity import with_lineage
@@ -96,12 +105,13 @@ class Sender:
 
     def _offsets(self, items: Sequence[Item]) -> Sequence[int]:
         """Ask the node how many bytes of each file it has already. For small files, first ask about one of each folder."""
-        if not self._is_known and all(item.stamp.size_bytes < SMALL_BYTES_MAX for item in items):
-            samples = {item.path[:-1]: item for item in items}
-            self._is_known = self._ask(list(samples.values())).get("knows_folders", True)  # 0.2.0 does not say
-            if not self._is_known:
-                return _no_offsets(items)
-        return [int(offset) for offset in self._ask(items)["offsets"]]
+        if not self._is_known:
+            samples = {item.path[:-1]: item for item in items if item.stamp.size_bytes < SMALL_BYTES_MAX}
+            answers = map(self._ask, batches(samples.values()))
+            self._is_known = any(answer.get("knows_folders", True) for answer in answers)  # 0.2.0 does not say
+        are_asked = [self._is_known or item.stamp.size_bytes >= SMALL_BYTES_MAX for item in items]
+        found = (offset for batch in batches(compress(items, are_asked)) for offset in self._ask(batch)["offsets"])
+        return [int(next(found)) if is_asked else 0 for is_asked in are_asked]
 
     def _ask(self, items: Sequence[Item], **more: bool) -> Any:
         body = {

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from io import FileIO
@@ -21,10 +21,13 @@ from ralnode.control.protocol.frames import FRAME_BYTES_MAX, Entry, Frame, Tag, 
 from ralnode.control.protocol.small_files import SmallFile, encode_small_files
 from ralnode.localfs.file_identity import is_coarse, with_lineage
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, Item
-from ralnode.localfs.walk import Selection, brief_reason, scan, stamp_of
+from ralnode.localfs.walk import Selection, brief_reason, has_stamp, scan
 
 BATCH_ITEMS: Final = 256
 """The number of entries about which the node is asked in one request."""
+
+_COUNTED_ITEMS: Final = 2048
+"""The number of entries that are counted at a time. For new small files, one request covers them all."""
 
 Offsets: TypeAlias = Callable[[Sequence[Item]], Sequence[int]]
 """A function that returns for each file how many of its bytes are already durable on the node."""
@@ -58,7 +61,9 @@ class UploadTotals:
 def count_upload(top: Path, offsets_of: Offsets, *, hidden: bool, selection: Selection | None = None) -> UploadTotals:
     """Count the tree without reading its files. Raise LocalError or UsageError for an entry that cannot be added."""
     content = here = entries = 0
-    for batch in batches(with_lineage(scan(top, hidden=hidden, selection=selection), needs_births=False)):
+    for batch in batches(
+        with_lineage(scan(top, hidden=hidden, selection=selection), needs_births=False), _COUNTED_ITEMS
+    ):
         files = [item for item in batch if item.kind == FILE]
         content += sum(item.stamp.size_bytes for item in files)
         here += sum(offsets_of(files)) if files else 0
@@ -80,13 +85,13 @@ def pack(
 
     `joins_small_files` says that the node takes SMALL_FILES frames.
     """
-    small = _Gathered()
+    small, small_bytes_max = _Gathered(), min(lent_bytes_min, SMALL_BYTES_MAX)
     for batch in batches(with_lineage(scan(top, hidden=hidden, selection=selection))):
         files = [item for item in batch if item.kind == FILE]
-        offsets = dict(zip([item.path for item in files], offsets_of(files), strict=True)) if files else {}
+        offsets = iter(offsets_of(files) if files else ())
         for item in batch:
-            is_begun, is_small = False, item.stamp.size_bytes < min(lent_bytes_min, SMALL_BYTES_MAX)
-            offset = offsets.get(item.path, 0)
+            is_begun, is_small = False, item.stamp.size_bytes < small_bytes_max
+            offset = next(offsets) if item.kind == FILE else 0
             if small.size_bytes and (not is_small or small.size_bytes >= SMALL_BYTES_MAX):
                 yield small.take()
             try:
@@ -160,10 +165,10 @@ def _end(selection: Selection | None) -> Iterator[bytes]:
     yield encode(Frame(Tag.END, bytes(paths)))
 
 
-def batches(items: Iterator[Item]) -> Iterator[list[Item]]:
-    """Group items into lists of BATCH_ITEMS, one for each request to the node."""
+def batches(items: Iterable[Item], count: int = BATCH_ITEMS) -> Iterator[list[Item]]:
+    """Group items into lists, by default one for each request to the node."""
     remaining = iter(items)
-    while batch := list(islice(remaining, BATCH_ITEMS)):
+    while batch := list(islice(remaining, count)):
         yield batch
 
 
@@ -258,7 +263,7 @@ def _content(file: FileIO, item: Item, offset: int) -> Iterator[bytes]:
 
 
 def _check_unchanged(descriptor: int, item: Item) -> None:
-    if stamp_of(os.fstat(descriptor)) != item.stamp:
+    if not has_stamp(os.fstat(descriptor), item.stamp):
         raise _changed(item)
 
 

@@ -33,17 +33,21 @@ class ExtendedStatus(NamedTuple):
 
 def birth_ns(path: bytes) -> int:
     """Return the birth time of a file or folder, following links, or 0 if the system does not report it."""
-    return extended_status(path).birth_ns
+    return _statx(_AT_FDCWD, path, 0)[0]
 
 
 def extended_status(file: bytes | int) -> ExtendedStatus:
     """Call statx(2) on a descriptor, or on a path whose links are followed. A field that is not available keeps its
     default.
     """
-    answer = _AnswerBuffer()
     where = (file, b"", _AT_EMPTY_PATH) if isinstance(file, int) else (_AT_FDCWD, file, 0)
-    if _STATX is None or _STATX(*where, _STATX_BTIME, answer):
-        return ExtendedStatus()
+    return ExtendedStatus(*_statx(*where))
+
+
+def _statx(descriptor: int, path: bytes, flags: int) -> tuple[int, bool]:
+    answer = _AnswerBuffer()
+    if _STATX is None or _STATX(descriptor, path, flags, _STATX_BTIME, answer):
+        return 0, False
     mask, attributes, seconds, nanoseconds = _ANSWER.unpack(answer)
     born = seconds * 1_000_000_000 + nanoseconds if mask & _STATX_BTIME else 0
-    return ExtendedStatus(born, bool(attributes & _STATX_ATTR_MOUNT_ROOT))
+    return born, bool(attributes & _STATX_ATTR_MOUNT_ROOT)

@@ -22,7 +22,7 @@ _FAT_TICK_NS: Final = 10_000_000
 
 
 def with_lineage(items: Iterable[Item], *, needs_births: bool = True) -> Iterator[Item]:
-    """Yield the items, which must come depth first, with `lineage`, `since_ms` and `birth_ns` filled in. This reads the
+    """Fill in `lineage`, `since_ms` and `birth_ns` of the items from a scan, in place, and yield each. This reads the
     disk and blocks. Without `needs_births`, `birth_ns` is read only where the lineage depends on it.
     """
     folders: list[tuple[int, int]] = []
@@ -33,10 +33,8 @@ def with_lineage(items: Iterable[Item], *, needs_births: bool = True) -> Iterato
         lineage, since_ms = folders[-1] if is_inherited else _identify(item, birth)
         if item.kind == DIRECTORY:
             folders.append((lineage, since_ms))
-        yield Item(
-            item.path, item.kind, item.stamp, item.origin, item.local_path, item.target, item.is_executable, item.mode,
-            lineage, since_ms, birth,
-        )  # fmt: skip
+        item.lineage, item.since_ms, item.birth_ns = lineage, since_ms, birth
+        yield item
 
 
 def is_coarse(time_ns: int) -> bool:

@@ -125,12 +125,16 @@ class _Scan:
             if self.selection and (IGNORE_FILE, False) in names:
                 excludes = excludes.enter_folder(b"/".join(item.path), item.local_path)
         yield item
+        unchecked_bytes_max = self._unchecked_bytes_max(item, excludes) if names else 0
         for name, is_folder in names:
             path, local_path = (*item.path, name), item.local_path + b"/" + name
             try:
-                skipped = self._reason_to_skip(path, local_path, excludes, is_folder=is_folder)
+                is_plain = len(name) <= unchecked_bytes_max and not is_folder and name[:1] != b"."
+                skipped = None if is_plain else self._reason_to_skip(path, local_path, excludes, is_folder=is_folder)
                 if skipped is None:
-                    child = self._storable(local_item(local_path, path, os.lstat(local_path)))
+                    child = local_item(local_path, path, os.lstat(local_path))
+                    if child.target or not is_plain:
+                        self._check_storable(child)
                     if child.kind == DIRECTORY:
                         yield from self.walk(child, excludes)
                     else:
@@ -141,6 +145,16 @@ class _Scan:
                 skipped = "failed", brief_reason(error, os.fsdecode(local_path))
             if skipped and self.selection:
                 self.selection.left_out.append(SkippedFile(escape_path(b"/".join(path)), *skipped))
+
+    def _unchecked_bytes_max(self, folder: Item, excludes: Excludes) -> int:
+        """Return the length up to which a name in a folder can be neither excluded nor too long, however it is escaped."""
+        if excludes.given or excludes.from_files:
+            return 0
+        room_bytes = FILE_NAME_BYTES_MAX
+        if self.selection and self.selection.prefix_bytes is not None:
+            used_bytes = self.selection.prefix_bytes + len(folder.pool_path.encode()) + 1
+            room_bytes = min(room_bytes, PATH_BYTES_MAX - used_bytes)
+        return (room_bytes - len("~CHECKSUM")) // len("%FF")
 
     def _reason_to_skip(
         self, path: tuple[bytes, ...], local_path: bytes, excludes: Excludes, *, is_folder: bool
@@ -157,13 +171,12 @@ class _Scan:
             return "data folder", "the data folder of a node"
         return None
 
-    def _storable(self, item: Item) -> Item:
+    def _check_storable(self, item: Item) -> None:
         if self.selection and self.selection.prefix_bytes is not None:
             if self.selection.prefix_bytes + len(item.pool_path.encode()) > PATH_BYTES_MAX:
                 raise UsageError(f"its path is too long: more than {PATH_BYTES_MAX:,} bytes")
             if item.target and len(item.facts.target.encode()) > _TARGET_BYTES_MAX:
                 raise UsageError("the target of the link is too long")
-        return item
 
 
 def brief_reason(error: Exception, name: str) -> str:
@@ -179,7 +192,7 @@ def local_item(local_path: bytes, path: tuple[bytes, ...], found: os.stat_result
     """
     origin, mode = os.fsdecode(local_path), plain_mode(local_path, found.st_mode)
     if stat.S_ISREG(found.st_mode):
-        return Item(path, FILE, stamp_of(found), origin, local_path, is_executable=bool(mode & 0o100), mode=mode)
+        return Item(path, FILE, stamp_of(found), origin, local_path, b"", bool(mode & 0o100), mode)
     if stat.S_ISDIR(found.st_mode):
         return Item(path, DIRECTORY, Stamp(0, found.st_mtime_ns, found.st_ino), origin, local_path, mode=mode)
     if stat.S_ISLNK(found.st_mode):
@@ -190,6 +203,10 @@ def local_item(local_path: bytes, path: tuple[bytes, ...], found: os.stat_result
 
 def stamp_of(found: os.stat_result) -> Stamp:
     return Stamp(found.st_size, found.st_mtime_ns, found.st_ino, found.st_ctime_ns)
+
+
+def has_stamp(found: os.stat_result, stamp: Stamp) -> bool:
+    return (found.st_size, found.st_mtime_ns, found.st_ino, found.st_ctime_ns) == stamp
 
 
 def _reason(error: BaseException) -> str:
