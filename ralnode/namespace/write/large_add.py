@@ -10,10 +10,9 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_left
-from collections import Counter
-from collections.abc import Sequence
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from functools import cache
 from typing import Final
 
 import numpy as np
@@ -29,6 +28,10 @@ from ralnode.namespace.write.add_wins import note_added
 from ralnode.namespace.write.batch import WriteBatch
 
 _PAGE_ENTRIES: Final = 2000
+_ANY_BETWEEN: Final = (
+    "SELECT 1 FROM rows WHERE parent = ? AND shown >= ? AND shown < ? UNION ALL "
+    "SELECT 1 FROM rows WHERE parent >= ? AND parent < ? AND shown IS NOT NULL LIMIT 1"
+)
 
 
 class LargeAdd:
@@ -187,8 +190,8 @@ class _Part(_Add):
         self._named = [(joined(self._path, file.path) if file.path else self._path, file) for file in files]
         self._folders = self._wanted_folders()
         self.paths = self._folders.union(name for name, _ in self._named)
-        self._has_below = cache(self._table.has_below)
-        rows = ((name, self._table.shown_at(name)) for name in self.paths if self._has_below(split(name)[0]))
+        self._unused = _unused_among(self._table, self.paths - self._folders)
+        rows = ((name, self._table.shown_at(name)) for name in self.paths - self._unused)
         self._rows = {name: row for name, row in rows if row is not None}
         self._before = {name: row for name, row in self._rows.items() if not folders.is_implied(row)}
         self._newcomers = {} if target.replaces or target.mirrors else target.newcomers
@@ -228,7 +231,22 @@ class _Part(_Add):
         return AddOutcome(self._path, moved_aside=self._moved_aside, stored_as=self._stored_as)
 
     def _is_new(self, name: str) -> bool:
-        return not self._has_below(split(name)[0]) or (name not in self._rows and not self._table.has_below(name))
+        return name in self._unused or (name not in self._rows and not self._table.has_below(name))
+
+
+def _unused_among(table: Table, paths: Iterable[str]) -> set[str]:
+    """Return paths at and below which no row is shown. One query decides for all paths in a folder, so some unused
+    paths may be missing.
+    """
+    by_folder = defaultdict[str, list[str]](list)
+    for path in paths:
+        by_folder[split(path)[0]].append(path)
+    unused = set[str]()
+    for folder, inner in by_folder.items():
+        first, end = min(inner), max(f"{path}0" for path in inner)  # "0" follows "/"
+        if not table.db.execute(_ANY_BETWEEN, (folder, split(first)[1], split(end)[1], first, end)).fetchone():
+            unused.update(inner)
+    return unused
 
 
 def _has_rows(table: Table, path: str) -> bool:
