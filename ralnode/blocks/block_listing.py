@@ -8,7 +8,7 @@ event loop.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Final, TypeVar
 
@@ -101,20 +101,30 @@ async def keep_all(storage: Storage, keys: Sequence[BlockKey]) -> Keys:
 
 
 def _listed(files: Sequence[tuple[Root, Dag]], leaves: KeyList, states: States) -> list[Listed]:
-    """Split the leaves of all files, and their states, by file."""
-    found, start, short = [], 0, leaves.short_keys()
-    all_sizes = np.maximum(np.concatenate([np.empty(0, np.uint32), *(dag.leaves.sizes() for _, dag in files)]), 1)
-    for root, dag in files:
-        end = start + len(dag.leaves)
+    sizes = np.concatenate([np.empty(0, np.uint32), *(dag.leaves.sizes() for _, dag in files)])
+    counts, interior = [(root, len(dag.leaves), len(dag.interior)) for root, dag in files], KeyList()
+    for _, dag in files:
+        interior.extend(dag.interior)
+    return split_by_file(counts, Leaves(leaves.short_keys(), sizes), states, interior)
+
+
+def split_by_file(
+    files: Iterable[tuple[Root, int, int]], leaves: Leaves, states: States, all_interior: KeyList
+) -> list[Listed]:
+    """Split the blocks of many files into one list each. `files` has their roots, leaf counts and interior counts."""
+    found, start, interior_start = [], 0, 0
+    short, all_sizes = leaves.keys, np.maximum(leaves.sizes, 1)
+    for root, leaf_count, interior_count in files:
+        end, interior_end = start + leaf_count, interior_start + interior_count
         keys, sizes = short[start:end], all_sizes[start:end]
         held = _SINGLE[int(states[start])] if end - start == 1 else states[start:end]
         if end - start > 1:
             keys, first = np.unique(keys, return_index=True)
             sizes, held = sizes[first], held[first]
-        interior = dag.interior.short_keys() if len(dag.interior) else NO_KEYS
+        interior = all_interior.short_keys(interior_start, interior_end) if interior_count else NO_KEYS
         interior = distinct(interior) if len(interior) > 1 else interior
         found.append(Listed(root, Leaves(keys, sizes), held, interior))
-        start = end
+        start, interior_start = end, interior_end
     return found
 
 

@@ -9,8 +9,9 @@ from __future__ import annotations
 import hashlib
 import os
 import stat
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
+from operator import attrgetter
 from typing import Final
 
 from ralnode.api import Block, FileSlice, LocalError
@@ -27,6 +28,7 @@ run at once.
 """
 JOB_ITEMS: Final = 256
 """The most small files for one call of `Hasher.run`."""
+_content_bytes: Final[Callable[[Leaf], int]] = attrgetter("content_bytes")
 
 
 @dataclass(slots=True)
@@ -66,7 +68,7 @@ class Part:
     def content_bytes(self) -> int:
         if self.known is not None or self.unchanged is not None:
             return self.item.stamp.size_bytes
-        return sum(leaf.content_bytes for leaf in self.leaves)
+        return sum(map(_content_bytes, self.leaves))
 
 
 class Hasher:
@@ -113,9 +115,8 @@ class Hasher:
 
     def _hash_data(self, span: Span, part: Part) -> None:
         data, chunk_bytes = span.data or b"", self._profile.chunk_bytes
-        for start in range(0, max(1, len(data)), chunk_bytes):
-            whole = start == 0 and len(data) <= chunk_bytes
-            self._add(part, data if whole else data[start : start + chunk_bytes])
+        for start in range(0, len(data) or 1, chunk_bytes):
+            self._add(part, data[start : start + chunk_bytes])  # a slice of all the bytes is not a copy
 
     def _hash_file(self, span: Span, part: Part) -> None:
         with _CheckedFile(span) as file:

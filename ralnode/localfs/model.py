@@ -3,7 +3,7 @@
 A scan (walk.py) or an upload produces an `Item` for each entry. Hashing and DAG assembly turn the item into an
 `IngestedFile`. The node's ingest, the command line and watched folders all use these types.
 
-These values are never changed once they are made. They are not frozen only because a frozen dataclass takes four times
+These values are never changed once they are complete. They are not frozen because a frozen dataclass takes four times
 as long to make, and an add makes several for each file.
 """
 
@@ -154,3 +154,5 @@ class IngestedFile:
     dag: Dag | None = None
     unchanged: PoolContent | None = None
     """The content in the pool, if the file has not changed since it was last added. It replaces `built` and `dag`."""
+    stored: PoolContent | None = None
+    """The content that this add has stored. It replaces `built` and `dag` where a spooled add needs only the sizes."""

@@ -308,8 +308,10 @@ def join_local(parent: bytes, name: bytes) -> bytes:
 
 
 def _columns(entry: IndexEntry) -> tuple[object, ...]:
-    stamp, inode = " ".join(map(str, (*entry.stamp, entry.birth_ns))), entry.stamp.inode & _INODE_MASK
-    return *split_local(entry.path), entry.kind, stamp, inode, entry.digest, *entry.version, int(entry.presence)
+    path, kind, (size_bytes, mtime_ns, inode, ctime_ns), birth_ns, digest, (writer, number), presence = entry
+    parent, _, name = bytearray(path).rpartition(b"/")  # sqlite3 looks for an adapter for bytes, but not for these
+    stamp = f"{size_bytes} {mtime_ns} {inode} {ctime_ns} {birth_ns}"
+    return parent, name, kind, stamp, inode & _INODE_MASK, bytearray(digest), bytearray(writer), number, int(presence)
 
 
 def _entry(columns: Sequence[Any]) -> IndexEntry:

@@ -26,7 +26,7 @@ from ralnode.files.write.commit import content_of
 from ralnode.files.write.transaction import WritePath, WriteTransaction
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, IngestedFile, Item, Stamp
 from ralnode.namespace.model.modes import inherit_mode, with_folder_mode
-from ralnode.namespace.model.rows import Content, Kind, encode_facts
+from ralnode.namespace.model.rows import Content, Kind, encode_date, encode_facts
 from ralnode.namespace.write.add_rules import AddOutcome, AddTarget, NewFile, add
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.large_add import LargeAdd
@@ -62,7 +62,9 @@ def new_files(files: Sequence[IngestedFile]) -> list[NewFile]:
 
 def new_file(ingested: IngestedFile, path: str) -> NewFile:
     """Describe the row for a stored item. Raise RefusedError for content that is inlined in its CID."""
-    facts = encode_facts(ingested.item.facts)
+    facts = _facts_of(ingested.item)
+    if ingested.stored is not None:
+        return NewFile(path, cast("Content", ingested.stored), facts)
     if ingested.unchanged is not None:
         return NewFile(path, cast("Content", ingested.unchanged), facts, is_known=True)
     if ingested.built is None or ingested.dag is None:
@@ -76,6 +78,12 @@ def new_file(ingested: IngestedFile, path: str) -> NewFile:
             "Fetch it, and add it as a file"
         )
     return NewFile(path, content_of(built, dag), facts)
+
+
+def _facts_of(item: Item) -> bytes:
+    if item.mode in (None, 0o644) and not (item.is_executable or item.target):
+        return encode_date(item.stamp.mtime_ns // 1_000_000)
+    return encode_facts(item.facts)
 
 
 async def publish(
@@ -155,7 +163,7 @@ class _SpooledPublisher:
     async def _check(self) -> None:
         if await self._writes.namespace_db.read(self._large_add.needs_check):
             for page in (pages := self._files.pages):
-                files = await asyncio.to_thread(new_files, await asyncio.to_thread(self._files.files_of, page))
+                files = await asyncio.to_thread(new_files, await asyncio.to_thread(self._files.contents_of, page))
                 check = partial(self._large_add.check, files=files, is_last=page is pages[-1])
                 await self._writes.namespace_db.change(check)
         if self._added.previous_adds is not None:
@@ -166,7 +174,7 @@ class _SpooledPublisher:
         """Publish a part in one change, with one of its pages in memory at a time."""
         files, top = self._files, self._added.target.path
         dags = (files.dags_of(page) for page in part.pages)
-        named = (file for page in part.pages for file in new_files(files.files_of(page)))
+        named = (file for page in part.pages for file in new_files(files.contents_of(page)))
         contents = ((f"{top}/{file.path}".rstrip("/"), file.content) for file in named)
         written = await self._transaction.commit_part(dags, contents, partial(self._write_pages, part), not_kept)
         self._published_count += sum(file_count for _, file_count in written)
@@ -175,7 +183,7 @@ class _SpooledPublisher:
     def _write_pages(self, part: SpooledPart, batch: WriteBatch) -> list[tuple[AddOutcome, int]]:
         """Write the rows of a part. Return the outcome and the number of files for each page."""
         previous_adds, written = self._added.previous_adds, []
-        for ingested in map(self._files.files_of, part.pages):
+        for ingested in map(self._files.contents_of, part.pages):
             outcome = self._large_add.write(
                 batch, new_files(ingested), previous_adds.newcomers(ingested) if previous_adds else {}
             )

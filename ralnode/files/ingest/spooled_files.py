@@ -12,21 +12,19 @@ import zlib
 from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass, field
 from dataclasses import fields as fields_of
-from io import BytesIO
 from itertools import islice
 from operator import attrgetter
-from typing import Any, Final, NamedTuple, cast, overload
+from typing import Any, Final, NamedTuple, TypeAlias, cast, overload
 
 import numpy as np
 
-from ralnode.api import Root
 from ralnode.dag.build import Built
 from ralnode.dag.keys import KEY_BYTES, KeyList
-from ralnode.dag.walk import Dag
 from ralnode.files.ingest.model import EntryTotals
+from ralnode.files.write.packed_dags import PackedDags
 from ralnode.files.write.spool import Record, Spool
 from ralnode.localfs.model import DIRECTORY, IngestedFile, Item, Stamp
-from ralnode.namespace.model.rows import Content, Kind
+from ralnode.namespace.model.rows import KINDS, Content, Kind
 
 WHOLE_ENTRIES_MAX: Final = 10_000
 """An add with at most this many entries stays in memory, at about 4 KB each, and is published in one change."""
@@ -43,12 +41,20 @@ _STRETCH_BLOCKS: Final = 1 << 19
 _content_fields: Final = attrgetter(*(each.name for each in fields_of(Content)[1:]))
 
 
-class Page(NamedTuple):
-    """The positions in the spool of the entries that are read together."""
+class _Batch(NamedTuple):
+    """The positions in the spool of the entries that were appended together. Each pass reads only what it needs."""
 
-    rows: list[Record]
-    keys: list[Record]
-    """The records with the packed keys of the blocks, one for each record in `rows`."""
+    rows: Record
+    shapes: Record
+    """The `shapes` and `leaf_sizes` of the entries' `PackedDags`."""
+    leaves: Record
+    interior: Record
+    largest_bytes: int
+    """The size of the largest file."""
+
+
+Page: TypeAlias = list[_Batch]
+"""The entries that are read together."""
 
 
 @dataclass(slots=True)
@@ -99,14 +105,19 @@ class SpooledFiles(Sequence[IngestedFile]):
     def _append(self, files: Sequence[IngestedFile]) -> None:
         if self.parts[-1].entry_count >= PART_ENTRIES or self.parts[-1].block_count >= _PART_BLOCKS:
             self.parts.append(SpooledPart())
-        part, keys = self.parts[-1], list[bytes]()
+        part, dags = self.parts[-1], _packed(files)
         if not part.pages or self._page_count >= PAGE_ENTRIES:
-            part.pages.append(Page([], []))
+            part.pages.append([])
             self._page_count = 0
-        page = part.pages[-1]
-        page.rows.append(self._spool.append(zlib.compress(marshal.dumps([_row(file, keys) for file in files]), 1)))
-        page.keys.append(self._spool.append(b"".join(keys)))
-        part.block_count += page.keys[-1].length // KEY_BYTES
+        batch = _Batch(
+            self._spool.append(zlib.compress(marshal.dumps(list(map(_row, files))), 1)),
+            self._spool.append(marshal.dumps((dags.shapes, dags.leaf_sizes))),
+            self._spool.append(dags.leaves.packed()),
+            self._spool.append(dags.interior.packed()),
+            max(file.item.stamp.size_bytes for file in files),
+        )
+        part.pages[-1].append(batch)
+        part.block_count += len(dags.leaves) + len(dags.interior)
         part.entry_count += len(files)
         self._count += len(files)
         self._page_count += len(files)
@@ -124,24 +135,40 @@ class SpooledFiles(Sequence[IngestedFile]):
 
     def files_of(self, page: Page) -> list[IngestedFile]:
         """Read the entries of a page, without those that have failed."""
-        files = [file for rows, keys in zip(*page, strict=True) for file in self._read(rows, keys)]
-        return [file for file in files if file.item not in self._failed] if self._failed else files
+        files, dags = [], iter(self._dags(page))
+        for file, sizes, _ in self._entries(page):
+            if sizes:
+                root, file.dag = next(dags)
+                file.built = Built(root, sizes[0], file.dag.content_bytes)
+            files.append(file)
+        return self._without_failed(files)
 
     def roots_of(self, page: Page, bytes_min: int = 0) -> list[IngestedFile]:
         """Read the entries of a page that have at least `bytes_min`, as `files_of` does but without their DAGs."""
-        rows = (row for record in page.rows for row in self._rows(record) if row[2][0] >= bytes_min)
-        files = [_from_row(row, None) for row in rows]
-        return [file for file in files if file.item not in self._failed] if self._failed else files
+        files = []
+        for file, sizes, shape in self._entries([batch for batch in page if batch.largest_bytes >= bytes_min]):
+            if file.item.stamp.size_bytes >= bytes_min:
+                if sizes:
+                    root, _, _, _, content_bytes = shape
+                    file.built = Built(root, sizes[0], content_bytes)
+                files.append(file)
+        return self._without_failed(files)
 
-    def dags_of(self, page: Page) -> list[tuple[Root, Dag]]:
+    def contents_of(self, page: Page) -> list[IngestedFile]:
+        """Read the entries of a page as `files_of` does, but with `stored` in place of their roots and DAGs."""
+        files = []
+        for file, sizes, shape in self._entries(page):
+            if sizes:
+                (root, leaf_count, interior_count, interior_bytes, size_bytes), (dag_bytes, leaf_bytes) = shape, sizes
+                file.stored = Content(
+                    Kind.FILE, root, size_bytes, dag_bytes, leaf_count, leaf_bytes, interior_count, interior_bytes
+                )
+            files.append(file)
+        return self._without_failed(files)
+
+    def dags_of(self, page: Page) -> PackedDags:
         """Read the root and the DAG of each file of a page that was stored by this add."""
-        if self._failed:
-            return [(file.built.cid, file.dag) for file in self.files_of(page) if file.built and file.dag]
-        dags = []
-        for rows, record in zip(*page, strict=True):
-            keys = BytesIO(self._spool.read(record))
-            dags += [(built[0], _dag_of(shape, keys)) for _, _, _, _, built, shape, _ in self._rows(rows) if shape]
-        return dags
+        return _packed(self.files_of(page)) if self._failed else self._dags(page)
 
     def stretches(self) -> Iterator[list[SpooledPart]]:
         """Yield runs of parts whose keys fit in memory together."""
@@ -155,27 +182,38 @@ class SpooledFiles(Sequence[IngestedFile]):
 
     def sorted_keys(self, parts: Sequence[SpooledPart]) -> KeyList:
         """Return the keys of all blocks of some parts, in the order of the store's index."""
-        pages = [page for part in parts for page in part.pages]
-        if self._failed:
-            dags = (dag for page in pages for _, dag in self.dags_of(page))
-            pieces = (dag.leaves.keys.packed() + dag.interior.packed() for dag in dags)
-        else:
-            pieces = (self._spool.read(record) for page in pages for record in page.keys)
         packed = bytearray()
-        for piece in pieces:
-            packed += piece
+        for dags in (self.dags_of(page) for part in parts for page in part.pages):
+            packed += dags.leaves.packed()
+            packed += dags.interior.packed()
         np.frombuffer(packed, f"S{KEY_BYTES}").sort()
         keys = KeyList()
         keys.extend_packed(packed)
         return keys
 
-    def _read(self, rows: Record, keys: Record) -> Iterator[IngestedFile]:
-        each = BytesIO(self._spool.read(keys))
-        return (_from_row(row, row[5] and _dag_of(row[5], each)) for row in self._rows(rows))
+    def _without_failed(self, files: list[IngestedFile]) -> list[IngestedFile]:
+        return [file for file in files if file.item not in self._failed] if self._failed else files
 
-    def _rows(self, record: Record) -> list[tuple[Any, ...]]:
-        rows: list[tuple[Any, ...]] = marshal.loads(zlib.decompress(self._spool.read(record)))  # noqa: S302 - written by this process
-        return rows
+    def _entries(self, page: Page) -> Iterator[tuple[IngestedFile, tuple[int, int] | None, Any]]:
+        """Yield each entry without its DAG. If it has one, add the sizes of all blocks and all leaves, and its shape."""
+        for batch in page:
+            shapes = iter(_load(self._spool.read(batch.shapes))[0])
+            for path, kind, stamp, fields, built, sizes, content in _load(
+                zlib.decompress(self._spool.read(batch.rows))
+            ):
+                unchanged = content and Content(KINDS[content[0]], *content[1:])
+                file = IngestedFile(Item(path, kind, Stamp(*stamp), *fields), built and Built(*built), None, unchanged)
+                yield file, sizes, sizes and next(shapes)
+
+    def _dags(self, page: Page) -> PackedDags:
+        dags = PackedDags()
+        for batch in page:
+            shapes, leaf_sizes = _load(self._spool.read(batch.shapes))
+            dags.shapes += shapes
+            dags.leaf_sizes += leaf_sizes
+            dags.leaves.extend_packed(self._spool.read(batch.leaves))
+            dags.interior.extend_packed(self._spool.read(batch.interior))
+        return dags
 
     def __len__(self) -> int:
         return self._count
@@ -202,33 +240,33 @@ def _is_open(files: Sequence[IngestedFile], index: int) -> bool:
     return item.kind == DIRECTORY and files[-1].item.path[: len(item.path)] == item.path
 
 
-def _row(ingested: IngestedFile, keys: list[bytes]) -> tuple[Any, ...]:
-    """Return an entry as plain values for `marshal`, and append the keys of its blocks to `keys`."""
+def _row(ingested: IngestedFile) -> tuple[Any, ...]:
+    """Return an entry as plain values for `marshal`, without what `_packed` keeps of it."""
     item, dag, unchanged = ingested.item, ingested.dag, cast("Content | None", ingested.unchanged)
     fields = (
         item.origin, item.local_path, item.target, item.is_executable, item.mode, item.lineage, item.since_ms, item.birth_ns,
     )  # fmt: skip
-    shape = None
-    if dag is not None:
-        keys += dag.leaves.keys.packed(), dag.interior.packed()
-        sizes = dag.leaves.known_sizes()
-        shape = sizes, len(dag.interior), dag.interior_bytes, dag.content_bytes
+    if ingested.built and dag:
+        return (
+            item.path,
+            item.kind,
+            tuple(item.stamp),
+            fields,
+            None,
+            (ingested.built.tsize, dag.leaves.total_bytes),
+            None,
+        )
     content = unchanged and (int(unchanged.kind), *_content_fields(unchanged))
-    return item.path, item.kind, tuple(item.stamp), fields, ingested.built and tuple(ingested.built), shape, content
+    return item.path, item.kind, tuple(item.stamp), fields, ingested.built and tuple(ingested.built), None, content
 
 
-def _dag_of(shape: tuple[Any, ...], keys: BytesIO) -> Dag:
-    """Rebuild a DAG from its shape in a row, reading the keys of its blocks from `keys`."""
-    sizes, interior_count, interior_bytes, content_bytes = shape
-    dag = Dag(interior_bytes=interior_bytes, content_bytes=content_bytes)
-    dag.leaves.extend_known(keys.read(len(sizes) * KEY_BYTES), sizes)
-    if interior_count:
-        dag.interior.extend_packed(keys.read(interior_count * KEY_BYTES))
-    return dag
+def _packed(files: Sequence[IngestedFile]) -> PackedDags:
+    dags = PackedDags()
+    for file in files:
+        if file.built and file.dag:
+            dags.append(file.built.cid, file.dag)
+    return dags
 
 
-def _from_row(row: tuple[Any, ...], dag: Dag | None) -> IngestedFile:
-    """Rebuild an entry from the values of `_row`."""
-    path, kind, stamp, fields, built, _, content = row
-    unchanged = content and Content(Kind(content[0]), *content[1:])
-    return IngestedFile(Item(path, kind, Stamp(*stamp), *fields), built and Built(*built), dag, unchanged)
+def _load(data: bytes) -> Any:
+    return marshal.loads(data)  # noqa: S302 - written by this process

@@ -19,7 +19,7 @@ from typing import Final, TypeAlias, TypeVar
 import numpy as np
 
 from ralnode.api import BlockKey, Held, Keys, Root, Storage, UnavailableError
-from ralnode.blocks.block_listing import all_keys, count_blocks, in_thread_if_many, keep_all, list_files
+from ralnode.blocks.block_listing import all_keys, count_blocks, in_thread_if_many, keep_all, list_files, states_of
 from ralnode.blocks.gc_guard import GcGuard
 from ralnode.blocks.replica_counts import ReplicaCounter
 from ralnode.core.limits import DELETE_BLOCKS_MAX
@@ -31,6 +31,7 @@ from ralnode.engine.blockmap.block_rows import ABSENT
 from ralnode.engine.blockmap.key_sets import NO_KEYS, Flags, distinct
 from ralnode.engine.events import Listed
 from ralnode.engine.pool_view import PoolView
+from ralnode.files.write.packed_dags import PackedDags
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.batch import WriteBatch
@@ -103,14 +104,15 @@ class Committer:
             return await self._publish(path, await list_files(self._storage, dags), change, not_kept, inherited)
 
     async def commit_kept(
-        self, path: str, pages: Iterator[Dags], change: Callable[[WriteBatch], T], not_kept: Keys
+        self, path: str, pages: Iterator[PackedDags], change: Callable[[WriteBatch], T], not_kept: Keys
     ) -> T:
         """Apply a change like `commit`, for a caller that is already inside `keeping` and passes its result as
         `not_kept`. `pages` is read in a thread.
         """
         blocks: list[Listed] = []
         while (dags := await asyncio.to_thread(lambda: next(pages, None))) is not None:
-            blocks += await list_files(self._storage, dags)
+            states = await states_of(self._storage, dags.leaves)
+            blocks += await in_thread_if_many(len(states), partial(dags.listed, states))
         result = await self._publish(path, blocks, change, not_kept)
         blocks.clear()  # the namespace's thread keeps a reference to its last job until the next one
         return result

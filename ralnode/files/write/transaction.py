@@ -45,6 +45,7 @@ from ralnode.files.write.commit import Committer, Dags, UncommittedBlocks
 from ralnode.files.write.copy_check import CopyCheck
 from ralnode.files.write.destination import Destination, Destinations
 from ralnode.files.write.group_commit import GroupCommit, NeedsTransactionError
+from ralnode.files.write.packed_dags import PackedDags
 from ralnode.files.write.second_copy import with_second_copy
 from ralnode.files.write.sizes import WriteSize, most_charged_bytes
 from ralnode.files.write.spill import Spiller, leaves_among
@@ -364,7 +365,7 @@ class WriteTransaction:
 
     async def commit_part(
         self,
-        pages: Iterator[Dags],
+        pages: Iterator[PackedDags],
         files: Iterable[tuple[str, Content]],
         change: Callable[[WriteBatch], T],
         not_kept: Keys,

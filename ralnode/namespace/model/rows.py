@@ -98,12 +98,19 @@ def encode_facts(facts: Facts, *, is_folder: bool = False) -> bytes:
     if facts.mode is not None and facts.mode & 0o777 != (0o755 if is_folder or facts.is_executable else 0o644):
         values.append(facts.mode & 0o777)
     elif not any(values[1:]):
-        return dagcbor.encode([mtime_ms]) if mtime_ms else b""
+        return encode_date(mtime_ms)
     data = dagcbor.encode(values)
     if len(data) > FACTS_BYTES_MAX:
         raise ValueError(f"what is said about the file has more than {FACTS_BYTES_MAX} bytes")
     _facts_of(values)  # fail here if peers would reject these facts
     return data
+
+
+def encode_date(mtime_ms: int) -> bytes:
+    """Encode the facts of a file that has nothing unusual, which are only its date."""
+    if (mtime_ms := clamp_time(mtime_ms)) >= 1 << 32:
+        return b"\x81\x1b" + mtime_ms.to_bytes(8)  # a CBOR list of one 64-bit integer; the encoder is slow to set up
+    return dagcbor.encode([mtime_ms]) if mtime_ms else b""
 
 
 def decode_facts(data: bytes) -> Facts:
