@@ -11,6 +11,8 @@ from typing import Final
 from ralnode_transport_http import bounds
 from ralnode_transport_http.messages import Pieces
 
+_TINY_PIECE_BYTES: Final = 4096
+"""The mean size below which pieces are joined. Each piece takes a TLS record, which then costs more than a copy."""
 _HELD_BYTES_MAX: Final = 64 * 1024
 _HUNG_UP: Final[int] = getattr(select, "POLLRDHUP", 0)
 
@@ -60,7 +62,8 @@ class Sender:
         if self._hang_up.poll(0):
             raise ConnectionAbortedError("the peer has hung up")
         self.flush()
-        self._transport.writelines(pieces)
+        are_tiny = sum(map(len, pieces)) < _TINY_PIECE_BYTES * len(pieces)
+        self._transport.writelines([b"".join(pieces)] if are_tiny else pieces)
         if self._has_room.is_set():
             # A fast reader must not block the loop for others, or keep this side from noticing that it has disconnected.
             await asyncio.sleep(0)
