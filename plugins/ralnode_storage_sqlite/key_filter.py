@@ -1,6 +1,6 @@
 """`KeyFilter` saves most index lookups while a node asks about very many blocks that it lacks, as on a join.
 
-It is a Bloom filter with one bit for each short key. It is filled from the index in key order, and the committer adds
+It is a Bloom filter with a single hash function. It is filled from the index in key order, and the committer adds
 every new block. A clear bit proves that a block is absent; only the index ever says that a block is held.
 """
 
@@ -22,9 +22,9 @@ _KEY_END: Final = 1 << 64
 _PREFIX_BITS: Final = 25
 """The leading bits of a short key that choose its bit. The filter takes 4 MiB."""
 _BLOCKS_MAX: Final = 1 << _PREFIX_BITS - 1
-"""The most blocks of a store that gets a filter. They set 40 % of the bits."""
+"""A store with more blocks than this gets no filter, because over 40 % of the bits would be set."""
 _MISSES_MIN: Final = 200_000
-"""The fewest lookups in vain after which a filter is worth its memory."""
+"""The filter is built only after at least this many lookups have found no block."""
 _BLOCKS_PER_MISS: Final = 8
 """The number of blocks that a scan lists in the time of one lookup."""
 _RANGE_BLOCKS: Final = 32_768

@@ -89,9 +89,9 @@ def published_hosts(listen_host: str, *, is_dual_stack: bool = False) -> list[st
     With `is_dual_stack`, IPv6 addresses appear only if no LAN has IPv4. A node of an earlier release would dial them,
     and then send its gossip there from a socket that has only IPv4.
     """
-    networks, passing = [ip_network(each) for each in lan_networks()], _temporary_addresses()
+    networks, temporary = [ip_network(each) for each in lan_networks()], _temporary_addresses()
     found = own_addresses(with_v6=listen_host == "::" or is_dual_stack, with_inner=False)
-    found = [ip for ip in found if _useful([ip]) and not ip.is_link_local and ip not in passing]
+    found = [ip for ip in found if _useful([ip]) and not ip.is_link_local and ip not in temporary]
     on_lan = {ip for ip in found if any(ip in network for network in networks)}
     if listen_host != "::" and any(ip.version == 4 for ip in on_lan or found):
         found = [ip for ip in found if ip.version == 4]

@@ -37,7 +37,7 @@ class ReplicaCounter:
 
     async def have_all_merged(self, version_vector: Mapping[bytes, int]) -> bool:
         """Tell whether every responding peer has merged the changes up to this version vector. The request urges the
-        others to catch up. A peer that reports a disk problem is left out, since it may never be able to.
+        others to catch up. A peer that reports a disk problem is ignored, since it may never catch up.
         """
         answers = await self._finder.who_has(np.zeros(1, np.uint64), version_vector, is_urgent=True)
         behind = (self._engine.node(node) for node, answer in answers.items() if answer.is_behind)

@@ -48,7 +48,7 @@ class SmallBlocks:
         return await answer
 
     def take_or_fetch(self, key: BlockKey, then: OnBlock, stored: StoredBlocks | None) -> None:
-        """Call `then` with a block or with None. If `stored` shows that this node lacks the block, ask a holder first."""
+        """Call `then` with the block from `stored`, or from a holder if this node lacks it. None means failure."""
         if stored is None:
             then(None)
         elif key in stored:

@@ -26,7 +26,7 @@ from ralnode.localfs.walk import Selection, brief_reason, has_stamp, scan
 BATCH_ITEMS: Final = 256
 """The number of entries about which the node is asked in one request."""
 
-_COUNTED_ITEMS: Final = 2048
+_COUNT_BATCH_ITEMS: Final = 2048
 """The number of entries that are counted at a time. For new small files, one request covers them all."""
 
 Offsets: TypeAlias = Callable[[Sequence[Item]], Sequence[int]]
@@ -62,7 +62,7 @@ def count_upload(top: Path, offsets_of: Offsets, *, hidden: bool, selection: Sel
     """Count the tree without reading its files. Raise LocalError or UsageError for an entry that cannot be added."""
     content = here = entries = 0
     for batch in batches(
-        with_lineage(scan(top, hidden=hidden, selection=selection), needs_births=False), _COUNTED_ITEMS
+        with_lineage(scan(top, hidden=hidden, selection=selection), needs_births=False), _COUNT_BATCH_ITEMS
     ):
         files = [item for item in batch if item.kind == FILE]
         content += sum(item.stamp.size_bytes for item in files)

@@ -10,7 +10,7 @@ from typing import Final
 BURST_GAP_SECONDS: Final = 0.1
 """A pause of this length ends a burst."""
 _CHANGES_MIN: Final = 10
-"""The changes that begin a burst. One command makes fewer."""
+"""A burst begins after this many changes without a pause. A single command makes fewer changes."""
 
 
 class BurstDetector:

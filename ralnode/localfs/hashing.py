@@ -116,7 +116,7 @@ class Hasher:
     def _hash_data(self, span: Span, part: Part) -> None:
         data, chunk_bytes = span.data or b"", self._profile.chunk_bytes
         for start in range(0, len(data) or 1, chunk_bytes):
-            self._add(part, data[start : start + chunk_bytes])  # a slice of all the bytes is not a copy
+            self._add(part, data[start : start + chunk_bytes])  # data that fits in one chunk is not copied
 
     def _hash_file(self, span: Span, part: Part) -> None:
         with _CheckedFile(span) as file:

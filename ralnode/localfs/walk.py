@@ -147,7 +147,7 @@ class _Scan:
                 self.selection.left_out.append(SkippedFile(escape_path(b"/".join(path)), *skipped))
 
     def _unchecked_bytes_max(self, folder: Item, excludes: Excludes) -> int:
-        """Return the length up to which a name in a folder can be neither excluded nor too long, however it is escaped."""
+        """Return the longest name length that fits the limits even when fully escaped, or 0 if excludes apply."""
         if excludes.given or excludes.from_files:
             return 0
         room_bytes = FILE_NAME_BYTES_MAX

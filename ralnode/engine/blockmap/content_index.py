@@ -55,14 +55,14 @@ class ContentIndex:
         self.sweep_at = float("inf")
         self._burst = BurstDetector()
         self._list_at: float | None = None
-        """The time until which the contents of a burst gather, so that one request lists the blocks of them all."""
+        """During a burst, listing is delayed until this time, so that one request covers many contents."""
 
     @property
     def wake_at(self) -> float:
         return self.sweep_at if self._list_at is None else min(self.sweep_at, self._list_at)
 
     def request_listings(self, now: Instant) -> list[ev.ListBlocks]:
-        """Ask for the blocks of waiting contents, unless the few contents of a burst are still gathering."""
+        """Request the block lists of waiting contents. During a burst, wait for `_list_at` or a full request."""
         if (
             self._list_at is not None
             and now.seconds < self._list_at

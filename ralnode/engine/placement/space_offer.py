@@ -22,8 +22,8 @@ _KEPT_BITS: Final = 8
 """The significant bits to which an offer is rounded down (losing at most 0.8 %), so that small changes move no
 blocks.
 """
-_HELD_PARTS: Final = 8
-"""The divisor of the offer that gives how far the room may drift from it while blocks arrive. A larger drift would make
+_DRIFT_DIVISOR: Final = 8
+"""While blocks arrive, the offer stays fixed if the estimated room is within an eighth of it. A larger drift would make
 the node fetch many blocks that it then has to release.
 """
 _DISK_SHORTAGE_SECONDS: Final = 600.0
@@ -75,7 +75,7 @@ class SpaceOffer:
         self._closed_until: float | None = None
         self._closed_seconds = _CLOSED_SECONDS[0]
         self._closed_last = float("-inf")
-        self._unrestricted: tuple[int, int] | None = None
+        self._last_unrestricted_offer: tuple[int, int] | None = None
         """The last capacity and offer, unless a failure, a refusal or a full disk restricted that offer."""
 
     @property
@@ -98,20 +98,23 @@ class SpaceOffer:
         elif intake is not None:
             room = self._within_intake(room, full_bytes, intake, now.seconds)
         step = max(1, self.offered_bytes >> _KEPT_BITS - 1)
-        is_only_drift = room == full_bytes and self._unrestricted == (usage.capacity_bytes, self.offered_bytes)
+        is_only_drift = room == full_bytes and self._last_unrestricted_offer == (
+            usage.capacity_bytes,
+            self.offered_bytes,
+        )
         is_held = is_only_drift and intake is not None and self._may_hold(room, intake)
         if not is_held and not self.offered_bytes <= room < self.offered_bytes + 2 * step:
             self.offered_bytes = quantised(room)
-        self._unrestricted = (usage.capacity_bytes, self.offered_bytes) if room == full_bytes else None
+        self._last_unrestricted_offer = (usage.capacity_bytes, self.offered_bytes) if room == full_bytes else None
         return self.offered_bytes
 
     def _may_hold(self, room_bytes: int, intake: Intake) -> bool:
-        """Tell whether the offer may stand although the store now estimates another room.
+        """Tell whether to keep the offer although the store's estimate of its room has changed.
 
         The estimate follows the mean block size, so it drifts while a node fills, and each new offer makes every node
         plan all blocks again. A node that is nearly full needs the exact figure.
         """
-        drift_bytes_max = self.offered_bytes // _HELD_PARTS
+        drift_bytes_max = self.offered_bytes // _DRIFT_DIVISOR
         is_near = abs(room_bytes - self.offered_bytes) <= drift_bytes_max
         has_spare_room = intake.planned_bytes + drift_bytes_max < min(room_bytes, self.offered_bytes)
         return intake.is_filling and not intake.is_refusing and is_near and has_spare_room

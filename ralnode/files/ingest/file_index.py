@@ -309,7 +309,7 @@ def join_local(parent: bytes, name: bytes) -> bytes:
 
 def _columns(entry: IndexEntry) -> tuple[object, ...]:
     path, kind, (size_bytes, mtime_ns, inode, ctime_ns), birth_ns, digest, (writer, number), presence = entry
-    parent, _, name = bytearray(path).rpartition(b"/")  # sqlite3 looks for an adapter for bytes, but not for these
+    parent, _, name = bytearray(path).rpartition(b"/")  # sqlite3 binds a bytearray faster than bytes
     stamp = f"{size_bytes} {mtime_ns} {inode} {ctime_ns} {birth_ns}"
     return parent, name, kind, stamp, inode & _INODE_MASK, bytearray(digest), bytearray(writer), number, int(presence)
 

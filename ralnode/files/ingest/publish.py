@@ -26,7 +26,7 @@ from ralnode.files.write.commit import content_of
 from ralnode.files.write.transaction import WritePath, WriteTransaction
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, IngestedFile, Item, Stamp
 from ralnode.namespace.model.modes import inherit_mode, with_folder_mode
-from ralnode.namespace.model.rows import Content, Kind, encode_date, encode_facts
+from ralnode.namespace.model.rows import Content, Kind, encode_facts, encode_mtime_facts
 from ralnode.namespace.write.add_rules import AddOutcome, AddTarget, NewFile, add
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.large_add import LargeAdd
@@ -82,7 +82,7 @@ def new_file(ingested: IngestedFile, path: str) -> NewFile:
 
 def _facts_of(item: Item) -> bytes:
     if item.mode in (None, 0o644) and not (item.is_executable or item.target):
-        return encode_date(item.stamp.mtime_ns // 1_000_000)
+        return encode_mtime_facts(item.stamp.mtime_ns // 1_000_000)
     return encode_facts(item.facts)
 
 

@@ -195,7 +195,7 @@ class SpooledFiles(Sequence[IngestedFile]):
         return [file for file in files if file.item not in self._failed] if self._failed else files
 
     def _entries(self, page: Page) -> Iterator[tuple[IngestedFile, tuple[int, int] | None, Any]]:
-        """Yield each entry without its DAG. If it has one, add the sizes of all blocks and all leaves, and its shape."""
+        """Yield each entry, its (DAG bytes, leaf bytes) and its shape. The last two are None if it has no DAG."""
         for batch in page:
             shapes = iter(_load(self._spool.read(batch.shapes))[0])
             for path, kind, stamp, fields, built, sizes, content in _load(
@@ -241,7 +241,7 @@ def _is_open(files: Sequence[IngestedFile], index: int) -> bool:
 
 
 def _row(ingested: IngestedFile) -> tuple[Any, ...]:
-    """Return an entry as plain values for `marshal`, without what `_packed` keeps of it."""
+    """Return an entry as plain values for `marshal`, without its DAG, which `_packed` stores."""
     item, dag, unchanged = ingested.item, ingested.dag, cast("Content | None", ingested.unchanged)
     fields = (
         item.origin, item.local_path, item.target, item.is_executable, item.mode, item.lineage, item.since_ms, item.birth_ns,

@@ -28,10 +28,10 @@ from ralnode.namespace.service.database import NamespaceDb
 SendBlocks: TypeAlias = Callable[[Push], Awaitable[bool]]
 """A function that sends the blocks of a write through a push, and returns whether peers have stored them all."""
 _HEDGE_SECONDS: Final = 0.3
-"""The wait for one peer, after which the others are tried too. A hard disk that is awake has answered by then."""
-_MEETING_SECONDS: Final = 3.0
-"""The time in which a node that has just started meets the peers that are running."""
-_MEETING_POLL_SECONDS: Final = 0.02
+"""A push tries another peer too if the first takes this long. A hard disk that is awake has answered by then."""
+_DISCOVERY_SECONDS: Final = 3.0
+"""For this long after the node starts, a write waits for the first peer to be found."""
+_DISCOVERY_POLL_SECONDS: Final = 0.02
 _PRELOAD_BYTES_MAX: Final = 12 * MIB
 """The most content that all preloads together hold in memory."""
 
@@ -75,9 +75,9 @@ class Pusher:
         peers = filter(self.recipients.takes_pushes, self.targets.storing_peers())
         return [node for node in peers if not self.recipients.is_ready(node) and not self.is_overcommitted()]
 
-    def _is_meeting_peers(self) -> bool:
+    def _is_awaiting_first_peer(self) -> bool:
         """Tell whether this node has just started, and has not yet met any of the peers that store copies."""
-        peers = self.targets.storing_peers() if time.monotonic() < self._started_at + _MEETING_SECONDS else []
+        peers = self.targets.storing_peers() if time.monotonic() < self._started_at + _DISCOVERY_SECONDS else []
         return bool(peers) and set(peers).isdisjoint(self.engine.live_others())
 
     def begin_sync(self) -> Push | None:
@@ -86,7 +86,7 @@ class Pusher:
 
     def wants_second_copy(self, copies: int) -> bool:
         """Tell whether a write without `sync` should be pushed now."""
-        return copies > 1 and self.wait_seconds > 0 and bool(self.ready_peers() or self._is_meeting_peers())
+        return copies > 1 and self.wait_seconds > 0 and bool(self.ready_peers() or self._is_awaiting_first_peer())
 
     @asynccontextmanager
     async def second_copy(self, store: SendBlocks) -> AsyncIterator[None]:
@@ -108,7 +108,7 @@ class Pusher:
 
     async def push_names_to_second_machine(self) -> None:
         """Wait for at most `wait_seconds` until another machine has a committed change that stored no blocks."""
-        if self.wait_seconds and (self._peers_for_names() or self._is_meeting_peers()):
+        if self.wait_seconds and (self._peers_for_names() or self._is_awaiting_first_peer()):
             async with self._pushing_with_deadline(self._push_names_to_one):
                 pass
 
@@ -132,8 +132,8 @@ class Pusher:
         pushes: dict[asyncio.Future[bool], Push] = {}
 
         async def meet_and_send(push: Push) -> bool:
-            while self._is_meeting_peers():  # noqa: ASYNC110 - the engine has no event to wait for
-                await asyncio.sleep(_MEETING_POLL_SECONDS)
+            while self._is_awaiting_first_peer():  # noqa: ASYNC110 - the engine has no event to wait for
+                await asyncio.sleep(_DISCOVERY_POLL_SECONDS)
             return await send(push)
 
         def start(avoided: Set[NodeId]) -> Push:

@@ -25,7 +25,7 @@ REFUSED_SPARED_SECONDS: Final = 2.0
 """The time for which a peer is spared after a refusal or a failed connection. It is short, since both fail fast."""
 _CALL_SECONDS: Final = 3.0
 _BYTES_PER_SECOND_MIN: Final = 500_000
-"""A call may take `_CALL_SECONDS`, plus the time that all bodies on their way to that peer take at this rate."""
+"""A call's timeout is `_CALL_SECONDS`, plus the time to send all unanswered calls to that peer at this rate."""
 _FIRST_CALL_BYTES_MAX: Final = 64 * KIB
 """The most that is sent to a peer whose bandwidth limit is not known yet."""
 
@@ -62,8 +62,8 @@ class Recipients:
         self._spared_until[node] = max(self._spared_until.get(node, 0.0), time.monotonic() + seconds)
 
     def note_late(self, node: NodeId) -> None:
-        """Spare a peer for which a write has stopped waiting. Its late answer ends that, unless the peer was late for
-        the previous write too.
+        """Spare a peer for which a write has stopped waiting. The peer gets pushes again as soon as it answers,
+        unless it was late for the previous write too.
         """
         self._late_counts[node] += self.is_ready(node)  # concurrent writes count once
         self.spare(node, SILENT_SPARED_SECONDS)
@@ -127,7 +127,7 @@ class Recipients:
             self.spare(node, REFUSED_SPARED_SECONDS)
 
     def _note_late_outcome(self, node: NodeId, answer: asyncio.Future[bytes]) -> None:
-        """End the sparing of a peer that was late once. A refusal counts too, since the write has ended its lease."""
+        """Resume pushes to a peer that was late once. A refusal counts as an answer, since the lease has ended."""
         if self._late_counts[node] == 1 and not answer.cancelled() and not isinstance(answer.exception(), TimeoutError):
             self._spared_until.pop(node, None)
 

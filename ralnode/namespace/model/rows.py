@@ -98,7 +98,7 @@ def encode_facts(facts: Facts, *, is_folder: bool = False) -> bytes:
     if facts.mode is not None and facts.mode & 0o777 != (0o755 if is_folder or facts.is_executable else 0o644):
         values.append(facts.mode & 0o777)
     elif not any(values[1:]):
-        return encode_date(mtime_ms)
+        return encode_mtime_facts(mtime_ms)
     data = dagcbor.encode(values)
     if len(data) > FACTS_BYTES_MAX:
         raise ValueError(f"what is said about the file has more than {FACTS_BYTES_MAX} bytes")
@@ -106,8 +106,8 @@ def encode_facts(facts: Facts, *, is_folder: bool = False) -> bytes:
     return data
 
 
-def encode_date(mtime_ms: int) -> bytes:
-    """Encode the facts of a file that has nothing unusual, which are only its date."""
+def encode_mtime_facts(mtime_ms: int) -> bytes:
+    """Encode facts that consist only of a modification time, as those of most files do."""
     if (mtime_ms := clamp_time(mtime_ms)) >= 1 << 32:
         return b"\x81\x1b" + mtime_ms.to_bytes(8)  # a CBOR list of one 64-bit integer; the encoder is slow to set up
     return dagcbor.encode([mtime_ms]) if mtime_ms else b""

@@ -235,8 +235,8 @@ class _Part(_Add):
 
 
 def _unused_among(table: Table, paths: Iterable[str]) -> set[str]:
-    """Return paths at and below which no row is shown. One query decides for all paths in a folder, so some unused
-    paths may be missing.
+    """Return those of `paths` that certainly have no shown row at or below them. One query tests the whole range of
+    the paths in each folder. If it finds any row, none of those paths is returned.
     """
     by_folder = defaultdict[str, list[str]](list)
     for path in paths:

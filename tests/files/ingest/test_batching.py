@@ -14,7 +14,7 @@ from ralnode.localfs.excludes import Excludes
 from ralnode.localfs.hashing import Hasher, Span
 from ralnode.localfs.model import FILE, Item, Stamp
 from ralnode.localfs.walk import Selection, scan
-from ralnode.namespace.model.rows import Content, Kind, clamp_time, encode_date
+from ralnode.namespace.model.rows import Content, Kind, clamp_time, encode_mtime_facts
 from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.write.large_add import _unused_among
 
@@ -45,7 +45,7 @@ def test_every_pass_over_the_spool_finds_the_files_that_were_stored(tmp_path, fa
 
 @pytest.mark.parametrize("mtime_ms", [-(1 << 70), -1, 1, (1 << 32) - 1, 1 << 32, 1_800_000_000_000, 1 << 70])
 def test_a_date_alone_is_canonical_cbor(mtime_ms):
-    assert encode_date(mtime_ms) == dagcbor.encode([clamp_time(mtime_ms)])
+    assert encode_mtime_facts(mtime_ms) == dagcbor.encode([clamp_time(mtime_ms)])
 
 
 @pytest.mark.parametrize("taken", ["x/b", "x/b-c", "x/b/file", "x/b/deep/file", "x/b-c/file"])

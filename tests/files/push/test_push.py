@@ -192,7 +192,7 @@ async def test_the_deadline_of_a_call_allows_for_the_other_calls_on_its_link():
 
 @pytest.mark.usefixtures("no_fetches")
 async def test_the_first_write_after_a_restart_waits_to_meet_a_peer(tmp_path, monkeypatch):
-    monkeypatch.setattr(pusher, "_MEETING_SECONDS", 60)
+    monkeypatch.setattr(pusher, "_DISCOVERY_SECONDS", 60)
     home = Home(tmp_path)
     async with home.node("peer") as peer:
         async with home.node("writer") as writer:
