@@ -61,8 +61,8 @@ class Channel:
     def call(self, peer: Peer, method: int, body: bytes, timeout_seconds: float) -> asyncio.Future[bytes]:
         """Send a call; see `CallingTransport.call`."""
         self._peer = peer
-        if self._connection is not None and peer.addresses and peer.addresses[0] not in self._dialled:
-            self._connection.abort()  # the peer has got a better address, such as one on a shared LAN
+        if self._connection is not None and peer.addresses:
+            self._follow_best_address(self._connection, peer.addresses[0])
         connection = self._connection
         answer: asyncio.Future[bytes] = self._loop.create_future()
         if len(self._calls) >= bounds.CALLS_PER_PEER_MAX or (connection is not None and connection.is_congested):
@@ -129,6 +129,15 @@ class Channel:
             self._end(number, error)
 
     # --- the connection -----------------------------------------------------------------------------------------------
+
+    def _follow_best_address(self, connection: _ChannelProtocol, best: Address) -> None:
+        """Dial again if the peer has got a better address, such as one on a shared LAN. Running calls are repeated."""
+        if best == self._dialled[-1]:
+            self._dialled = (best,)  # an address that failed earlier is worth a new attempt when it becomes the best
+        elif best not in self._dialled:
+            for call in self._calls.values():
+                call.may_repeat = True
+            connection.abort()
 
     def lost(self, connection: _ChannelProtocol, error: RalnodeError) -> None:
         """Fail the calls of a lost connection. Calls that had reused it are instead retried once on a new one."""

@@ -145,9 +145,12 @@ class Pusher:
         try:
             yield
             deadline = time.monotonic() + self.wait_seconds
-            _, running = await asyncio.wait(pushes, timeout=min(_HEDGE_SECONDS, self.wait_seconds))
-            if running and (slow := first.awaited_peers) and not slow.issuperset(self._peers_for_names()):
-                start(slow)
+            while len(pushes) == 1 and (seconds := deadline - time.monotonic()) > 0:
+                _, running = await asyncio.wait(pushes, timeout=min(_HEDGE_SECONDS, seconds))
+                if not running or seconds <= _HEDGE_SECONDS:
+                    break
+                if (slow := first.awaited_peers) and not slow.issuperset(self._peers_for_names()):
+                    start(slow)
             await _wait_for_success(set(pushes), deadline)
             is_overdue = time.monotonic() >= deadline
             for node in first.awaited_peers.union(*(push.awaited_peers for push in pushes.values() if is_overdue)):

@@ -65,6 +65,8 @@ class Recipients:
         """Spare a peer for which a write has stopped waiting. The peer gets pushes again as soon as it answers,
         unless it was late for the previous write too.
         """
+        if not self._sending_bytes[node]:  # the write was waiting for this node's own disk
+            return
         self._late_counts[node] += self.is_ready(node)  # concurrent writes count once
         self.spare(node, SILENT_SPARED_SECONDS)
 

@@ -30,6 +30,7 @@ PATIENT = {"node.second_copy_wait_seconds": "30"}
 @pytest.fixture(autouse=True)
 def patient_calls(monkeypatch):
     monkeypatch.setattr(recipients, "_CALL_SECONDS", 30)
+    monkeypatch.setattr(pusher, "_HEDGE_SECONDS", 30)
     monkeypatch.setattr(leases, "SWEEP_SECONDS", 0.05)
 
 

@@ -129,6 +129,8 @@ class TestCalls(TransportUnderTest):
         await us.transport.call(moved, ECHO, b"", LONG)
         await us.transport.call(them.peer, ECHO, b"", LONG)
         assert connections_of(them) - first == second
+        await us.transport.call(moved, ECHO, b"", LONG)
+        assert connections_of(them) - first - second
 
     async def test_only_the_intended_node_gets_a_call(self, us, them, third, stranger, free_address):
         wrong = (free_address, stranger.address, third.address)
