@@ -5,13 +5,14 @@ They are kept here because `ralnode.testing` imports neither plugins nor the par
 
 import asyncio
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from types import SimpleNamespace
 from typing import Any
 
 from ralnode.api import Block, NotFoundError, Peer, PeerError, UsageError
-from ralnode.blocks.peer_calls import Method
+from ralnode.blocks.holder_ranking import HolderRanking
 from ralnode.blocks.peer_reads import PeerReads
+from ralnode.blocks.small_blocks import SmallBlocks
 from ralnode.control.protocol.small_files import SmallFile, decode_small_files, encode_small_files
 from ralnode.dag import cid as cids
 from ralnode.files.push import messages
@@ -58,16 +59,18 @@ def check_push(data: bytes) -> None:
 def check_peer_reads(data: bytes) -> None:
     """Check the input as a call for a block, and as the answer to such a call. Only the true block may come of either."""
 
-    async def get_many(keys: Sequence[bytes]) -> list[bytes | None]:
-        cids.short_keys(keys)
-        return [_BLOCK.data if key == _BLOCK.key else None for key in keys]
+    def read_small(keys: Sequence[bytes], _size_bytes_max: int) -> dict[bytes, bytes]:
+        return {key: _BLOCK.data for key in keys if key == _BLOCK.key}
 
     async def check() -> None:
-        calls = SimpleNamespace(handlers={}, call=lambda *_: asyncio.ensure_future(asyncio.sleep(0, data)))
-        reads = PeerReads(calls, SimpleNamespace(get_many=get_many))
-        with suppress(PeerError, NotFoundError):
-            assert cids.verify(data, await calls.handlers[Method.READ_BLOCK](bytes(32), data))
-        assert await reads.read(Peer(bytes(32), ()), _BLOCK.key) == (data if data == _BLOCK.data else None)
+        calls = SimpleNamespace(can_call=lambda _: True, call=lambda *_: asyncio.ensure_future(asyncio.sleep(0, data)))
+        pool = SimpleNamespace(holders_if_small=lambda *_: [Peer(bytes(32), ())])
+        reads = PeerReads(calls, pool, HolderRanking(pool))
+        with closing(SmallBlocks(read_small, reads, lambda _: None)) as blocks, suppress(PeerError, NotFoundError):
+            assert cids.verify(data, await blocks.answer_call(bytes(32), data))
+        found = asyncio.get_running_loop().create_future()
+        reads.read(_BLOCK.key, found.set_result)
+        assert await found == (data if data == _BLOCK.data else None)
 
     asyncio.run(check())
 
