@@ -11,6 +11,7 @@ import pytest
 from ralnode.testing.decoders import CHECKS
 
 
+@pytest.mark.timeout(180)  # instrumenting the modules of a node takes a minute on a busy machine
 @pytest.mark.parametrize("name", [*CHECKS, *message_checks.CHECKS])
 def test_a_moment_of_fuzzing_finds_nothing(name: str, tmp_path: Path) -> None:
     if importlib.util.find_spec("atheris") is None:
@@ -19,6 +20,6 @@ def test_a_moment_of_fuzzing_finds_nothing(name: str, tmp_path: Path) -> None:
     # exec. A shell that forks in between starts the count afresh.
     fuzz = [sys.executable, str(Path(__file__).parent / "fuzz.py"), name, "3"]
     command = ["sh", "-c", '"$@"; exit $?', "sh", *fuzz]
-    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=55)
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=170)
     assert done.returncode == 0, done.stderr[-3000:]
     assert "Done" in done.stderr
