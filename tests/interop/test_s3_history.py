@@ -144,11 +144,11 @@ def test_a_repository_is_restored_after_its_key_has_wiped_it_and_filled_the_pool
     bucket.delete()
     bucket.create()
     assert not list(bucket.object_versions.all())
+    bucket.put_object(Key="keys/of the thief")
     for size_bytes in (3 * MB, MB // 4):
         with pytest.raises(ClientError, match="StorageFull"):
             for _ in range(100):
                 bucket.put_object(Key="config", Body=os.urandom(size_bytes))
-    bucket.put_object(Key="keys/of the thief")
 
     assert b"config" in nas.run("log", "backups/config")
     assert b"snapshots" in nas.run("ls", "--deleted", "backups")
