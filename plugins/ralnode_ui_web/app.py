@@ -88,7 +88,7 @@ class Site:
         }
         inner = Starlette(routes=self.routes, exception_handlers=handlers)
         inner.router.redirect_slashes = False
-        self.app: ASGIApp = Guard(inner, auth, hosts, self._replies)
+        self.app: ASGIApp = Guard(inner, node, auth, hosts, self._replies)
 
     async def start(self) -> None:
         self._contents.thumbnails.decoders.start()

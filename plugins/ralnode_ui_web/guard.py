@@ -19,7 +19,7 @@ from starlette.datastructures import MutableHeaders
 from starlette.requests import Request
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from ralnode.api import RalnodeError, UsageError
+from ralnode.api import NodeApi, RalnodeError, UsageError
 from ralnode_ui_web.bounds import BODY_BYTES_MAX, BODY_SECONDS_MAX, FIELDS_MAX, SEND_SECONDS_MAX
 from ralnode_ui_web.hosts import Hosts
 from ralnode_ui_web.replies import ErrorReply, Replies, error_reply_of
@@ -164,8 +164,9 @@ class Guard:
     that header and no page can forge it, so forms need no CSRF token.
     """
 
-    def __init__(self, app: ASGIApp, auth: Authenticator, hosts: Hosts, replies: Replies) -> None:
+    def __init__(self, app: ASGIApp, node: NodeApi, auth: Authenticator, hosts: Hosts, replies: Replies) -> None:
         self._app = app
+        self._node = node
         self._auth = auth
         self._hosts = hosts
         self._replies = replies
@@ -201,6 +202,7 @@ class Guard:
         if who is None:
             return ErrorReply(401, "This key does not exist or has expired.", {"WWW-Authenticate": "Bearer"})
         request.state.who = connection.who = who
+        request.state.node = self._node
         if method not in _SAFE and not who.by_token and (text := self._cross_site_reason(request)):
             return ErrorReply(403, f"{text} Nothing was changed.")
         needed = needed_scope(method, request.url.path)

@@ -85,6 +85,12 @@ def error_reply_of(error: RalnodeError) -> ErrorReply:
     return ErrorReply(status_of(error), f"{error}", headers, type(error).__name__, error.exit_code)
 
 
+def node_of(request: Request) -> NodeApi:
+    """Return the node as the sender of this request may use it. Routes reach the pool's files only through it."""
+    node: NodeApi = request.state.node
+    return node
+
+
 def wants_json(request: Request) -> bool:
     """Tell whether a request comes from a program or from the page's own script, and so expects JSON."""
     return request.url.path.startswith("/api/") or "application/json" in request.headers.get("accept", "")

@@ -54,6 +54,28 @@ class Visitor:
     def may_change(self) -> bool:
         return "admin" in self.scopes
 
+    @property
+    def sees_pool(self) -> bool:
+        """Tell whether the visitor may see all files, and with them the machines, the status and CIDs."""
+        return self.may_view
+
+    @property
+    def may_share(self) -> bool:
+        """Tell whether the visitor may create shared links and keys."""
+        return self.may_change
+
+    def may_read(self, path: str) -> bool:
+        """Tell whether the visitor may read this path and everything below it."""
+        return self.may_view
+
+    def may_write(self, path: str) -> bool:
+        """Tell whether the visitor may replace, rename or delete this file or folder."""
+        return self.may_change
+
+    def may_write_in(self, folder: str) -> bool:
+        """Tell whether the visitor may add, delete and restore entries of this folder."""
+        return self.may_change
+
     def flash(self, text: str) -> None:
         """Queue a message for the visitor's next page. Without a session, the message is dropped."""
         if self.session is not None:
