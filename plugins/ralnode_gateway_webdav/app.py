@@ -34,6 +34,7 @@ from ralnode.api import (
 )
 from ralnode.api.httpbody import Body, BrokenOffError
 from ralnode.api.httprange import UnsatisfiableError
+from ralnode.internal.reverse_proxy import is_proxied, prefix_of
 from ralnode_gateway_webdav.call import Call, path_of
 from ralnode_gateway_webdav.documents import DavError, error
 from ralnode_gateway_webdav.locks import Locks
@@ -94,7 +95,8 @@ class WebdavApp:
                 return PlainTextResponse("The password is missing or wrong.\n", 401, challenge)
             if method not in self._methods:
                 return PlainTextResponse("There is no such method.\n", 405, {"allow": self._allow})
-            call = Call(method, path_of(scope["raw_path"].decode("latin-1")), headers, body, key, scope["http_version"])
+            path = path_of(scope["raw_path"].decode("latin-1"))
+            call = Call(method, path, headers, body, key, is_proxied(scope), prefix_of(scope))
             path = await self._stored_path(call)
             if scope["query_string"] and method not in READS:
                 raise DavError(400, "a name with ? must be encoded. Nothing was changed")

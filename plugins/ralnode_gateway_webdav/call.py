@@ -92,7 +92,9 @@ class Call:
     headers: Headers
     body: Body
     key: ProgramKey
-    http_version: str
+    is_proxied: bool
+    prefix: str
+    """The sub-path at which a reverse proxy shows the drive, or "". URLs in headers and answers begin with it."""
 
     @property
     def depth(self) -> str:
@@ -136,15 +138,19 @@ class Call:
         Checksums(self.headers).check_whole(body)
         return body
 
+    def href_of(self, path: str, *, is_folder: bool) -> str:
+        """Return the URL path under which this client reaches a pool path."""
+        return self.prefix + href_of(path, is_folder=is_folder)
 
-def path_in(url: str) -> str:
-    """Return the pool path for a URL or absolute path from a header. Raises DavError if it has a query, a fragment or a
-    zero byte.
-    """
-    if "?" in url or "#" in url:
-        raise DavError(400, "a name with ? or # must be encoded. Nothing was changed")
-    _, scheme, rest = url.partition("://")
-    return path_of(rest.partition("/")[2] if scheme and not url.startswith("/") else url)
+    def path_in(self, url: str) -> str | None:
+        """Return the pool path for a URL or absolute path from a header, or None if it is outside the prefix. Raises
+        DavError if it has a query, a fragment or a zero byte.
+        """
+        if "?" in url or "#" in url:
+            raise DavError(400, "a name with ? or # must be encoded. Nothing was changed")
+        _, scheme, rest = url.partition("://")
+        path = "/" + path_of(rest.partition("/")[2] if scheme and not url.startswith("/") else url)
+        return path.removeprefix(self.prefix).lstrip("/") if f"{path}/".startswith(f"{self.prefix}/") else None
 
 
 def path_of(encoded: str) -> str:

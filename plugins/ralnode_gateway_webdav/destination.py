@@ -10,10 +10,9 @@ from urllib.parse import urlsplit
 
 from starlette.datastructures import Headers
 
-from ralnode_gateway_webdav.call import Call, path_in
+from ralnode_gateway_webdav.call import Call
 from ralnode_gateway_webdav.documents import DavError
 
-_PROXY_HEADERS: Final = ("via", "forwarded", "x-forwarded-for", "x-forwarded-proto", "x-real-ip")
 _FORWARDED_HOST: Final = re.compile(r'(?:^|[;,])\s*host="?([^";,]+)', re.IGNORECASE)
 
 
@@ -24,7 +23,9 @@ def destination_of(call: Call) -> str:
     url = call.headers.get("destination")
     if url is None:
         raise DavError(400, "the header Destination is missing")
-    path = path_in(url)
+    path = call.path_in(url)
+    if path is None:
+        raise DavError(502, f"the destination is outside this drive, which is at {call.prefix}/. Nothing was changed")
     try:
         is_here = url.startswith("/") or "://" not in url or _is_here(url, call)
     except ValueError:
@@ -41,8 +42,7 @@ def _is_here(url: str, call: Call) -> bool:
     Raises ValueError for a malformed address.
     """
     forwarded = _forwarded_hosts(call.headers)
-    is_proxied = call.http_version == "1.0" or any(name in call.headers for name in _PROXY_HEADERS)  # 1.0: plain nginx
-    if is_proxied and not forwarded:
+    if call.is_proxied and not forwarded:
         return True
     wanted = urlsplit(url)
     return any(

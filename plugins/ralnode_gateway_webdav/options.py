@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from ralnode.internal.reverse_proxy import parse_trusted_proxies
+
 
 @dataclass(frozen=True, slots=True)
 class WebdavOptions:
@@ -22,3 +24,8 @@ class WebdavOptions:
     """PEM file with the key for it, if that is not in the same file."""
     tls_port: int = 9471
     """The port for TLS; 0 picks a free one."""
+    trusted_proxies: tuple[str, ...] = ()
+    """The addresses or networks of the reverse proxies whose X-Forwarded-For is believed."""
+
+    def __post_init__(self) -> None:
+        parse_trusted_proxies(self.trusted_proxies)

@@ -10,7 +10,7 @@ from typing import Final
 
 from ralnode.api import ANY, Condition, Item, NotFoundError, Tree
 from ralnode.api.httpconditions import status_of
-from ralnode_gateway_webdav.call import Call, StateList, path_in
+from ralnode_gateway_webdav.call import Call, StateList
 from ralnode_gateway_webdav.documents import DavError
 from ralnode_gateway_webdav.locks import Locks
 from ralnode_gateway_webdav.spelling import path_to_find
@@ -52,7 +52,12 @@ async def check_if(tree: Tree, locks: Locks, call: Call) -> None:
 
 
 async def _holds(tree: Tree, locks: Locks, call: Call, conditions: StateList) -> bool:
-    path = await path_to_find(tree, call, path_in(conditions.url)) if conditions.url else call.path
+    path = call.path
+    if conditions.url:
+        named = call.path_in(conditions.url)
+        if named is None:  # a URL outside the drive has no lock and no ETag (RFC 4918, section 10.4.4)
+            return not any(state.is_wanted for state in conditions.states)
+        path = await path_to_find(tree, call, named)
     item = await find(tree, path) if call.key.sees(path) else None
     tokens = {lock.token for lock in locks.covering(path)}
     etag = item.facts.etag if item else ""

@@ -16,7 +16,7 @@ from ralnode.api import Item, NodeApi, NotFoundError
 from ralnode.api.httpconditions import http_date
 from ralnode.api.httprange import Span, wanted_spans
 from ralnode_gateway_webdav import documents
-from ralnode_gateway_webdav.call import Call, href_of
+from ralnode_gateway_webdav.call import Call
 from ralnode_gateway_webdav.documents import DavError, PropfindRequest
 from ralnode_gateway_webdav.locks import Locks
 from ralnode_gateway_webdav.preconditions import check_if, check_preconditions, find, status_for
@@ -129,11 +129,11 @@ class ReadMethods:
 
         def one(item: Item) -> str:
             locks = "".join(
-                lock.described(href_of(lock.path, is_folder=lock.path != item.path or item.is_folder))
+                lock.described(call.href_of(lock.path, is_folder=lock.path != item.path or item.is_folder))
                 for lock in self._locks.covering(item.path)
             )
             return documents.response(
-                href_of(item.path, is_folder=item.is_folder), described(item, wanted, locks, room)
+                call.href_of(item.path, is_folder=item.is_folder), described(item, wanted, locks, room)
             )
 
         yield documents.MULTISTATUS + one(item)

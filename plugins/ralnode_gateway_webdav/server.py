@@ -11,6 +11,7 @@ from typing import Final
 from ralnode.api import ConfigError, Context, ProgramKey, SignIn
 from ralnode.api.lanserver import LanServer
 from ralnode.api.serve import AsgiServer, BoundedBodyProtocol, Limits
+from ralnode.internal.reverse_proxy import ProxyHeaders
 from ralnode_gateway_webdav.app import WebdavApp
 from ralnode_gateway_webdav.call import href_of
 from ralnode_gateway_webdav.options import WebdavOptions
@@ -31,7 +32,8 @@ class WebdavGateway:
         self._context = context
         self._options = options
         app = WebdavApp(context.node, context.log, time.monotonic)
-        server = AsgiServer(app, Limits(options.connections_max, CLOSE_SECONDS, IDLE_SECONDS), BoundedBodyProtocol)
+        proxied = ProxyHeaders(app, options.trusted_proxies, "gateway.webdav", context.log)
+        server = AsgiServer(proxied, Limits(options.connections_max, CLOSE_SECONDS, IDLE_SECONDS), BoundedBodyProtocol)
         self._server = LanServer("webdav", options, server, self._host, context.log)
         self.start, self.wait, self.stop = self._server.start, self._server.wait, self._server.stop
 

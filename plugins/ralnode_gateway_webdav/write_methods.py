@@ -15,7 +15,7 @@ from starlette.responses import Response
 
 from ralnode.api import Condition, Facts, Item, NodeApi, UsageError
 from ralnode_gateway_webdav import documents
-from ralnode_gateway_webdav.call import Call, href_of
+from ralnode_gateway_webdav.call import Call
 from ralnode_gateway_webdav.checksums import Checksums
 from ralnode_gateway_webdav.destination import destination_of
 from ralnode_gateway_webdav.documents import DavError
@@ -92,7 +92,7 @@ class WriteMethods:
         found: dict[int, list[str]] = {}
         for name, status in statuses.items():
             found.setdefault(status, []).append(documents.element(name))
-        text = documents.response(href_of(call.path, is_folder=item.is_folder), found)
+        text = documents.response(call.href_of(call.path, is_folder=item.is_folder), found)
         return Response(documents.MULTISTATUS + text + documents.MULTISTATUS_END, 207, media_type=XML)
 
     async def mkcol(self, call: Call) -> Response:
@@ -174,7 +174,7 @@ class WriteMethods:
                 except BaseException:
                     self._locks.drop(call.path)
                     raise
-        described = lock.described(href_of(lock.path, is_folder=existing is not None and existing.is_folder))
+        described = lock.described(call.href_of(lock.path, is_folder=existing is not None and existing.is_folder))
         text = f'{documents.HEAD}<D:prop xmlns:D="DAV:"><D:lockdiscovery>{described}</D:lockdiscovery></D:prop>\n'
         headers = {"lock-token": f"<{lock.token}>"} if body else {}
         return Response(text, 200 if existing else 201, headers, media_type=XML)

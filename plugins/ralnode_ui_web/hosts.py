@@ -7,6 +7,7 @@ must be the one that the request was sent to, or a configured host.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 from urllib.parse import urlsplit
@@ -14,6 +15,7 @@ from urllib.parse import urlsplit
 from ralnode.api.peer_text import is_ip
 
 _PORTS: Final = {"http": 80, "https": 443}
+_URL: Final = re.compile(r"(?P<scheme>https?)://(?P<host>[A-Za-z0-9._:\[\]-]+)(/[^?#\s]*)?")
 
 
 class Hosts:
@@ -75,6 +77,15 @@ class Hosts:
             # page.
             return port == (host_port or _PORTS.get(scheme, 0)) or (host_port == 0 and port == _PORTS[parts.scheme])
         return port == _PORTS[parts.scheme] and (name, 0) in self._configured
+
+
+def host_of_url(url: str) -> str:
+    """Return `name:port` for an HTTP or HTTPS URL, or "" if it is malformed or has a user, a query or a fragment."""
+    match = _URL.fullmatch(url)
+    if match is None:
+        return ""
+    name, port = split_host(match["host"])
+    return f"{f'[{name}]' if ':' in name else name}:{port or _PORTS[match['scheme']]}" if name else ""
 
 
 def split_host(header: str) -> tuple[str, int]:

@@ -14,10 +14,11 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from ralnode.api import RalnodeError
+from ralnode.api import NodeApi, RalnodeError
 from ralnode.api.peer_text import is_ip
 from ralnode.api.quantities import parse_duration
-from ralnode_ui_web.replies import Views, go_to, status_of
+from ralnode.internal.reverse_proxy import prefix_of
+from ralnode_ui_web.replies import Replies, Views, go_to, status_of
 from ralnode_ui_web.text_format import sentence
 from ralnode_ui_web.visitors import Visitor
 
@@ -27,6 +28,10 @@ _USUAL: Final = "7d"
 
 class LinkAdminViews(Views):
     """The routes under /account/links. The guard admits only admins there."""
+
+    def __init__(self, node: NodeApi, replies: Replies, *, has_public_url: bool) -> None:
+        super().__init__(node, replies)
+        self._has_public_url = has_public_url
 
     def routes(self) -> list[Route]:
         return [
@@ -49,7 +54,8 @@ class LinkAdminViews(Views):
         except RalnodeError as error:
             return await self._page(request, status_of(error), path=path, problem=sentence(str(error)))
         self._node.note("info", f"{who.name} created the link {created['id']}")
-        return await self._page(request, created={**created, **_as_reached(request, who, created)})
+        reached = {} if self._has_public_url else _as_reached(request, who, created)
+        return await self._page(request, created={**created, **reached})
 
     async def remove(self, request: Request) -> Response:
         who = request.state.who
@@ -79,4 +85,4 @@ def _as_reached(request: Request, who: Visitor, created: Mapping[str, Any]) -> d
     is_certified = own.scheme == "https" and not created["warning"] and not is_ip(own.hostname or "")
     if is_certified and is_ip(urlsplit(origin).hostname or ""):
         return {}
-    return {"url": origin + own.path, "warning": ""}
+    return {"url": origin + prefix_of(request.scope) + own.path, "warning": ""}

@@ -8,6 +8,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
+from urllib.parse import urlsplit
+
+from ralnode.internal.reverse_proxy import PREFIX_RULE, is_prefix, parse_trusted_proxies
+from ralnode_ui_web.hosts import host_of_url
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +36,10 @@ class WebOptions:
     """The most browsers that can have the page open at a time."""
     files_shown: int = 200
     """The number of files and folders on one page."""
+    trusted_proxies: tuple[str, ...] = ()
+    """The addresses or networks of the reverse proxies whose X-Forwarded-For is believed."""
+    public_url: str = ""
+    """The page's address at a reverse proxy. Shared links begin with it, and its host name is accepted."""
 
     def __post_init__(self) -> None:
         if (self.tls_certificate is None) != (self.tls_key is None):
@@ -40,3 +48,8 @@ class WebOptions:
             raise ValueError("session_idle and session must be at least 1min")
         if self.viewers_max < 1 or self.files_shown < 1:
             raise ValueError("viewers_max and files_shown must be at least 1")
+        parse_trusted_proxies(self.trusted_proxies)
+        if self.public_url and not host_of_url(self.public_url):
+            raise ValueError('public_url must be an address such as "https://home.example/nas", without @, ? or #')
+        if not is_prefix(urlsplit(self.public_url).path):
+            raise ValueError(f"public_url must end with the host, or with {PREFIX_RULE}")

@@ -5,6 +5,7 @@ of each error.
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
@@ -23,9 +24,12 @@ from ralnode.api import (
     UnavailableError,
     UsageError,
 )
+from ralnode.internal.reverse_proxy import prefix_of
 from ralnode_ui_web.text_format import sentence
 
 NO_STORE: Final = {"Cache-Control": "no-store"}
+_URL_START: Final = re.compile(r'\s(?:href|src|action|formaction|poster|data-live|data-(?:[\w-]+-)?url)="(?=/(?![/>]))')
+"""The start of an attribute that holds a root-relative URL. Templates write URLs only so, and scripts read only these."""
 
 
 class ForbiddenError(RefusedError):
@@ -102,14 +106,25 @@ def as_json(value: Any, status: int = 200, headers: Mapping[str, str] | None = N
 
 
 def safe_path(path: str) -> str:
-    """Return `path` if it is on this site, and otherwise /files. This prevents redirects to other sites."""
+    """Return `path` if it is on this site, and otherwise /files. This prevents redirects to other sites, and to
+    other applications behind the same proxy.
+    """
+    climbs = ".." in re.split(r"[/\\]", re.split(r"[?#]", path)[0].lower().replace("%2e", ".").replace("%2f", "/"))
     is_here = path.startswith("/") and not path.startswith(("//", "/\\")) and path.isprintable()
-    return path if is_here and len(path) <= 2048 else "/files"
+    return path if is_here and not climbs and len(path) <= 2048 else "/files"
 
 
 def go_to(path: str) -> Response:
     """Redirect after a change, so that reloading the page does not repeat it."""
     return RedirectResponse(safe_path(path), 303, NO_STORE)
+
+
+def prefix_urls(html: str, prefix: str) -> str:
+    """Put a reverse proxy's prefix before the root-relative URLs of a rendered template.
+
+    Users' text is never changed, because autoescaping leaves no double quote in it. Do not pass a file's content.
+    """
+    return _URL_START.sub(lambda start: start[0] + prefix, html) if prefix else html
 
 
 class Replies:
@@ -120,6 +135,7 @@ class Replies:
 
     def page(self, request: Request, template: str, http_status: int = 200, /, **values: Any) -> Response:
         html = self._templates.get_template(template).render({"tab": "", **values, "who": request.state.who})
+        html = prefix_urls(html, prefix_of(request.scope))
         return HTMLResponse(html.encode("utf-8", "backslashreplace"), http_status, NO_STORE)
 
     def error_reply(self, request: Request, error_reply: ErrorReply) -> Response:

@@ -19,10 +19,11 @@ from ralnode.api.certificate import Certificate
 from ralnode.api.lan import is_outside_ipv6
 from ralnode.api.peer_text import is_ip
 from ralnode.api.serve import AsgiServer, BoundedBodyProtocol, Limits, bind_port
+from ralnode.internal.reverse_proxy import ProxyHeaders
 from ralnode_ui_web.accounts import ROLES, Accounts
 from ralnode_ui_web.app import Site
 from ralnode_ui_web.bounds import CLOSE_SECONDS, CONNECTIONS_MAX, LINK_SECONDS, TOKEN_DAYS
-from ralnode_ui_web.hosts import Hosts
+from ralnode_ui_web.hosts import Hosts, host_of_url
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.visitors import Authenticator
 
@@ -92,11 +93,14 @@ class WebUi:
         self._accounts = Accounts(context.settings.data_dir, pool=context.node)
         self._auth = Authenticator(self._accounts, options, lambda: self._listener.port)
         self._hosts = Hosts(
-            options.hosts, socket.gethostname(), lambda: self._certificate.names if self._certificate else ()
+            (*options.hosts, host_of_url(options.public_url)),
+            socket.gethostname(),
+            lambda: self._certificate.names if self._certificate else (),
         )
         self._site = Site(context.node, options, self._auth, self._hosts, self._password_changed)
         self._listener = Listener(
-            self._site.app, is_lan_only=context.settings.is_dual_stack and not options.listen_host
+            ProxyHeaders(self._site.app, options.trusted_proxies, "ui.web", context.log),
+            is_lan_only=context.settings.is_dual_stack and not options.listen_host,
         )
         self._certificate: Certificate | None = (
             Certificate(options.tls_certificate, options.tls_key, "the status page", context.log)
@@ -117,6 +121,11 @@ class WebUi:
         if not _is_loopback(self._listener.host or self._wanted_host()):  # a host name may not resolve to loopback
             host = self._hosts.for_links(host, self._port)
         return f"{scheme}://{f'[{host}]' if ':' in host else host}:{self._port}/"
+
+    @property
+    def public_url(self) -> str:
+        """The address with which shared links begin: that of the reverse proxy if one is configured, or else `url`."""
+        return self._options.public_url or self.url
 
     async def start(self) -> None:
         """Load the credentials and start listening. Raises LocalError if the port is taken, and ConfigError if the

@@ -21,13 +21,14 @@ from starlette.responses import PlainTextResponse, Response, StreamingResponse
 from starlette.routing import Route
 
 from ralnode.api import NodeApi, NotFoundError, qr
+from ralnode.internal.reverse_proxy import prefix_of
 from ralnode_ui_web.bounds import STREAMS_PER_VISITOR_MAX
 from ralnode_ui_web.fragments import Fragments, SentFragments, View, fragments_of
 from ralnode_ui_web.live import Live
 from ralnode_ui_web.nodecards import cards
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.pages import Page
-from ralnode_ui_web.replies import NO_STORE, Replies, Views
+from ralnode_ui_web.replies import NO_STORE, Replies, Views, prefix_urls
 
 _LOG: Final = logging.getLogger("ralnode.ui web")
 _REMEMBERED_PAGES_MAX: Final = 128
@@ -120,9 +121,10 @@ class StatusViews(Views):
         sent = self._shown.pop(query.get("since", ""), None) or SentFragments()
         view = View(query.get("tab", ""), query.get("entry", ""), may_change=who.may_change)
         headers = {**NO_STORE, "X-Accel-Buffering": "no"}
-        return StreamingResponse(self._follow(who.name, view, sent), media_type="text/event-stream", headers=headers)
+        events = self._follow(who.name, view, sent, prefix_of(request.scope))
+        return StreamingResponse(events, media_type="text/event-stream", headers=headers)
 
-    async def _follow(self, who: str, view: View, sent: SentFragments) -> AsyncIterator[str]:
+    async def _follow(self, who: str, view: View, sent: SentFragments, prefix: str) -> AsyncIterator[str]:
         with self.live.viewer(who):
             version = self.live.version
             yield "retry: 2000\n\n"
@@ -133,7 +135,7 @@ class StatusViews(Views):
                     pass
                 else:
                     for name, html in sent.take_changed(self._fragments(view)):
-                        yield _event(name, html)
+                        yield _event(name, prefix_urls(html, prefix))
                 yield _event("beat", "")
 
     def _fragments(self, view: View) -> Fragments:

@@ -16,14 +16,13 @@ from starlette.requests import HTTPConnection
 from starlette.types import Scope
 
 from ralnode.api.sockets import unmapped
+from ralnode.internal.reverse_proxy import is_proxied, prefix_of
 from ralnode_ui_web.accounts import Accounts
 from ralnode_ui_web.bounds import FLASHES_MAX
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.sessions import Session, Sessions
 
 _SCOPES: Final = {"admin": frozenset({"view", "add", "admin", "metrics"}), "viewer": frozenset({"view", "metrics"})}
-_FORWARDED: Final = ("forwarded", "x-forwarded-for", "x-real-ip", "via")
-"""Headers that reveal a proxy. A request with one of them does not count as local, even from the loopback address."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +111,7 @@ class Authenticator:
         """Return the visitor who sent a request, or None if it carries an unknown or expired token."""
         headers = Headers(scope=scope)
         address = unmapped((scope.get("client") or ("", 0))[0])
-        is_local = _is_loopback(address) and not any(name in headers for name in _FORWARDED)
+        is_local = _is_loopback(address) and not is_proxied(scope)
         needs_password = not self.accounts.roles
         scheme, _, secret = headers.get("authorization", "").partition(" ")
         if scheme.lower() == "bearer":
@@ -154,13 +153,15 @@ class Authenticator:
 
     def _cookie_name(self, scope: Scope) -> str:
         """Return the cookie's name. It includes the port, because browsers share cookies across ports and two nodes on
-        one machine would sign each other out.
+        one machine would sign each other out. A proxy's prefix tells apart the nodes behind one proxy.
         """
-        return f"{'__Host-' if scope['scheme'] == 'https' else ''}ralnode-{self._port()}"
+        prefix = prefix_of(scope)
+        protection = "__Secure-" if prefix else "__Host-"  # browsers accept __Host- only with Path=/
+        return f"{protection if scope['scheme'] == 'https' else ''}ralnode-{self._port()}{prefix.replace('/', '-')}"
 
     def _cookie(self, scope: Scope, value: str, more: str = "") -> str:
         secure = "; Secure" if scope["scheme"] == "https" else ""
-        return f"{self._cookie_name(scope)}={value}; Path=/; HttpOnly; SameSite=Strict{secure}{more}"
+        return f"{self._cookie_name(scope)}={value}; Path={prefix_of(scope) or '/'}; HttpOnly; SameSite=Strict{secure}{more}"
 
 
 def _is_loopback(address: str) -> bool:

@@ -39,7 +39,8 @@ def links_of(node: ControlAccess) -> SharedLinks:
 
 @command("link_add", from_page=True)
 async def add(node: ControlAccess, params: AddLinkParams) -> NewLinkAnswer:
-    page_url: str = getattr(page_of(node), "url", "")
+    page = page_of(node)
+    page_url: str = getattr(page, "public_url", "") or getattr(page, "url", "")
     if not page_url:
         raise RefusedError(
             "this node has no status page to serve a link. Nothing was changed. "
