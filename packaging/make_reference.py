@@ -30,6 +30,7 @@ from ralnode.cli.assembly import COMPLETION_VARIABLE, build
 from ralnode.core.config.schema import NodeOptions, UseOptions
 from ralnode.core.plugins.finder import Where
 from ralnode.core.plugins.host import load
+from ralnode.history.recorder import UsageAnswer
 from ralnode.node.metrics.table import TABLE
 from ralnode_ui_web.actions import ACTIONS
 from ralnode_ui_web.app import Site
@@ -39,7 +40,7 @@ from ralnode_ui_web.options import WebOptions
 DOCS = Path(__file__).parents[1] / "ralnode" / "docs"
 NOTICE = "<!-- Written by packaging/make_reference.py. Do not edit. -->"
 NO_PLUGINS = {"RALNODE_PLUGINS_DIR": "", "HOME": "/nonexistent"}
-ANSWERS = (ClusterStatus, EventLine, FolderAnswer, FileAnswer, LogAnswer, TrashAnswer, DamagedPage)
+ANSWERS = (ClusterStatus, EventLine, FolderAnswer, FileAnswer, LogAnswer, TrashAnswer, DamagedPage, UsageAnswer)
 CHECKS = ("/healthz", "/readyz", "/safez", "/metrics")
 
 EXIT_CODES = """\

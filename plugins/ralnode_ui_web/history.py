@@ -8,19 +8,20 @@ from __future__ import annotations
 
 from collections import deque
 from dataclasses import dataclass
-from itertools import pairwise
 from typing import Final
 
 from ralnode.api import ClusterStatus
 from ralnode.api.quantities import format_duration, format_size
+from ralnode_ui_web.charts import Axes, Chart
 
 SPAN_MS: Final = 3_600_000
 SAMPLES_MAX: Final = 720
 """Enough samples for an hour at one every 5 s. While the values do not change, only one every 60 s is kept."""
 _GAP_MS_MIN: Final = 5_000
 _GAP_MS_QUIET: Final = 60_000
-WIDTH: Final = 300
-HEIGHT: Final = 48
+_MINUTE_MS: Final = 60_000
+_AXIS_MINUTES: Final = (2, 10, 30, 60)
+"""The lengths that the time axis takes as the samples accumulate."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,13 +34,9 @@ class Sample:
 
 @dataclass(frozen=True, slots=True)
 class Spark:
-    """A sparkline. `area` and `line` are SVG paths in a box of WIDTH by HEIGHT, `label` describes it in words, and
-    `highest` is its peak as text.
-    """
+    """A small chart, with its peak as text in `highest`."""
 
-    area: str
-    line: str
-    label: str
+    chart: Chart
     highest: str
 
 
@@ -80,24 +77,16 @@ class History:
         if not points:
             return None
         points = [*points, (max(now_ms, points[-1][0]), points[-1][1])]
-        start, width_ms = points[0][0], max(1, points[-1][0] - points[0][0])
-        top = max(value for _at, value in points)
-        places = [
-            (round(WIDTH * (at - start) / width_ms), round(HEIGHT - (HEIGHT - 3) * (value / top if top else 0) - 1))
-            for at, value in points
-        ]
-        line = _steps(places)
+        end = points[-1][0]
+        points = [(max(at, end - SPAN_MS), value) for at, value in points]
+        width_ms, top = end - points[0][0], max(value for _at, value in points)
+        minutes = next(each for each in _AXIS_MINUTES if each * _MINUTE_MS >= width_ms)
+        axes = Axes(end - minutes * _MINUTE_MS, end, top, 2)
+        times = [(end - ago * _MINUTE_MS, f"{ago} min ago" if ago else "now") for ago in (minutes, minutes // 2, 0)]
         label = (
             f"{what}: peak {format_size(top)}{per} in the last {format_duration(width_ms / 1000)}, now {format_size(points[-1][1])}{per}"
             if top
             else f"{what}: nothing in the last {format_duration(width_ms / 1000)}"
         )
-        area = f"{line}V{HEIGHT}H0z"
-        return Spark(area, line, label, f"{format_size(top)}{per}" if top else "")
-
-
-def _steps(places: list[tuple[int, int]]) -> str:
-    """Return an SVG path of straight lines through the points, leaving out repeated points."""
-    parts = [f"M{places[0][0]} {places[0][1]}"]
-    parts += [f"L{b[0]} {b[1]}" for a, b in pairwise(places) if a != b]
-    return "".join(parts)
+        chart = axes.chart(label, {"filled": axes.area(points), "measured": axes.line(points)}, times, per)
+        return Spark(chart, f"{format_size(top)}{per}" if top else "")

@@ -1,5 +1,5 @@
-"""The read-only routes of the JSON API under /api/v1: status, folders, files, versions, trash, block placement, plan
-and events.
+"""The read-only routes of the JSON API under /api/v1: status, folders, files, versions, trash, block placement, plan,
+usage and events.
 
 Each route returns what the node's API reports. The docstrings of the handlers are published in the API reference.
 Changes go through `actions.py` and `upload_views.py`.
@@ -44,6 +44,7 @@ class JsonApi:
             Route("/api/v1/me", self.me),
             Route("/api/v1/plan", self.plan),
             Route("/api/v1/events", self.events),
+            Route("/api/v1/usage", self.usage),
             Route("/api/v1/files", self.files),
             Route("/api/v1/files/{path:path}", self.files),
             Route("/api/v1/versions/{path:path}", self.versions),
@@ -74,6 +75,10 @@ class JsonApi:
     async def plan(self, _request: Request) -> Response:
         """Return this node's plan, as `ralnode plan --json` does."""
         return as_json(dict(await self._node.command("plan", {})))
+
+    async def usage(self, _request: Request) -> Response:
+        """Return the pool's daily usage and the forecast of when it will be full, as `UsageAnswer`."""
+        return as_json(dict(await self._node.command("usage_history", {})))
 
     async def files(self, request: Request) -> Response:
         """Return a page of a folder as `FolderAnswer`, or a file as `FileAnswer`.

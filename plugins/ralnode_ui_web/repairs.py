@@ -183,7 +183,7 @@ def _different_plans(status: ClusterStatus) -> Iterator[Repair]:
 
 def _errors(status: ClusterStatus) -> Iterator[Repair]:
     since = status.unix_ms - _RECENT_MS
-    recent = [line for line in status.events if line.level == "error" and line.unix_ms >= since]
+    recent = [line for line in status.events if line.level == "error" and since <= line.unix_ms <= status.unix_ms]
     if recent:
         title = f"{counted(len(recent), 'error', 'errors')} in the last hour"
         yield Repair("warning", title, f"The latest: {recent[-1].text}", "/details#events", "Show events")

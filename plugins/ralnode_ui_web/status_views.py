@@ -29,6 +29,7 @@ from ralnode_ui_web.nodecards import cards
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.pages import Page
 from ralnode_ui_web.replies import NO_STORE, Replies, Views, prefix_urls
+from ralnode_ui_web.usage import usage_panel
 
 _LOG: Final = logging.getLogger("ralnode.ui web")
 _REMEMBERED_PAGES_MAX: Final = 128
@@ -87,7 +88,8 @@ class StatusViews(Views):
         return self._replies.page(request, "machine.html", node=card, tab="machines")
 
     async def details(self, request: Request) -> Response:
-        return self.tab(request, "details.html", View("details"))
+        usage = usage_panel(await self._node.command("usage_history", {}))
+        return self.tab(request, "details.html", View("details"), usage=usage)
 
     def tab(self, request: Request, template: str, view: View, **values: Any) -> Response:
         """Render a page that the stream keeps up to date, passing `values` to its template."""

@@ -18,6 +18,7 @@ from ralnode.core.supervision.services import OptionalServices
 from ralnode.files.tree.keys import ProgramKeys
 from ralnode.files.tree.node_tree import NodeTree
 from ralnode.files.tree.policies import PathPolicies
+from ralnode.history.recorder import HistoryRecorder
 from ralnode.identity.rotation import Rotation
 from ralnode.internal.extension import NodeAccess
 from ralnode.internal.extension_loader import Extensions
@@ -71,6 +72,7 @@ class ControlAccess(NodeAccess, Protocol):
     program_keys: ProgramKeys
     finder: BlockFinder
     verify_job: VerifyJob
+    history: HistoryRecorder
 
     @property
     def admin(self) -> AdminAccess: ...

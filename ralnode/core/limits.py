@@ -152,7 +152,7 @@ TASKS_STOP_SECONDS: Final = 1.5
 """The timeout for cancelling one group of tasks at shutdown.
 
 This and the three timeouts above are shares of `api.limits.STOP_SECONDS`. GOODBYE_SECONDS is for the engine's last
-effects.
+effects, and again for saving the history.
 """
 
 STORE_STOP_SECONDS: Final = 1.5

@@ -1,5 +1,5 @@
 """`EventLog` keeps the recent log lines that the status shows. The engine's parts add lines, and the engine hands each
-new line to the shell as a `Report` effect.
+new line to the shell as a `Report` effect. history/recorder.py keeps the lines across restarts.
 """
 
 from __future__ import annotations
@@ -69,10 +69,14 @@ class EventLog:
                     self.add(now, "info", f"{name} was removed")
             elif name not in before:
                 self.add(now, "info", f"{name} was added")
-            elif not self._has_line(text := f"{name} has changed", now.unix_ms - _CHANGE_LOG_INTERVAL_MS):
+            elif not self._has_recent_line(text := f"{name} has changed", now):
                 self.add(now, "info", text)
         if len(event.entries) > _LOGGED_NAMES_MAX:
             self.add(now, "info", f"{len(event.entries) - _LOGGED_NAMES_MAX:,} other files and folders have changed")
 
-    def _has_line(self, text: str, since_ms: int) -> bool:
-        return any(line.text == text and line.unix_ms > since_ms for line in reversed(self.lines))
+    def _has_recent_line(self, text: str, now: Instant) -> bool:
+        """Tell whether this text was logged lately. A line that a wrong clock has dated ahead is not recent."""
+        return any(
+            line.text == text and 0 <= now.unix_ms - line.unix_ms < _CHANGE_LOG_INTERVAL_MS
+            for line in reversed(self.lines)
+        )

@@ -76,6 +76,7 @@ from ralnode.files.tree.policies import PathPolicies
 from ralnode.files.write.destination import Destinations
 from ralnode.files.write.transaction import WritePath
 from ralnode.files.write.trash import Trash
+from ralnode.history.recorder import HistoryRecorder
 from ralnode.identity.data_dir import NODE_FILE, DataDir
 from ralnode.identity.data_dir_record import DataDirRecord
 from ralnode.identity.identity import open_identity
@@ -120,8 +121,11 @@ async def open_node(node: Node, stack: AsyncExitStack, on_open: OnOpen | None) -
     node.rotation = Rotation(node.identity, node.data, node.engine, node.lifecycle.request_reopening)
     await node.folders.load()
     is_loading = await _start_engine(node, names, repairs)
+    _on_close(stack, "the history", node.history.save, limits.GOODBYE_SECONDS)
     _on_close(stack, "the last words", partial(_stop_engine, node), limits.GOODBYE_SECONDS)
     _start_tasks(node, is_loading=is_loading)
+    await node.history.load()
+    node.core_tasks.spawn("history", node.history.run())
     await _start_services(node, stack)
     if on_open is not None:
         await on_open(stack)
@@ -292,6 +296,7 @@ def open_cluster(node: Node, names: NamespaceStore) -> None:
     )  # fmt: skip
     node.peer_calls = PeerCalls(node.bare_transport, engine)
     node.saver = StateSaver(node.storage, node.log_event)
+    node.history = HistoryRecorder(node.storage, engine, engine.events, clock, node.log_event)
     node.namespace_sync = NamespaceSync(
         node.namespace_db, node.transport, node.inbox, node.tasks, lambda: engine.active_features
     )
@@ -402,6 +407,7 @@ async def _start_engine(node: Node, names: NamespaceStore, repairs: Sequence[str
     if PATH_POLICY not in node.engine.active_features and Policies(names.table).within(""):
         node.core_loop.turn([ev.FeatureActivated(PATH_POLICY)])  # the saved activation was lost with the block index
     node.is_open = True
+    node.engine.events.appendleft(EventLine(clock().unix_ms, "info", f"{node.settings.name} has started"))
     node.extensions.load(node)
     node.engine.events.extend(EventLine(clock().unix_ms, "error", text) for text in repairs)
     if initial.is_incomplete and not initial.is_lost and names.table.is_checked:

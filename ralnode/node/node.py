@@ -76,6 +76,7 @@ from ralnode.files.tree.node_tree import NodeTree
 from ralnode.files.tree.policies import PathPolicies
 from ralnode.files.write.transaction import WritePath
 from ralnode.files.write.trash import Trash
+from ralnode.history.recorder import HistoryRecorder
 from ralnode.identity.data_dir import DataDir
 from ralnode.identity.identity import NodeIdentity
 from ralnode.identity.rotation import Rotation
@@ -139,6 +140,7 @@ class Node:
     engine: Engine
     core_loop: CoreLoop
     saver: StateSaver
+    history: HistoryRecorder
     namespace_sync: NamespaceSync
     effects: Dispatcher
     inventory: Inventory

@@ -211,7 +211,7 @@ class RecordingNode(ScriptedNode):
         return [t for t in self.calls if t.name not in ("preview", "plan", "plan_why", "list") and t.params]
 
     async def command(self, name: str, params: Mapping[str, Any], node: str | None = None) -> Mapping[str, Any]:
-        if name in ("metrics", "sources_page"):
+        if name in ("metrics", "sources_page", "usage_history"):
             return await super().command(name, params)
         if name in ("foresee", "left_out"):
             raise NotFoundError(f"there is no command {name!r}")  # as a node of 636bb0d answers

@@ -12,6 +12,8 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
+from usage_days import days_of, usage_answer
+
 from ralnode.api import (
     ClusterStatus,
     Context,
@@ -102,6 +104,7 @@ class ScriptedNode:
     """A `NodeApi` whose status a test sets. `set_status` may be called from any thread."""
 
     def __init__(self, now: ClusterStatus | None) -> None:
+        self.usage_days = days_of([1])
         self.now = now
         self.tree = ScriptedTree(self)
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -128,6 +131,8 @@ class ScriptedNode:
     async def command(self, name: str, params: Mapping[str, Any], _node: str | None = None) -> Mapping[str, Any]:
         if name == "metrics":
             return {"metrics": [each._asdict() for each in self.metrics()]}
+        if name == "usage_history":
+            return usage_answer(self.usage_days)
         if name == "sources_page":
             return {}
         raise AssertionError(name)

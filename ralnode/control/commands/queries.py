@@ -11,6 +11,7 @@ from ralnode.control.commands.declaration import command
 from ralnode.control.protocol import answers, parameters
 from ralnode.core.plugins.host import PluginsAnswer
 from ralnode.core.plugins.selection import effective
+from ralnode.history.recorder import UsageAnswer
 
 
 @command("status", from_page=True)
@@ -21,6 +22,12 @@ async def status(node: ControlAccess, _params: parameters.Nothing) -> ClusterSta
 @command("nodes", from_page=True)
 async def nodes(node: ControlAccess, _params: parameters.Nothing) -> answers.NodesAnswer:
     return answers.NodesAnswer(node.status().nodes)
+
+
+@command("usage_history", from_page=True)
+async def usage_history(node: ControlAccess, _params: parameters.Nothing) -> UsageAnswer:
+    """Show the pool's daily usage, and when the pool will be full."""
+    return node.history.usage()
 
 
 @command("plugins", from_page=True)

@@ -173,7 +173,9 @@ def test_history_is_bounded_and_forgets_after_an_hour() -> None:
     spark = history.deficit(NOW_MS + 9_000_000)
     assert spark is not None
     assert spark.highest == "9.0 kB"
-    assert len(spark.line) < 4000
+    assert len(spark.chart.paths["measured"]) < 8000
+    assert spark.chart.time_ticks == ((0, "60 min ago"), (50, "30 min ago"), (100, "now"))
+    assert spark.chart.size_ticks == ((100, "0"), (50, "5 kB"), (0, "10 kB"))
 
 
 def test_a_clock_that_goes_back_begins_the_history_anew() -> None:
