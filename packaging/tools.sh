@@ -29,6 +29,7 @@ install_basic_tools() { # before the build and the tests begin; .venv must not c
 
 install_ci_tools() { # what `check --all` needs beside the basic tools
     install_packages "$CI_PACKAGES"
+    has nginx || attempt nginx micromamba install_nginx
     has promtool || attempt promtool "root and apt-get" install_promtool
     curl --version 2>/dev/null | grep -q ipfs || attempt "a curl that knows ipfs://" micromamba from_conda curl 'curl>=8.4'
     ipfs version 2>/dev/null | grep -qF "$KUBO" || attempt "Kubo $KUBO" "micromamba or Go" install_kubo
@@ -37,7 +38,6 @@ install_ci_tools() { # what `check --all` needs beside the basic tools
 install_release_tools() { # what any test needs beside the basic tools
     install_ci_tools
     install_packages "$RELEASE_PACKAGES"
-    has nginx || attempt nginx micromamba install_nginx
     mc --version 2>/dev/null | grep -q MinIO || attempt "MinIO's mc" micromamba from_conda mc minio-client
     has gateway-conformance || attempt "gateway-conformance $CONFORMANCE" Go \
         from_go gateway-conformance "github.com/ipfs/gateway-conformance@v$CONFORMANCE"

@@ -34,7 +34,7 @@ _WARNING_SECONDS: Final = 3600
 
 
 def is_proxied(scope: Scope) -> bool:
-    """Tell whether a request shows any sign of a proxy, trusted or not. HTTP/1.0 is the only sign of a plain nginx."""
+    """Tell whether a request shows any sign of a proxy, trusted or not. An older nginx may show only HTTP/1.0."""
     return scope.get("http_version") == "1.0" or any(
         name in _PROXY_HEADERS or name.startswith(b"x-forwarded-") for name, _value in scope["headers"]
     )
