@@ -18,10 +18,10 @@ from typing import Any, Final, get_type_hints
 from ralnode.api import ConfigError
 from ralnode.api.peer_text import TRANSPORT_PORT, likely_transport
 from ralnode.api.typed_text import decode_text
-from ralnode.core.config.parsing import convert, convert_text, field_of, parse, suggest, with_line
+from ralnode.core.config.parsing import as_written, convert, convert_text, field_of, parse, requote, suggest, with_line
 from ralnode.core.config.retired_settings import translate_settings
 from ralnode.core.config.schema import NodeOptions, UseOptions
-from ralnode.core.config.toml_file import key_lines, parse_toml
+from ralnode.core.config.toml_file import Line, key_lines, parse_toml
 from ralnode.core.plugins.roles import ROLES
 
 SYSTEM_FILE: Final = Path("/etc/ralnode/ralnode.toml")
@@ -59,7 +59,7 @@ class Config:
     path: Path | None = None
     """The file that was read, if any."""
     warnings: tuple[str, ...] = ()
-    lines: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
+    lines: Mapping[str, Mapping[str, Line]] = field(default_factory=dict)
     """The line of each key in the file, by the dotted name of its table and then by key."""
 
     def provider_options(self, role: str, name: str, cls: type) -> Any:
@@ -130,8 +130,9 @@ def _node_options(layers: _Layers) -> NodeOptions:
     try:
         return NodeOptions(**layers.values["node"])
     except ValueError as error:
-        place = layers.places.get(f"node.{str(error).partition(' ')[0]}")  # each message begins with its key
-        raise ConfigError(f"[node] {error}" + (f" ({place})" if place else "")) from error
+        key = f"node.{str(error).partition(' ')[0]}"  # each message begins with its key
+        place, message = layers.places.get(key), requote(str(error), layers.written.get(key, ""))
+        raise ConfigError(f"[node] {message}" + (f" ({place})" if place else "")) from error
 
 
 def _peer_warnings(node: NodeOptions, place: str) -> Iterator[str]:
@@ -159,7 +160,9 @@ class _Layers:
         self.provenance: dict[str, str] = {}
         self.places: dict[str, str] = {}
         """The origin of each value as in `provenance`, but with the line number for values from the file."""
-        self.lines: dict[str, dict[str, int]] = {}
+        self.lines: dict[str, dict[str, Line]] = {}
+        self.written: dict[str, str] = {}
+        """The spelling of each value that comes from the file."""
         self.warnings: list[str] = []
         self._hints = {section: get_type_hints(cls) for section, cls in _SECTIONS.items()}
 
@@ -192,7 +195,9 @@ class _Layers:
         if (name, value) == ("data_dir", "") and os.access("identity.key", os.F_OK):
             value = "."  # earlier releases took "" for the working directory, and a node lives there
             self.warnings.append(f"{where}: data_dir is empty, and the node is in {Path.cwd()}; write that path there")
-        self._set(section, name, convert(value, self._hints[section][name], name, where), str(path))
+        written = as_written(self.lines.get(section), key, value)
+        self._set(section, name, convert(value, self._hints[section][name], name, where, written), str(path))
+        self.written[f"{section}.{name}"] = written
         self.places[f"{section}.{name}"] = place
 
     def take_environment(self, environ: Mapping[str, str]) -> None:
@@ -230,6 +235,7 @@ class _Layers:
     def _set(self, section: str, name: str, value: Any, origin: str) -> None:
         if value is not None:  # an empty path is not set
             self.values[section][name] = value
+            self.written.pop(f"{section}.{name}", None)
             self.provenance[f"{section}.{name}"] = self.places[f"{section}.{name}"] = origin
 
 

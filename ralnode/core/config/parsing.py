@@ -12,17 +12,21 @@ from __future__ import annotations
 import dataclasses
 import difflib
 import math
+import re
 import types
 from collections.abc import Callable, Iterable, Mapping
 from enum import Enum
 from functools import lru_cache
 from pathlib import Path
-from typing import Any, Final, Literal, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar, Union, get_args, get_origin, get_type_hints
 
 from ralnode.api import ConfigError, UsageError
 from ralnode.api.quantities import parse_duration, parse_size
 from ralnode.api.typed_text import tidy
 from ralnode.engine.encoding.fields import INT_MAX
+
+if TYPE_CHECKING:
+    from ralnode.core.config.toml_file import Line
 
 T = TypeVar("T")
 SUGGESTED_MAX = 40
@@ -47,28 +51,43 @@ _hints_of: Final[Callable[[type], Mapping[str, Any]]] = lru_cache(maxsize=256)(g
 """A cached `get_type_hints`, since evaluating annotations takes longer than most requests do."""
 
 
-def parse(cls: type[T], table: Mapping[str, Any], where: str, lines: Mapping[str, int] | None = None) -> T:
+def parse(cls: type[T], table: Mapping[str, Any], where: str, lines: Mapping[str, Line] | None = None) -> T:
     """Build the dataclass `cls` from `table`, or raise ConfigError.
 
-    Every error message begins with `where`, such as `[gossip.swim] in FILE`. `lines` gives the line number of each key.
+    Every error message begins with `where`, such as `[gossip.swim] in FILE`. `lines` gives the line of each key.
     """
     hints = _hints_of(cls)
     values: dict[str, Any] = {}
+    keys: dict[str, str] = {}
     for key, value in table.items():
         place = with_line(where, lines, key)
         name = field_of(cls, key, value, place)
         if name in values:
             raise ConfigError(f"{place}: {name!r} is given twice (also as {key!r}); keep one of them")
-        values[name] = convert(value, hints[name], name, place)
+        keys[name] = key
+        values[name] = convert(value, hints[name], name, place, as_written(lines, key, value) if lines else "")
     try:
         return cls(**values)
     except (TypeError, ValueError) as error:
-        raise ConfigError(f"{where}: {error}") from error
+        message = str(error)
+        if lines and (key := keys.get(message.partition(" ")[0], "")):
+            where, message = with_line(where, lines, key), requote(message, as_written(lines, key, table[key]))
+        raise ConfigError(f"{where}: {message}") from error
 
 
-def with_line(where: str, lines: Mapping[str, int] | None, key: str) -> str:
+def as_written(lines: Mapping[str, Line] | None, key: str, value: Any) -> str:
+    """Return `key = value` for a message, in the file's own spelling if its line can be quoted."""
+    return (lines[key].setting() if lines and key in lines else "") or f"{key} = {value!r}"
+
+
+def requote(message: str, written: str) -> str:
+    """Replace a message's leading `field = number` with the setting as the user wrote it, if that is known."""
+    return re.sub(r"^\w+ = [\d.,]+(?=: )", lambda found: written or found[0], message)
+
+
+def with_line(where: str, lines: Mapping[str, Line] | None, key: str) -> str:
     """Return `where`, followed by the line number of `key` if that is known."""
-    return f"{where}, line {lines[key]}" if lines and key in lines else where
+    return f"{where}, line {lines[key].number}" if lines and key in lines else where
 
 
 def parse_request(cls: type[T], params: Mapping[str, Any], what: str) -> T:
@@ -119,14 +138,15 @@ def suggest(word: str, known: Iterable[str]) -> str:
     return f"; there are: {', '.join(names)}" if names else "; there are none"
 
 
-def convert(value: Any, annotation: Any, name: str, where: str) -> Any:
+def convert(value: Any, annotation: Any, name: str, where: str, written: str = "") -> Any:
     """Convert one TOML value to the type of its field. Raise ConfigError with the key and the value if it does
-    not fit.
+    not fit. `written` is the setting as the file spells it.
     """
     try:
         return _convert(value, annotation, name, where)
     except ValueError as error:
-        raise ConfigError(f"{where}: {name} = {value!r}: {error}") from error
+        setting = written or f"{name} = {value!r}"
+        raise ConfigError(f"{where}: {setting}: {error}") from error
 
 
 def convert_text(text: str, annotation: Any, name: str, where: str) -> Any:

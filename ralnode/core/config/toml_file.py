@@ -8,7 +8,8 @@ from __future__ import annotations
 import json
 import re
 import tomllib
-from typing import Any, Final
+from contextlib import suppress
+from typing import Any, Final, NamedTuple
 
 from ralnode.api.typed_text import QUOTES, tidy
 
@@ -18,6 +19,24 @@ _SECRET: Final = re.compile(r"join|secret|token|passw|key|@|[a-z0-9]{24}", re.IG
 """The pattern of lines that may hold a secret. Error messages do not quote them, since errors end up in logs."""
 _LINE_MAX: Final = 200
 _TRUTH: Final = {"true": "true", "yes": "true", "on": "true", "false": "false", "no": "false", "off": "false"}
+
+
+class Line(NamedTuple):
+    """The line on which a key stands."""
+
+    number: int
+    text: str
+
+    def setting(self) -> str:
+        """Return the line without its comment, or "" if it is long, incomplete by itself, or may hold a secret."""
+        for end in re.finditer("#|$", self.text):
+            text = self.text[: end.start()].strip()
+            if len(text) > _LINE_MAX or _SECRET.search(text) or not text.expandtabs().isprintable():
+                break
+            with suppress(tomllib.TOMLDecodeError):  # the sign may be part of a value
+                tomllib.loads(text)
+                return text
+        return ""
 
 
 def parse_toml(text: str) -> dict[str, Any]:
@@ -41,12 +60,12 @@ def parse_toml(text: str) -> dict[str, Any]:
         raise ValueError(f"line {number}{shown}: {_explain(line, cause, is_shown=is_shown)}") from error
 
 
-def key_lines(text: str) -> dict[str, dict[str, int]]:
-    """Return the line number of each key, by the dotted name of its table, which is "" for the top level.
+def key_lines(text: str) -> dict[str, dict[str, Line]]:
+    """Return the line of each key, by the dotted name of its table, which is "" for the top level.
 
     The scan is approximate, so use the result only in messages.
     """
-    lines: dict[str, dict[str, int]] = {}
+    lines: dict[str, dict[str, Line]] = {}
     table = ""
     for number, line in enumerate(text.split("\n"), 1):
         if header := _HEADER.fullmatch(line):
@@ -57,7 +76,7 @@ def key_lines(text: str) -> dict[str, dict[str, int]]:
             continue
         names = re.findall(r"[\w-]+", path)
         for depth, name in enumerate(names):
-            lines.setdefault(".".join(names[:depth]), {}).setdefault(name, number)
+            lines.setdefault(".".join(names[:depth]), {}).setdefault(name, Line(number, line))
     return lines
 
 

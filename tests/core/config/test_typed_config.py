@@ -1,5 +1,6 @@
 """The configuration as people write it and editors save it."""
 
+from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
@@ -56,3 +57,30 @@ def test_spellings_of_two_peers(tmp_path: Path, value: str) -> None:
 def test_gossip_ports_among_the_peers_are_explained(tmp_path: Path) -> None:
     usual, other = read(tmp_path, "", XNODE_KNOWN_PEERS="a:9090,b:7946,c:10090").warnings
     assert "a:10090 is tried too" in usual and "XNODE_P2P_PORT" in other
+
+
+@pytest.mark.parametrize("line", ['capacity = ""', "capacity='5 MB'", "disk_timeout = true", 'copies = "two"'])
+def test_a_wrong_value_is_quoted_as_the_file_has_it(tmp_path: Path, line: str) -> None:
+    with pytest.raises(ConfigError, match="line 2") as caught:
+        read(tmp_path, f"[node]\r\n  {line}  # hush\r\n")
+    assert f" {line}: " in str(caught.value) and "hush" not in str(caught.value)
+
+
+@dataclass
+class Patience:
+    wait_seconds: float = 1.0
+
+    def __post_init__(self) -> None:
+        if self.wait_seconds > 60:
+            raise ValueError(f"wait_seconds = {self.wait_seconds}: at most a minute")
+
+
+@pytest.mark.parametrize("line", ['wait = ""', 'wait = "2h"', 'wait = "#1"'])
+def test_a_wrong_value_of_a_plugin_is_quoted_too(tmp_path: Path, line: str) -> None:
+    with pytest.raises(ConfigError, match=f"line 2: {line}: "):
+        read(tmp_path, f"[planner.mine]\n{line}").provider_options("planner", "mine", Patience)
+
+
+def test_a_value_of_several_lines_is_named_by_its_key(tmp_path: Path) -> None:
+    with pytest.raises(ConfigError, match=r"line 2: capacity = \[1\]: "):
+        read(tmp_path, "[node]\ncapacity = [\n1]")
