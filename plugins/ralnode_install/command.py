@@ -7,7 +7,7 @@ from __future__ import annotations
 import os
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Final
 
 import typer
 
@@ -24,6 +24,13 @@ from ralnode_install.node_migration import Choice, hold_service, plan_nodes
 from ralnode_install.plan import Plan, StepReport, carry_out_and_print
 from ralnode_install.program import build_of, this_program
 from ralnode_install.service_rights import unreadable_notes
+
+_NEXT_STEPS: Final = """
+The service has started. To set up a pool:
+  sudo ralnode invite       on the first machine: prints the join code
+  sudo ralnode join CODE    on each of the others
+  sudo ralnode password     opens the page to your other devices
+To see whether your files are safe: sudo ralnode status"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +104,8 @@ def command(
         typer.echo(f"! {clean(note)}")
     if nodes.faults:
         raise LocalError("; ".join(f"{unit} keeps its earlier folders: {why}" for unit, why in nodes.faults.items()))
+    if now and layout.is_running_system and not (dry_run or is_json):
+        typer.echo(_NEXT_STEPS)
 
 
 def _plan(layout: Layout, choice: Choice) -> Plan:

@@ -45,6 +45,11 @@ def mount_of(folder: Path) -> Mount:
     return Mount(Path(row["target"]), disks_below(entry) if entry.exists() else frozenset({f"file system {number}"}))
 
 
+def is_in_fstab(point: Path) -> bool:
+    """Tell whether fstab names this mount point now. systemd knows the file only as it was at its last reload."""
+    return system.run(["findmnt", "--fstab", "--mountpoint", point]).returncode == 0
+
+
 def disks_below(entry: Path) -> frozenset[str]:
     """Follow a block device's entry in sysfs through partitions, LVM, LUKS, RAID and images to whole disks."""
     entry = entry.resolve()

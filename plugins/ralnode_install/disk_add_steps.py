@@ -30,7 +30,7 @@ from ralnode.internal.held_folder import hold_folder
 from ralnode.internal.step import Step
 from ralnode_install import disk_settings, node_migration, node_units, service_rights
 from ralnode_install.config_editor import share_with_service, write_config
-from ralnode_install.devices import mount_of
+from ralnode_install.devices import is_in_fstab, mount_of
 from ralnode_install.disks import MAIN, UP, Disk, wait_until
 from ralnode_install.plan import Plan
 from ralnode_install.relocation import check_move, check_stopped, make_data_folder, move_node
@@ -77,7 +77,7 @@ def plan_adding(disks: list[Disk], request: Request) -> tuple[Disk, Plan]:
     if size := request.capacity_bytes:
         plan.steps += [_resize_step(disk, size)] if has_run or disk in disks else []
     point = mount_of(folder).point
-    if point != Path("/") and not units.show(str(point), "FragmentPath"):
+    if point != Path("/") and not is_in_fstab(point) and not units.show(str(point), "FragmentPath"):
         plan.notes.append(f"{point} is not in /etc/fstab. After a reboot this disk is used only if it is mounted")
     if pool.main.options.announce and not disk.options.announce:
         plan.notes.append(f"the main node sets announce; forward this node's ports too, and set it in {disk.config}")

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.internal.units import WATCH_UPGRADE, show, systemctl
+from ralnode_install.devices import is_in_fstab
 
 NODES: Final = ("ralnode.service", "ralnode@*.service")
 SHARES: Final = "ralnode-smb-*.service"
@@ -29,7 +30,10 @@ def restart_running() -> None:
 def missing_mount(folder: Path) -> Path | None:
     """Find a mount point at or above `folder` that fstab or a mount unit names, and where nothing is mounted."""
     for point in (folder, *folder.parents[:-1]):
-        if not point.is_mount() and show(str(point), "What") and show(str(point), "ActiveState") != "active":
+        if point.is_mount():
+            continue
+        is_expected = show(str(point), "What") or (point == point.resolve() and is_in_fstab(point))
+        if is_expected and show(str(point), "ActiveState") != "active":
             return point
     return None
 
