@@ -25,6 +25,8 @@ from ralnode_ui_web.guard import Form
 from ralnode_ui_web.replies import ErrorReply, Replies, Views, as_json, go_to, safe_path, wants_json
 from ralnode_ui_web.text_format import address, sentence
 
+_RESTART_MINUTES: Final = 5
+"""The time for which the others move no copies while a node restarts."""
 _SCRUB: Final = {
     "start": (
         "Start",
@@ -249,6 +251,14 @@ class Actions:
             {"action": "stop", **params}, typed_name=node.name,
         )  # fmt: skip
 
+    def restart(self, form: Form) -> Change:
+        """Close `node` and open it again, with the same program and configuration. The others wait for it."""
+        node = self._find_node(form)
+        return Change(
+            "restart", f"Restart {node.name}?", "Restart", "stop", {"restart": True, "away_minutes": _RESTART_MINUTES},
+            (("node", node.id),), node.id, {"action": "restart"},
+        )  # fmt: skip
+
     def forget(self, form: Form) -> Change:
         """Forget a dead `node`, confirmed by its name."""
         node = self._find_node(form)
@@ -300,6 +310,7 @@ ACTIONS: Final[Mapping[str, Callable[[Actions, Form], Change]]] = {
     "drain": Actions.drain,
     "undrain": Actions.undrain,
     "stop": Actions.stop,
+    "restart": Actions.restart,
     "forget": Actions.forget,
     "share": Actions.share,
     "scrub": Actions.scrub,
@@ -328,6 +339,7 @@ _DONE: Final[Mapping[str, Callable[[Mapping[str, Any]], str]]] = {
     "drain": _drained,
     "undrain": _drained,
     "stop": lambda answer: f"{answer['node']} is stopping",
+    "restart": lambda answer: f"{answer['node']} is restarting",
     "forget": lambda answer: f"{answer['node']} was forgotten",
     "share": lambda answer: f"{READERS_SHORT[answer['readers']]} {answer['unheard']}".strip(),
     "scrub": lambda answer: f"the check of {answer['node']} is {answer['state']}",

@@ -25,6 +25,7 @@ from ralnode.internal.reverse_proxy import prefix_of
 from ralnode_ui_web.bounds import STREAMS_PER_VISITOR_MAX
 from ralnode_ui_web.fragments import Fragments, SentFragments, View, fragments_of
 from ralnode_ui_web.live import Live
+from ralnode_ui_web.machine_controls import ask_controls
 from ralnode_ui_web.nodecards import cards
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.pages import Page
@@ -76,7 +77,7 @@ class StatusViews(Views):
         """Show the command with which another machine joins. Only admins may see it, because the join code gives full
         control of the pool.
         """
-        line = f"ralnode join {(await self._node.command('invite', {}))['code']}"
+        line = f"sudo ralnode join {(await self._node.command('invite', {}))['code']}"
         return self._replies.page(request, "invite.html", line=line, qr=qr.path(line), tab="machines")
 
     async def machine(self, request: Request) -> Response:
@@ -85,7 +86,9 @@ class StatusViews(Views):
         card = next((card for card in cards(self._node.status()) if card.status.id == wanted), None)
         if card is None:
             raise NotFoundError("this machine is not part of your pool any more")
-        return self._replies.page(request, "machine.html", node=card, tab="machines")
+        is_controlled = request.state.who.may_change and card.is_up
+        controls = await ask_controls(self._node, wanted) if is_controlled else None
+        return self._replies.page(request, "machine.html", node=card, controls=controls, tab="machines")
 
     async def details(self, request: Request) -> Response:
         usage = usage_panel(await self._node.command("usage_history", {}))

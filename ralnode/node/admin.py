@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from ralnode.api import READERS_SENTENCES, Address, LocalError, NodeId, Readers, RefusedError
 from ralnode.api.lan import lan_networks
+from ralnode.api.problems import DISK_GONE
 from ralnode.api.quantities import format_size
 from ralnode.blocks.capacity import fitting_capacity
 from ralnode.core import limits
@@ -31,6 +32,8 @@ class Admin:
     def __init__(self, node: Node) -> None:
         self._node = node
         self._data_folder_lock = asyncio.Lock()
+        self._planned_end: Callable[[], None] | None = None
+        """The stop or the restart that is scheduled."""
 
     async def set_capacity(self, capacity_bytes: int) -> None:
         """Set the capacity in the store, in the data folder and in the node record.
@@ -135,11 +138,34 @@ class Admin:
 
         With `away_seconds`, first ask the peers to move no blocks for that long, as for a reboot.
         """
-        delay = limits.STOP_DELAY_SECONDS
+        await self._end_soon(self._node.request_stop, away_seconds)
+
+    async def restart_soon(self, away_seconds: float | None) -> None:
+        """Stop as `stop_soon` does, and then open the node again in this process. Raise RefusedError if it cannot."""
+        if refusal := self.restart_refusal():
+            raise RefusedError(f"{refusal} Nothing was changed")
+        await self._end_soon(self._node.lifecycle.request_reopening, away_seconds)
+
+    def restart_refusal(self) -> str:
+        """Return a sentence that says why this node cannot restart itself now, or "" if it can."""
+        name = self._node.engine.me.name
+        if not self._node.lifecycle.can_reopen:
+            return f"{name} cannot restart itself, because it runs inside another program."
+        if any(problem.kind == DISK_GONE for problem in self._node.problems.current()):
+            return f"{name} cannot restart itself, because its disk has gone. Restart it on the machine."
+        return f"{name} is already stopping or restarting." if self._planned_end else ""
+
+    async def _end_soon(self, end: Callable[[], None], away_seconds: float | None) -> None:
+        """Announce the absence and schedule `end`. A stop that is requested meanwhile replaces a restart."""
+        self._planned_end, delay = end, limits.STOP_DELAY_SECONDS
         if away_seconds is not None:
             await self._node.inbox.put(NodeChanged(away_until_ms=clock().unix_ms + int(away_seconds * 1000)))
             delay = limits.AWAY_SPREAD_SECONDS
-        asyncio.get_running_loop().call_later(delay, self._node.request_stop)
+        asyncio.get_running_loop().call_later(delay, self._end)
+
+    def _end(self) -> None:
+        if self._planned_end:
+            self._planned_end()
 
     async def write_data_folder(self, write: Callable[[], None]) -> None:
         """Run a blocking write to the data folder in a thread, after all earlier ones have finished."""

@@ -30,6 +30,8 @@ class Lifecycle:
         """The event that the first stop request or failure sets."""
         self.reopens = False
         """Whether the node stops only so that the process can open a new `Node` at once."""
+        self.can_reopen = False
+        """Whether the program that runs this node acts on `reopens`."""
         self.notifier = Notifier(environ)
         self._log = log
         self._failure: BaseException | None = None
@@ -63,7 +65,7 @@ class Lifecycle:
 
     def request_reopening(self) -> None:
         """Stop the node and have the process open a new one, unless the node is already stopping."""
-        self.reopens = not self.stopping.is_set()
+        self.reopens |= not self.stopping.is_set()
         self.stopping.set()
 
     def fail(self, error: BaseException) -> None:

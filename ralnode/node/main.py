@@ -86,6 +86,7 @@ class NodeProcess:
         try:
             while True:
                 node = Node(self.config, self.plugins, self.environ)
+                node.lifecycle.can_reopen = True
                 await _run_once(node, partial(self._serve, node, start), deadline)
                 if not node.lifecycle.reopens:
                     break

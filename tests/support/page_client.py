@@ -208,7 +208,8 @@ class RecordingNode(ScriptedNode):
 
     @property
     def changing_calls(self) -> list[Call]:
-        return [t for t in self.calls if t.name not in ("preview", "plan", "plan_why", "list") and t.params]
+        calls = (t for t in self.calls if t.params not in ({}, {"action": "progress"}))
+        return [t for t in calls if t.name not in ("preview", "plan", "plan_why", "list")]
 
     async def command(self, name: str, params: Mapping[str, Any], node: str | None = None) -> Mapping[str, Any]:
         if name in ("metrics", "sources_page", "usage_history"):

@@ -39,7 +39,8 @@ _SHARE_POLLS_MAX: Final = 50
 @command("stop", from_page=True)
 async def stop(node: ControlAccess, params: parameters.StopParams) -> answers.StopAnswer:
     away_seconds = None if params.away_minutes is None else params.away_minutes * 60
-    await node.admin.stop_soon(away_seconds)
+    end_soon = node.admin.restart_soon if params.restart else node.admin.stop_soon
+    await end_soon(away_seconds)
     return answers.StopAnswer(node.engine.me.name, away_seconds, os.getpid())
 
 

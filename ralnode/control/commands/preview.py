@@ -27,6 +27,8 @@ async def preview(node: ControlAccess, params: parameters.PreviewParams) -> Chan
             return _capacity(node.engine, await node.storage.measure(), params)
         case "drain":
             return _drain(node.engine, one_copy=params.one_copy)
+        case "restart":
+            return _restart(node.engine.me.name, node.admin.restart_refusal())
         case "stop":
             return _stop(node.engine, params.away_minutes)
         case _:
@@ -105,6 +107,15 @@ def _stop(engine: PoolView, away_minutes: float) -> ChangePreview:
     others = [info for info in live_nodes(engine) if info.id != me.id]
     is_alone = me.copy_bytes > 0 and (not others or not engine.copies().is_whole)
     return ChangePreview(me.name, lines, _only_here(me.name) if is_alone and not engine.is_drained else ())
+
+
+def _restart(name: str, refusal: str) -> ChangePreview:
+    lines = (
+        f"ralnode on {name} closes its disk and its connections, and opens them again. The machine does not reboot.",
+        "Uploads to it are interrupted, and its page asks you to sign in again.",
+        "To load a new version or a changed configuration file, restart the service on the machine instead.",
+    )
+    return ChangePreview(name, () if refusal else lines, refusal=refusal)
 
 
 def _forget(engine: PoolView, name_or_id: str) -> ChangePreview:

@@ -162,6 +162,8 @@ class CapacityParams:
 @dataclass(frozen=True, slots=True)
 class StopParams:
     away_minutes: float | None = None
+    restart: bool = False
+    """Whether the node opens again at once. Releases before 0.3.0 refuse this parameter."""
 
     def __post_init__(self) -> None:
         if self.away_minutes is not None and not 0 < self.away_minutes <= AWAY_MINUTES_MAX:
@@ -213,7 +215,7 @@ class PreviewParams:
     """The change to preview, with the parameters that it would have."""
 
     action: str
-    """remove, capacity, drain, stop or forget."""
+    """remove, capacity, drain, restart, stop or forget."""
     path: str = ""
     now: bool = False
     node: str = ""
@@ -223,8 +225,8 @@ class PreviewParams:
     away_minutes: float = 0.0
 
     def __post_init__(self) -> None:
-        if self.action not in ("remove", "capacity", "drain", "stop", "forget"):
-            raise ValueError(f"action = {self.action!r}: must be remove, capacity, drain, stop or forget")
+        if self.action not in ("remove", "capacity", "drain", "restart", "stop", "forget"):
+            raise ValueError(f"action = {self.action!r}: must be remove, capacity, drain, restart, stop or forget")
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,0 +1,57 @@
+"""Asks a machine which buttons its page should offer. The pool's status does not say whether a peer is checking its disk,
+or whether it can restart itself.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+from ralnode.api import NodeApi, RalnodeError
+from ralnode_ui_web.text_format import counted, percent
+
+_ANSWER_SECONDS: Final = 3.0
+"""The longest that the page waits for a machine, which may have died a moment ago."""
+_START: Final = (("start", "Start"),)
+_CHECK_STATES: Final = {
+    "idle": ("No check is running.", _START),
+    "running": ("A check is running, and is {percent} % done.", (("pause", "Pause"), ("stop", "Cancel"))),
+    "paused": ("The check is paused at {percent} %.", (("resume", "Resume"), ("stop", "Cancel"))),
+    "done": ("The last check has finished.", _START),
+    "stopped": ("The last check was cancelled.", _START),
+    "failed": ("The last check could not finish.", _START),
+}
+_NO_ANSWER: Final = ("The machine did not say whether a check is running. Reload this page to ask again.", ())
+
+
+@dataclass(frozen=True, slots=True)
+class Controls:
+    """The actions that apply to a machine now. Each of `check_buttons` is a scrub action and its label."""
+
+    can_restart: bool
+    check_text: str
+    check_buttons: tuple[tuple[str, str], ...]
+
+
+async def ask_controls(node: NodeApi, peer_id: str) -> Controls:
+    """Ask the node `peer_id`. Nothing is offered that it fails to confirm, as an older release does with a restart."""
+
+    async def ask(command: str, action: str) -> Mapping[str, Any]:
+        try:
+            return await asyncio.wait_for(node.command(command, {"action": action}, peer_id), _ANSWER_SECONDS)
+        except (RalnodeError, TimeoutError):
+            return {}
+
+    restart, check = await asyncio.gather(ask("preview", "restart"), ask("verify", "progress"))
+    text, buttons = _CHECK_STATES.get(str(check.get("state")), _NO_ANSWER)
+    text = text.format(percent=percent(_count(check, "checked_count"), _count(check, "total_count")))
+    if bad_count := _count(check, "bad_count"):
+        text += f" The latest check found {counted(bad_count, 'damaged block', 'damaged blocks')}."
+    return Controls(restart.get("refusal") == "", text, buttons)
+
+
+def _count(answer: Mapping[str, Any], key: str) -> int:
+    value = answer.get(key)
+    return value if isinstance(value, int) else 0

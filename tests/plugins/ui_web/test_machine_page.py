@@ -1,0 +1,88 @@
+"""A machine's page offers only what applies, and its buttons do what they say."""
+
+import re
+from unittest.mock import AsyncMock
+from urllib.parse import urlsplit
+
+import pytest
+from page_client import Client, signed_in
+from page_nodes import page_of, running
+from spawned_node import CURRENT, LOOPBACK, SpawnedNode
+from waits import wait_for
+
+from ralnode.api import RefusedError, UnavailableError, UsageError
+
+
+async def page_of_peer(web):
+    peer = next(node for node in web.node.status().nodes if not node.is_me)
+    answer = await (await web.admin()).get(f"/machines/{peer.id}")
+    assert answer.status == 200
+    return answer.text
+
+
+async def test_the_line_for_a_new_machine_works_beside_the_service(web):
+    assert "sudo ralnode join ral1abc" in (await (await web.admin()).get("/machines/add")).text
+
+
+@pytest.mark.parametrize(("state", "buttons"), [
+    ("idle", ["start"]), ("done", ["start"]), ("running", ["pause", "stop"]), ("paused", ["resume", "stop"]),
+])  # fmt: skip
+async def test_a_check_has_only_the_buttons_that_apply(web, monkeypatch, state, buttons):
+    answer = {"state": state, "checked_count": 1, "total_count": 4, "bad_count": 2, "refusal": ""}
+    monkeypatch.setattr(web.node, "command", AsyncMock(return_value=answer))
+    text = await page_of_peer(web)
+    assert re.findall(r"do=(\w+)", text) == buttons
+    assert "2 damaged blocks" in text and ("25 %" in text) == (len(buttons) == 2)
+    assert "/actions/restart" in text and "Stop for 15 min" not in text
+
+
+@pytest.mark.parametrize("outcome", [UsageError("an older release"), UnavailableError("gone"), {"state": ["odd"]}])
+async def test_a_machine_without_a_usable_answer_is_offered_no_restart_and_no_check(web, monkeypatch, outcome):
+    monkeypatch.setattr(web.node, "command", AsyncMock(side_effect=[outcome] * 2))
+    text = await page_of_peer(web)
+    assert "/actions/restart" not in text and "/actions/scrub" not in text and "/actions/stop" in text
+
+
+@pytest.mark.slow
+async def test_a_node_that_nothing_would_open_again_refuses_to_restart(tmp_path):
+    async with running(tmp_path, "nas") as node:
+        client = await page_of(node)
+        text = (await client.get(f"/machines/{node.status().me}")).text
+        assert "/actions/restart" not in text and "do=start" in text
+        assert (await client.send("/api/v1/actions/restart", {"node": "nas"}, Origin=client.origin)).status == 409
+        with pytest.raises(RefusedError, match="cannot restart"):
+            await node.api.command("stop", {"restart": True})
+
+        node.lifecycle.request_reopening()
+        node.lifecycle.request_reopening()
+        assert node.lifecycle.reopens, "a second request does not turn a restart into a stop"
+
+
+@pytest.mark.slow
+async def test_the_button_restarts_a_real_node_and_a_later_stop_wins(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("n")
+    node = SpawnedNode(CURRENT, folder, "run", *LOOPBACK, "--data", folder / "data", "--capacity", "60MB")
+    node.configure('[node]\nname = "nas"\n[use]\ndiscovery = []\ngateway = []\n')
+
+    def events():
+        return [line["text"] for line in node.ask("status")["events"]]
+
+    try:
+        link = node.start().ask("page", action="link")["link"]
+        client = await signed_in(Client(urlsplit(link).port), link)
+        assert "/actions/restart" in (await client.get(f"/machines/{node.ask('status')['me']}")).text
+        assert (await client.post("/actions/restart", {"node": "nas", "confirmed": "yes"})).status == 303
+        wait_for(lambda: events().count("nas has started") == 2, explain=node.read_log)
+        assert (await client.get("/readyz")).status == 200
+        assert node.ask("status")["nodes"][0]["away_until_ms"] == 0
+
+        node.kill()
+        node.start()
+        assert any(text.endswith("nas is restarting") for text in events()), "the log survives a kill"
+        node.ask("stop", restart=True, away_minutes=1)
+        node.ask("stop", away_minutes=1)
+        with pytest.raises(RefusedError, match="already"):
+            node.ask("stop", restart=True)
+        assert node.wait() == 0
+    finally:
+        node.kill()
