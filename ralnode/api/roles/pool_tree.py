@@ -10,6 +10,7 @@ from typing import Protocol
 
 from ralnode.api.damaged import PAGE_FILES_MAX, DamagedPage
 from ralnode.api.finding import FolderSize, FoundPage, Search, UsagePage
+from ralnode.api.ordering import SortedListing
 from ralnode.api.policy import PolicyChange
 from ralnode.api.roles.versioned_tree import VersionedTree
 from ralnode.api.tree_answers import (
@@ -39,6 +40,16 @@ class PoolTree(VersionedTree, Protocol):
         """Find names at any depth that contain all the words or match them as a shell pattern, in any case.
 
         Paths are relative to the folder. Unless `next` is empty there may be more: give it as `start`.
+        """
+        ...
+
+    async def sorted_listing(
+        self, folder: str, order: str = "name", words: str = "", time_ms: int | None = None
+    ) -> SortedListing:
+        """Sort all entries of a folder, or with `words` the matches of `search`, as they are now or were at a time.
+
+        `folder` is a path as it is stored, and `order` is one of `ordering.ORDERS`. The metadata files of macOS are left
+        out. The cost grows with the folder, but a repeated call is cheap until the pool changes.
         """
         ...
 

@@ -58,6 +58,7 @@ from ralnode.files.tree.name_finder import NameFinder
 from ralnode.files.tree.policies import PathPolicies
 from ralnode.files.tree.replacement_guard import relocated
 from ralnode.files.tree.small_files import OnFile, SmallFiles
+from ralnode.files.tree.sorted_listings import SortedListings
 from ralnode.files.tree.versions import FileVersions
 from ralnode.files.write.transaction import WritePath
 from ralnode.namespace.model import folders
@@ -119,6 +120,7 @@ class NodeTree:
         self.policy = policies.describe
         self.preview_policy = policies.preview
         self.set_policy = policies.set
+        self.sorted_listing = SortedListings(namespace, names.folder_sizes).get
 
     # --- reads --------------------------------------------------------------------------------------------------------
 
