@@ -63,7 +63,7 @@ class Site:
             AuthViews(node, auth, self._replies, password_changed),
             KeyViews(node, self._replies),
             LinkAdminViews(node, self._replies, has_public_url=bool(options.public_url)),
-            LinkViews(node, self._replies, options.files_shown),
+            LinkViews(self._contents, self._replies, options.files_shown),
             UploadViews(node, self._replies),  # before the pattern /actions/{action}
             ActionViews(node, self._replies),
             self._contents,

@@ -72,13 +72,11 @@ QUERY_CHARS_MAX: Final = 200
 FOLDER_PAGE: Final = 200
 """The default number of entries in one answer of /api/v1/files."""
 
-FOLDER_SORTED_MAX: Final = 2000
-"""The most entries that are sorted together; a larger folder is shown in parts of this size. Sorting them blocks the
-event loop for less than 50 ms.
-"""
+CHANGED_ENTRIES_MAX: Final = 5000
+"""The most entries that one request deletes, moves or copies. Each is a transaction, and the browser waits for all."""
 
-FOUND_MAX: Final = 1000
-"""The most search results that are shown."""
+SHARED_SORTS_MAX: Final = 4
+"""The most folders that are sorted at a time for the visitors of links. 100,000 entries take about 12 MB."""
 
 TEXT_BYTES_MAX: Final = 64 * 1024
 """The most bytes of a text file that are shown on its page."""

@@ -1,13 +1,14 @@
-"""The routes that serve file content: downloads with byte ranges, folders as tar archives, inline media and thumbnails.
+"""The routes that serve file content: downloads with byte ranges, folders as archives, inline media and thumbnails.
 
 Content comes from the page's own origin, so a stored HTML file must never run with the rights of the user who opens it.
 It is therefore sent as a sandboxed attachment without a specific type. Only the types in `media.py` are shown inline,
-and none of them can run scripts that reach the page. `link_views.py` uses `send_file` and `send_tar` for shared links.
+and none of them can run scripts that reach the page. `link_views.py` uses the same functions for shared links.
 """
 
 from __future__ import annotations
 
 import re
+import time
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import Final
@@ -23,11 +24,12 @@ from ralnode.api.httprange import UnsatisfiableError, wanted_spans
 from ralnode.dag import cid
 from ralnode.dag.errors import DagError
 from ralnode.dag.tar import write_tar
-from ralnode_ui_web.bounds import SMALL_PICTURE_BYTES_MAX
+from ralnode_ui_web.bounds import SMALL_PICTURE_BYTES_MAX, TEXT_BYTES_MAX
 from ralnode_ui_web.damaged import readable_part
-from ralnode_ui_web.media import DECODED, PDF, type_of
-from ralnode_ui_web.replies import NO_STORE
+from ralnode_ui_web.media import DECODED, PDF, TEXT, type_of
+from ralnode_ui_web.replies import NO_STORE, node_of
 from ralnode_ui_web.thumbnails import Thumbnails
+from ralnode_ui_web.zip_archive import Member, write_zip
 
 _COMMON_HEADERS: Final = {
     "Content-Security-Policy": "default-src 'none'; sandbox; frame-ancestors 'none'",
@@ -48,7 +50,6 @@ class Contents:
     """The routes under /content and /api/v1/content, and the thumbnails under /small."""
 
     def __init__(self, node: NodeApi) -> None:
-        self._node = node
         self.thumbnails = Thumbnails(node)
 
     def routes(self) -> list[Route]:
@@ -59,24 +60,26 @@ class Contents:
         ]
 
     async def get(self, request: Request) -> Response:
-        """Return a file's bytes, with ranges and a strong ETag, or a folder as a tar.
+        """Return a file's bytes, with ranges and a strong ETag, or a folder as a tar, or with `zip` as a ZIP.
 
-        The path may be a CID, or end in `@TIME`. `readable` leaves damaged files out of a tar and lists them in it.
+        The path may be a CID, or end in `@TIME`. `readable` leaves damaged files out of an archive and lists them in it.
         `show` displays pictures, films, sound, PDF and text in a sandbox instead of saving them.
         """
-        found = await self._node.open(request.path_params["path"])
+        found = await node_of(request).open(request.path_params["path"])
+        if found.kind == "file" and "zip" in request.query_params:
+            raise UsageError("zip applies to folders, and this is a file")
         if found.kind == "file":
             return await send_file(request, found)
         if found.kind == "directory" and "readable" in request.query_params:
-            part = await readable_part(self._node, request.path_params["path"].strip("/"), found)
-            return await send_tar(part, "" if part is found else " (incomplete)")
+            part = await readable_part(request, request.path_params["path"].strip("/"), found)
+            return await send_folder(request, part, "" if part is found else " (incomplete)")
         if found.kind == "directory":
-            return await send_tar(found)
+            return await send_folder(request, found)
         raise UsageError(f"{found.name[:80]!r} is a link to another file; only files and folders can be downloaded")
 
     async def small(self, request: Request) -> Response:
         """Return the thumbnail of a picture, or redirect to an icon."""
-        return await self.thumbnail(request, await self._node.open(request.path_params["path"]))
+        return await self.thumbnail(request, await node_of(request).open(request.path_params["path"]))
 
     async def thumbnail(self, request: Request, found: Reading) -> Response:
         """Return the thumbnail of an open file, or redirect to an icon. SVG and AVIF are not decoded; a small file is
@@ -122,13 +125,34 @@ async def send_file(request: Request, found: Reading, tag: str = "") -> Response
     return StreamingResponse(await _prefetch_first(found.read(start, stop - start)), status, headers, kind)
 
 
-async def send_tar(found: Reading, remark: str = "") -> Response:
-    """Stream a folder as a tar archive, with `remark` added to its name. An error in the first piece becomes an error
-    response; a later one can only cut the download off.
+async def send_folder(request: Request, found: Reading, remark: str = "") -> Response:
+    """Stream a folder as a tar archive, or with `zip` in the query as a ZIP archive. `remark` is added to its name. An
+    error in the first piece becomes an error response; a later one can only cut the download off.
     """
+
+    async def whole() -> AsyncIterator[Member]:
+        yield Member(safe_name(found.name), found)
+
+    if "zip" in request.query_params:
+        return await send_zip(request, whole(), f"{found.name or 'files'}{remark}")
     headers = {**_COMMON_HEADERS, "Content-Disposition": disposition(f"{found.name}{remark}.tar")}
     pieces = _explain_errors(write_tar(found, safe_name(found.name)))
     return StreamingResponse(await _prefetch_first(pieces), 200, headers, "application/x-tar")
+
+
+async def send_zip(request: Request, members: AsyncIterator[Member], name: str) -> Response:
+    """Stream files and folders as the archive `name`.zip."""
+    headers = {**_COMMON_HEADERS, "Content-Disposition": disposition(f"{name}.zip"), "X-Accel-Buffering": "no"}
+    pieces = () if request.method == "HEAD" else await _prefetch_first(write_zip(members, int(time.time() * 1000)))
+    return StreamingResponse(pieces, 200, headers, "application/zip")
+
+
+async def read_text(found: Reading) -> str:
+    """Return the beginning of a text file for its preview, or "" if it is of another type or binary."""
+    if found.kind != "file" or type_of(found.name) != TEXT:
+        return ""
+    data = b"".join([piece async for piece in found.read(0, min(found.size_bytes, TEXT_BYTES_MAX))])
+    return "" if b"\0" in data else data.decode("utf-8", "replace")  # a browser takes many seconds to lay out noise
 
 
 async def _prefetch_first(pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:

@@ -1,6 +1,6 @@
 """The list of files that cannot be read, as a page and as JSON, and a view of a folder that leaves those files out.
 
-`content.py` uses that view, `readable_part`, to offer the rest of a damaged folder as a tar archive.
+`content.py` uses that view, `readable_part`, to offer the rest of a damaged folder as an archive.
 """
 
 from __future__ import annotations
@@ -13,16 +13,19 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from ralnode.api import Listed, NodeApi, Reading, RefusedError
+from ralnode.api import Listed, Reading, RefusedError
 from ralnode.api.damaged import PAGE_FILES_MAX, DamagedFile, format_need
 from ralnode_ui_web.guard import parse_number
-from ralnode_ui_web.replies import Views, as_json
+from ralnode_ui_web.replies import Replies, as_json, node_of
 
 _FILES_SHOWN: Final = 200
 
 
-class DamagedList(Views):
+class DamagedList:
     """The routes under /damaged and /api/v1/damaged."""
+
+    def __init__(self, replies: Replies) -> None:
+        self._replies = replies
 
     def routes(self) -> list[Route]:
         return [
@@ -34,7 +37,7 @@ class DamagedList(Views):
 
     async def show(self, request: Request) -> Response:
         path, start = request.path_params.get("path", "").strip("/"), request.query_params.get("start", "")
-        found = await self._node.tree.damaged(path, start, _FILES_SHOWN)
+        found = await node_of(request).tree.damaged(path, start, _FILES_SHOWN)
         return self._replies.page(request, "damaged.html", tab="files", damaged=found, start=start, need=format_need)
 
     async def facts(self, request: Request) -> Response:
@@ -44,13 +47,14 @@ class DamagedList(Views):
         """
         path, query = request.path_params.get("path", "").strip("/"), request.query_params
         limit = parse_number(query.get("limit", str(PAGE_FILES_MAX)), "limit", 1, PAGE_FILES_MAX)
-        return as_json(dataclasses.asdict(await self._node.tree.damaged(path, query.get("start", ""), limit)))
+        return as_json(dataclasses.asdict(await node_of(request).tree.damaged(path, query.get("start", ""), limit)))
 
 
-async def readable_part(node: NodeApi, path: str, folder: Reading) -> Reading:
+async def readable_part(request: Request, path: str, folder: Reading) -> Reading:
     """Return a folder without its damaged files, plus a text file that lists them. An undamaged folder is returned as
     it is. Raises RefusedError for a damaged folder that was added as a whole by its CID.
     """
+    node = node_of(request)
     page = await node.tree.damaged(path)
     files = list(page.files)
     while page.next:
@@ -58,7 +62,8 @@ async def readable_part(node: NodeApi, path: str, folder: Reading) -> Reading:
         files += page.files
     if any(file.path == page.path for file in files):
         raise RefusedError("This folder came by its CID. To save its readable files, use `ralnode get` on a machine.")
-    return _Part(folder, page.path, {file.path for file in files}, _Note(files)) if files else folder
+    note = _Note("".join(_line(file) if request.state.who.sees_pool else f"{file.path}\n" for file in files))
+    return _Part(folder, page.path, {file.path for file in files}, note) if files else folder
 
 
 def _line(file: DamagedFile) -> str:
@@ -72,9 +77,9 @@ class _Note:
 
     kind, cid, target, mtime_ms, is_executable = "file", b"", "", 0, False
 
-    def __init__(self, files: list[DamagedFile]) -> None:
+    def __init__(self, text: str) -> None:
         self.name = "NOT INCLUDED.txt"
-        self._text = "".join(map(_line, files)).encode()
+        self._text = text.encode()
         self.size_bytes = len(self._text)
 
     async def read(self, offset: int = 0, length: int | None = None) -> AsyncIterator[bytes]:

@@ -1,21 +1,25 @@
-"""The view model of a folder listing or search result: its rows, their order, and the split into pages.
+"""The view model of a folder listing or search result: its rows, their URLs, and the split into pages.
 
-It also labels top-level files and folders with their health. `files.py` and `pages.py` call it, and it does no IO.
+Owners and the visitors of links get the same model, which `templates/parts/listing.html` renders. This module also
+labels top-level files and folders with their health. It does no IO.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+import asyncio
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import Any, ClassVar, Final
 from urllib.parse import urlencode
 
 from ralnode.api import ClusterStatus, EntryStatus, Health
 from ralnode.api.damaged import format_unreadable
-from ralnode.api.tree_answers import DeletedLine, ListingLine
+from ralnode.api.ordering import STEP_ENTRIES, SortedListing, natural_sort_key
+from ralnode.api.tree_answers import ListingLine
 from ralnode_ui_web.bounds import QUERY_CHARS_MAX
 from ralnode_ui_web.media import type_of
-from ralnode_ui_web.text_format import address, counted, natural_sort_key
+from ralnode_ui_web.selection import token_of
+from ralnode_ui_web.text_format import address, counted, version
 
 _RANK: Final = {health: rank for rank, health in enumerate(reversed(Health))}
 _SHORT_MAX: Final = 100
@@ -48,7 +52,7 @@ class Row:
     """One file or folder in a listing."""
 
     path: str
-    """The full path in the pool."""
+    """The full path in the pool, or below a shared link."""
     name: str
     """The name that is shown. For a search result it is the path below the searched folder."""
     is_folder: bool
@@ -58,40 +62,42 @@ class Row:
     """The number of files in a folder."""
     state: State | None = None
     """The health label, or None if nothing needs attention."""
+    target: str = ""
+    """The target of a symbolic link."""
+    is_fixed: bool = False
+    """Whether this is a folder that was added by its CID."""
 
     @property
     def icon(self) -> str:
+        if self.is_folder or self.target:
+            return "folder" if self.is_folder else "link"
         kind = type_of(self.name).partition("/")[0]
-        return "folder" if self.is_folder else kind if kind in ("image", "video", "audio") else "file"
+        return kind if kind in ("image", "video", "audio") else "file"
 
     @property
-    def picture(self) -> str:
-        """The URL of the thumbnail, which changes whenever the file does. It is empty unless the file is a picture."""
-        if self.is_folder or self.icon != "image":
-            return ""
-        return f"{address('small', self.path)}?{urlencode({'v': f'{self.changed_unix_ms}-{self.size_bytes}'})}"
-
-
-_ORDERS: Final[Mapping[str, Callable[[Row], Any]]] = {
-    "name": lambda row: (not row.is_folder, natural_sort_key(row.name)),
-    "new": lambda row: (-row.changed_unix_ms, natural_sort_key(row.name)),
-    "size": lambda row: (-row.size_bytes, natural_sort_key(row.name)),
-}
-ORDER_NAMES: Final = {"name": "By name", "new": "Latest first", "size": "Largest first"}
+    def token(self) -> str:
+        """The value of the row's checkbox."""
+        return token_of(self.name)
 
 
 @dataclass(frozen=True, slots=True)
 class Query:
-    """The parameters in a folder's URL. They are untrusted input, which `of` limits or replaces with defaults."""
+    """The parameters in a folder's URL, and the URLs that lead on from it. The parameters are untrusted input, which
+    `of` limits or replaces with defaults.
+    """
+
+    ORDER_NAMES: ClassVar = {"name": "By name", "new": "Latest first", "size": "Largest first"}
 
     path: str = ""
     text: str = ""
     order: str = "name"
     page: int = 1
-    start: str = ""
-    """The cursor into a folder that is too large to sort as a whole: the `next` of the previous part."""
     at: str = ""
     """The time at which the folder is shown, in the syntax that follows `@` in a path. Empty means now."""
+    time_ms: int | None = None
+    """The Unix time that `at` means, once the node has resolved it."""
+    secret: str = ""
+    """The secret of the shared link through which the folder is seen. `path` is then relative to that link."""
 
     @staticmethod
     def of(path: str, params: Mapping[str, str]) -> Query:
@@ -100,35 +106,65 @@ class Query:
         return Query(
             path=path,
             text=params.get("q", "").strip()[:QUERY_CHARS_MAX],
-            order=order if order in _ORDERS else "name",
+            order=order if order in Query.ORDER_NAMES else "name",
             page=int(page) if page.isascii() and page.isdecimal() and len(page) <= 6 else 1,
-            start=params.get("start", ""),
             at=(f"{day}T{clock}" if day and clock else day or clock)[:QUERY_CHARS_MAX],
         )
 
-    def elsewhere(self, path: str) -> str:
-        """Return the address of another folder at the same time."""
-        return Query(path, order=self.order, at=self.at).href()
+    @property
+    def fields(self) -> dict[str, str]:
+        """The parameters that choose this listing, without the page number and without default values."""
+        given = {"q": self.text, "order": "" if self.order == "name" else self.order, "at": self.at}
+        return {name: value for name, value in given.items() if value}
+
+    def reference(self, path: str) -> str:
+        """Return the text with which the node opens a path at the time of this query."""
+        return path if self.time_ms is None else version(path, self.time_ms)
+
+    def url(self, path: str, **params: object) -> str:
+        """Return the URL of a path's page with exactly these parameters."""
+        text = urlencode(params, errors="replace")
+        return address(f"s/{self.secret}" if self.secret else "files", path) + (f"?{text}" if text else "")
 
     def href(self, **changes: Any) -> str:
-        """Return the URL of this query with some fields changed. Default values are left out."""
-        query, usual = replace(self, **changes), Query()
-        given = {"q": query.text, "order": query.order, "page": query.page, "start": query.start, "at": query.at}
-        plain = {"q": usual.text, "order": usual.order, "page": usual.page, "start": usual.start, "at": usual.at}
-        text = urlencode({name: value for name, value in given.items() if value != plain[name]}, errors="replace")
-        return address("files", query.path) + (f"?{text}" if text else "")
+        """Return the URL of this query with some fields changed."""
+        query = replace(self, **changes)
+        return self.url(query.path, **query.fields, **({"page": query.page} if query.page != 1 else {}))
+
+    def elsewhere(self, path: str) -> str:
+        """Return the URL of another path, at the same time and in the same order."""
+        return self.href(path=path, text="", page=1)
+
+    def row_href(self, row: Row) -> str:
+        """Return the URL that a row opens, or "". A file's URL says in which listing Previous and Next move."""
+        if self.at and (row.is_fixed or not row.is_folder):
+            return "" if row.target else address("content", self.reference(row.path))
+        if self.text and not row.is_folder:
+            return self.url(row.path, **self.fields, below=self.path)
+        return self.elsewhere(row.path)
+
+    def picture(self, row: Row) -> str:
+        """Return the URL of a picture's thumbnail, which changes whenever the file does, or "" for any other row."""
+        if row.icon != "image":
+            return ""
+        mark = f"{row.changed_unix_ms}-{row.size_bytes}"
+        return (
+            self.url(row.path, small=mark) if self.secret else f"{address('small', self.reference(row.path))}?v={mark}"
+        )
 
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """One page of a sorted listing. `first` is the number of its first row, counted from 1."""
+    """One page of a sorted listing."""
 
     query: Query
     rows: Sequence[Row]
-    first: int
+    positions: range
+    """The positions of the rows in the whole listing."""
     count: int
     """The number of rows on all pages together."""
-    is_last: bool
+    is_cut: bool
+    """Whether a search has more matches than the listing holds."""
 
     @property
     def is_gallery(self) -> bool:
@@ -139,33 +175,60 @@ class Page:
         return "image" in icons and icons.count("image") + icons.count("video") > len(icons) // 2
 
 
-def page_of(rows: Iterable[Row], query: Query, page_size: int) -> Page:
-    """Sort the rows and return the page that the query asks for, or the nearest page that exists."""
-    found = sorted(rows, key=_ORDERS[query.order])
-    page = min(max(1, query.page), max(1, -(-len(found) // page_size)))
-    start = (page - 1) * page_size
-    is_last = start + page_size >= len(found)
-    return Page(replace(query, page=page), found[start : start + page_size], start + 1, len(found), is_last)
+@dataclass(frozen=True, slots=True)
+class Neighbours:
+    """A file's own row in a listing, and the URLs of the files before and after it. Each may be missing."""
+
+    row: Row | None = None
+    before: str = ""
+    after: str = ""
 
 
-def is_listed(line: ListingLine | DeletedLine) -> bool:
-    """Tell whether an entry is shown. The metadata files of macOS (`._*` and `.DS_Store`) are hidden."""
-    name = line.path.rpartition("/")[2]
-    is_folder = line.is_folder if isinstance(line, DeletedLine) else line.kind == "directory"
-    return is_folder or not (name.startswith("._") or name == ".DS_Store")
+def page_of(listing: SortedListing, query: Query, page_size: int, count: int | None = None) -> Page:
+    """Return the page that the query asks for, or the nearest that exists. `count` takes only the first entries."""
+    count = len(listing) if count is None else count
+    page = min(max(1, query.page), max(1, -(-count // page_size)))
+    positions = range(count)[(page - 1) * page_size : page * page_size]
+    rows = [row_of(query.path, listing[position]) for position in positions]
+    return Page(replace(query, page=page), rows, positions, count, listing.is_cut)
 
 
-def row_of(folder: str, line: ListingLine, top: EntryStatus | None) -> Row:
+async def neighbours_of(listing: SortedListing, query: Query, path: str) -> Neighbours:
+    """Find a file in the listing of a query. Folders and symbolic links do not count as its neighbours."""
+
+    async def first_file(positions: range) -> str:
+        for position in positions:
+            if listing[position].kind == "file":
+                return query.row_href(row_of(query.path, listing[position]))
+            if not position % STEP_ENTRIES:
+                await asyncio.sleep(0)
+        return ""
+
+    wanted = path[len(query.path) :].lstrip("/")
+    async for at, name in listing.names():
+        if name == wanted:
+            before, after = await first_file(range(at - 1, -1, -1)), await first_file(range(at + 1, len(listing)))
+            return Neighbours(row_of(query.path, listing[at]), before, after)
+    return Neighbours()
+
+
+def row_of(folder: str, line: ListingLine, top: EntryStatus | None = None) -> Row:
     """Make the row for an entry of a folder. `top` is the entry's status if it is at the top level of the pool."""
     return Row(
-        path=f"{folder}/{line.path}".lstrip("/"),
+        path=joined(folder, line.path),
         name=line.path,
         is_folder=line.kind == "directory",
-        size_bytes=top.size_bytes if top else line.total_bytes or line.size_bytes,
-        changed_unix_ms=line.mtime_unix_ms or (top.changed_unix_ms if top else 0),
-        file_count=top.file_count if top else line.file_count or 0,
+        size_bytes=line.total_bytes or line.size_bytes,
+        changed_unix_ms=line.mtime_unix_ms,
+        file_count=line.file_count or 0,
         state=state(top) if top and top.needs_attention else _damage(line),
+        target=line.target,
+        is_fixed=line.kind == "directory" and bool(line.cid),
     )
+
+
+def joined(folder: str, name: str) -> str:
+    return f"{folder}/{name}" if folder else name
 
 
 def _damage(line: ListingLine) -> State | None:

@@ -1,4 +1,4 @@
-"""The pages that a visitor of a shared link sees: a plain listing or preview, and downloads through `content.py`.
+"""The pages that a visitor of a shared link sees: the owner's listing, gallery and previews, and downloads.
 
 Visitors have no session and learn nothing about the pool. The node decides what a link opens. Its errors name paths and
 machines, so their text is never passed on. Admins create links in `link_admin_views.py`.
@@ -6,30 +6,35 @@ machines, so their text is never passed on. Admins create links in `link_admin_v
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import time
-from typing import Final
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from typing import Any, Final
 
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from ralnode.api import Listed, NodeApi, NotFoundError, RalnodeError, Reading, UsageError
+from ralnode.api import NotFoundError, RalnodeError, Reading, UsageError
 from ralnode.api.buckets import Buckets
+from ralnode.api.ordering import SortedListing
 from ralnode.api.serve import group_of
-from ralnode.api.tree_answers import ListingLine
 from ralnode_ui_web import hashing
-from ralnode_ui_web.bounds import SIGN_INS_PER_MINUTE
-from ralnode_ui_web.content import send_file, send_tar
-from ralnode_ui_web.filelist import is_listed
-from ralnode_ui_web.guard import SHARED, parse_number
+from ralnode_ui_web.bounds import SHARED_SORTS_MAX, SIGN_INS_PER_MINUTE
+from ralnode_ui_web.content import Contents, read_text, send_file, send_folder, send_zip
+from ralnode_ui_web.filelist import Neighbours, Query, joined, neighbours_of, page_of
+from ralnode_ui_web.guard import SHARED
+from ralnode_ui_web.listings import read_shared
 from ralnode_ui_web.media import type_of
-from ralnode_ui_web.replies import Replies, Views
-from ralnode_ui_web.text_format import quoted
+from ralnode_ui_web.replies import Replies, node_of
+from ralnode_ui_web.selection import Selection, StaleSelectionError
+from ralnode_ui_web.zip_archive import Member
 
-_PAGES_MAX: Final = 1_000_000
 _PROBLEMS: Final = {
     404: ("Nothing here", "This link is wrong or has ended, or the file has changed. Ask the sender for a new link."),
+    409: ("The folder has changed", "Some of these files are no longer shared. Go back, reload and select again."),
     429: (
         "Too many attempts",
         "This link opens nothing, and many such links were tried. Ask the sender for a new one.",
@@ -39,11 +44,13 @@ _PROBLEMS: Final = {
 _LOG: Final = logging.getLogger("ralnode.ui web")
 
 
-class LinkViews(Views):
+class LinkViews:
     """The route /s/SECRET/PATH, which the guard lets anybody read."""
 
-    def __init__(self, node: NodeApi, replies: Replies, files_shown: int) -> None:
-        super().__init__(node, replies)
+    def __init__(self, contents: Contents, replies: Replies, files_shown: int) -> None:
+        self._contents = contents
+        self._replies = replies
+        self._sort_slots = asyncio.Semaphore(SHARED_SORTS_MAX)
         self._files_shown = files_shown
         self._misses = Buckets(SIGN_INS_PER_MINUTE / 60, SIGN_INS_PER_MINUTE)
 
@@ -52,8 +59,11 @@ class LinkViews(Views):
 
     async def visit(self, request: Request) -> Response:
         secret, _, rest = request.path_params["path"].removesuffix("/").partition("/")
+        asked = Query.of(rest, request.query_params)
         try:
-            return await self._answer(request, await self._node.open_link(secret, rest), secret, rest)
+            return await self._answer(request, Query(rest, order=asked.order, page=asked.page, secret=secret))
+        except StaleSelectionError:
+            return self._problem(request, 409)
         except (NotFoundError, UsageError):
             # Only misses are limited: behind a proxy all visitors share one address, and 160 bits cannot be guessed.
             is_within_limit = self._misses.take(group_of(request.state.who.address), time.monotonic())
@@ -62,39 +72,56 @@ class LinkViews(Views):
             _LOG.warning("a shared link cannot be served: %s", error)
             return self._problem(request, 503)
 
-    async def _answer(self, request: Request, found: Reading, secret: str, rest: str) -> Response:
-        arguments, is_folder = request.query_params, found.kind == "directory"
-        if "download" in arguments and is_folder:
-            return await send_tar(found)
-        if "download" in arguments:  # hide the CID: an IPFS gateway would serve it after the link has ended
-            return await send_file(request, found, hashing.digest(secret + found.cid.hex()))
-        number = parse_number(arguments.get("page", "1"), "page", 1, _PAGES_MAX)
-        entries = await self._page_of(found, number) if is_folder else []
-        here = SHARED + quoted(f"{secret}/{rest}" if rest else secret)
-        return self._replies.page(
-            request, "shared.html", title=found.name, problem="", here=here, up=here.rpartition("/")[0] if rest else "",
-            is_folder=is_folder, size_bytes=found.size_bytes, type=type_of(found.name), number=number,
-            entries=entries[: self._files_shown], has_more=len(entries) > self._files_shown,
+    async def _answer(self, request: Request, query: Query) -> Response:
+        params, found = request.query_params, await _open(request, query, query.path)
+        if "small" in params:
+            return await self._contents.thumbnail(request, found)
+        if found.kind == "directory":
+            if params.keys() & {"pick", "item", "all"}:
+                return await self._send_selection(request, query, found)
+            if params.keys() & {"download", "zip"}:
+                return await send_folder(request, found)
+            page = page_of(await self._sorted(found, query.order), query, self._files_shown)
+            return await self._page(request, query, found, listed=page)
+        if "download" in params:  # hide the CID: an IPFS gateway would serve it after the link has ended
+            return await send_file(request, found, hashing.digest(query.secret + found.cid.hex()))
+        neighbours = Neighbours()
+        if query.path:
+            around = replace(query, path=query.path.rpartition("/")[0])
+            listing = await self._sorted(await _open(request, query, around.path), query.order)
+            neighbours = await neighbours_of(listing, around, query.path)
+        return await self._page(
+            request, query, found, listed=None, neighbours=neighbours, size_bytes=found.size_bytes,
+            type=type_of(found.name), text=await read_text(found),
         )  # fmt: skip
 
-    async def _page_of(self, folder: Reading, number: int) -> list[Listed]:
-        """Return the entries of page `number`, plus the first entry of the next page if there is one."""
-        entries: list[Listed] = []
-        skipped_count = 0
-        async for listed in folder.entries():
-            if not (listed.is_folder or is_listed(ListingLine(listed.name, ""))):
-                continue
-            if skipped_count < (number - 1) * self._files_shown:
-                skipped_count += 1
-                continue
-            entries.append(listed)
-            if len(entries) > self._files_shown:
-                break
-        return entries
+    async def _page(self, request: Request, query: Query, found: Reading, **values: Any) -> Response:
+        top = await _open(request, query, "") if query.path else found
+        return self._replies.page(
+            request, "shared.html", title=found.name, top=top.name, problem="", query=query, **values
+        )
+
+    async def _sorted(self, folder: Reading, order: str) -> SortedListing:
+        async with self._sort_slots:
+            return await read_shared(folder, order)
+
+    async def _send_selection(self, request: Request, query: Query, folder: Reading) -> Response:
+        lines = await Selection.of(request.query_params.getlist).among(await self._sorted(folder, "name"))
+
+        async def members() -> AsyncIterator[Member]:
+            for line in lines:
+                yield Member(line.path, await _open(request, query, joined(query.path, line.path)), line.mtime_unix_ms)
+
+        return await send_zip(request, members(), folder.name)
 
     def _problem(self, request: Request, status: int) -> Response:
         title, problem = _PROBLEMS[status]
-        answer = self._replies.page(request, "shared.html", status, title=title, problem=problem, up="")
-        if status != 404:
+        answer = self._replies.page(request, "shared.html", status, title=title, problem=problem)
+        if status in (429, 503):
             answer.headers["Retry-After"] = "60"
         return answer
+
+
+async def _open(request: Request, query: Query, path: str) -> Reading:
+    """Open a path below the link of this query. Visitors reach the node in no other way."""
+    return await node_of(request).open_link(query.secret, path)

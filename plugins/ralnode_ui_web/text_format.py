@@ -14,7 +14,6 @@ from urllib.parse import quote
 from markupsafe import Markup, escape
 
 _KEY_CHARS: Final = 12
-_DIGITS: Final = re.compile(r"([0-9]{1,18})")
 
 
 def percent(part: float, whole: float) -> int:
@@ -43,12 +42,6 @@ def sentence(text: str) -> str:
 def marked(text: str) -> Markup:
     """Escape text as HTML, and mark the parts between backticks as code."""
     return Markup(re.sub("`([^`]+)`", r"<code>\1</code>", str(escape(text))))  # noqa: S704
-
-
-def natural_sort_key(name: str) -> tuple[object, ...]:
-    """Return a sort key that ignores case and puts `photo 9` before `photo 10`."""
-    parts = _DIGITS.split(name.casefold())
-    return (*((part, int(number or 0)) for part, number in zip(parts[::2], [*parts[1::2], ""], strict=True)), name)
 
 
 def quoted(text: str) -> str:

@@ -36,7 +36,7 @@ def names(page: Any) -> list[str]:
 
 
 def test_one_of_ten_thousand_is_found_by_the_server(desk: Any) -> None:
-    assert desk.locator(".pager", has_text="of 2,000 and more").count() == 1
+    assert desk.locator(".pager", has_text="of 10,000").count() == 1
     desk.fill("#q", "FILE-07777")
     desk.press("#q", "Enter")
     desk.wait_for_url("**q=FILE-07777**")
@@ -47,13 +47,11 @@ def test_one_of_ten_thousand_is_found_by_the_server(desk: Any) -> None:
 
 
 def test_pages_go_on_and_back_and_keep_their_order(desk: Any) -> None:
-    desk.select_option("#order", "size")
-    desk.click(".search button")
+    desk.get_by_role("link", name="Largest first").click()
     desk.wait_for_url("**order=size**")
     assert names(desk)[0] == "file-00096.bin"
-    desk.select_option("#order", "name")
-    desk.click(".search button")
-    desk.wait_for_url("**order=name**")
+    desk.get_by_role("link", name="By name").click()
+    desk.wait_for_url("**/files")
     first = names(desk)
     assert first[0] == "file-00000.bin"
     desk.get_by_role("link", name="Next").click()

@@ -8,7 +8,7 @@ from __future__ import annotations
 import hashlib
 import os
 import signal
-import tarfile
+import zipfile
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -193,8 +193,8 @@ def test_a_file_is_dropped_into_a_folder_with_an_odd_name(page: Any, cluster: An
     assert page.locator(".file .name").all_inner_texts() == ["photo 9.jpg", "photo 10.jpg", "photo 11 #1?.jpg"]
     with page.expect_download() as download:
         page.get_by_role("link", name="Download folder").click()
-    with tarfile.open(download.value.path()) as opened:
-        assert opened.getnames()[-1].endswith("photo 9.jpg")
+    with zipfile.ZipFile(download.value.path()) as opened:
+        assert opened.namelist()[-1].endswith("photo 9.jpg")
 
 
 def test_a_whole_folder_is_added_and_what_is_ticked_is_deleted(page: Any, cluster: Any, tmp_path: Path) -> None:
@@ -206,7 +206,7 @@ def test_a_whole_folder_is_added_and_what_is_ticked_is_deleted(page: Any, cluste
     navigate(page.get_by_role("link", name="trip", exact=True))
     navigate(page.get_by_role("link", name="day 1", exact=True))
     assert not page.locator("#picked").is_visible()
-    page.check("input[value='a.txt']")
+    page.get_by_label("Select a.txt").check()
     navigate(page.get_by_role("button", name="Delete"))
     page.locator(".flash", has_text="Deleted a.txt.").wait_for()
     assert page.locator(".file .name").all_inner_texts() == ["b.txt"]

@@ -2,12 +2,19 @@
 
 from __future__ import annotations
 
+import html
+import re
+from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
 
 from home_nodes import Home
-from page_client import Client, signed_in
+from page_client import Answer, Client, signed_in
 
+from ralnode.api import NO_FACTS, Facts
+from ralnode.control.commands.registry import run
 from ralnode.node.node import Node
 
 SECONDS_MAX = 100
@@ -27,3 +34,22 @@ async def page_of(node: Node) -> Client:
     link = (await page.administer("link", {}))["link"]  # type: ignore[attr-defined]
     port = int(page.url.split(":")[2].partition("/")[0])
     return await signed_in(Client(port), link)
+
+
+async def put(node: Node, path: str, data: bytes, facts: Facts = NO_FACTS) -> None:
+    async def pieces() -> AsyncIterator[bytes]:
+        yield data
+
+    await node.api.tree.put(path, [await node.api.tree.stage(pieces())], facts)
+
+
+async def share(node: Node, path: str, **more: Any) -> str:
+    """Return the path of the new link's URL."""
+    return urlsplit((await run(node, "link_add", {"path": path, **more}))["url"]).path
+
+
+def href(answer: Answer, text: str) -> str:
+    """Return the target of the first link whose text begins so."""
+    found = re.search(rf'href="([^"]*)"[^>]*>{re.escape(html.escape(text))}', answer.text)
+    assert found, answer.text
+    return html.unescape(found[1])

@@ -28,6 +28,8 @@ from ralnode.api import (
     Settings,
     UnavailableError,
 )
+from ralnode.api.finding import FolderSize
+from ralnode.api.ordering import SortedListing, sort_lines
 from ralnode.api.tree_answers import FolderAnswer, ListingLine
 from ralnode.testing.fake_identity import FakeIdentity
 from ralnode.testing.memory_tree import MemoryTree
@@ -87,17 +89,34 @@ class ScriptedTree(MemoryTree):
     async def browse(self, path: str, start: str = "", limit: int = 1000) -> FolderAnswer:
         if path:
             raise NotFoundError("no file or folder is called so")
-        return await self.search("", "", limit)
+        lines, end = self._lines(""), int(start or 0) + limit
+        return FolderAnswer(
+            "", is_folder=True, entries=lines[end - limit : end], next=str(end) if end < len(lines) else ""
+        )
 
-    async def search(self, folder: str, words: str, limit: int = 1000) -> FolderAnswer:
-        found = [each for each in self.node.status().entries if not folder and words.casefold() in each.name.casefold()]
-        lines = (
+    async def sorted_listing(self, folder: str, order: str, words: str, _time_ms: None) -> SortedListing:
+        return await sorted_lines(() if folder else self._lines(words), order)
+
+    async def folder_sizes(self, paths: Sequence[str], _time_ms: None) -> Mapping[str, FolderSize]:
+        entries = (each for each in self.node.status().entries if each.name in paths)
+        return {each.name: FolderSize(each.name, each.file_count, each.size_bytes) for each in entries}
+
+    def _lines(self, words: str) -> tuple[ListingLine, ...]:
+        return tuple(
             ListingLine(
                 each.name, "", each.size_bytes, "directory" if each.is_folder else "file", "", each.changed_unix_ms
             )
-            for each in found[:limit]
+            for each in self.node.status().entries
+            if words.casefold() in each.name.casefold()
         )
-        return FolderAnswer(folder, is_folder=True, entries=tuple(lines), next="more" if len(found) > limit else "")
+
+
+async def sorted_lines(lines: Sequence[ListingLine], order: str = "name") -> SortedListing:
+    async def batches() -> AsyncIterator[Sequence[ListingLine]]:
+        yield lines[::2]
+        yield lines[1::2]
+
+    return await sort_lines(batches(), order)
 
 
 class ScriptedNode:

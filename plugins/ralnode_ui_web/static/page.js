@@ -5,22 +5,8 @@
   if (!main) return;
   const lost = document.querySelector(".lost");
   const SILENT_MS = 4000; // the node sends a sign of life every 2 s
+  const probeUrl = document.currentScript.src; // this script needs no sign-in
   let heardAt = Date.now();
-
-  // A folder sends only a mark that changes with it. What a reader has ticked stays so.
-  const fetchList = async () => {
-    const answer = await fetch(location.href, {cache: "no-store"});
-    const found = new DOMParser().parseFromString(await answer.text(), "text/html");
-    const [here, there] = [document, found].map((page) => page.getElementById("list"));
-    if (!here || !there) { // the first file has come, or the last one has gone; a reload would end uploads
-      if (!here !== !there && !document.querySelector(".uploads progress")) location.reload();
-      return;
-    }
-    for (const box of here.querySelectorAll("input:checked")) {
-      for (const each of there.querySelectorAll("input")) if (each.value === box.value) each.checked = true;
-    }
-    if (here.innerHTML !== there.innerHTML) here.replaceWith(there);
-  };
 
   const take = ({data}) => {
     heardAt = Date.now();
@@ -28,7 +14,7 @@
     const cut = data.indexOf("\n");
     const name = cut < 0 ? data : data.slice(0, cut);
     const element = document.getElementById(name);
-    if (name === "mark") fetchList().catch(() => {});
+    if (name === "mark") document.dispatchEvent(new Event("folderchange")); // listing.js fetches the entries again
     else if (element) element.innerHTML = cut < 0 ? "" : data.slice(cut + 1);
   };
 
@@ -48,17 +34,10 @@
     lost.textContent = isLost ? `No connection to ${main.dataset.node} since ${since}` : "";
     if (!isLost) return;
     // It may answer all the same: too many windows follow it, or the reader was signed out.
-    fetch("/healthz", {cache: "no-store"}).then(() => {
+    fetch(probeUrl, {cache: "no-store"}).then(() => {
       if (main.classList.contains("stale")) lost.textContent = "This page no longer updates itself: reload it";
     }, () => {});
   };
-
-  // Through the photos of a folder with the arrow keys.
-  document.addEventListener("keydown", (event) => {
-    const rel = {ArrowLeft: "prev", ArrowRight: "next"}[event.key];
-    if (!rel || event.altKey || event.ctrlKey || event.metaKey || event.target.closest("input, select, video, audio, pre")) return;
-    document.querySelector(`.turn a[rel=${rel}]`)?.click();
-  });
 
   follow();
   setInterval(look, 500);

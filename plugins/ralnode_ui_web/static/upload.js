@@ -139,7 +139,7 @@
       sum();
     }
     busy--;
-    if (!busy && total.done && !document.getElementById("list")) location.reload(); // there was no list without files
+    if (!busy && total.done) document.dispatchEvent(new Event("folderchange")); // listing.js fetches the entries again
   };
 
   const add = (found) => {

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import html
 import io
 import logging
 import re
@@ -16,7 +15,7 @@ from urllib.parse import urlsplit
 
 import pytest
 from page_client import Answer, Client
-from page_nodes import SECONDS_MAX, page_of, running
+from page_nodes import SECONDS_MAX, href, page_of, put, running, share
 from starlette.requests import Request
 
 from ralnode.api import Facts, NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError
@@ -40,18 +39,6 @@ FILES = {
 }
 
 
-async def put(node: Node, path: str, data: bytes) -> None:
-    async def pieces() -> AsyncIterator[bytes]:
-        yield data
-
-    await node.api.tree.put(path, [await node.api.tree.stage(pieces())])
-
-
-async def share(node: Node, path: str, **more: Any) -> str:
-    """Return the path of the new link's URL."""
-    return urlsplit((await run(node, "link_add", {"path": path, **more}))["url"]).path
-
-
 async def listed(node: Node) -> list[Mapping[str, Any]]:
     return list((await run(node, "link_list", {}))["links"])
 
@@ -63,12 +50,6 @@ def stranger(node: Node) -> Client:
 def members(answer: Answer) -> dict[str, bytes]:
     with tarfile.open(fileobj=io.BytesIO(answer.body)) as tar:
         return {each.name: tar.extractfile(each).read() if each.isfile() else b"" for each in tar}  # type: ignore[union-attr]
-
-
-def href(answer: Answer, text: str) -> str:
-    found = re.search(rf'href="([^"]*)"[^>]*>{re.escape(html.escape(text))}', answer.text)
-    assert found, answer.text
-    return html.unescape(found[1])
 
 
 @pytest.fixture
@@ -106,7 +87,7 @@ async def test_a_folder_is_browsed_and_opens_nothing_else(attic: Node) -> None:
         active = await visitor.get(href(page, "Download") + suffix)
         assert active.body == b"<script>1</script>" and "html" not in active.headers["content-type"]
     inside = {"rome", "rome/a.txt", "rome/day 2", "rome/day 2/<b>ö?#%.html"}
-    assert members(await visitor.get(href(top, "Download all"))).keys() == inside
+    assert members(await visitor.get(f"{link}?download")).keys() == inside
     wrong = await visitor.get("/s/" + "a" * 32)
     root = cid.to_text((await attic.api.tree.stat("trips/diary.txt")).cid)
     for rest in (

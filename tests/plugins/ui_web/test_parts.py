@@ -6,13 +6,13 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from page_status import NOW_MS, entry, node, status
+from page_status import NOW_MS, entry, node, sorted_lines, status
 
 from ralnode.api import CheckStatus, EventLine, Health, Liveness, PlanChange
-from ralnode.api.tree_answers import HolderLine
-from ralnode_ui_web import blockmap, text_format
+from ralnode.api.tree_answers import HolderLine, ListingLine
+from ralnode_ui_web import blockmap, filelist, text_format
 from ralnode_ui_web.copies import Copies
-from ralnode_ui_web.filelist import Query, Row, page_of, short, state
+from ralnode_ui_web.filelist import Query, page_of, short, state
 from ralnode_ui_web.history import SAMPLES_MAX, History
 from ralnode_ui_web.nodecards import Bar, cards, missing
 from ralnode_ui_web.pages import moved
@@ -216,33 +216,37 @@ def test_a_query_that_makes_no_sense_is_a_plain_one(params: dict[str, str]) -> N
     assert len(query.text) <= 200
 
 
-def row(name: str, **changes: Any) -> Row:
-    return Row(**{"path": name, "name": name, "is_folder": False, "size_bytes": 1, "changed_unix_ms": 1, **changes})
+def line(name: str, **changes: Any) -> ListingLine:
+    return replace(ListingLine(name, "", 1, "file", "", 1), **changes)
 
 
-def test_pages_beyond_the_last_are_the_last() -> None:
-    shown = page_of([row(f"{number}") for number in range(250)], Query(page=99), 100)
-    assert (shown.query.page, shown.first, len(shown.rows), shown.count, shown.is_last) == (3, 201, 50, 250, True)
+async def first_page(*lines: ListingLine, order: str = "name") -> filelist.Page:
+    return page_of(await sorted_lines(lines, order), Query(order=order), 100)
 
 
-def test_names_are_sorted_as_people_do_and_folders_come_first() -> None:
-    names = ["photo 10", "photo 9", "Zoo", "album", "photo 9b", "photo", "10", "9"]
-    rows = [*map(row, names), row("photos", is_folder=True)]
-    shown = [each.name for each in page_of(rows, Query(), 100).rows]
-    assert shown == ["photos", "9", "10", "album", "photo", "photo 9", "photo 9b", "photo 10", "Zoo"]
+async def test_pages_beyond_the_last_are_the_last() -> None:
+    shown = page_of(await sorted_lines([line(f"{number}") for number in range(250)]), Query(page=99), 100)
+    assert (shown.query.page, shown.positions, shown.rows[0].name, shown.count) == (3, range(200, 250), "200", 250)
 
 
-def test_the_latest_and_the_largest_come_first_where_that_is_asked_for() -> None:
-    rows = [row("old", size_bytes=9), row("new", changed_unix_ms=5)]
-    assert page_of(rows, Query(order="new"), 100).rows[0].name == "new"
-    assert page_of(rows, Query(order="size"), 100).rows[0].name == "old"
+async def test_names_are_sorted_as_people_do_and_folders_come_first() -> None:
+    names = ["0", "9", "010", "album", "Äpfel", "photo", "photo 9", "photo 9b", "photo 10", "Zoo", "\udcff\0"]
+    shown = await first_page(*map(line, sorted(names)), line("photos", kind="directory"))
+    assert [each.name for each in shown.rows] == ["photos", *names]
 
 
-def test_a_folder_of_photos_is_shown_as_pictures() -> None:
-    photos = [row("a.jpg"), row("b.PNG"), row("notes.txt")]
-    assert page_of(photos, Query(), 100).is_gallery
-    assert not page_of([*photos, row("c"), row("d.png", is_folder=True)], Query(), 100).is_gallery
-    assert row("a.jpg").picture != row("a.jpg", size_bytes=2).picture, (
+async def test_the_latest_and_the_largest_come_first_where_that_is_asked_for() -> None:
+    lines = [line("a"), line("old", size_bytes=2**64 - 1, mtime_unix_ms=-5), line("new", mtime_unix_ms=5)]
+    assert [each.name for each in (await first_page(*lines, order="new")).rows] == ["new", "a", "old"]
+    assert [each.name for each in (await first_page(*lines, order="size")).rows] == ["old", "a", "new"]
+
+
+async def test_a_folder_of_photos_is_shown_as_pictures() -> None:
+    photos = [line("a.jpg"), line("b.PNG"), line("notes.txt")]
+    shown = await first_page(*photos)
+    assert shown.is_gallery
+    assert not (await first_page(*photos, line("c"), line("d.png", kind="directory"))).is_gallery
+    assert Query().picture(shown.rows[0]) != Query().picture(replace(shown.rows[0], size_bytes=2)), (
         "browsers keep it as long as the file is the same"
     )
 
@@ -367,7 +371,7 @@ def test_a_plan_tells_what_it_moved() -> None:
     assert moved(replace(change, missing_bytes=0)) == "nothing to copy to this machine"
 
 
-def test_videos_count_towards_a_gallery_if_there_is_a_photo() -> None:
-    rows = [Row(name, name, False, 1, 1) for name in ("a.heif", "b.MOV", "c.mp4", "d.pdf")]
-    assert page_of(rows, Query(), 10).is_gallery
-    assert not page_of(rows[1:], Query(), 10).is_gallery
+async def test_videos_count_towards_a_gallery_if_there_is_a_photo() -> None:
+    lines = [line(name) for name in ("a.heif", "b.MOV", "c.mp4", "d.pdf")]
+    assert (await first_page(*lines)).is_gallery
+    assert not (await first_page(*lines[1:])).is_gallery

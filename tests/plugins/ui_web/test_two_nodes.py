@@ -191,7 +191,7 @@ async def test_what_finder_writes_for_itself_is_not_listed(tmp_path: Path) -> No
 
 
 async def test_a_search_says_when_it_shows_only_some_results(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ralnode_ui_web.files.FOUND_MAX", 2)
+    monkeypatch.setattr("ralnode.api.ordering.MATCHES_MAX", 2)
     async with running(tmp_path, "attic") as attic:
         client = await page_of(attic)
         for name in ("a1.jpg", "a2.jpg", "b.jpg"):

@@ -1,0 +1,112 @@
+"""Deletes, moves or copies several entries of a folder, for `selection_views.py`.
+
+Each entry is one change of the tree. What can be foreseen is refused before the first change. If a later change fails,
+the work stops there, and the outcome says which entries were done.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, replace
+from unicodedata import normalize
+
+from ralnode.api import Condition, PoolTree, RalnodeError, RefusedError, numbered_paths
+from ralnode.api.policy_text import undo_sentence
+from ralnode_ui_web.filelist import joined
+from ralnode_ui_web.text_format import listed, sentence
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """A report for the user and the event log, and the error that ended the work halfway, if any."""
+
+    text: str
+    error: RalnodeError | None = None
+
+    def adding(self, remark: str) -> Outcome:
+        return replace(self, text=f"{self.text.removesuffix('.')}. {remark}")
+
+
+async def delete_all(tree: PoolTree, folder: str, names: Sequence[str]) -> Outcome:
+    """Move entries to the trash. Nobody has confirmed this, so a deletion that could not be undone is refused."""
+    for name in names:
+        found = await tree.policy(joined(folder, name))
+        if 0 in (found.policy.keep_seconds, *(each.get("keep_seconds") for each in found.below.values())):
+            raise RefusedError(
+                f"deleting {joined(folder, name)} could not be undone, because keep is 0 there. Open it and delete it "
+                "on its own page. Nothing was changed"
+            )
+    keep_seconds: set[int] = set()
+
+    async def delete(name: str) -> None:
+        keep_seconds.update((await tree.remove(joined(folder, name))).keep_seconds)
+
+    return (await _apply(names, delete, "deleted")).adding(undo_sentence(keep_seconds))
+
+
+@dataclass(frozen=True, slots=True)
+class Transfer:
+    """A move or copy of entries from one folder to another. It never replaces anything."""
+
+    folder: str
+    names: Sequence[str]
+    destination: str
+    is_copy: bool
+    keeps_both: bool
+    """Whether an entry whose name is taken gets a number, instead of the transfer being refused."""
+
+    async def perform(self, tree: PoolTree, taken: set[str]) -> Outcome:
+        """Transfer the entries. `taken` holds the names in the destination in NFC, and gains the new names."""
+        new_names, fewer, renamed = self._plan(taken), list[str](), list[str]()
+
+        async def transfer(name: str) -> None:
+            old, new = joined(self.folder, name), joined(self.destination, new_names[name])
+            if self.is_copy:
+                await tree.copy(await tree.stat(old), new, only_if=Condition(is_absent=True))
+            elif (await tree.rename(old, new)).warning:
+                fewer.append(new)
+            if new_names[name] != name.rpartition("/")[2]:
+                renamed.append(new_names[name])
+
+        verb = "copied" if self.is_copy else "moved"
+        outcome = await _apply(self.names, transfer, verb, f" to {self.destination or 'the top'}")
+        if renamed:
+            outcome = outcome.adding(f"Where a name was taken, both were kept: see {listed(renamed)}")
+        if fewer:
+            outcome = outcome.adding(f"Fewer copies are now kept of {listed(fewer)}: see the settings there")
+        return outcome
+
+    def _plan(self, taken: set[str]) -> dict[str, str]:
+        """Return each entry's name in the destination. Raises RefusedError for a transfer that cannot succeed."""
+        wanted = {name: name.rpartition("/")[2] for name in self.names}
+        candidates = {last: numbered_paths(last) for last in wanted.values()}
+        new_names: dict[str, str] = {}
+        for name, last in wanted.items():
+            old = joined(self.folder, name)
+            if f"{self.destination}/".startswith(f"{old}/"):
+                raise RefusedError(f"the folder {name} cannot be put into itself. Nothing was changed")
+            if not self.is_copy and old == joined(self.destination, last):
+                raise RefusedError(f"this folder already holds {last}. Choose another folder. Nothing was changed")
+            new_names[name] = next(each for each in candidates[last] if normalize("NFC", each) not in taken)
+            taken.add(normalize("NFC", new_names[name]))
+        if not self.keeps_both and (clashes := [last for name, last in wanted.items() if new_names[name] != last]):
+            raise RefusedError(
+                f"there would be two of {listed(clashes)} in {self.destination or 'the top folder'}. Nothing was "
+                "changed. Tick “Keep both”, or choose another folder"
+            )
+        return new_names
+
+
+async def _apply(names: Sequence[str], change: Callable[[str], Awaitable[None]], verb: str, where: str = "") -> Outcome:
+    """Change each entry in turn, until one fails. The error of the first entry is raised, since nothing was done."""
+    for count, name in enumerate(names):
+        try:
+            await change(name)
+        except RalnodeError as error:
+            if not count:
+                raise
+            reason = sentence(re.sub(r"\. Nothing was (changed|stored)", "", str(error)))
+            done = f"{verb} only {count:,} of {len(names):,}{where}: {listed(names[:count])}"
+            return Outcome(f"{done}. Stopped at {name}: {reason} Left to do: {listed(names[count:])}", error)
+    return Outcome(f"{verb} {listed(names)}{where}")

@@ -1,0 +1,148 @@
+"""The routes that act on the ticked entries of a folder: the ZIP download, the folder picker, and the changes."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from dataclasses import replace
+from itertools import islice
+from unicodedata import normalize
+from urllib.parse import urlencode
+
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from ralnode.api import NotFoundError, RefusedError, UsageError
+from ralnode.api.tree_answers import ListingLine
+from ralnode_ui_web.bounds import CHANGED_ENTRIES_MAX
+from ralnode_ui_web.bulk_changes import Outcome, Transfer, delete_all
+from ralnode_ui_web.content import send_zip
+from ralnode_ui_web.filelist import Query, joined, page_of
+from ralnode_ui_web.listings import locate_past, read_listing, read_query
+from ralnode_ui_web.replies import Replies, error_reply_of, go_to, node_of
+from ralnode_ui_web.selection import Selection
+from ralnode_ui_web.text_format import address, listed, sentence
+from ralnode_ui_web.zip_archive import Member
+
+
+class SelectionViews:
+    """The routes under /zip and /pick, and the POSTs under /files."""
+
+    def __init__(self, replies: Replies, files_shown: int) -> None:
+        self._replies = replies
+        self._files_shown = files_shown
+
+    def routes(self) -> list[Route]:
+        return [
+            Route("/zip", self.download),
+            Route("/zip/{path:path}", self.download),
+            Route("/pick", self.pick),
+            Route("/pick/{path:path}", self.pick),
+            Route("/files", self.change, methods=["POST"]),
+            Route("/files/{path:path}", self.change, methods=["POST"]),
+        ]
+
+    async def download(self, request: Request) -> Response:
+        """Send the selected entries of a folder, a search or a past folder as a ZIP archive."""
+        selection, query = Selection.of(request.query_params.getlist), await read_query(request, request.query_params)
+        if query.at:
+            query, _first = await locate_past(request, query)
+        lines = await selection.among(await read_listing(request, replace(query, order="name")))
+
+        async def members() -> AsyncIterator[Member]:
+            for line in lines:
+                found = await node_of(request).open(query.reference(joined(query.path, line.path)))
+                yield Member(line.path, found, line.mtime_unix_ms)
+
+        return await send_zip(request, members(), query.path.rpartition("/")[2] or "files")
+
+    async def pick(self, request: Request) -> Response:
+        """Show the subfolders of `to`, and a button that moves or copies the selection there."""
+        params = request.query_params
+        if (action := params.get("do")) not in ("move", "copy"):
+            raise UsageError("do must be move or copy")
+        selection, source = Selection.of(params.getlist), await read_query(request, params)
+        names = [line.path for line in await _selected(request, source, selection)]
+        destination = await node_of(request).tree.resolve(params.get("to", source.path).strip("/"))
+        listing = await read_listing(request, Query(destination))
+        folder_count = bisect_left(range(len(listing)), True, key=lambda at: listing[at].kind != "directory")
+        fields = {"do": action, **source.fields, **selection.fields}
+
+        def href(path: str = destination, page: int = 1) -> str:
+            return f"{address('pick', source.path)}?{urlencode({**fields, 'to': path, 'page': page}, errors='replace')}"
+
+        return self._replies.page(
+            request, "pick.html", tab="files", source=source, fields=fields, href=href, what=listed(names),
+            listed=page_of(listing, Query(destination, page=source.page), self._files_shown, folder_count),
+            selected={joined(source.path, name) for name in names},
+        )  # fmt: skip
+
+    async def change(self, request: Request) -> Response:
+        """Create a subfolder, or delete, move or copy the selected entries of a folder."""
+        form, who, node = request.state.form, request.state.who, node_of(request)
+        query = await read_query(request, {name: form.text(name) for name in ("q", "order")})
+        match form.text("do"):
+            case "folder" if name := form.text("name").strip().strip("/"):
+                await node.tree.make_folder(await node.tree.resolve(joined(query.path, name)))
+                outcome = Outcome(f"made the folder {name}")
+            case "delete":
+                outcome = await delete_all(node.tree, query.path, await _names_to_change(request, query))
+            case "move" | "copy":
+                outcome = await _transfer(request, query)
+            case _:
+                raise UsageError("tick some files first, and give a name to a new folder. Nothing was changed")
+        node.note("warning" if outcome.error else "info", f"{who.name}: {outcome.text}")
+        if outcome.error:
+            links = ((query.href(), "Back to the folder"),)
+            return self._replies.error_reply(
+                request, replace(error_reply_of(outcome.error), text=outcome.text, links=links)
+            )
+        who.flash(sentence(outcome.text))
+        return go_to(query.href())
+
+
+async def _selected(request: Request, query: Query, selection: Selection) -> list[ListingLine]:
+    """Return the entries that are to be changed. Raises RefusedError if they are too many for one request."""
+    found = await selection.among(await read_listing(request, Query(query.path, query.text)))
+    lines = list(islice(found, CHANGED_ENTRIES_MAX + 1))
+    if not lines:
+        raise UsageError("tick some files first. Nothing was changed")
+    if len(lines) > CHANGED_ENTRIES_MAX:
+        raise RefusedError(
+            f"at most {CHANGED_ENTRIES_MAX:,} entries can be changed at a time. Select fewer, or select the folder "
+            "that holds them. Nothing was changed"
+        )
+    return lines
+
+
+async def _names_to_change(request: Request, query: Query) -> list[str]:
+    """Return the paths below the folder that a posted form selects. A script's `item` need not be in the listing."""
+    form = request.state.form
+    if form.texts("item") and not (form.texts("pick") or form.texts("all")):
+        if not all(name.strip("/") for name in form.texts("item")):
+            raise UsageError("an item has no name. Nothing was changed")
+        return list(dict.fromkeys(form.texts("item")))
+    lines = await _selected(request, query, Selection.of(form.texts))
+    if form.text("do") == "copy" and (links := [line.path for line in lines if line.kind == "symlink"]):
+        raise RefusedError(
+            f"a symbolic link is copied only with its folder. Untick {listed(links)}. Nothing was changed"
+        )
+    return [line.path for line in lines]
+
+
+async def _transfer(request: Request, query: Query) -> Outcome:
+    """Move or copy the selection to the folder `name` below the folder `to`. Either may be empty."""
+    form, tree = request.state.form, node_of(request).tree
+    if (keep_both := form.text("keep_both", "no")) not in ("yes", "no"):
+        raise UsageError(f"keep_both = {keep_both[:40]!r}: must be yes or no. Nothing was changed")
+    names = await _names_to_change(request, query)
+    destination = await tree.resolve(joined(form.text("to"), form.text("name").strip().strip("/")).strip("/"))
+    taken: set[str] = set()
+    with suppress(NotFoundError):  # the transfer makes a missing folder
+        await tree.stat(destination)  # unlike a listing, this never takes a new name for a time or a CID
+        async for _position, name in (await read_listing(request, Query(destination))).names():
+            taken.add(normalize("NFC", name))
+    transfer = Transfer(query.path, names, destination, form.text("do") == "copy", keep_both == "yes")
+    return await transfer.perform(tree, taken)

@@ -1,0 +1,102 @@
+// Improves a listing for owners and visitors: ranges, a count of the selection, keys, and fresh entries after a change.
+// Selecting, sorting and all actions also work without it.
+(() => {
+  "use strict";
+  const form = document.getElementById("picked");
+  const boxes = () => [...document.querySelectorAll("#list input[name=pick]")];
+  const allBox = () => document.querySelector("#list input[name=all]"); // its value counts the entries of all pages
+  const isOnePage = () => boxes().length === Number(allBox().value);
+  let anchor = ""; // the value of the box that was clicked last, at which a range begins
+
+  const showCount = () => {
+    const all = allBox();
+    if (!all) return;
+    const ticked = boxes().filter((box) => box.checked).length;
+    all.checked = ticked === boxes().length && (all.checked || isOnePage());
+    all.indeterminate = ticked > 0 && !all.checked;
+    const where = isOnePage() ? "" : all.checked ? " on all pages" : " on this page";
+    form.querySelector("[role=status]").textContent = `${(all.checked ? Number(all.value) : ticked).toLocaleString("en")} selected${where}`;
+  };
+
+  const tickAll = (isTicked) => {
+    for (const box of [allBox(), ...boxes()]) box.checked = isTicked;
+    anchor = "";
+    showCount();
+  };
+
+  const tick = (box, isRange) => {
+    const all = boxes();
+    const [from, to] = [all.findIndex((each) => each.value === anchor), all.indexOf(box)].sort((a, b) => a - b);
+    if (isRange && from >= 0) for (const each of all.slice(from, to + 1)) each.checked = box.checked;
+    anchor = box.value;
+    showCount();
+  };
+
+  const closeMenus = (except) => {
+    for (const menu of document.querySelectorAll(".toolbar > details[open]")) menu.open = menu.contains(except);
+  };
+
+  document.addEventListener("click", (event) => {
+    const { target, shiftKey } = event;
+    const box = target.closest("#list .file")?.querySelector("input");
+    closeMenus(target);
+    if (target === allBox()) tickAll(target.checked);
+    else if (target === box) tick(box, shiftKey);
+    else if (box && shiftKey && anchor) { // a range may end anywhere on a row or picture
+      event.preventDefault();
+      getSelection().removeAllRanges();
+      box.checked = !box.checked;
+      tick(box, true);
+    }
+  });
+
+  document.addEventListener("keydown", (event) => {
+    if (event.key === "Escape") {
+      closeMenus(null);
+      form?.reset();
+    }
+    const rel = { ArrowLeft: "prev", ArrowRight: "next" }[event.key];
+    if (!rel || event.altKey || event.ctrlKey || event.metaKey || event.target.closest("input, select, video, audio, pre")) return;
+    document.querySelector(`.turn a[rel=${rel}]`)?.click();
+  });
+
+  form?.addEventListener("reset", () => { if (allBox()) tickAll(false); });
+  form?.addEventListener("formdata", ({ formData }) => { // one field keeps the address short
+    if (isOnePage()) formData.delete("all");
+    if (formData.has("all")) formData.delete("pick");
+    else formData.set("pick", formData.getAll("pick").join("."));
+  });
+  window.addEventListener("pageshow", showCount); // going back restores the ticks
+
+  // Ticks survive a refresh. An entry that has just arrived is never selected.
+  const fetchEntries = async () => {
+    const answer = await fetch(location.href, { cache: "no-store" });
+    const found = new DOMParser().parseFromString(await answer.text(), "text/html");
+    const [here, there] = [document, found].map((page) => page.getElementById("list"));
+    if (!here || !there) { // the first file has come, or the last one has gone; a reload would end uploads
+      if (!here !== !there && !document.querySelector(".uploads progress")) location.reload();
+      return;
+    }
+    if (here.innerHTML === there.innerHTML) return;
+    const ticked = new Set([...here.querySelectorAll("input:checked")].map((box) => box.value));
+    for (const box of there.querySelectorAll("input")) box.checked = ticked.has(box.value);
+    here.replaceWith(there);
+    showCount();
+  };
+
+  // Sorting a large folder takes the node a while, so each refresh is followed by a pause three times as long.
+  let isStale = false;
+  let isRefreshing = false;
+  document.addEventListener("folderchange", async () => {
+    isStale = !document.querySelector(".turn"); // a file's page has no entries
+    if (isRefreshing) return;
+    isRefreshing = true;
+    while (isStale) {
+      isStale = false;
+      const startedAt = performance.now();
+      await fetchEntries().catch(() => {});
+      await new Promise((resolve) => { setTimeout(resolve, 3 * (performance.now() - startedAt)); });
+    }
+    isRefreshing = false;
+  });
+})();
