@@ -18,6 +18,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any, Final
 
+from ralnode.access.passwords import DUMMY_RECORD, is_password, parse_record, password_hash
 from ralnode.api import ConfigError, LocalError, NodeApi, NotFoundError, RefusedError, UsageError
 from ralnode.api.files import atomic_write, read_private
 from ralnode_ui_web import bounds, hashing
@@ -121,7 +122,7 @@ class Accounts:
                 f"a password needs at least {bounds.PASSWORD_CHARS_MIN} characters (at most {bounds.PASSWORD_BYTES_MAX} bytes). "
                 "Nothing was changed"
             )
-        await self._change_password(role, await self._run_hashing(hashing.password_hash, password))
+        await self._change_password(role, await self._run_hashing(password_hash, password))
 
     async def remove_password(self, role: str) -> None:
         """Remove a role's password. Without an admin password, an admin can sign in only with a one-time link."""
@@ -155,8 +156,8 @@ class Accounts:
 
     async def is_password(self, role: str, password: str) -> bool:
         """Tell whether `password` is the role's password. The check takes just as long if the role has none."""
-        known = self._passwords.get(role, hashing.DUMMY_RECORD)
-        right = await self._run_hashing(hashing.is_password, password[: bounds.PASSWORD_BYTES_MAX], known)
+        known = self._passwords.get(role, DUMMY_RECORD)
+        right = await self._run_hashing(is_password, password[: bounds.PASSWORD_BYTES_MAX], known)
         return bool(right) and role in self._passwords
 
     @property
@@ -268,7 +269,7 @@ def _parse_password(role: str, text: str) -> dict[str, Any] | None:
     try:
         record: dict[str, Any] | None = json.loads(text)
         if record is not None:
-            hashing.parse_record(record)
+            parse_record(record)
     except (ValueError, RecursionError):
         raise ConfigError(f"the pool's {role} password cannot be read; set it again (ralnode password)") from None
     return record

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Protocol
 
+from ralnode.access.keys import ProgramKeys
 from ralnode.api import Address, ClusterStatus, GatewayStatus, Metric, NodeId, Planner, Readers, Transport, Ui
 from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.scrub import VerifyJob
@@ -15,7 +16,6 @@ from ralnode.core.plugins.construction import Named
 from ralnode.core.plugins.host import PluginSet
 from ralnode.core.plugins.selection import Chosen
 from ralnode.core.supervision.services import OptionalServices
-from ralnode.files.tree.keys import ProgramKeys
 from ralnode.files.tree.node_tree import NodeTree
 from ralnode.files.tree.policies import PathPolicies
 from ralnode.history.recorder import HistoryRecorder

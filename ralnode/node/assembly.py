@@ -16,6 +16,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
+from ralnode.access.keys import ProgramKeys
 from ralnode.api import Address, ConfigError, Context, EventLine, Hint, ListsHeld, NodeInfo, Transport
 from ralnode.api.quantities import format_size
 from ralnode.api.roles.storage import RecoveringStorage
@@ -70,7 +71,6 @@ from ralnode.files.push.recipients import Recipients
 from ralnode.files.push.targets import Targets
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.browser import Browser
-from ralnode.files.tree.keys import ProgramKeys
 from ralnode.files.tree.node_tree import NodeTree
 from ralnode.files.tree.policies import PathPolicies
 from ralnode.files.write.destination import Destinations

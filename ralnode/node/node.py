@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
+from ralnode.access.keys import ProgramKeys
 from ralnode.api import (
     Address,
     BlockKey,
@@ -71,7 +72,6 @@ from ralnode.files.ingest.staging import StagingArea
 from ralnode.files.push.leases import Leases
 from ralnode.files.push.pusher import Pusher
 from ralnode.files.tree.access import NamespaceAccess
-from ralnode.files.tree.keys import ProgramKeys
 from ralnode.files.tree.node_tree import NodeTree
 from ralnode.files.tree.policies import PathPolicies
 from ralnode.files.write.transaction import WritePath

@@ -20,6 +20,7 @@ from lone_writes import NoPeers, NoTrash
 from named_files import MakeMachine
 from tables import computed
 
+from ralnode.access.keys import ProgramKeys
 from ralnode.api import (
     Address,
     Block,
@@ -72,7 +73,6 @@ from ralnode.engine.options import EngineOptions
 from ralnode.files.ingest.ingest import Ingest
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.browser import Browser
-from ralnode.files.tree.keys import ProgramKeys
 from ralnode.files.tree.node_tree import NodeTree
 from ralnode.files.tree.policies import PathPolicies
 from ralnode.files.write.destination import Destinations

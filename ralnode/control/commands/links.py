@@ -1,5 +1,5 @@
 """Handles the control commands `link_add`, `link_list` and `link_remove` (`ralnode link`). A link is a secret URL that
-shares one file or folder through the status page of any node. files/tree/shared_links.py stores the links.
+shares one file or folder through the status page of any node. access/shared_links.py stores the links.
 """
 
 from __future__ import annotations
@@ -7,6 +7,7 @@ from __future__ import annotations
 from typing import Final
 from urllib.parse import urlsplit
 
+from ralnode.access.shared_links import SharedLinks
 from ralnode.api import RefusedError
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
@@ -22,7 +23,6 @@ from ralnode.control.protocol.links import (
 )
 from ralnode.core.clock import clock
 from ralnode.core.config.addresses import is_loopback
-from ralnode.files.tree.shared_links import SharedLinks
 
 _LOOPBACK: Final = (
     "This link works only on this machine, because the status page listens only there. To open the page to your network, "

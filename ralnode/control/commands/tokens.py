@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from typing import Any
 
+from ralnode.access.keys import SCOPES
 from ralnode.api import Door, ManagedUi, NotFoundError, ProgramKey, UsageError
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.mutations import NO_PAGE, page_of
 from ralnode.control.protocol import parameters
 from ralnode.control.protocol.answers import SignInLines, TokenLine, TokensAnswer
-from ralnode.files.tree.keys import SCOPES
 
 
 # A key can give access to the pool's secret, so only the machine's owners and the admins of its page may ask.

@@ -1,4 +1,4 @@
-"""Stores the links that share one file or folder, and decides what each link may open. files/tree/shared_links.py
+"""Stores the links that share one file or folder, and decides what each link may open. access/shared_links.py
 serves them.
 
 Each link is a hidden row, so links and revocations replicate. The rows have their own folder, so no release mistakes

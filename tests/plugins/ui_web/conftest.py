@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 from page_client import Web
 
-from ralnode_ui_web import hashing
+from ralnode.access import passwords
 
 
 @pytest.fixture
 async def web(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Web]:
-    monkeypatch.setattr(hashing, "_N", 1 << 10)  # what a password really costs is tried in test_sign_in.py
+    monkeypatch.setattr(passwords, "_N", 1 << 10)  # what a password really costs is tried in test_sign_in.py
     made = Web(tmp_path, hosts=("nas.example",))
     await made.ui.start()
     yield made

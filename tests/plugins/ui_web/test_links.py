@@ -18,6 +18,7 @@ from page_client import Answer, Client
 from page_nodes import SECONDS_MAX, href, page_of, put, running, share
 from starlette.requests import Request
 
+from ralnode.access.shared_links import SharedLinks
 from ralnode.api import Facts, NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError
 from ralnode.blocks.reader import DagReading
 from ralnode.control.commands import links
@@ -25,7 +26,6 @@ from ralnode.control.commands.mutations import join_code
 from ralnode.control.commands.registry import run
 from ralnode.core.clock import clock
 from ralnode.dag import cid
-from ralnode.files.tree.shared_links import SharedLinks
 from ralnode.namespace.model.rows import Content, Kind, encode_facts
 from ralnode.node.node import Node
 from ralnode_ui_web import link_admin_views, link_views

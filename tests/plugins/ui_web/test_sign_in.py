@@ -15,9 +15,9 @@ import pytest
 from certificates import make_certificate
 from page_client import Client, Web, signed_in
 
+from ralnode.access import passwords
 from ralnode.api import ConfigError, NotFoundError, RefusedError, UsageError
 from ralnode.api.serve import CONNECTIONS_PER_CLIENT_MAX
-from ralnode_ui_web import hashing
 from ralnode_ui_web.accounts import Accounts
 from ralnode_ui_web.bounds import LINK_SECONDS, LINKS_MAX, SESSIONS_MAX, TOKENS_MAX
 from ralnode_ui_web.sessions import Sessions
@@ -262,12 +262,12 @@ async def test_the_file_is_the_owners_alone_and_a_readable_one_is_refused(tmp_pa
 
 
 def test_passwords_are_hashed_with_scrypt_salt_and_normal_form() -> None:
-    one, two = hashing.password_hash("grüße an alle"), hashing.password_hash("grüße an alle")
+    one, two = passwords.password_hash("grüße an alle"), passwords.password_hash("grüße an alle")
     assert one["hash"] != two["hash"] and (one["n"], one["r"], one["p"]) == (16384, 8, 5)
-    assert hashing.is_password("gru\u0308ße an alle", one)  # the same letters, composed
-    assert not hashing.is_password("grüsse an alle", one)
+    assert passwords.is_password("gru\u0308ße an alle", one)  # the same letters, composed
+    assert not passwords.is_password("grüsse an alle", one)
     with pytest.raises(ValueError, match="scrypt"):
-        hashing.is_password("x", {**one, "n": 1 << 30})
+        passwords.is_password("x", {**one, "n": 1 << 30})
 
 
 def answers_at(address: str, port: int) -> bool:
