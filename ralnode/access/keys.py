@@ -14,10 +14,11 @@ from functools import partial
 from typing import Final, cast
 
 from ralnode.api import Identity, KeyScope, ProgramKey, UsageError
+from ralnode.api.access import User
 from ralnode.engine.events import GivenKey
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.tree.access import NamespaceAccess
-from ralnode.namespace.model.access_keys import add_key, remove_key
+from ralnode.namespace.model.access_keys import add_key, is_allowed, remove_key
 from ralnode.namespace.model.rows import check_path
 
 SCOPES: Final = ("read", "write")
@@ -33,23 +34,32 @@ class ProgramKeys:
         self._engine = engine
         self._namespace = namespace
         self._given: Mapping[str, GivenKey] = {}
+        self._users: Mapping[str, User] = {}
         self._derived: Mapping[str, ProgramKey] = {}
-        """The keys of `_given` with their derived secrets. They are cached until the engine has another set of keys."""
+        """The valid keys of `_given` with their derived secrets. They are cached until the keys or the users change."""
 
     def all(self) -> Mapping[str, ProgramKey]:
-        """Return the keys by name. Leave out rows with an invalid name or an unknown scope."""
-        given = self._engine.content_set.keys
-        if given is not self._given:
-            good = {name: key for name, key in given.items() if _NAME.fullmatch(name) and key.scope in SCOPES}
-            self._given, self._derived = given, {name: self._key(name, key) for name, key in good.items()}
+        """Return the keys by name. Leave out those with an invalid name, an unknown scope, or more rights than their
+        owner.
+        """
+        given, users = self._engine.content_set.keys, self._engine.content_set.users
+        if given is not self._given or users is not self._users:
+            self._given, self._users = given, users
+            self._derived = {
+                name: self._key(name, key)
+                for name, key in given.items()
+                if _NAME.fullmatch(name) and key.scope in SCOPES and is_allowed(key, users)
+            }
         return self._derived
 
     def _key(self, name: str, given: GivenKey) -> ProgramKey:
-        raw = self._identity.derive("key for programs", f"{name} {given.salt}".encode(), _SECRET_BYTES)
+        # A release that ignores the owner derives another secret, so it cannot accept a removed user's key.
+        raw = self._identity.derive("key for programs", f"{name} {given.salt}{given.owner_id}".encode(), _SECRET_BYTES)
+        owner = next((user.name for user in self._engine.content_set.users.values() if user.id == given.owner_id), "")
         secret = base64.b32encode(raw).decode().lower()
-        return ProgramKey(name, secret, cast("KeyScope", given.scope), given.folder)
+        return ProgramKey(name, secret, cast("KeyScope", given.scope), given.folder, owner)
 
-    async def add(self, name: str, scope: KeyScope, folder: str) -> ProgramKey:
+    async def add(self, name: str, scope: KeyScope, folder: str, owner: User | None = None) -> ProgramKey:
         """Create a key for a folder, which need not exist yet. The key works on each node as soon as the row arrives
         there.
 
@@ -65,7 +75,7 @@ class ProgramKeys:
             check_path(folder or name)
         except ValueError as error:
             raise UsageError(f"{folder[:200]!r} cannot be a folder: {error}. Nothing was changed") from None
-        given = GivenKey(scope, folder, secrets.token_hex(8))
+        given = GivenKey(scope, folder, secrets.token_hex(8), owner.id if owner else "")
         await self._namespace.change(partial(add_key, name=name, key=given))
         return self._key(name, given)
 

@@ -9,12 +9,31 @@ import unicodedata
 from collections.abc import Mapping
 from typing import Any, Final
 
+from ralnode.api import UsageError
+
+PASSWORD_CHARS_MIN: Final = 8
+PASSWORD_BYTES_MAX: Final = 1024
+
 _N, _R, _P = 1 << 14, 8, 5
 """16 MiB and a third of a second; OWASP's low-memory equivalent of N = 2^17, p = 1."""
 
 _MEMORY_BYTES_MAX: Final = 512 * 1024 * 1024
 _N_MAX, _R_MAX, _P_MAX = 1 << 18, 16, 16
 """Records with higher parameters are rejected."""
+
+
+def check_length(password: str) -> None:
+    """Raise UsageError if a new password is too short or too long."""
+    if len(password) < PASSWORD_CHARS_MIN or len(password.encode("utf-8", "replace")) > PASSWORD_BYTES_MAX:
+        raise UsageError(
+            f"a password needs at least {PASSWORD_CHARS_MIN} characters (at most {PASSWORD_BYTES_MAX} bytes). "
+            "Nothing was changed"
+        )
+
+
+def encode_password(password: str) -> bytes:
+    """Return the bytes to hash. They are the same however a keyboard composes accents."""
+    return unicodedata.normalize("NFC", password).encode("utf-8", "surrogatepass")
 
 
 def password_hash(password: str) -> dict[str, Any]:
@@ -48,9 +67,8 @@ def parse_record(known: Mapping[str, Any]) -> tuple[int, int, int, bytes, bytes]
 
 
 DUMMY_RECORD: Final = {"n": _N, "r": _R, "p": _P, "salt": "00" * 16, "hash": "00" * 32}
-"""A dummy record that is checked when a role has no password, so that the response time does not reveal this."""
+"""A dummy record that is checked for an unknown name, so that the response time does not reveal this."""
 
 
 def _scrypt(password: str, salt: bytes, n: int, r: int, p: int) -> bytes:
-    text = unicodedata.normalize("NFC", password).encode("utf-8", "surrogatepass")
-    return hashlib.scrypt(text, salt=salt, n=n, r=r, p=p, maxmem=_MEMORY_BYTES_MAX, dklen=32)
+    return hashlib.scrypt(encode_password(password), salt=salt, n=n, r=r, p=p, maxmem=_MEMORY_BYTES_MAX, dklen=32)

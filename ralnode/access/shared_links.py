@@ -10,17 +10,22 @@ import base64
 import hmac
 import re
 import secrets
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
+from ralnode.access.passwords import check_length, encode_password
 from ralnode.api import Identity, Instant, Listed, NotFoundError, Reading, UsageError
+from ralnode.api.access import LockedLinkError
 from ralnode.api.filenames import escape_name
 from ralnode.blocks.reader import CurrentTree
+from ralnode.engine.cluster.features import LINK_PASSWORDS
 from ralnode.files.tree.access import NamespaceAccess, check_not_hidden
 from ralnode.namespace.model import shared_links as rows
 from ralnode.namespace.model.rows import check_path, split
 from ralnode.namespace.model.shared_links import ID_CHARS, LinkTarget, SharedLink
+from ralnode.namespace.model.users import owner_allows, users_in
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
 
@@ -37,17 +42,23 @@ class SharedLinks:
     """
 
     def __init__(
-        self, identity: Identity, namespace_db: NamespaceDb, namespace: NamespaceAccess, now: Callable[[], Instant]
+        self,
+        identity: Identity,
+        namespace: NamespaceAccess,
+        now: Callable[[], Instant],
+        require_feature: Callable[[str, str], Awaitable[None]],
     ) -> None:
         self._identity = identity
-        self._namespace_db = namespace_db
         self._namespace = namespace
+        self._require_feature = require_feature
         self._now = now
 
-    async def add(self, path: str, seconds: float) -> tuple[SharedLink, str]:
+    async def add(
+        self, path: str, seconds: float, owner_id: str = "", password: str | None = None
+    ) -> tuple[SharedLink, str]:
         """Create a link that lasts for `seconds`, and return it with its secret, which is not stored.
 
-        Raise UsageError for an invalid duration or path, NotFoundError if the path does not exist, and RefusedError if
+        Raise UsageError for an invalid duration, path or password, NotFoundError if the path does not exist, and RefusedError if
         the link cannot be written.
         """
         if not 1 <= seconds <= LINK_SECONDS_MAX:
@@ -61,7 +72,12 @@ class SharedLinks:
         if (await self._namespace.reader.open(path)).kind == "symlink":
             raise UsageError(f"{path} is a symbolic link; share what it points to. Nothing was changed")
         secret, now_ms = base64.b32encode(secrets.token_bytes(_SECRET_BYTES)).decode().lower(), self._now().unix_ms
-        link = SharedLink(self._digest(secret), self._pool(), path, now_ms, now_ms + round(seconds * 1000))
+        expires_ms = now_ms + round(seconds * 1000)
+        link = SharedLink(self._digest(secret), self._pool(), path, now_ms, expires_ms, owner_id=owner_id)
+        if password is not None:
+            check_length(password)
+            await self._require_feature(LINK_PASSWORDS, "a link with a password")
+            link = replace(link, password_digest=self._digest(self._ticket(secret, password)))
         return await self._namespace.change(partial(rows.add_link, requested=link)), secret
 
     async def all(self) -> list[tuple[SharedLink, bool]]:
@@ -70,51 +86,71 @@ class SharedLinks:
 
         def read(txn: ReadTransaction) -> list[tuple[SharedLink, bool]]:
             live = (each for each in rows.links_in(txn) if rows.is_live(each, pool, now_ms))
-            return [(each, rows.find_through(txn, each) is not None) for each in live]
+            users = users_in(txn.table)
+            allowed = (each for each in live if owner_allows(users, each.owner_id, each.grant))
+            return [(each, rows.find_through(txn, each) is not None) for each in allowed]
 
         return await self._namespace.read(read)
 
-    async def remove(self, id_or_url: str) -> SharedLink:
+    async def remove(self, id_or_url: str, owner_id: str = "") -> SharedLink:
         """Revoke a link by its id or URL. Raise NotFoundError if there is no such link, and RefusedError if this node
-        may not change the namespace now.
+        may not change the namespace now. With `owner_id`, only that user's links are found.
         """
         secret = _SECRET.search(id_or_url.partition("/s/")[2] or id_or_url)
         link_id = self._digest(secret[0])[:ID_CHARS] if secret else id_or_url
         if not re.fullmatch(f"[0-9a-f]{{{ID_CHARS}}}", link_id):
             raise NotFoundError("there is no such link; give its URL, or its ID from: ralnode link list")
-        return await self._namespace.remove(partial(rows.remove_link, link_id=link_id))
+        return await self._namespace.remove(partial(rows.remove_link, link_id=link_id, owner_id=owner_id))
 
-    async def open(self, secret: str, rest: str) -> Reading:
+    async def unlock(self, secret: str, password: str) -> str:
+        """Return the ticket that opens a link with a password. Raise the errors of `open`."""
+        ticket = self._ticket(secret, password)
+        await self.open(secret, "", ticket)
+        return ticket
+
+    async def open(self, secret: str, rest: str, ticket: str = "") -> Reading:
         """Open the path `rest` below the link with this secret. Raise the same NotFoundError for a wrong secret, an
-        expired link and a missing file.
+        expired link and a missing file. Raise LockedLinkError if the link has a password and the ticket is wrong.
         """
         self._namespace.check_clock()  # a wrong clock cannot tell what has expired
         if not _SECRET.fullmatch(secret) or (rest and not _is_path(rest)):
             raise NotFoundError(_NOTHING)
-        link, found = await self._namespace.read(partial(self._find, digest=self._digest(secret), rest=rest))
+        link, found = await self._namespace.read(
+            partial(self._find, digest=self._digest(secret), rest=rest, ticket=ticket)
+        )
         reader, row = self._namespace.reader, found.entry.row
         if row is not None and found.rest:
             opened: Reading = await reader.dag(row.content.root, found.rest, found.rest)
             opened.name = split(found.rest)[1]
         else:
-            opened = await reader.opened(_SharedRows(self._namespace_db, link), found.entry)
+            opened = await reader.opened(_SharedRows(self._namespace.db, link), found.entry)
         if opened.kind == "symlink":
             raise NotFoundError(_NOTHING)
         return _confined(opened)
 
-    def _find(self, txn: ReadTransaction, digest: str, rest: str) -> tuple[SharedLink, LinkTarget]:
+    def _find(self, txn: ReadTransaction, digest: str, rest: str, ticket: str) -> tuple[SharedLink, LinkTarget]:
         link = rows.link_with_id(txn, digest[:ID_CHARS])
         if (
             link is None
             or not hmac.compare_digest(link.digest.encode(), digest.encode())
             or not rows.is_live(link, self._pool(), self._now().unix_ms)
-            or (found := rows.find_through(txn, link, rest)) is None
+            or (link.owner_id and not owner_allows(users_in(txn.table), link.owner_id, link.grant))
         ):
+            raise NotFoundError(_NOTHING)
+        if link.password_digest and not hmac.compare_digest(
+            link.password_digest.encode(), self._digest(ticket).encode()
+        ):
+            raise LockedLinkError("this link needs its password")
+        if (found := rows.find_through(txn, link, rest)) is None:
             raise NotFoundError(_NOTHING)
         return link, found
 
     def _digest(self, secret: str) -> str:
         return self._identity.derive("shared link", secret.encode()).hex()
+
+    def _ticket(self, secret: str, password: str) -> str:
+        """Hash a link's password with its secret. The secret is stored nowhere, so the hash need not be slow."""
+        return self._identity.derive("password of a shared link", encode_password(f"{secret} {password}")).hex()
 
     def _pool(self) -> str:
         return self._identity.derive("pool of shared links", length=8).hex()

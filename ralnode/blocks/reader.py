@@ -145,7 +145,7 @@ class Reader:
     async def _past(self, reference: str) -> Reading | None:
         """Open a reference with a time, such as `photos@yesterday` or `photos/a.jpg@2026-12-01`."""
         path, _, when = reference.rpartition("@")
-        path = await self.resolve(path, with_trash=True)
+        path = await self.resolve(path.rstrip("/"), with_trash=True)
         time_ms = parse_time(when, self._clock().unix_ms)
         rows = await self._namespace_db.read(lambda txn: txn.at(path, time_ms))
         if not rows:

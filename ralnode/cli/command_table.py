@@ -61,6 +61,7 @@ CORE_COMMANDS: Final = dict([
     _declare("replace", "Let this machine take over from an old or dead one.", NODE),
     _declare("password", "Set the password for the status page.", NODE),
     _declare("login-link", "Print a one-time sign-in link for the status page.", NODE),
+    _declare("user", "Add, list, change or remove the people who use the pool.", NODE),
     _declare("key", "Create, list or remove keys for other programs.", NODE),
     _declare("capacity", "Show or change how much space this machine shares.", NODE),
     _declare("clock", "Show whether this machine's clock is trusted, or confirm it.", NODE),

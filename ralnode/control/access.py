@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Protocol
 
 from ralnode.access.keys import ProgramKeys
+from ralnode.access.users import Users
 from ralnode.api import Address, ClusterStatus, GatewayStatus, Metric, NodeId, Planner, Readers, Transport, Ui
 from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.scrub import VerifyJob
@@ -33,6 +34,7 @@ class AdminAccess(Protocol):
     async def take_over(self, peer: NodeId) -> None: ...
     async def forget(self, peer: NodeId) -> None: ...
     async def share(self, readers: Readers) -> None: ...
+    async def require_feature(self, feature: str, purpose: str) -> None: ...
     async def confirm_time(self) -> None: ...
     async def hint(self, addresses: Sequence[Address]) -> None: ...
     async def stop_soon(self, away_seconds: float | None) -> None: ...
@@ -72,6 +74,7 @@ class ControlAccess(NodeAccess, Protocol):
     tree: NodeTree
     policies: PathPolicies
     program_keys: ProgramKeys
+    users: Users
     finder: BlockFinder
     verify_job: VerifyJob
     history: HistoryRecorder

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 
+from ralnode.api.access import User
 from ralnode.api.model import Address, Entry, Keys, NodeId, Peer, Root, Source, Usage, View
 from ralnode.api.problems import Problem
 from ralnode.api.roles import SendDatagram
@@ -90,6 +91,8 @@ class GivenKey(NamedTuple):
     folder: str
     salt: str
     """A value that is new for each key, so that a removed key never becomes valid again."""
+    owner_id: str = ""
+    """The id of the user who made the key, if any."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -114,6 +117,8 @@ class NamesChanged:
     """The date up to which the trash has expired."""
     keys: Mapping[str, GivenKey] | None = None
     """All access keys for programs, by name, or None if they are unchanged."""
+    users: Mapping[str, User] | None = None
+    """All users, by name, or None if they are unchanged."""
     is_lost: bool = False
     """Whether the namespace was lost and has not come back from a peer. For up to 30 days, blocks that seem unused may
     then belong to a file.

@@ -28,12 +28,13 @@ from ralnode.namespace.integrity.high_water_mark import HighWaterMarkFile
 from ralnode.namespace.integrity.verification import damage_in
 from ralnode.namespace.model import content_refs
 from ralnode.namespace.model.access_keys import keys_in
-from ralnode.namespace.model.encodings import HIDDEN, KEYS
+from ralnode.namespace.model.encodings import HIDDEN, KEYS, USERS
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.quota import NamespaceQuota, has_more_rows_than, too_many_rows
 from ralnode.namespace.model.retention import QuotaExcessError
 from ralnode.namespace.model.rows import AHEAD_MS_MAX, DAY_MS, NEVER, Kind, Writer, node_of
 from ralnode.namespace.model.table import FILE, Table
+from ralnode.namespace.model.users import users_in
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.sync.bounded_delta import bounded_delta
 from ralnode.namespace.sync.delta_spool import DeltaSpool
@@ -424,6 +425,7 @@ class NamespaceStore:
             erased=frozenset(contents.gone).intersection(erased),
             entries={name: entry for name, entry in names if name and not name.startswith(HIDDEN)},
             keys=keys_in(self.table) if any(name == KEYS for name, _ in names) else None,
+            users=users_in(self.table) if any(name == USERS for name, _ in names) else None,
             version_vector=vector,
             vector_digest=_vector_digest(vector, expired_ms),
             latest_ms=latest_ms,

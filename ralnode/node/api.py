@@ -14,6 +14,8 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
+from ralnode.access.shared_links import SharedLinks
+from ralnode.access.users import Users
 from ralnode.api import (
     Address,
     Block,
@@ -37,6 +39,7 @@ from ralnode.api import (
     UnavailableError,
     UsageError,
 )
+from ralnode.api.access import Access
 from ralnode.api.limits import COPIES_MAX, FORBIDDEN_IN_NAMES
 from ralnode.blocks.bandwidth import BandwidthLimit
 from ralnode.blocks.derived import DerivedCache
@@ -88,6 +91,10 @@ class Api:
     @property
     def tree(self) -> PoolTree:
         return self._node.tree
+
+    @cached_property
+    def access(self) -> Access:
+        return _Access(self._node.users, links_of(self._node))
 
     # --- what there is ----------------------------------------------------------------------------------------------
 
@@ -302,6 +309,17 @@ class Api:
 
     async def change_pool_settings(self, owner: str, changes: Mapping[str, str | None]) -> None:
         await self._node.namespace.change(partial(write_settings, owner=owner, changes=changes))
+
+
+class _Access:
+    """The `Access` of a node. It offers plugins those methods of the users and the links that change nothing."""
+
+    def __init__(self, users: Users, links: SharedLinks) -> None:
+        self.users = users.all
+        self.requires_sign_in = users.have_ever_existed
+        self.authenticate = users.authenticate
+        self.unlock_link = links.unlock
+        self.open_link = links.open
 
 
 class Peers:

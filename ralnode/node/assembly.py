@@ -17,6 +17,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from ralnode.access.keys import ProgramKeys
+from ralnode.access.users import Users
 from ralnode.api import Address, ConfigError, Context, EventLine, Hint, ListsHeld, NodeInfo, Transport
 from ralnode.api.quantities import format_size
 from ralnode.api.roles.storage import RecoveringStorage
@@ -55,7 +56,7 @@ from ralnode.core.supervision.background import BackgroundService
 from ralnode.core.supervision.services import OptionalServices
 from ralnode.core.supervision.supervisor import bounded, guarded_start, run_essential
 from ralnode.engine import events as ev
-from ralnode.engine.cluster.features import PATH_POLICY
+from ralnode.engine.cluster.features import PATH_POLICY, USERS
 from ralnode.engine.encoding.fields import INT_MAX
 from ralnode.engine.engine import Engine
 from ralnode.files.ingest.file_index import FileIndex
@@ -352,6 +353,7 @@ def open_files(node: Node, stack: AsyncExitStack) -> None:
     node.staging = StagingArea(node.writes, node.namespace.reader, node.namespace.check_write)
     browser = Browser(node.namespace, node.policies, engine, node.finder, node.status)
     node.tree = NodeTree(node.namespace, node.staging, node.writes, browser, node.policies, clock, small_blocks)
+    node.users = Users(engine, node.namespace, node.tree, node.admin.require_feature)
     for reader in (small_blocks, node.tree.small_files):
         if reader is not None:
             stack.callback(reader.close)
@@ -406,6 +408,8 @@ async def _start_engine(node: Node, names: NamespaceStore, repairs: Sequence[str
     node.core_loop.turn([ev.NodeChanged(least_copies=node.data.least_copies())])
     if PATH_POLICY not in node.engine.active_features and Policies(names.table).within(""):
         node.core_loop.turn([ev.FeatureActivated(PATH_POLICY)])  # the saved activation was lost with the block index
+    if USERS not in node.engine.active_features and node.users.all():
+        node.core_loop.turn([ev.FeatureActivated(USERS)])
     node.is_open = True
     node.engine.events.appendleft(EventLine(clock().unix_ms, "info", f"{node.settings.name} has started"))
     node.extensions.load(node)

@@ -15,6 +15,7 @@ from functools import partial
 from typing import Any
 
 from ralnode.access.keys import ProgramKeys
+from ralnode.access.users import Users
 from ralnode.api import (
     Address,
     BlockKey,
@@ -158,6 +159,7 @@ class Node:
     namespace: NamespaceAccess
     tree: NodeTree
     program_keys: ProgramKeys
+    users: Users
     ingest: Ingest
     staging: StagingArea
     names_guard: IntegrityGuard

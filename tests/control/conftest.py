@@ -21,6 +21,7 @@ from named_files import MakeMachine
 from tables import computed
 
 from ralnode.access.keys import ProgramKeys
+from ralnode.access.users import Users
 from ralnode.api import (
     Address,
     Block,
@@ -369,6 +370,7 @@ class ControlNode:
             guard=self.gc_guard, trash=NoTrash(), destinations=Destinations(self.namespace_db, 2, self.policies.prepare),
         )  # fmt: skip
         self.tree = NodeTree(self.namespace, AsyncMock(), self.writes, browser, self.policies, lambda: self.now)
+        self.users = Users(self.engine, self.namespace, self.tree, AsyncMock())
         self.ingest = Ingest(self.writes)
         self.config = Config(NodeOptions(name=name, group="lab", copies=2), UseOptions())
         self.data = SimpleNamespace(path=Path("/nowhere"))

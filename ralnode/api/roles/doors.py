@@ -9,6 +9,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple, Protocol, TypeAlias, runtime_checkable
 
+from ralnode.api.access import Grant, Right
+
 KeyScope: TypeAlias = Literal["read", "write"]
 
 
@@ -24,17 +26,22 @@ class ProgramKey:
     """The key's rights. `write` includes reading."""
     folder: str = ""
     """The folder to which the key is confined; empty for the whole pool."""
+    user: str = ""
+    """The name of the user who made the key and limits it, if any."""
+
+    @property
+    def grant(self) -> Grant:
+        """The key's folder and rights."""
+        folders, rights = (self.folder,), frozenset(() if self.user else (Right.DIAGNOSTICS,))
+        return Grant(folders, folders if self.scope == "write" else (), rights)
 
     def allows(self, path: str, *, writes: bool = False) -> bool:
         """Tell whether the key may read a path, or with `writes` change it. It cannot change its own folder itself."""
-        if writes and self.scope != "write":
-            return False
-        is_folder = path == self.folder and not writes
-        return not self.folder or is_folder or path.startswith(self.folder + "/")
+        return self.grant.may_write(path) if writes else self.grant.may_read(path)
 
     def sees(self, path: str) -> bool:
         """Tell whether listings show a path: the key may read it, or it is a folder above the key's folder."""
-        return self.allows(path) or not path or self.folder.startswith(path + "/")
+        return self.grant.sees(path)
 
 
 class SignIn(NamedTuple):

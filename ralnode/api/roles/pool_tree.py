@@ -77,8 +77,13 @@ class PoolTree(VersionedTree, Protocol):
         """List one page of the files at or below a path that cannot be read now, in the order of their paths."""
         ...
 
-    async def rename(self, old: str, new: str, *, replaces: bool = False, into_folder: bool = False) -> MovedAnswer:
-        """Move a path, and report lost copies. With `into_folder`, a folder at `new` receives it, as with mv(1)."""
+    async def rename(
+        self, old: str, new: str, *, replaces: bool = False, into_folder: bool = False, may_shorten_keep: bool = True
+    ) -> MovedAnswer:
+        """Move a path, and report lost copies. With `into_folder`, a folder at `new` receives it, as with mv(1).
+
+        Settings move along. Without `may_shorten_keep`, a `keep` stays behind if a longer one is set at the new path.
+        """
         ...
 
     async def remove(self, path: str, *, for_good: bool = False) -> RemovedAnswer:

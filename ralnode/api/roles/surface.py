@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol, runtime_checkable
 
+from ralnode.api.access import Access
 from ralnode.api.model import BlockKey, NodeInfo, Root, Source
 from ralnode.api.roles.doors import ProgramKey
 from ralnode.api.roles.pool_tree import PoolTree
@@ -64,6 +65,11 @@ class NodeApi(Protocol):
     @property
     def tree(self) -> PoolTree:
         """The pool's files and folders by path. It is available from a gateway's `start` on, not while it is built."""
+        ...
+
+    @property
+    def access(self) -> Access:
+        """The pool's users. Like `tree`, it is available from a gateway's `start` on."""
         ...
 
     def status(self) -> ClusterStatus: ...
@@ -137,7 +143,8 @@ class NodeApi(Protocol):
         ...
 
     async def open_link(self, secret: str, path: str = "") -> Reading:
-        """Open what a shared link opens, or `path` below it. Raises NotFoundError, also for a link that has ended.
+        """Open what a shared link opens, or `path` below it. Raises NotFoundError, also for a link that has ended
+        or has a password.
 
         Other errors name paths and machines of the pool: do not show them to the visitor."""
         ...

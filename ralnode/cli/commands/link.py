@@ -12,6 +12,8 @@ from ralnode.api import UsageError
 from ralnode.api.quantities import parse_duration
 from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.console import plain
+from ralnode.cli.option_checks import refuse_together
+from ralnode.cli.password_input import read_password
 from ralnode.cli.table import grid
 from ralnode.cli.text import clean
 from ralnode.control.protocol.links import LinksAnswer, NewLinkAnswer, RemovedLinkAnswer
@@ -26,6 +28,10 @@ def command(
     expires: Annotated[
         str | None, typer.Option(metavar="DURATION", help="With add: how long the link works.", show_default="7d")
     ] = None,
+    password: Annotated[bool, typer.Option("--password", help="With add: ask for a password for visitors.")] = False,
+    password_stdin: Annotated[
+        bool, typer.Option("--password-stdin", help="With add: read that password from standard input.")
+    ] = False,
 ) -> None:
     """Whoever has the link and can reach the status page may read that file or folder, and nothing else. The link is
     printed only once. It opens what is there now: files that are added, changed or moved later are not shared.
@@ -33,13 +39,19 @@ def command(
     \b
     Examples:
       ralnode link add photos/rome
-      ralnode link add taxes/2026.pdf --expires 2h
+      ralnode link add taxes/2026.pdf --expires 2h --password
       ralnode link list
       ralnode link remove 3fa85f6457b1    the ID from the list, or the link itself
     """
     match words or ["list"]:
         case ["add", path]:
-            ask_and_show(ctx, NewLinkAnswer, "link_add", {"path": path, **_expiry(expires)}, _format_added)
+            params: dict[str, object] = {"path": path, **_expiry(expires)}
+            refuse_together(ctx, "--password", "--password-stdin")
+            if password or password_stdin:
+                params["password"] = read_password("the link", from_stdin=password_stdin)
+            ask_and_show(ctx, NewLinkAnswer, "link_add", params, _format_added)
+        case ["list"] | ["remove", _] if password or password_stdin:
+            raise UsageError("a password goes only with add. Nothing was changed")
         case ["list"] | ["remove", _] if expires is not None:
             raise UsageError("--expires goes only with add. Nothing was changed")
         case ["list"]:
@@ -72,6 +84,7 @@ def _format_list(answer: LinksAnswer) -> RenderableType:
     table = grid("ID", "EXPIRES", "OPENS")
     for link in answer.links:
         opens = link.path if link.is_there else f"nothing: {link.path} was changed, moved or deleted"
+        opens += f" (shared by {link.user})" * bool(link.user) + " (with a password)" * link.has_password
         table.add_row(plain(link.id), plain(_format_time(link.expires_unix_ms)), plain(opens))
     return table
 

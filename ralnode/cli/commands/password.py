@@ -4,20 +4,18 @@ command `page`.
 
 from __future__ import annotations
 
-import getpass
 import sys
 from typing import Annotated, Final
 
 import typer
 from rich.text import Text
 
-from ralnode.api import UsageError
 from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.context import node_client
+from ralnode.cli.password_input import read_password
 from ralnode.cli.text import clean
 from ralnode.control.protocol.answers import PageAnswer
 
-_CHARS_MAX: Final = 4096
 _OLDER_VERSIONS: Final = "0.1."
 """The version prefix of nodes that know only their own password, not the pool's."""
 
@@ -42,27 +40,11 @@ def command(
         params = {"action": "remove_password", "role": role}
     else:
         client.command("page", {"action": "show"})  # refuses early when the node has no page with sign-in
-        params = {"action": "password", "role": role, "password": _read()}
+        password = read_password("the status page", from_stdin=not sys.stdin.isatty())
+        params = {"action": "password", "role": role, "password": password}
     nodes = client.command("status")["nodes"]
     older = [node["name"] for node in nodes if node["version"].startswith(_OLDER_VERSIONS)]
     ask_and_show(ctx, PageAnswer, "page", params, lambda found: _format(found, role, older, removed=remove))
-
-
-def _read() -> str:
-    """Prompt twice for the password, or read one line if standard input is no terminal. Raise UsageError for bad
-    input.
-    """
-    if not sys.stdin.isatty():
-        line = sys.stdin.readline(_CHARS_MAX).rstrip("\r\n")
-        if not line:
-            raise UsageError(
-                "the first line of standard input is empty; it should be the password. Nothing was changed"
-            )
-        return line
-    found = getpass.getpass("New password for the status page: ", sys.stderr)
-    if getpass.getpass("Repeat password: ", sys.stderr) != found:
-        raise UsageError("the passwords do not match. Nothing was changed")
-    return found
 
 
 def _format(answer: PageAnswer, role: str, older: list[str], *, removed: bool) -> Text:

@@ -9,14 +9,15 @@ from urllib.parse import urlsplit
 
 from ralnode.access.shared_links import SharedLinks
 from ralnode.api import RefusedError
+from ralnode.api.access import Right
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.mutations import page_of
-from ralnode.control.protocol import parameters
 from ralnode.control.protocol.links import (
     AddLinkParams,
     LinkLine,
     LinksAnswer,
+    ListLinksParams,
     NewLinkAnswer,
     RemovedLinkAnswer,
     RemoveLinkParams,
@@ -34,7 +35,7 @@ _LOOPBACK: Final = (
 
 def links_of(node: ControlAccess) -> SharedLinks:
     """Return the object through which this node reads and changes the pool's links."""
-    return SharedLinks(node.identity, node.namespace_db, node.namespace, clock)
+    return SharedLinks(node.identity, node.namespace, clock, node.admin.require_feature)
 
 
 @command("link_add", from_page=True)
@@ -46,7 +47,8 @@ async def add(node: ControlAccess, params: AddLinkParams) -> NewLinkAnswer:
             "this node has no status page to serve a link. Nothing was changed. "
             "Run this on another machine, or see [use] ui in the configuration"
         )
-    link, secret = await links_of(node).add(params.path, params.expires_seconds)
+    owner_id = node.users.named(params.user).id if params.user else ""
+    link, secret = await links_of(node).add(params.path, params.expires_seconds, owner_id, params.password)
     node.log_event("info", f"the link {link.id} shares {link.path}")
     host = urlsplit(page_url).hostname or ""
     warning = _LOOPBACK.format(host=host) if is_loopback(host) else ""
@@ -54,17 +56,33 @@ async def add(node: ControlAccess, params: AddLinkParams) -> NewLinkAnswer:
 
 
 @command("link_list", from_page=True)
-async def list_links(node: ControlAccess, _params: parameters.Nothing) -> LinksAnswer:
+async def list_links(node: ControlAccess, params: ListLinksParams) -> LinksAnswer:
+    owner_id, names = _required_owner_id(node, params.user), {user.id: user.name for user in node.users.all().values()}
     return LinksAnswer(
         tuple(
-            LinkLine(link.id, link.path, link.created_unix_ms, link.expires_unix_ms, is_there)
+            LinkLine(
+                link.id,
+                link.path,
+                link.created_unix_ms,
+                link.expires_unix_ms,
+                is_there,
+                names.get(link.owner_id, ""),
+                bool(link.password_digest),
+            )
             for link, is_there in await links_of(node).all()
+            if owner_id in ("", link.owner_id)
         )
     )
 
 
 @command("link_remove", from_page=True)
 async def remove(node: ControlAccess, params: RemoveLinkParams) -> RemovedLinkAnswer:
-    link = await links_of(node).remove(params.link)
+    link = await links_of(node).remove(params.link, _required_owner_id(node, params.user))
     node.log_event("info", f"the link {link.id} to {link.path} was revoked")
     return RemovedLinkAnswer(link.id, link.path)
+
+
+def _required_owner_id(node: ControlAccess, user_name: str) -> str:
+    """Return the id of the user who asks, if they may manage only their own links, and otherwise ""."""
+    user = node.users.named(user_name) if user_name else None
+    return user.id if user and not user.grant.has(Right.ADMIN) else ""

@@ -5,10 +5,12 @@ only there.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 from ralnode.access.keys import SCOPES
 from ralnode.api import Door, ManagedUi, NotFoundError, ProgramKey, UsageError
+from ralnode.api.access import Right, User
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.mutations import NO_PAGE, page_of
@@ -16,9 +18,12 @@ from ralnode.control.protocol import parameters
 from ralnode.control.protocol.answers import SignInLines, TokenLine, TokensAnswer
 
 
-# A key can give access to the pool's secret, so only the machine's owners and the admins of its page may ask.
+# A key can give access to the pool's secret, so only the machine's owners and its page may ask.
 @command("token", from_peer=False, from_page=True)
 async def token(node: ControlAccess, params: parameters.TokenParams) -> TokensAnswer:
+    user = node.users.named(params.user) if params.user else None
+    if user and not user.grant.has(Right.ADMIN):
+        return await _manage_own_keys(node, user, params)
     page = page_of(node)
     if params.action == "remove":
         await _remove(node, page, params.name)
@@ -27,6 +32,24 @@ async def token(node: ControlAccess, params: parameters.TokenParams) -> TokensAn
     if all(each.name != params.name for each in (await _answer(node, page)).tokens):
         return await _add(node, page, params)
     raise UsageError(f"there is a key {params.name!r} already. Nothing was changed. To replace it, remove it first")
+
+
+async def _manage_own_keys(node: ControlAccess, user: User, params: parameters.TokenParams) -> TokensAnswer:
+    """Handle the request of a user who is not an admin, and so sees and removes only their own gateway keys.
+
+    Such keys are called `USER.KEY`, so that a taken name reveals nothing about other users.
+    """
+    name = f"{user.name}.{params.name.removeprefix(f'{user.name}.')}"
+    if params.action == "add":
+        answer = await _add(node, None, replace(params, name=name))
+    else:
+        if params.action == "remove":
+            key = node.program_keys.all().get(params.name)
+            if key is None or key.user != user.name:
+                raise NotFoundError(f"you have no key {params.name[:80]!r}")
+            await node.program_keys.remove(key.name)
+        answer = await _answer(node, None)
+    return replace(answer, tokens=tuple(each for each in answer.tokens if each.user == user.name))
 
 
 async def _add(node: ControlAccess, page: ManagedUi | None, params: parameters.TokenParams) -> TokensAnswer:
@@ -40,7 +63,10 @@ async def _add(node: ControlAccess, page: ManagedUi | None, params: parameters.T
         raise UsageError("read and write cannot be combined with other scopes. Nothing was changed")
     if params.days != parameters.TokenParams().days:  # the command line sends the default with every key
         raise UsageError("a key with the scope read or write cannot expire; leave the days out. Nothing was changed")
-    key = await node.program_keys.add(params.name, "write" if "write" in params.scopes else "read", params.folder)
+    owner = node.users.named(params.user) if params.user else None
+    key = await node.program_keys.add(
+        params.name, "write" if "write" in params.scopes else "read", params.folder, owner
+    )
     return await _answer(node, page, key=key)
 
 
@@ -70,7 +96,10 @@ async def _answer(
     tokens = [
         TokenLine(each["name"], tuple(each["scopes"]), each["expires_unix_ms"]) for each in table.get("tokens", ())
     ]
-    tokens += [TokenLine(each.name, (each.scope,), folder=each.folder) for each in node.program_keys.all().values()]
+    tokens += [
+        TokenLine(each.name, (each.scope,), folder=each.folder, user=each.user)
+        for each in node.program_keys.all().values()
+    ]
     doors = [each.service for each in node.gateways if isinstance(each.service, Door)] if key else []
     return TokensAnswer(
         page_url=getattr(page, "url", ""),

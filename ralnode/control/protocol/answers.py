@@ -246,6 +246,8 @@ class TokenLine:
     """The time of expiry, or 0 if the key is valid until it is removed."""
     folder: str = ""
     """The folder to which the key is restricted, if any."""
+    user: str = ""
+    """The user who made the key for a gateway, if any."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,19 +2,30 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True, slots=True)
 class AddLinkParams:
     path: str
     expires_seconds: float = 7 * 86_400
+    password: str | None = field(default=None, repr=False)
+    user: str = ""
+    """The user who makes the link, if any. The link ends when this user loses the right to read its path."""
+
+
+@dataclass(frozen=True, slots=True)
+class ListLinksParams:
+    user: str = ""
+    """The user who asks, if any. Only an admin sees the links of others."""
 
 
 @dataclass(frozen=True, slots=True)
 class RemoveLinkParams:
     link: str
     """The link's id or URL."""
+    user: str = ""
+    """The user who asks, if any. Only an admin may revoke the links of others."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +38,9 @@ class LinkLine:
     """Whether the link still opens something. It stops once its file has changed, or its file or folder was moved or
     deleted.
     """
+    user: str = ""
+    """The user who made the link, if any."""
+    has_password: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -251,6 +251,8 @@ class TokenParams:
     """The lifetime of a key for the status page. Keys for gateways do not expire."""
     folder: str = ""
     """The folder to which a key for gateways is restricted."""
+    user: str = ""
+    """The user who asks, if any. A new key ends with that user's rights, and only an admin manages others' keys."""
 
     def __post_init__(self) -> None:
         if self.action not in ("list", "add", "remove"):

@@ -15,6 +15,7 @@ import numpy as np
 import numpy.typing as npt
 
 from ralnode.api import Entry, NodeId, Root, Source
+from ralnode.api.access import User
 from ralnode.api.limits import RESERVED_PREFIX
 from ralnode.engine.blockmap.block_rows import Indexes, Options, options_of
 from ralnode.engine.blockmap.key_sets import Flags
@@ -52,6 +53,7 @@ class ContentSet:
         self.entries: dict[str, Entry] = {}
         self.keys: Mapping[str, GivenKey] = {}
         """The access keys for programs, by name."""
+        self.users: Mapping[str, User] = {}
         self.version_vector: Mapping[bytes, int] = {}
         """The namespace's version vector."""
         self.vector_digest = b""
@@ -153,6 +155,8 @@ class ContentSet:
                 self.entries[name] = entry
         if changed.keys is not None:
             self.keys = changed.keys
+        if changed.users is not None:
+            self.users = changed.users
         self.version_vector, self.vector_digest = changed.version_vector, changed.vector_digest
         self.latest_ms = changed.latest_ms
         self.expired_ms, self.differing_count = changed.expired_ms, changed.differing_count

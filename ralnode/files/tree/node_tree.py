@@ -331,7 +331,9 @@ class NodeTree:
         async with self._writes.syncing(new):
             return await self._namespace.change(work)
 
-    async def rename(self, old: str, new: str, *, replaces: bool = False, into_folder: bool = False) -> MovedAnswer:
+    async def rename(
+        self, old: str, new: str, *, replaces: bool = False, into_folder: bool = False, may_shorten_keep: bool = True
+    ) -> MovedAnswer:
         old = await self._namespace.reader.resolve(old)
         if not old:
             raise UsageError("the pool itself cannot be moved; say which file or folder. Nothing was changed")
@@ -354,7 +356,7 @@ class NodeTree:
             tails = {"", *(path[len(top) :] for top in (old, new) for path in batch.policies.within(top))}
             before = _copies_at(batch, old, tails)
             counts = totals.counts_by_nearest(batch.table, (old + tail for tail in tails), "r.root != x''")
-            batch.move(old, new)
+            batch.move(old, new, may_shorten=may_shorten_keep)
             after = _copies_at(batch, new, tails)
             fewer = [(counts[old + tail], before[tail], after[tail]) for tail in tails if after[tail] < before[tail]]
             return MovedAnswer(old, new, _fewer_copies(new, [each for each in fewer if each[0]]))

@@ -18,14 +18,18 @@ from dataclasses import asdict, dataclass, field, replace
 from typing import Final
 
 from ralnode.api import Facts, NotFoundError, RefusedError
+from ralnode.api.access import FULL_CONTROL, Grant
 from ralnode.namespace.model.encodings import LINKS
 from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, encode_facts, folders_above, joined, split
 from ralnode.namespace.model.table import COLUMNS, SUBTREE
+from ralnode.namespace.model.users import owner_allows, users_in
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 
 LINKS_MAX: Final = 1000
 """The most links that a pool may have. They are always listed together."""
+USER_LINKS_MAX: Final = 100
+"""The most links of a user who is not an admin, so that one user cannot take them all."""
 ID_CHARS: Final = 12
 _SHOWN_BELOW: Final = f"FROM rows r WHERE r.shown IS NOT NULL AND {SUBTREE}"
 
@@ -45,6 +49,15 @@ class SharedLink:
     """The `LinkTarget.content` of the path when the link was made."""
     latest_ms: Mapping[str, int] = field(default_factory=dict)
     """The birth time of each node's newest row that the link opens."""
+    owner_id: str = ""
+    """The id of the user who made the link, if any."""
+    password_digest: str = ""
+    """The hash of the link's password together with its secret, or "" if the link has no password."""
+
+    @property
+    def grant(self) -> Grant:
+        """The most that the link allows. `find_through` narrows it to the files that were there at first."""
+        return Grant(read=(self.path,))
 
     @property
     def id(self) -> str:
@@ -86,8 +99,9 @@ def _link_of(row: Row) -> SharedLink | None:
     with suppress(KeyError, ValueError):
         latest_ms = {node: int(born) for node, born in (each.split(":") for each in meta["latest_ms"].split())}
         link = SharedLink(
-            meta["digest"], meta["pool"], meta["path"], int(meta["created_unix_ms"]), int(meta["expires_unix_ms"]),
-            meta["content"], latest_ms,
+            meta.get("restricted_digest") or meta["digest"], meta["pool"], meta["path"], int(meta["created_unix_ms"]),
+            int(meta["expires_unix_ms"]), meta["content"], latest_ms, meta.get("owner_id", ""),
+            meta.get("password_digest", ""),
         )  # fmt: skip
         if int(meta["born"]) == row.born and link.id == split(row.path)[1]:
             return link
@@ -99,10 +113,13 @@ def add_link(batch: WriteBatch, requested: SharedLink) -> SharedLink:
     RefusedError.
     """
     txn = ReadTransaction(batch.table)
-    found = _find(txn, requested.path)
-    if found is None:
+    found, users = _find(txn, requested.path), users_in(batch.table)
+    if found is None or not owner_allows(users, requested.owner_id, requested.grant):
         raise NotFoundError(f"there is no file or folder {requested.path[:200]!r} any more. Nothing was changed")
     live = {each.id for each in links_in(txn) if is_live(each, requested.pool, requested.created_unix_ms)}
+    owned_count = sum(each.id in live and each.owner_id == requested.owner_id for each in links_in(txn))
+    if owned_count >= USER_LINKS_MAX and not owner_allows(users, requested.owner_id, FULL_CONTROL):
+        raise RefusedError(f"you have {USER_LINKS_MAX} links already; remove one first. Nothing was changed")
     if len(live) >= LINKS_MAX:
         raise RefusedError(f"there are {LINKS_MAX:,} links already; remove one first. Nothing was changed")
     link = replace(requested, content=found.content, latest_ms=_latest_births(txn, found.entry))
@@ -137,6 +154,10 @@ def _facts_of(link: SharedLink, born: int) -> bytes:
     """Encode a link as facts. Raises RefusedError if it lists too many nodes to fit."""
     latest = " ".join(f"{node}:{born_ms}" for node, born_ms in link.latest_ms.items())
     meta = {name: str(value) for name, value in asdict(link).items()} | {"latest_ms": latest, "born": str(born)}
+    if link.owner_id or link.password_digest:
+        meta["restricted_digest"] = meta.pop("digest")  # a release that would ignore the restriction sees no link
+    else:
+        del meta["owner_id"], meta["password_digest"]
     try:
         return encode_facts(Facts(meta=meta))
     except ValueError:
@@ -145,13 +166,24 @@ def _facts_of(link: SharedLink, born: int) -> bytes:
         ) from None
 
 
-def remove_link(batch: WriteBatch, link_id: str) -> SharedLink:
-    """Revoke a link and return it. Raises NotFoundError if no link has this id."""
+def remove_link(batch: WriteBatch, link_id: str, owner_id: str = "") -> SharedLink:
+    """Revoke a link and return it. Raises NotFoundError if no link has this id and, if one is given, this owner."""
     link = link_with_id(ReadTransaction(batch.table), link_id)
-    if link is None:
+    if link is None or owner_id not in ("", link.owner_id):
         raise NotFoundError("there is no such link; see: ralnode link list")
     batch.delete(joined(LINKS, link_id))
     return link
+
+
+def delete_disallowed_links(batch: WriteBatch) -> int:
+    """Delete the links whose owner is gone or has lost the right, and return their number."""
+    users = users_in(batch.table)
+    ids = [
+        each.id for each in links_in(ReadTransaction(batch.table)) if not owner_allows(users, each.owner_id, each.grant)
+    ]
+    for link_id in ids:
+        batch.delete(joined(LINKS, link_id))
+    return len(ids)
 
 
 def is_live(link: SharedLink, pool: str, now_ms: int) -> bool:

@@ -320,7 +320,7 @@ class NamespaceDb:
                 self.is_damaged.clear()
             entries = {**dict.fromkeys(known.entries), **found.entries}
             entries = {name: entry for name, entry in entries.items() if entry != known.entries.get(name)}
-            return replace(found, entries=entries, keys=found.keys or {})
+            return replace(found, entries=entries, keys=found.keys or {}, users=found.users or {})
 
         await self._run_and_emit(run)
 

@@ -31,7 +31,7 @@ from ralnode.namespace.integrity.checksums import ENTRIES, META, WRITERS, Damage
 from ralnode.namespace.integrity.repair_state import DotSet, missing_runs
 from ralnode.namespace.integrity.verification import check_small_table, count_rows, remaining_numbers
 from ralnode.namespace.model.conflicts import note_paths, resolve_noted
-from ralnode.namespace.model.encodings import ADDED, BLANK, HIDDEN, KEYS, LINKS, POLICIES
+from ralnode.namespace.model.encodings import ADDED, BLANK, HIDDEN, KEYS, LINKS, POLICIES, USERS
 from ralnode.namespace.model.policy import path_in
 from ralnode.namespace.model.quota import NamespaceQuota
 from ralnode.namespace.model.rows import (
@@ -570,7 +570,7 @@ class _FullStateMerge(_Merge):
         """Resolve a dot that identifies different versions on the two sides.
 
         If this table has gaps from a salvage, its row gives way. Otherwise neither is known to be right, so both are
-        written again under new dots, unless they are keys or links.
+        written again under new dots, unless they are keys, links or users.
         """
         rows = self._batch.rows
         self._note(mine)
@@ -581,7 +581,7 @@ class _FullStateMerge(_Merge):
             return
         self.differing_count += 1
         for row in (mine, theirs):
-            if not row.path.startswith((KEYS, LINKS)):
+            if not row.path.startswith((KEYS, LINKS, USERS)):
                 self._note(row)
                 rows.insert_copies([(rows.next_key(), row)])
 

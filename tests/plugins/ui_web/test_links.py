@@ -155,7 +155,7 @@ async def test_wrong_expired_and_revoked_links_look_alike(attic: Node, monkeypat
 
 async def test_a_new_secret_of_the_pool_ends_all_links(attic: Node) -> None:
     secret = (await share(attic, "trips")).rpartition("/")[2]
-    rotated = SharedLinks(attic.identity.with_secret(bytes(32)), attic.namespace_db, attic.namespace, clock)
+    rotated = SharedLinks(attic.identity.with_secret(bytes(32)), attic.namespace, clock, attic.admin.require_feature)
     assert (await attic.api.open_link(secret)).name == "trips" and not await rotated.all()
     with pytest.raises(NotFoundError):
         await rotated.open(secret, "")

@@ -1,0 +1,243 @@
+"""Adds, changes, removes and authenticates the pool's users. namespace/model/users.py stores them.
+
+A key or link that a user has made is valid only while the user's grant covers it, which every machine checks on each
+use. A change of rights also deletes such keys and links, so that they stay ended if the right is given back.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+import secrets
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Final, NamedTuple
+
+from ralnode.access import passwords
+from ralnode.api import NotFoundError, Tree, UsageError
+from ralnode.api.access import Grant, Right, User
+from ralnode.api.paths import check_path
+from ralnode.control.protocol.times import parse_time
+from ralnode.dag import cid
+from ralnode.engine.cluster import features
+from ralnode.engine.pool_view import PoolView
+from ralnode.files.tree.access import NamespaceAccess, check_not_hidden
+from ralnode.namespace.model import users as rows
+from ralnode.namespace.model.access_keys import delete_disallowed_keys
+from ralnode.namespace.model.rows import folders_above
+from ralnode.namespace.model.shared_links import delete_disallowed_links
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.write.batch import WriteBatch
+
+FOLDERS_MAX: Final = 32
+"""The most folders that one user may have. Every request is compared with each of them."""
+_NAME: Final = re.compile(r"[a-z0-9][a-z0-9_-]{0,31}")
+"""The form of a name. It has no dot, because a user's keys are called `USER.KEY`."""
+_ROLE_NAMES: Final = ("admin", "viewer")
+"""The names with which people sign in when they use one of the page's two shared passwords."""
+
+
+@dataclass(frozen=True, slots=True)
+class RightsChange:
+    """The rights to give to a user and to take away. Folders are as they were typed, and "/" is the whole pool."""
+
+    read: tuple[str, ...] = ()
+    write: tuple[str, ...] = ()
+    revoke: tuple[str, ...] = ()
+    is_admin: bool | None = None
+
+
+class Ended(NamedTuple):
+    """The number of keys and links that ended with a change of rights."""
+
+    key_count: int
+    link_count: int
+
+
+class Users:
+    """The pool's users. A change is in force on this node when its call returns, and on each other node as soon as the
+    rows arrive there.
+    """
+
+    def __init__(
+        self,
+        engine: PoolView,
+        namespace: NamespaceAccess,
+        tree: Tree,
+        require_feature: Callable[[str, str], Awaitable[None]],
+    ) -> None:
+        self._engine = engine
+        self._namespace = namespace
+        self._tree = tree
+        self._require_feature = require_feature
+        self._hashing = asyncio.Lock()
+        """Held during each password hash, because every one takes 16 MiB and a core."""
+
+    def all(self) -> Mapping[str, User]:
+        """Return the users by name."""
+        return self._engine.content_set.users
+
+    def named(self, name: str) -> User:
+        """Return the user with this name. Raise NotFoundError if there is none."""
+        return rows.require_user(self.all(), name)
+
+    def have_ever_existed(self) -> bool:
+        """Tell whether the pool has or had a user. The answer holds even while this node's namespace is incomplete."""
+        return features.USERS in self._engine.active_features or bool(self.all())
+
+    async def authenticate(self, name: str, password: str) -> User | None:
+        """Return the user with this name and password, or None. An unknown name takes as long as a known one."""
+        name = name.strip().lower()
+        async with self._hashing:
+            user = self.all().get(name)
+            try:
+                record = json.loads(user.password_hash) if user else passwords.DUMMY_RECORD
+                is_right = await asyncio.to_thread(passwords.is_password, password, record)
+            except (ValueError, RecursionError):  # the stored hash is missing or malformed
+                return None
+        return user if is_right and user == self.all().get(name) else None
+
+    async def add(self, name: str, password: str, change: RightsChange) -> User:
+        """Create a user, and any missing folder that the user may write to.
+
+        Raise UsageError for a bad name, password or folder, and RefusedError if the name is taken or a machine's
+        release has no users.
+        """
+        name = _checked_name(name)
+        rows.check_new_name(self.all(), name)
+        change = await self._resolved(change)
+        grant = _changed_grant(name, Grant(), change)
+        if not grant.folders:
+            raise UsageError("a user needs a folder to read or write, or must be an admin. Nothing was changed")
+        user = User(secrets.token_hex(8), name, grant, await self._hash(password))
+        await self._require_feature(features.USERS, "adding a user")
+        await self._make_folders(change.write)
+
+        def work(batch: WriteBatch) -> None:
+            rows.check_new_name(rows.users_in(batch.table), name)
+            rows.write_user(batch, user)
+
+        await self._namespace.change(work)
+        return user
+
+    async def change(self, name: str, password: str | None, change: RightsChange) -> tuple[User, Ended]:
+        """Change a user's rights, and the password unless it is None. Raise NotFoundError and UsageError."""
+        change = await self._resolved(change)
+        _changed_grant(name, self.named(name).grant, change)  # refuse a bad change before any folder is made
+        password_hash = None if password is None else await self._hash(password)
+        await self._make_folders(change.write)
+
+        def work(batch: WriteBatch) -> tuple[User, Ended]:
+            # A machine that was cut off may have made keys with a right that was already revoked. They must not revive.
+            _delete_disallowed(batch)
+            old = rows.require_user(rows.users_in(batch.table), name)
+            grant = _changed_grant(name, old.grant, change)
+            user = replace(old, grant=grant, password_hash=password_hash or old.password_hash)
+            rows.write_user(batch, user)
+            return user, _delete_disallowed(batch)
+
+        return await self._namespace.remove(work)  # `remove` works on a full disk too
+
+    async def remove(self, name: str) -> tuple[User, Ended]:
+        """Remove a user with their keys and links, but none of their files. Raise NotFoundError for an unknown name."""
+
+        def work(batch: WriteBatch) -> tuple[User, Ended]:
+            user = rows.require_user(rows.users_in(batch.table), name)
+            rows.delete_user(batch, user)
+            return user, _delete_disallowed(batch)
+
+        return await self._namespace.remove(work)
+
+    async def _hash(self, password: str) -> str:
+        passwords.check_length(password)
+        async with self._hashing:
+            return json.dumps(await asyncio.to_thread(passwords.password_hash, password))
+
+    async def _resolved(self, change: RightsChange) -> RightsChange:
+        """Return a change with its folders in their stored spelling. Raise UsageError if one cannot be granted."""
+        read = [await self._resolve_folder(each) for each in change.read]
+        write = [await self._resolve_folder(each) for each in change.write]
+        revoke = [await self._resolve_folder(each) for each in change.revoke]
+        if twice := set(read) & set(write) | set(revoke) & {*read, *write}:
+            raise UsageError(f"{min(twice) or '/'} is given two different rights. Nothing was changed")
+        for folder in filter(None, (*read, *write)):
+            _check_unambiguous(folder)
+            for path in (*folders_above(folder), folder):
+                entry = await self._namespace.read(partial(ReadTransaction.stat, path=path))
+                if entry is not None and not entry.is_folder:
+                    raise UsageError(f"{path} is a file, and rights are given on folders. Nothing was changed")
+        for folder in read:
+            is_to_be_made = any(folder in folders_above(each) for each in write)
+            if not (is_to_be_made or await self._tree.is_folder(folder)):
+                raise UsageError(f"there is no folder {folder!r} to read. Nothing was changed. Create it first")
+        return RightsChange(tuple(read), tuple(write), tuple(revoke), change.is_admin)
+
+    async def _resolve_folder(self, typed: str) -> str:
+        if typed == "/":
+            return ""
+        folder = await self._namespace.reader.resolve(typed.strip("/"))
+        try:
+            check_path(folder)
+        except ValueError as error:
+            raise UsageError(f"{typed[:200]!r} cannot be a folder: {error}. Nothing was changed") from None
+        check_not_hidden(folder)
+        return folder
+
+    async def _make_folders(self, folders: tuple[str, ...]) -> None:
+        for folder in folders:
+            if not await self._tree.is_folder(folder):
+                await self._tree.make_folder(folder)
+
+
+def _checked_name(typed: str) -> str:
+    name = typed.lower()
+    if not _NAME.fullmatch(name):
+        raise UsageError(
+            f"{typed[:80]!r} cannot be a user's name: it needs 1 to 32 letters from a to z, digits, hyphens or "
+            "underscores, with a letter or digit first. Nothing was changed"
+        )
+    if name in _ROLE_NAMES:
+        raise UsageError(f"{name} is the name of a shared password of the page; choose another. Nothing was changed")
+    return name
+
+
+def _check_unambiguous(folder: str) -> None:
+    """Raise UsageError if a path in this folder could also be read as `PATH@TIME` or as an IPFS address. Either could
+    lead out of the folder.
+    """
+    after_at_sign = folder.rpartition("@")[2] if "@" in folder else ""
+    is_ambiguous = after_at_sign[:1].isdigit() or cid.from_address(folder + "/") != folder
+    with suppress(NotFoundError):
+        parse_time(after_at_sign, 0)
+        is_ambiguous |= bool(after_at_sign)
+    if is_ambiguous:
+        raise UsageError(f"{folder!r} looks like PATH@TIME or an IPFS address. Nothing was changed. Rename it first")
+
+
+def _changed_grant(name: str, old: Grant, change: RightsChange) -> Grant:
+    """Return a user's grant after a change. Raise UsageError if a part of the change would have no effect."""
+    was_admin = old.has(Right.ADMIN)
+    is_admin = was_admin if change.is_admin is None else change.is_admin
+    revoked = {old.respell(each) for each in change.revoke}
+    mentioned = {*change.read, *change.write, *revoked}
+    if is_admin and mentioned:
+        raise UsageError("an admin may read and write everything, so has no folders. Nothing was changed")
+    old = Grant() if was_admin else old
+    read, write = (*set(old.read) - mentioned, *change.read), (*set(old.write) - mentioned, *change.write)
+    new = rows.user_grant(read, write, is_admin=is_admin)
+    if unknown := revoked - {*old.read, *old.write}:
+        raise UsageError(f"{min(unknown) or '/'} is not one of the folders of {name}. Nothing was changed")
+    if writable := [each for each in change.read if new.may_write_in(each)]:
+        raise UsageError(
+            f"{writable[0]} cannot be read-only, because {name} may write to a folder above it. Nothing was changed"
+        )
+    if len(new.read) + len(new.write) > FOLDERS_MAX:
+        raise UsageError(f"a user can have at most {FOLDERS_MAX} folders. Nothing was changed")
+    return new
+
+
+def _delete_disallowed(batch: WriteBatch) -> Ended:
+    return Ended(delete_disallowed_keys(batch), delete_disallowed_links(batch))

@@ -1,0 +1,57 @@
+"""The parameters and answers of the commands for users. In all of them, the folder "/" is the whole pool."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+
+@dataclass(frozen=True, slots=True)
+class AddUserParams:
+    name: str
+    password: str = field(repr=False)
+    read: tuple[str, ...] = ()
+    write: tuple[str, ...] = ()
+    admin: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class SetUserParams:
+    """A change to a user. Whatever it does not mention stays as it is."""
+
+    name: str
+    password: str | None = field(default=None, repr=False)
+    read: tuple[str, ...] = ()
+    write: tuple[str, ...] = ()
+    revoke: tuple[str, ...] = ()
+    admin: bool | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class RemoveUserParams:
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
+class UserLine:
+    name: str
+    is_admin: bool
+    read: tuple[str, ...]
+    write: tuple[str, ...]
+    missing: tuple[str, ...] = ()
+    """The user's folders that do not exist, because they were moved or deleted."""
+
+
+@dataclass(frozen=True, slots=True)
+class UsersAnswer:
+    users: tuple[UserLine, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class UserAnswer:
+    """The user who was added, changed or removed."""
+
+    user: UserLine
+    ended_key_count: int = 0
+    ended_link_count: int = 0
+    notes: tuple[str, ...] = ()
+    """Sentences on the consequences of the change."""

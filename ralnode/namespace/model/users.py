@@ -1,0 +1,102 @@
+"""Stores the pool's users as hidden rows. `NamespaceStore` passes them to the engine whenever they change.
+
+A user has one row for the account, one for the password, and one for each right. In the namespace, a write outlives a
+concurrent deletion. With a single row, a user who changed their password on a machine that was cut off would therefore
+undo their own removal. The rows of accounts and rights are never rewritten, so their removal is final.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections import defaultdict
+from collections.abc import Mapping
+from typing import Final
+
+from ralnode.api import Facts, NotFoundError, RefusedError
+from ralnode.api.access import FULL_CONTROL, Grant, Right, User
+from ralnode.namespace.model.encodings import USERS
+from ralnode.namespace.model.rows import Content, Kind, decode_facts, encode_facts, joined
+from ralnode.namespace.model.table import Table
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.write.batch import WriteBatch
+
+USERS_MAX: Final = 64
+"""The most users that a pool may have. They are always read together."""
+
+_Fields = Mapping[str, str]
+
+
+def user_grant(read: tuple[str, ...], write: tuple[str, ...], *, is_admin: bool) -> Grant:
+    """Return the grant of a user with these folders, or that of an admin."""
+    if is_admin:
+        return FULL_CONTROL
+    return Grant(tuple(sorted(set(read) - set(write))), tuple(sorted(set(write))), frozenset({Right.SHARE}))
+
+
+def users_in(table: Table) -> dict[str, User]:
+    """Return the users by name. Rows that lack a field or belong to no account are skipped."""
+    rows = _rows(table)
+    folders: defaultdict[tuple[str, str], tuple[str, ...]] = defaultdict(tuple)
+    for fields in rows.values():
+        if fields.keys() >= {"user", "right", "folder"}:
+            folders[fields["user"], fields["right"]] += (fields["folder"],)
+    users = {}
+    for name, fields in sorted(rows.items()):
+        if user_id := fields.get("account"):
+            read, write, admin = (folders[user_id, right] for right in ("read", "write", "admin"))
+            password_hash = rows.get(f"{user_id}.password", {}).get("hash", "")
+            users[name] = User(user_id, name, user_grant(read, write, is_admin=bool(admin)), password_hash)
+    return users
+
+
+def require_user(users: Mapping[str, User], name: str) -> User:
+    """Return the user with this name, in any case. Raises NotFoundError if there is none."""
+    if name.lower() not in users:
+        raise NotFoundError(f"there is no user {name[:80]!r}; see: ralnode user list")
+    return users[name.lower()]
+
+
+def owner_allows(users: Mapping[str, User], owner_id: str, grant: Grant) -> bool:
+    """Tell whether a key or link with this grant is valid: it has no owner, or its owner still has these rights."""
+    return not owner_id or any(user.id == owner_id and user.grant.covers(grant) for user in users.values())
+
+
+def check_new_name(users: Mapping[str, User], name: str) -> None:
+    """Raise RefusedError if the name is taken, or the pool has `USERS_MAX` users."""
+    if name in users:
+        raise RefusedError(f"there is a user {name!r} already. Nothing was changed. See: ralnode user set --help")
+    if len(users) >= USERS_MAX:
+        raise RefusedError(f"there are {USERS_MAX} users already; remove one first. Nothing was changed")
+
+
+def write_user(batch: WriteBatch, user: User) -> None:
+    """Store a new or changed user. Only the rows that differ are written."""
+    wanted: dict[str, _Fields] = {
+        user.name: {"account": user.id},
+        f"{user.id}.password": {"user": user.id, "hash": user.password_hash},
+    }
+    rights = {"admin": ("",)} if user.grant.has(Right.ADMIN) else {"read": user.grant.read, "write": user.grant.write}
+    for right, folders in rights.items():
+        for folder in folders:
+            name = f"{user.id}.{right}.{hashlib.sha256(folder.encode()).hexdigest()[:16]}"
+            wanted[name] = {"user": user.id, "right": right, "folder": folder}
+    _replace_rows(batch, user, wanted)
+
+
+def delete_user(batch: WriteBatch, user: User) -> None:
+    """Delete a user's account, password and rights."""
+    _replace_rows(batch, user, {})
+
+
+def _replace_rows(batch: WriteBatch, user: User, wanted: Mapping[str, _Fields]) -> None:
+    stored = _rows(batch.table)
+    for name, fields in sorted(stored.items()):
+        if name not in wanted and user.id in (fields.get("account"), fields.get("user")):
+            batch.delete(joined(USERS, name))
+    for name, fields in wanted.items():
+        if stored.get(name) != fields:
+            batch.put(joined(USERS, name), Content(Kind.FOLDER), encode_facts(Facts(meta=fields)))
+
+
+def _rows(table: Table) -> dict[str, _Fields]:
+    return {name: decode_facts(row.facts).meta for name, row in ReadTransaction(table).files_in(USERS).items()}
