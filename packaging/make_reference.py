@@ -34,13 +34,18 @@ from ralnode.history.recorder import UsageAnswer
 from ralnode.node.metrics.table import TABLE
 from ralnode_ui_web.actions import ACTIONS
 from ralnode_ui_web.app import Site
-from ralnode_ui_web.guard import needed_scope
 from ralnode_ui_web.options import WebOptions
+from ralnode_ui_web.route_rights import Need, need_of_route
 
 DOCS = Path(__file__).parents[1] / "ralnode" / "docs"
 NOTICE = "<!-- Written by packaging/make_reference.py. Do not edit. -->"
 NO_PLUGINS = {"RALNODE_PLUGINS_DIR": "", "HOME": "/nonexistent"}
 ANSWERS = (ClusterStatus, EventLine, FolderAnswer, FileAnswer, LogAnswer, TrashAnswer, DamagedPage, UsageAnswer)
+SCOPES = {
+    Need.NOTHING: "none", Need.READ: "view", Need.STATUS: "view", Need.METRICS: "metrics", Need.UPLOAD: "add",
+    Need.WRITE: "admin", Need.SHARE: "admin", Need.ADMIN: "admin",
+}  # fmt: skip
+"""The scope with which a key meets each need of a route."""
 CHECKS = ("/healthz", "/readyz", "/safez", "/metrics")
 
 EXIT_CODES = """\
@@ -201,7 +206,7 @@ def route_rows(routes: Sequence[Route]) -> Iterator[tuple[str, str, str]]:
         own = [each for each in routes if each.endpoint == endpoint]
         (method,) = (own[0].methods or set()) - {"HEAD"}
         paths = ", ".join(f"`{each.path_format}`" for each in own)
-        yield f"{method} {paths}", needed_scope(method, own[0].path) or "none", documentation(endpoint)
+        yield f"{method} {paths}", SCOPES[need_of_route(method, own[0].path_format)], documentation(endpoint)
 
 
 def documentation(function: Any) -> str:

@@ -138,7 +138,7 @@ class App:
                 call = replace(call, request=replace(call.request, bucket=bucket))
             return await operation(call)
         except RalnodeError as error:
-            raise translated(error) from error
+            raise translated(call.program.grant.redact(error)) from error
 
     def read_small(
         self, scope: Mapping[str, Any], then: Callable[[S3Request, tuple[Item, bytes] | None], None]

@@ -309,7 +309,7 @@ class Objects:
                 async with slots:
                     done = await self._delete(call, key, versions, conditions)
             except (S3Error, RalnodeError) as error:
-                found = error if isinstance(error, S3Error) else translated(error)
+                found = error if isinstance(error, S3Error) else translated(call.program.grant.redact(error))
                 why = [("Code", found.code), ("Message", str(found))]
                 return [("Error", [*_named(key, each, None), *why]) for each in versions]
             return [] if is_quiet else [("Deleted", _named(key, each, done.get(each))) for each in versions]

@@ -1,14 +1,11 @@
 """The WebDAV gateway's ASGI application, which `server.py` serves.
 
-It authenticates each request with HTTP Basic against the node's access keys, resolves the path, and checks the key's
-rights. It then calls the method's handler in `read_methods.py` or `write_methods.py`, and turns errors into HTTP statuses.
+It authenticates each request (`credentials.py`), resolves the path, and checks the grant of the key or
+user. It then calls the method's handler in `read_methods.py` or `write_methods.py`, and turns errors into HTTP statuses.
 """
 
 from __future__ import annotations
 
-import base64
-import binascii
-import hmac
 import logging
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
@@ -25,7 +22,6 @@ from ralnode.api import (
     NodeApi,
     NotFoundError,
     OccupiedError,
-    ProgramKey,
     RalnodeError,
     RefusedError,
     StorageFullError,
@@ -34,8 +30,10 @@ from ralnode.api import (
 )
 from ralnode.api.httpbody import Body, BrokenOffError
 from ralnode.api.httprange import UnsatisfiableError
+from ralnode.api.sockets import unmapped
 from ralnode.internal.reverse_proxy import is_proxied, prefix_of
 from ralnode_gateway_webdav.call import Call, path_of
+from ralnode_gateway_webdav.credentials import Credentials
 from ralnode_gateway_webdav.documents import DavError, error
 from ralnode_gateway_webdav.locks import Locks
 from ralnode_gateway_webdav.read_methods import XML, ReadMethods
@@ -63,6 +61,7 @@ class WebdavApp:
     def __init__(self, node: NodeApi, log: logging.Logger, clock: Callable[[], float]) -> None:
         self._node = node
         self._log = log
+        self._credentials = Credentials(node, clock)
         self._locks = Locks(clock)
         reading, writing = ReadMethods(node, self._locks), WriteMethods(node, self._locks)
         self._methods: Final[dict[str, _Method]] = {
@@ -88,22 +87,24 @@ class WebdavApp:
         method = scope["method"]
         if method == "OPTIONS":  # clients send this before they authenticate
             return Response(headers={"dav": "1, 2", "allow": self._allow, "ms-author-via": "DAV"})
+        client = None
         try:
-            key = self._key(headers)
-            if key is None:
+            address = unmapped((scope.get("client") or ("", 0))[0])
+            client = await self._credentials.identify(headers.get("authorization", ""), address)
+            if client is None:
                 challenge = {"www-authenticate": 'Basic realm="ralnode", charset="UTF-8"'}
                 return PlainTextResponse("The password is missing or wrong.\n", 401, challenge)
             if method not in self._methods:
                 return PlainTextResponse("There is no such method.\n", 405, {"allow": self._allow})
             path = path_of(scope["raw_path"].decode("latin-1"))
-            call = Call(method, path, headers, body, key, is_proxied(scope), prefix_of(scope))
+            call = Call(method, path, headers, body, client, is_proxied(scope), prefix_of(scope))
             path = await self._stored_path(call)
             if scope["query_string"] and method not in READS:
                 raise DavError(400, "a name with ? must be encoded. Nothing was changed")
-            if not key.sees(path):
+            if not call.grant.sees(path):
                 raise DavError(404, "there is no such file or folder")
-            if method not in (*READS, "COPY", "MOVE") and not key.allows(path, writes=True):
-                raise DavError(403, f"{key.name} may not change that")
+            if method not in (*READS, "COPY", "MOVE") and not call.grant.may_write(path):
+                raise DavError(403, f"{client.name} may not change that")
             return await self._methods[method](replace(call, path=path))
         except DavError as refused:
             if refused.condition:
@@ -117,22 +118,12 @@ class WebdavApp:
             status = next((status for kind, status in _STATUSES if isinstance(failed, kind)), 500)
             if status == 500:
                 self._log.warning("%s %s: %s", method, quote(scope["path"][:200]), failed)
-            return _text_response(status, str(failed))
+            return _text_response(status, str(client.grant.redact(failed) if client else failed))
         except BrokenOffError:
             raise
         except Exception:
             self._log.exception("a request to the network drive failed: %s %s", method, scope["path"][:200])
             return _text_response(500, "This is a bug of ralnode; the log of the node has more")
-
-    def _key(self, headers: Headers) -> ProgramKey | None:
-        """Return the access key whose name and secret are in the Authorization header, or None."""
-        scheme, _, given = headers.get("authorization", "").partition(" ")
-        try:
-            name, _, password = base64.b64decode(given, validate=True).decode().partition(":")
-        except (binascii.Error, ValueError):
-            return None
-        key = self._node.program_keys().get(name) if scheme.lower() == "basic" else None
-        return key if key and hmac.compare_digest(password.encode(), key.secret.encode()) else None
 
     async def _stored_path(self, call: Call) -> str:
         if call.method in ("PUT", "MKCOL"):

@@ -16,6 +16,7 @@ from urllib.parse import quote, unquote_to_bytes
 from starlette.datastructures import Headers
 
 from ralnode.api import ProgramKey
+from ralnode.api.access import Grant, User
 from ralnode.api.filenames import escape_path, unescape_path
 from ralnode.api.httpbody import Body
 from ralnode_gateway_webdav.checksums import Checksums
@@ -85,16 +86,25 @@ def _bad(header: str) -> DavError:
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """One request. `path` is its target in the pool, and `key` is the client's access key."""
+    """One request. `path` is its target in the pool, and `client` is the key or user that sent it."""
 
     method: str
     path: str
     headers: Headers
     body: Body
-    key: ProgramKey
+    client: ProgramKey | User
     is_proxied: bool
     prefix: str
     """The sub-path at which a reverse proxy shows the drive, or "". URLs in headers and answers begin with it."""
+
+    @property
+    def grant(self) -> Grant:
+        return self.client.grant
+
+    @property
+    def lock_holder(self) -> str:
+        """The name under which the client holds locks. A user and a key of the same name do not share it."""
+        return f"user {self.client.id}" if isinstance(self.client, User) else self.client.name
 
     @property
     def depth(self) -> str:

@@ -58,7 +58,7 @@ async def _holds(tree: Tree, locks: Locks, call: Call, conditions: StateList) ->
         if named is None:  # a URL outside the drive has no lock and no ETag (RFC 4918, section 10.4.4)
             return not any(state.is_wanted for state in conditions.states)
         path = await path_to_find(tree, call, named)
-    item = await find(tree, path) if call.key.sees(path) else None
+    item = await find(tree, path) if call.grant.may_read(path) else None
     tokens = {lock.token for lock in locks.covering(path)}
     etag = item.facts.etag if item else ""
     return all(

@@ -12,7 +12,8 @@ from typing import Final
 from starlette.responses import PlainTextResponse, Response, StreamingResponse
 from starlette.types import Send
 
-from ralnode.api import Item, NodeApi, NotFoundError
+from ralnode.api import Item, NodeApi, NotFoundError, Room
+from ralnode.api.access import Right
 from ralnode.api.httpconditions import http_date
 from ralnode.api.httprange import Span, wanted_spans
 from ralnode_gateway_webdav import documents
@@ -55,10 +56,10 @@ class ReadMethods:
 
     async def get(self, call: Call) -> Response:
         """Send a file or one range of it. For a folder, send a note that explains how to mount the drive."""
-        item = await self._node.tree.stat(call.path)
+        item = await self._stat(call, call.path)
         await check_if(self._node.tree, self._locks, call)
         status = status_for(call, item)
-        if item.is_folder or not call.key.allows(call.path):
+        if item.is_folder:
             if status == 412:
                 return Response(status_code=status)
             return PlainTextResponse(_BROWSER_HINT)
@@ -100,32 +101,45 @@ class ReadMethods:
         if call.depth == "infinity":
             raise DavError(403, "ask for one folder at a time", "propfind-finite-depth")
         wanted = documents.read_propfind(await call.document())
-        try:
-            item = await self._node.tree.stat(call.path)
-            page = await self._node.tree.list(call.path, "", PAGE) if item.is_folder and call.depth == "1" else []
-        except NotFoundError:
-            if not f"{call.key.folder}/".startswith(f"{call.path}/"):
-                raise
-            item, page = Item(call.path, is_folder=True), []  # the program's own folder, before the first file is in it
+        item = await self._stat(call, call.path)
         check_preconditions(call, item)
         await check_if(self._node.tree, self._locks, call)
-        if item.is_folder and call.depth == "1" and not call.key.allows(call.path):
-            page = [await self._next_folder_of_key(call)]
+        page = await self._first_page(call) if item.is_folder and call.depth == "1" else []
         return Streamed(self._described(call, item, page, wanted), 207, media_type=XML)
 
-    async def _next_folder_of_key(self, call: Call) -> Item:
-        """Return the next folder on the way to the access key's own folder, whether or not it exists yet. It is the
-        only entry that the key sees here.
+    async def _stat(self, call: Call, path: str) -> Item:
+        """Return the item at a path that the client sees. A granted folder appears even before it exists. A folder above
+        it is never looked up, since its date would tell of other people's changes.
         """
-        depth = len(call.path.split("/")) if call.path else 0
-        path = "/".join(call.key.folder.split("/")[: depth + 1])
-        return await find(self._node.tree, path) or Item(path, is_folder=True)
+        if not call.grant.may_read(path):
+            return Item(path, is_folder=True)
+        if path in call.grant.folders:
+            return await find(self._node.tree, path) or Item(path, is_folder=True)
+        return await self._node.tree.stat(path)
+
+    async def _first_page(self, call: Call) -> Sequence[Item]:
+        if not call.grant.may_read(call.path):
+            return [await self._stat(call, each) for each in call.grant.visible_children(call.path)]
+        try:
+            return await self._node.tree.list(call.path, "", PAGE)
+        except NotFoundError:
+            if call.path not in call.grant.folders:
+                raise
+            return []
+
+    async def _room(self, call: Call) -> Room | None:
+        """Return the space to report: that of the pool, or for a user only the quota of a folder of their own."""
+        if call.grant.has(Right.DIAGNOSTICS):
+            return await self._node.tree.room()
+        quotas = (await self._node.tree.policy(call.path)).quotas if call.grant.may_read(call.path) else ()
+        own = next((each for each in quotas if call.grant.may_read(each.folder)), None)
+        return own and Room(own.used_bytes, max(0, own.quota_bytes - own.used_bytes))
 
     async def _described(
         self, call: Call, item: Item, page: Sequence[Item], wanted: PropfindRequest
     ) -> AsyncGenerator[str, None]:
         """Yield the multistatus document page by page, so that a large folder needs little memory."""
-        room = await self._node.tree.room() if set(QUOTA) & set(wanted.names) else None
+        room = await self._room(call) if set(QUOTA) & set(wanted.names) else None
 
         def one(item: Item) -> str:
             locks = "".join(
@@ -138,7 +152,7 @@ class ReadMethods:
 
         yield documents.MULTISTATUS + one(item)
         while page:
-            yield "".join(one(each) for each in page if call.key.sees(each.path))
+            yield "".join(one(each) for each in page if call.grant.sees(each.path))
             last = page[-1].name + ("/" if page[-1].is_folder else "")
             page = await self._node.tree.list(item.path, last + "\0", PAGE) if len(page) == PAGE else []
         yield documents.MULTISTATUS_END

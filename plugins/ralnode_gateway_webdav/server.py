@@ -1,6 +1,6 @@
 """The lifecycle of the WebDAV gateway: `WebdavGateway` is the object that the node starts and stops.
 
-It serves the application from `app.py`, and listens only while at least one access key exists.
+It serves the application from `app.py`, and listens only while at least one access key or user exists.
 """
 
 from __future__ import annotations
@@ -52,4 +52,5 @@ class WebdavGateway:
         return SignIn("WebDAV, for Finder, GNOME, KDE, Windows, phones, Kodi and rclone", fields)
 
     def _host(self) -> str:
-        return self._context.settings.dual_stack_host if self._context.node.program_keys() else ""
+        node = self._context.node
+        return self._context.settings.dual_stack_host if node.program_keys() or node.access.users() else ""

@@ -17,6 +17,7 @@ from ralnode.api import Condition, Facts, Item, NodeApi, UsageError
 from ralnode_gateway_webdav import documents
 from ralnode_gateway_webdav.call import Call
 from ralnode_gateway_webdav.checksums import Checksums
+from ralnode_gateway_webdav.credentials import is_still_valid
 from ralnode_gateway_webdav.destination import destination_of
 from ralnode_gateway_webdav.documents import DavError
 from ralnode_gateway_webdav.locks import Locks
@@ -52,8 +53,8 @@ class WriteMethods:
             if staged.size_bytes < size_bytes:
                 raise DavError(400, f"only {staged.size_bytes} of {size_bytes} bytes have come. Nothing was changed")
             checksums.check_hashed(staged.md5)
-            if self._node.program_keys().get(call.key.name) != call.key:
-                raise DavError(403, f"the key {call.key.name} is no longer valid. Nothing was changed")
+            if not is_still_valid(self._node, call.client):
+                raise DavError(403, f"the sign-in of {call.client.name} is no longer valid. Nothing was changed")
             existing, only_if = await self._check_put(call)  # again: the content may have taken hours to come
             before = existing.facts if existing else Facts()
             own = {name: value for name, value in before.meta.items() if name == OTHERS}
@@ -122,8 +123,9 @@ class WriteMethods:
         """
         new = await path_to_write(self._node.tree, self._locks, call, destination_of(call))
         old, is_move = call.path, call.method == "MOVE"
-        if not (old and call.key.allows(old, writes=is_move) and new and call.key.allows(new, writes=True)):
-            raise DavError(403, f"{call.key.name} may not do that there")
+        may_take = call.grant.may_write(old) if is_move else call.grant.may_read(old)
+        if not (old and may_take and new and call.grant.may_write(new)):
+            raise DavError(403, f"{call.client.name} may not do that there")
         if f"{new}/".startswith(f"{old}/") or f"{old}/".startswith(f"{new}/"):
             raise DavError(403, "a folder cannot go into itself, nor replace one that it is in")
         source = await self._node.tree.stat(old)
@@ -152,16 +154,16 @@ class WriteMethods:
         check_preconditions(call, existing)
         await check_if(self._node.tree, self._locks, call)
         if not body:
-            lock = self._locks.refresh(call.path, call.tokens, call.key.name, call.lock_seconds)
+            lock = self._locks.refresh(call.path, call.tokens, call.lock_holder, call.lock_seconds)
         else:
             _check_depth(call, existing, "0", "infinity")
             wanted, is_deep = documents.read_lockinfo(body), call.depth != "0"
             if existing is None:
                 await self._check_parent(call, call.path)
-                self._locks.check(call.path, call.tokens, call.key.name, with_all=True)
+                self._locks.check(call.path, call.tokens, call.lock_holder, with_all=True)
             lock = self._locks.add(
                 call.path,
-                call.key.name,
+                call.lock_holder,
                 call.lock_seconds,
                 wanted.owner,
                 is_deep=is_deep,
@@ -182,15 +184,15 @@ class WriteMethods:
     async def unlock(self, call: Call) -> Response:
         check_preconditions(call, await find(self._node.tree, call.path))
         await check_if(self._node.tree, self._locks, call)
-        self._locks.remove(call.path, call.headers.get("lock-token", "").strip().strip("<>"), call.key.name)
+        self._locks.remove(call.path, call.headers.get("lock-token", "").strip().strip("<>"), call.lock_holder)
         return Response(status_code=204)
 
     # --- what they share --------------------------------------------------------------------------------------------
 
     async def _check_parent(self, call: Call, path: str) -> None:
         parent = path.rpartition("/")[0]
-        if parent == call.key.folder:
-            return  # the key's own folder is created with its first file
+        if parent in call.grant.write:
+            return  # a granted folder is created with its first file
         existing = await find(self._node.tree, parent)
         if existing is None or not existing.is_folder:
             raise DavError(409, "the folder for it does not exist")
@@ -200,7 +202,7 @@ class WriteMethods:
         token.
         """
         await check_if(self._node.tree, self._locks, call)
-        self._locks.check(path, call.tokens, call.key.name, with_all=with_all)
+        self._locks.check(path, call.tokens, call.lock_holder, with_all=with_all)
 
 
 def _check_depth(call: Call, item: Item | None, *allowed: str) -> None:

@@ -13,12 +13,19 @@ import asyncio
 import json
 import secrets
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from ralnode.access.passwords import DUMMY_RECORD, is_password, parse_record, password_hash
+from ralnode.access.passwords import (
+    DUMMY_RECORD,
+    PASSWORD_BYTES_MAX,
+    check_length,
+    is_password,
+    parse_record,
+    password_hash,
+)
 from ralnode.api import ConfigError, LocalError, NodeApi, NotFoundError, RefusedError, UsageError
 from ralnode.api.files import atomic_write, read_private
 from ralnode_ui_web import bounds, hashing
@@ -53,6 +60,8 @@ class Token:
     """Whether the scope `add` allows only new files. For tokens made before 0.3.0 it also allows replacing files and
     setting their copies.
     """
+    owner_id: str = ""
+    """The id of the user who made the token, if any. The token ends when that user is no longer an admin."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +101,9 @@ class Accounts:
                 Token(**{**each, "scopes": tuple(each["scopes"]), "is_restricted": each["id"] in restricted})
                 for each in table.get("tokens", [])
             ]
+            self._tokens += [
+                Token(**{**each, "scopes": tuple(each["scopes"])}) for each in table.get("user_tokens", [])
+            ]
             self._links = [Link(**each) for each in table.get("links", [])]
         except (TypeError, ValueError, KeyError, AttributeError, RecursionError) as error:
             raise ConfigError(
@@ -114,14 +126,7 @@ class Accounts:
         short or too long.
         """
         _check_role(role)
-        if (
-            len(password) < bounds.PASSWORD_CHARS_MIN
-            or len(password.encode("utf-8", "replace")) > bounds.PASSWORD_BYTES_MAX
-        ):
-            raise UsageError(
-                f"a password needs at least {bounds.PASSWORD_CHARS_MIN} characters (at most {bounds.PASSWORD_BYTES_MAX} bytes). "
-                "Nothing was changed"
-            )
+        check_length(password)
         await self._change_password(role, await self._run_hashing(password_hash, password))
 
     async def remove_password(self, role: str) -> None:
@@ -157,14 +162,14 @@ class Accounts:
     async def is_password(self, role: str, password: str) -> bool:
         """Tell whether `password` is the role's password. The check takes just as long if the role has none."""
         known = self._passwords.get(role, DUMMY_RECORD)
-        right = await self._run_hashing(is_password, password[: bounds.PASSWORD_BYTES_MAX], known)
+        right = await self._run_hashing(is_password, password[:PASSWORD_BYTES_MAX], known)
         return bool(right) and role in self._passwords
 
     @property
     def tokens(self) -> tuple[Token, ...]:
         return tuple(self._tokens)
 
-    async def add_token(self, name: str, scopes: Sequence[str], days: int) -> str:
+    async def add_token(self, name: str, scopes: Sequence[str], days: int, owner_id: str = "") -> str:
         """Create a token that is valid for `days`, and return its secret, which cannot be shown again. Raises
         UsageError for a bad name, scope or duration, and RefusedError if there are too many tokens.
         """
@@ -180,7 +185,14 @@ class Accounts:
         secret, now = hashing.new_secret(TOKEN_PREFIX), self._now_ms()
         scopes = tuple(scope for scope in SCOPES if scope in scopes)
         record = Token(
-            secrets.token_hex(4), name, scopes, now, now + days * _DAY_MS, hashing.digest(secret), is_restricted=True
+            secrets.token_hex(4),
+            name,
+            scopes,
+            now,
+            now + days * _DAY_MS,
+            hashing.digest(secret),
+            is_restricted=True,
+            owner_id=owner_id,
         )
         async with self._changing:
             await self._save(tokens=[*self._tokens, record])
@@ -194,6 +206,13 @@ class Accounts:
         async with self._changing:
             await self._save(tokens=[token for token in self._tokens if token != found])
         return found
+
+    async def remove_orphaned_tokens(self, admin_ids: Collection[str]) -> None:
+        """Remove the tokens that were made by a user who is not among these admins."""
+        async with self._changing:
+            kept = [token for token in self._tokens if not token.owner_id or token.owner_id in admin_ids]
+            if kept != self._tokens:
+                await self._save(tokens=kept)
 
     def token(self, secret: str) -> Token | None:
         """Return the token with this secret, or None if it is unknown or has expired."""
@@ -247,8 +266,11 @@ class Accounts:
             "adopted": sorted(self._adopted),
             # Earlier releases refuse a token with a field that they do not know, but ignore a further list.
             "tokens": [
-                {key: value for key, value in asdict(each).items() if key != "is_restricted"} for each in tokens
+                {key: value for key, value in asdict(each).items() if key not in ("is_restricted", "owner_id")}
+                for each in tokens
+                if not each.owner_id
             ],
+            "user_tokens": [asdict(each) for each in tokens if each.owner_id],
             "restricted_tokens": [token.id for token in tokens if token.is_restricted],
             "links": [asdict(link) for link in links],
         }

@@ -1,4 +1,4 @@
-"""The changes that an admin can make through the page or the JSON API, such as deleting a file or draining a machine.
+"""The changes that can be made through the page or the JSON API, such as deleting a file or draining a machine.
 
 `Actions` handles each change in three steps: parse the form, preview the effect, and perform it. Files are changed
 through the node's tree, and machines through commands to the node that the form names. `ActionViews` holds the HTTP
@@ -22,7 +22,7 @@ from ralnode.api.policy_text import SETTINGS, format_change, format_loss, parse_
 from ralnode.api.quantities import format_size, parse_size
 from ralnode_ui_web import compat, hashing
 from ralnode_ui_web.guard import Form
-from ralnode_ui_web.replies import ErrorReply, Replies, Views, as_json, go_to, safe_path, wants_json
+from ralnode_ui_web.replies import ErrorReply, Views, as_json, go_to, node_of, safe_path, wants_json
 from ralnode_ui_web.text_format import address, sentence
 
 _RESTART_MINUTES: Final = 5
@@ -350,10 +350,6 @@ _DONE: Final[Mapping[str, Callable[[Mapping[str, Any]], str]]] = {
 class ActionViews(Views):
     """The routes under /actions and /api/v1/actions, which ask for confirmation and then perform an action."""
 
-    def __init__(self, node: NodeApi, replies: Replies) -> None:
-        super().__init__(node, replies)
-        self._actions = Actions(node)
-
     def routes(self) -> list[Route]:
         return [
             Route("/actions/{action:str}", self.ask, methods=["GET"], name="ask"),
@@ -376,7 +372,7 @@ class ActionViews(Views):
         change, _preview, problem = await self._prepare(request, form)
         if problem:
             return await self._confirm(request, form, problem)
-        answer, text = await self._actions.perform(change, request.state.who.name)
+        answer, text = await Actions(node_of(request)).perform(change, request.state.who.name)
         request.state.who.flash(sentence(text))
         return go_to(address("files", answer["new"]) if change.action == "move" else form.text("back", "/files"))
 
@@ -389,24 +385,24 @@ class ActionViews(Views):
         form: Form = request.state.form
         change, preview, problem = await self._prepare(request, form)
         if form.text("dry_run") == "yes":
-            return await self._dry_run(change, preview)
+            return await self._dry_run(request, change, preview)
         if problem:
             return self._replies.error_reply(request, ErrorReply(409, f"{problem} Nothing was changed."))
-        answer, text = await self._actions.perform(change, request.state.who.name)
+        answer, text = await Actions(node_of(request)).perform(change, request.state.who.name)
         return as_json({"done": text, "answer": dict(answer)})
 
-    async def _dry_run(self, change: Change, preview: Preview) -> Response:
-        figures = await compat.dry_run_keys(self._node, change.action, change.params, change.node)
+    async def _dry_run(self, request: Request, change: Change, preview: Preview) -> Response:
+        figures = await compat.dry_run_keys(node_of(request), change.action, change.params, change.node)
         return as_json({**dataclasses.asdict(preview), **figures})
 
     async def _prepare(self, request: Request, form: Form) -> tuple[Change, Preview, str]:
         """Parse and preview a request. Return the change, its preview, and the reason why it cannot be made, which is
         empty if it can.
         """
-        form, typed_name = await compat.translate_form(self._node, request.path_params["action"], form)
-        change = self._actions.parse(request.path_params["action"], form)
+        form, typed_name = await compat.translate_form(node_of(request), request.path_params["action"], form)
+        change = Actions(node_of(request)).parse(request.path_params["action"], form)
         change = replace(change, typed_name=change.typed_name or typed_name)
-        preview = await self._actions.preview(change)
+        preview = await Actions(node_of(request)).preview(change)
         is_typed = hashing.same(form.text("typed").strip(), preview.typed_name.strip())
         prompt = "" if is_typed or not preview.typed_name else f"To confirm, type {preview.typed_name!r}."
         return change, preview, preview.refusal or prompt
@@ -414,7 +410,7 @@ class ActionViews(Views):
     async def _confirm(self, request: Request, form: Form, problem: str = "") -> Response:
         change, preview, _problem = await self._prepare(request, form)
         if wants_json(request):
-            return await self._dry_run(change, preview)
+            return await self._dry_run(request, change, preview)
         return self._replies.page(
             request, "confirm.html", 400 if problem else 200, change=change, preview=preview, problem=problem,
             back=safe_path(form.text("back", "/files")),

@@ -32,12 +32,14 @@ from ralnode_ui_web.hosts import Hosts
 from ralnode_ui_web.json_api import JsonApi
 from ralnode_ui_web.key_views import KeyViews
 from ralnode_ui_web.link_admin_views import LinkAdminViews
+from ralnode_ui_web.link_passwords import LinkPasswordViews
 from ralnode_ui_web.link_views import LinkViews
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.pages import make_templates
-from ralnode_ui_web.replies import NO_STORE, ErrorReply, Replies, error_reply_of
+from ralnode_ui_web.replies import NO_STORE, ErrorReply, Replies, error_reply_of, redacted
 from ralnode_ui_web.status_views import StatusViews
 from ralnode_ui_web.upload_views import UploadViews
+from ralnode_ui_web.user_views import UserViews
 from ralnode_ui_web.visitors import Authenticator
 from ralnode_ui_web.watched import WatchedFolders
 
@@ -61,6 +63,8 @@ class Site:
         parts = (
             self._status_views,
             AuthViews(node, auth, self._replies, password_changed),
+            UserViews(node, self._replies),
+            LinkPasswordViews(node, self._replies),  # before the pattern /s/{path}
             KeyViews(node, self._replies),
             LinkAdminViews(node, self._replies, has_public_url=bool(options.public_url)),
             LinkViews(self._contents, self._replies, options.files_shown),
@@ -130,7 +134,7 @@ class Site:
         return Response(text, headers=NO_STORE | {"Content-Type": metrics.CONTENT_TYPE})
 
     def _refused(self, request: Request, error: RalnodeError) -> Response:
-        return self._replies.error_reply(request, error_reply_of(error))
+        return self._replies.error_reply(request, error_reply_of(redacted(request, error)))
 
     def _http_error(self, request: Request, error: HTTPException) -> Response:
         text = "This page does not exist." if error.status_code == 404 else error.detail

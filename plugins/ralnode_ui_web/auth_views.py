@@ -1,4 +1,4 @@
-"""The routes for signing in and out, and the account page on which an admin sets passwords and manages API tokens.
+"""The routes for signing in and out, and the account page with its passwords and API tokens.
 
 Sign-in attempts are rate-limited here. `accounts.py` stores the credentials, and `visitors.py` issues the cookies.
 """
@@ -7,20 +7,25 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from typing import Final
 
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from ralnode.api import NodeApi, RalnodeError
-from ralnode.api.buckets import Buckets
-from ralnode.api.serve import group_of
+from ralnode.access.attempt_limit import AttemptLimit
+from ralnode.access.passwords import PASSWORD_CHARS_MIN
+from ralnode.api import NodeApi, RalnodeError, UsageError
+from ralnode.api.access import User
 from ralnode_ui_web import bounds
 from ralnode_ui_web.accounts import ROLES, wall_ms
 from ralnode_ui_web.guard import Form
-from ralnode_ui_web.replies import Replies, Views, go_to, safe_path, status_of
+from ralnode_ui_web.replies import Replies, Views, go_to, redacted, safe_path, status_of
 from ralnode_ui_web.text_format import sentence
+from ralnode_ui_web.user_views import new_password
 from ralnode_ui_web.visitors import Authenticator, Visitor
+
+_TOO_MANY: Final = "Too many attempts. Try again in a minute."
 
 
 class AuthViews(Views):
@@ -34,12 +39,7 @@ class AuthViews(Views):
         super().__init__(node, replies)
         self._auth = auth
         self._password_changed = password_changed
-        self._tries = Buckets(bounds.SIGN_INS_PER_MINUTE / 60, bounds.SIGN_INS_PER_MINUTE)
-        self._all_tries = Buckets(bounds.SIGN_INS_PER_MINUTE_ALL / 60, bounds.SIGN_INS_PER_MINUTE_ALL)
-        self._known: set[str] = set()
-        """The address groups from which somebody has signed in. They are exempt from the overall rate limit, so that
-        guesses from other addresses cannot lock them out.
-        """
+        self._attempts = AttemptLimit()
         self._warned_at = float("-inf")
 
     def routes(self) -> list[Route]:
@@ -50,6 +50,7 @@ class AuthViews(Views):
             Route("/sign-in/link", self.use_link, methods=["POST"]),
             Route("/sign-out", self.sign_out, methods=["POST"]),
             Route("/account", self.account, methods=["GET"]),
+            Route("/account/own-password", self.set_own_password, methods=["POST"]),
             Route("/account/password", self.set_password, methods=["POST"]),
             Route("/account/tokens", self.add_token, methods=["POST"]),
             Route("/account/tokens/remove", self.remove_token, methods=["POST"]),
@@ -59,16 +60,23 @@ class AuthViews(Views):
         return self._form(request, safe_path(request.query_params.get("next", "")))
 
     async def sign_in(self, request: Request) -> Response:
+        """Sign in a user. Without a name, or with that of a role, try the shared passwords instead."""
         form, who = _form_and_visitor(request)
-        role, where = form.text("role", "admin"), safe_path(form.text("next"))
-        group, now = group_of(who.address), time.monotonic()
-        if not self._tries.take(group, now) or not (group in self._known or self._all_tries.take("", now)):
+        name, password = (form.text("name") or form.text("role")).strip().lower(), form.text("password")
+        where = safe_path(form.text("next"))
+        if not self._attempts.take(who.address, time.monotonic()):
             self._warn_once(f"too many attempts to sign in from {who.address}")
-            return self._form(request, where, "Too many attempts. Try again in a minute.", 429, {"Retry-After": "60"})
-        if not await self._auth.accounts.is_password(role, form.text("password")):
-            self._warn_once(f"failed sign-in as {role if role in ROLES else 'an unknown role'} from {who.address}")
-            return self._form(request, where, "Wrong password.", 401)
-        return self._signed_in(request, role, where)
+            return self._form(request, where, _TOO_MANY, 429, {"Retry-After": "60"})
+        if name in ("", *ROLES):
+            for role in [name] if name else ROLES:
+                if await self._auth.accounts.is_password(role, password):
+                    return self._signed_in(request, role, where)
+        elif user := await self._node.access.authenticate(name, password):
+            return self._signed_in(request, user.name, where, user)
+        # An unknown name is not logged, because it may be a password in the wrong field.
+        is_known = name in ROLES or name in self._node.access.users()
+        self._warn_once(f"failed sign-in {f'as {name} ' if is_known else ''}from {who.address}")
+        return self._form(request, where, "Wrong password." if name in ("", *ROLES) else "Wrong name or password.", 401)
 
     async def link_form(self, request: Request) -> Response:
         """Show a button that uses a one-time link. A plain GET must not use it up, because mail programs and browsers
@@ -92,13 +100,27 @@ class AuthViews(Views):
     async def account(self, request: Request) -> Response:
         return self._account(request)
 
+    async def set_own_password(self, request: Request) -> Response:
+        """Change the password of the user who is signed in. That signs out the user's other browsers."""
+        form, who = _form_and_visitor(request)
+        if who.user is None or who.session is None:
+            raise UsageError("only a user who is signed in has a password of their own. Nothing was changed")
+        if not self._attempts.take(who.address, time.monotonic()):
+            return self._account(request, 429, problem=_TOO_MANY)
+        if await self._node.access.authenticate(who.user.name, form.text("current")) is None:
+            return self._account(request, 400, problem="The current password is wrong. Nothing was changed.")
+        try:
+            await self._node.command("user_set", {"name": who.user.name, "password": new_password(form)})
+        except RalnodeError as error:
+            return self._account(request, status_of(error), problem=sentence(str(redacted(request, error))))
+        user = await self._node.access.authenticate(who.user.name, new_password(form))
+        return self._signed_in(request, user.name, "/account?changed", user) if user else go_to("/sign-in")
+
     async def set_password(self, request: Request) -> Response:
         form, who = _form_and_visitor(request)
-        role, password = form.text("role", "admin"), form.text("password")
-        if password != form.text("again"):
-            return self._account(request, 400, problem="The passwords do not match. Nothing was changed.")
+        role = form.text("role", "admin")
         try:
-            await self._auth.accounts.set_password(role, password)
+            await self._auth.accounts.set_password(role, new_password(form))
         except RalnodeError as error:
             return self._account(request, status_of(error), problem=sentence(str(error)))
         self._auth.sessions.end_role(role, but=who.session)
@@ -112,7 +134,10 @@ class AuthViews(Views):
         days = form.text("days", str(bounds.TOKEN_DAYS))
         try:
             secret = await self._auth.accounts.add_token(
-                form.text("name").strip(), form.texts("scope"), int(days) if days.isascii() and days.isdigit() else 0
+                form.text("name").strip(),
+                form.texts("scope"),
+                int(days) if days.isascii() and days.isdigit() else 0,
+                who.user.id if who.user else "",
             )
         except RalnodeError as error:
             return self._account(request, status_of(error), problem=sentence(str(error)))
@@ -133,17 +158,25 @@ class AuthViews(Views):
             self._warned_at = now
             self._node.note("warning", text)
 
-    def _signed_in(self, request: Request, role: str, where: str) -> Response:
-        self._known.add(group_of(request.state.who.address))
+    def _signed_in(self, request: Request, role: str, where: str, user: User | None = None) -> Response:
+        self._attempts.note_success(request.state.who.address)
         self._node.note("info", f"{role} signed in from {request.state.who.address}")
         answer = go_to(where)
-        answer.headers.append("Set-Cookie", self._auth.sign_in(request.scope, role))
+        answer.headers.append("Set-Cookie", self._auth.sign_in(request.scope, role, user))
         return answer
 
     def _form(
         self, request: Request, where: str, problem: str = "", status: int = 200, headers: dict[str, str] | None = None
     ) -> Response:
-        answer = self._replies.page(request, "signin.html", status, problem=problem, next=where)
+        answer = self._replies.page(
+            request,
+            "signin.html",
+            status,
+            problem=problem,
+            next=where,
+            has_users=bool(self._node.access.users()),
+            has_shared_password=bool(self._auth.accounts.roles),
+        )
         answer.headers.update(headers or {})
         return answer
 
@@ -151,8 +184,8 @@ class AuthViews(Views):
         accounts = self._auth.accounts
         return self._replies.page(
             request, "account.html", status, accounts=accounts.roles, tokens=accounts.tokens, now_ms=wall_ms(), new_token=new_token,
-            problem=problem, session_count=len(self._auth.sessions), sessions_max=bounds.SESSIONS_MAX,
-            password_chars_min=bounds.PASSWORD_CHARS_MIN, token_days=bounds.TOKEN_DAYS,
+            is_password_changed="changed" in request.query_params, problem=problem, session_count=len(self._auth.sessions),
+            password_chars_min=PASSWORD_CHARS_MIN, token_days=bounds.TOKEN_DAYS,
         )  # fmt: skip
 
 

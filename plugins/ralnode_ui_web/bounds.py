@@ -6,17 +6,14 @@ from __future__ import annotations
 
 from typing import Final
 
-SIGN_INS_PER_MINUTE: Final = 5
-"""The sign-in attempts allowed from one address. An IPv6 /64 network counts as one address."""
-
-SIGN_INS_PER_MINUTE_ALL: Final = 30
-"""The sign-in attempts allowed from all addresses together. Each costs a third of a second of scrypt."""
+LINK_MISSES_PER_MINUTE: Final = 5
+"""The wrong or ended shared links that one address may try before it gets status 429."""
 
 WARN_SECONDS: Final = 5.0
 """The shortest time between two lines about failed sign-ins in the event log."""
 
 SESSIONS_MAX: Final = 16
-"""The most sessions at a time. A further sign-in ends the least recently used session."""
+"""The most sessions of one user or role. A further sign-in ends the least recently used session."""
 
 FLASHES_MAX: Final = 8
 """The most messages that a session queues for its next page."""
@@ -30,8 +27,6 @@ TOKENS_MAX: Final = 64
 TOKEN_DAYS: Final = 90
 TOKEN_DAYS_MAX: Final = 3650
 
-PASSWORD_CHARS_MIN: Final = 8
-PASSWORD_BYTES_MAX: Final = 1024
 
 BODY_BYTES_MAX: Final = 256 * 1024
 """The largest form or JSON body; uploads are exempt. It fits the names of all files that can be ticked on one page."""

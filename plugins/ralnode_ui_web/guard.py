@@ -1,8 +1,8 @@
 """The middleware that checks every request to the page before it reaches a route.
 
 `Guard` checks the Host header, identifies the visitor, checks the origin of changes and the visitor's rights, and reads
-forms with limits on size and time. It adds security headers to every response. Unless `needed_scope` says otherwise,
-reading needs the scope `view` and every change needs `admin`.
+forms with limits on size and time. It adds security headers to every response. `route_rights.py` says
+what each route needs.
 """
 
 from __future__ import annotations
@@ -15,14 +15,20 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 from urllib.parse import parse_qsl
 
+from starlette.applications import Starlette
 from starlette.datastructures import MutableHeaders
 from starlette.requests import Request
-from starlette.types import ASGIApp, Message, Receive, Scope, Send
+from starlette.responses import Response
+from starlette.routing import Mount, Route
+from starlette.types import Message, Receive, Scope, Send
 
-from ralnode.api import NodeApi, RalnodeError, UsageError
+from ralnode.api import NodeApi, RalnodeError, RefusedError, UsageError
+from ralnode.api.access import Right
 from ralnode_ui_web.bounds import BODY_BYTES_MAX, BODY_SECONDS_MAX, FIELDS_MAX, SEND_SECONDS_MAX
+from ralnode_ui_web.confined_node import ConfinedNode
 from ralnode_ui_web.hosts import Hosts
 from ralnode_ui_web.replies import ErrorReply, Replies, error_reply_of
+from ralnode_ui_web.route_rights import need_of_request
 from ralnode_ui_web.visitors import Authenticator, Visitor
 
 HEADERS: Final = {
@@ -36,11 +42,12 @@ HEADERS: Final = {
     "Cross-Origin-Resource-Policy": "same-origin",
     "Permissions-Policy": "camera=(), geolocation=(), microphone=()",
 }
-_PUBLIC: Final = frozenset({"/healthz", "/readyz", "/safez", "/sign-in", "/sign-in/link", "/sign-out", "/favicon.ico"})
 SHARED: Final = "/s/"
 """The prefix of shared links, which need no sign-in. `link_views.py` checks the secret that follows it. That secret
 must not reach a log or another site.
 """
+LINK_COOKIE: Final = "ralnode-link"
+"""The cookie that proves the password of a shared link."""
 _FOR_SHARED: Final = HEADERS | {"Referrer-Policy": "no-referrer", "X-Robots-Tag": "noindex"}
 _UPLOADS: Final = frozenset({"/actions/upload", "/api/v1/upload"})
 _STREAMS: Final = frozenset({"/live"})
@@ -131,19 +138,6 @@ def parse_number(text: str, name: str, least: int, most: int) -> int:
     return int(text)
 
 
-def needed_scope(method: str, path: str) -> str:
-    """Return the scope that a request needs, or "" if it is public."""
-    if path in _PUBLIC or path.startswith("/static/") or (method in _SAFE and path.startswith(SHARED)):
-        return ""
-    if path == "/metrics":
-        return "metrics"
-    if path in _UPLOADS:
-        return "add"
-    if method not in _SAFE or path in ("/account", "/machines/add") or path.startswith(("/account/", "/actions/")):
-        return "admin"
-    return "view"
-
-
 def log_failure(request: Request, error: Exception) -> None:
     """Log an exception that no route has handled. An expected error in the middle of a response is only a warning: the
     response is cut off so that the client notices.
@@ -157,15 +151,16 @@ def log_failure(request: Request, error: Exception) -> None:
 
 
 class Guard:
-    """The ASGI middleware in front of all routes. It sets `request.state.who` to the visitor, and `request.state.form`
-    to the fields of a change.
+    """The ASGI middleware in front of all routes. It sets `request.state.who` to the visitor, `request.state.node`
+    to the node as that visitor may use it, and `request.state.form` to the fields of a change.
 
     Against cross-site request forgery, a change without an API token must have this site as its `Origin`. Browsers set
     that header and no page can forge it, so forms need no CSRF token.
     """
 
-    def __init__(self, app: ASGIApp, node: NodeApi, auth: Authenticator, hosts: Hosts, replies: Replies) -> None:
+    def __init__(self, app: Starlette, node: NodeApi, auth: Authenticator, hosts: Hosts, replies: Replies) -> None:
         self._app = app
+        self._routes = [route for route in app.routes if isinstance(route, (Route, Mount))]
         self._node = node
         self._auth = auth
         self._hosts = hosts
@@ -201,19 +196,34 @@ class Guard:
         who = self._auth.recognise(request.scope)
         if who is None:
             return ErrorReply(401, "This key does not exist or has expired.", {"WWW-Authenticate": "Bearer"})
+        is_link = request.scope["path"].startswith(SHARED)
+        if is_link:  # only the link's own secret counts, so neither a session nor a forged request can add to it
+            who = Visitor(f"a visitor at {who.address}", who.address)
         request.state.who = connection.who = who
-        request.state.node = self._node
-        if method not in _SAFE and not who.by_token and (text := self._cross_site_reason(request)):
+        request.state.node = self._node_for(who, request)
+        if method not in _SAFE and not (who.by_token or is_link) and (text := self._cross_site_reason(request)):
             return ErrorReply(403, f"{text} Nothing was changed.")
-        needed = needed_scope(method, request.url.path)
-        if not who.may(needed):
-            if needed == "admin" and who.is_signed_in:
-                return ErrorReply(403, "Only an admin can do that, and you are signed in as a viewer.")
-            forbidden = ErrorReply(403, "This key does not have permission for that.")
-            return forbidden if who.by_token else self._replies.sign_in_first(request)
-        if method in _SAFE or request.url.path in _UPLOADS:  # upload_views.py takes those bodies
+        if not need_of_request(self._routes, request.scope).is_met_by(who.grant):
+            return self._refuse(request, who)
+        if method in _SAFE or request.scope["path"] in _UPLOADS:  # upload_views.py takes those bodies
             return None
         return await _take_body(request, connection.receive)
+
+    def _node_for(self, who: Visitor, request: Request) -> NodeApi | ConfinedNode:
+        """Return the node for a visitor's routes. Only a grant that extends to the whole pool gets the real one."""
+        if who.grant.has(Right.STATUS) or who.grant.has(Right.UPLOAD):
+            return self._node
+        return ConfinedNode(self._node, who.grant, who.user_name, request.cookies.get(LINK_COOKIE, ""))
+
+    def _refuse(self, request: Request, who: Visitor) -> ErrorReply | Response:
+        """Return the answer to a visitor whose grant does not reach a route."""
+        if who.by_token:
+            return ErrorReply(403, "This key does not have permission for that.")
+        if who.user is not None:
+            return ErrorReply(403, f"You are signed in as {who.user.name}, who may not do that. Ask an admin.")
+        if who.is_signed_in:
+            return ErrorReply(403, "Only an admin can do that, and you are signed in as a viewer.")
+        return self._replies.sign_in_first(request)
 
     def _cross_site_reason(self, request: Request) -> str:
         """Return the reason why a request does not come from this site's own pages, or "" if it does."""
@@ -242,7 +252,8 @@ _PARSERS: Final = {"application/x-www-form-urlencoded": parse_form, "application
 
 class _GuardedConnection:
     """The wrapper around one request's ASGI `receive` and `send`. It adds the security headers, disconnects a client
-    that stops reading, and ends a live stream when its session ends.
+    that stops reading, and ends a live stream when its session ends. It also cuts off the uploads and downloads of a
+    user who has lost a right.
     """
 
     def __init__(self, auth: Authenticator, scope: Scope, receive: Receive, send: Send) -> None:
@@ -258,7 +269,8 @@ class _GuardedConnection:
 
     async def receive(self) -> Message:
         if not self._is_stream:
-            return await self._receive()
+            message = await self._receive()
+            return {"type": "http.disconnect"} if self._is_revoked() else message
         real, ended = asyncio.ensure_future(self._receive()), asyncio.ensure_future(self._ended.wait())
         try:
             await asyncio.wait((real, ended), return_when=asyncio.FIRST_COMPLETED)
@@ -268,6 +280,9 @@ class _GuardedConnection:
                 task.cancel()
             await asyncio.gather(real, ended, return_exceptions=True)
 
+    def _is_revoked(self) -> bool:
+        return self.who is not None and self._auth.is_revoked(self.who)
+
     async def send(self, message: Message) -> None:
         if message["type"] == "http.response.start":
             self._state.has_answer_begun = True
@@ -276,9 +291,11 @@ class _GuardedConnection:
                 headers.setdefault(name, value)
         if self._ended.is_set():
             return
-        if self._is_stream and self.who is not None and not self._auth.is_live(self.who):
+        if self._is_stream and self.who is not None and (self._is_revoked() or not self._auth.is_live(self.who)):
             self._ended.set()
             message = {"type": "http.response.body", "body": b"", "more_body": False}
+        if message.get("more_body") and self._is_revoked():
+            raise RefusedError("the user has lost the right to this download")
         try:
             async with asyncio.timeout(SEND_SECONDS_MAX):
                 await self._send(message)

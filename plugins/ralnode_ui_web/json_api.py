@@ -21,7 +21,7 @@ from ralnode_ui_web.bounds import FOLDER_PAGE, QUERY_CHARS_MAX, STATUS_ENTRIES, 
 from ralnode_ui_web.compat import OldStatus
 from ralnode_ui_web.files import with_sizes
 from ralnode_ui_web.guard import parse_number
-from ralnode_ui_web.replies import NO_STORE, as_json
+from ralnode_ui_web.replies import NO_STORE, as_json, node_of
 
 _CACHE_FACTOR = 10
 _CACHE_SECONDS_MAX = 1.0
@@ -87,19 +87,21 @@ class JsonApi:
         """
         path, query = request.path_params.get("path", "").strip("/"), request.query_params
         limit = parse_number(query.get("limit", str(FOLDER_PAGE)), "limit", 1, STATUS_ENTRIES_MAX)
-        found = await self._node.tree.browse(path, query.get("start", ""), limit)
+        found = await node_of(request).tree.browse(path, query.get("start", ""), limit)
         if not found.is_folder:
-            return as_json(dataclasses.asdict(await self._node.tree.describe(path)))
-        entries = tuple(await with_sizes(self._node, found.path, found.entries))
+            return as_json(dataclasses.asdict(await node_of(request).tree.describe(path)))
+        entries = tuple(await with_sizes(node_of(request), found.path, found.entries))
         return as_json(dataclasses.asdict(dataclasses.replace(found, entries=entries)))
 
     async def versions(self, request: Request) -> Response:
         """Return the versions of a file, or the latest changes in a folder, as `LogAnswer`."""
-        return as_json(dataclasses.asdict(await self._node.tree.history(request.path_params["path"].strip("/"))))
+        return as_json(dataclasses.asdict(await node_of(request).tree.history(request.path_params["path"].strip("/"))))
 
     async def trash(self, request: Request) -> Response:
         """Return what was deleted, anywhere or in one folder, as `TrashAnswer`."""
-        return as_json(dataclasses.asdict(await self._node.tree.trash(request.path_params.get("path", "").strip("/"))))
+        return as_json(
+            dataclasses.asdict(await node_of(request).tree.trash(request.path_params.get("path", "").strip("/")))
+        )
 
     async def why(self, request: Request) -> Response:
         """Return the planner's reasons for the place of block number `index` of a file."""

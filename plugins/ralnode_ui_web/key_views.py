@@ -1,4 +1,4 @@
-"""The page on which an admin creates, lists and removes the keys that devices and programs use for WebDAV and S3.
+"""The page on which a user or admin creates, lists and removes the keys that devices and programs use for WebDAV and S3.
 
 The node stores the keys, through its `token` command. The page shows a new secret once and does not store it.
 """
@@ -13,14 +13,14 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from ralnode.api import RalnodeError
-from ralnode_ui_web.replies import Views, go_to, status_of
+from ralnode_ui_web.replies import Views, go_to, node_of, redacted, status_of
 from ralnode_ui_web.text_format import sentence
 
 _SCOPES: Final = {"write": "read and write", "read": "only read"}
 
 
 class KeyViews(Views):
-    """The routes under /account/keys. The guard admits only admins there."""
+    """The routes under /account/keys. A user manages their own there, and an admin all."""
 
     def routes(self) -> list[Route]:
         return [
@@ -30,31 +30,38 @@ class KeyViews(Views):
         ]
 
     async def show(self, request: Request) -> Response:
-        return self._page(request)
+        return await self._page(request)
 
     async def add(self, request: Request) -> Response:
         name, scope, folder = (request.state.form.text(each).strip() for each in ("name", "scope", "folder"))
         if scope not in _SCOPES:
-            return self._page(request, 400, "Choose whether it may write or only read. Nothing was changed.")
-        params = {"action": "add", "name": name, "scopes": [scope], "folder": folder}
+            return await self._page(request, 400, "Choose whether it may write or only read. Nothing was changed.")
+        params = {
+            "action": "add",
+            "name": name,
+            "scopes": [scope],
+            "folder": folder,
+            "user": request.state.who.user_name,
+        }
         try:
-            created = await self._node.command("token", params)
+            created = await node_of(request).command("token", params)
         except RalnodeError as error:
-            return self._page(request, status_of(error), sentence(str(error)))
+            return await self._page(request, status_of(error), sentence(str(redacted(request, error))))
         self._node.note("info", f"{request.state.who.name} created the key {name}")
-        return self._page(request, created=created)
+        return await self._page(request, created=created)
 
     async def remove(self, request: Request) -> Response:
         name, who = request.state.form.text("name"), request.state.who
-        await self._node.command("token", {"action": "remove", "name": name})
+        await node_of(request).command("token", {"action": "remove", "name": name})
         self._node.note("info", f"{who.name} removed the key {name}")
         who.flash(f"The key {name} was removed.")
         return go_to("/account/keys")
 
-    def _page(
+    async def _page(
         self, request: Request, status: int = 200, problem: str = "", created: Mapping[str, Any] | None = None
     ) -> Response:
-        keys = sorted((key.name, key.scope, key.folder) for key in self._node.program_keys().values())
+        listed = (await node_of(request).command("token", {}))["tokens"]
+        keys = sorted((key["name"], key["scopes"][0], key["folder"]) for key in listed if key["scopes"][0] in _SCOPES)
         return self._replies.page(
             request, "keys.html", status, tab="files", keys=keys, scopes=_SCOPES, problem=problem, created=created
         )

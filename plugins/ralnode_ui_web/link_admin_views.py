@@ -1,4 +1,4 @@
-"""The page on which an admin creates, lists and revokes shared links.
+"""The page on which a user or admin creates, lists and revokes shared links.
 
 The node stores the links, through its `link_*` commands. The page shows a new link once and does not store it.
 `link_views.py` serves the people who open a link.
@@ -14,11 +14,12 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
+from ralnode.access.passwords import PASSWORD_CHARS_MIN
 from ralnode.api import NodeApi, RalnodeError
 from ralnode.api.peer_text import is_ip
 from ralnode.api.quantities import parse_duration
 from ralnode.internal.reverse_proxy import prefix_of
-from ralnode_ui_web.replies import Replies, Views, go_to, status_of
+from ralnode_ui_web.replies import Replies, Views, go_to, node_of, redacted, status_of
 from ralnode_ui_web.text_format import sentence
 from ralnode_ui_web.visitors import Visitor
 
@@ -27,7 +28,7 @@ _USUAL: Final = "7d"
 
 
 class LinkAdminViews(Views):
-    """The routes under /account/links. The guard admits only admins there."""
+    """The routes under /account/links. A user manages their own there, and an admin all."""
 
     def __init__(self, node: NodeApi, replies: Replies, *, has_public_url: bool) -> None:
         super().__init__(node, replies)
@@ -49,25 +50,31 @@ class LinkAdminViews(Views):
             seconds = parse_duration(request.state.form.text("expires", _USUAL))
         except ValueError as error:
             return await self._page(request, 400, path=path, problem=sentence(f"{error}. Nothing was changed"))
+        params = {"path": path, "expires_seconds": seconds, "user": who.user_name}
+        if password := request.state.form.text("password"):
+            params["password"] = password
         try:
-            created = await self._node.command("link_add", {"path": path, "expires_seconds": seconds})
+            created = await node_of(request).command("link_add", params)
         except RalnodeError as error:
-            return await self._page(request, status_of(error), path=path, problem=sentence(str(error)))
+            return await self._page(
+                request, status_of(error), path=path, problem=sentence(str(redacted(request, error)))
+            )
         self._node.note("info", f"{who.name} created the link {created['id']}")
         reached = {} if self._has_public_url else _as_reached(request, who, created)
         return await self._page(request, created={**created, **reached})
 
     async def remove(self, request: Request) -> Response:
         who = request.state.who
-        removed = await self._node.command("link_remove", {"link": request.state.form.text("link")})
+        removed = await node_of(request).command("link_remove", {"link": request.state.form.text("link")})
         self._node.note("info", f"{who.name} revoked the link {removed['id']}")
         who.flash(f"The link to {removed['path']} was revoked.")
         return go_to("/account/links")
 
     async def _page(self, request: Request, status: int = 200, **values: Any) -> Response:
-        links = (await self._node.command("link_list", {}))["links"]
+        links = (await node_of(request).command("link_list", {}))["links"]
         return self._replies.page(
             request, "links.html", status, tab="files", links=links, durations=_DURATIONS, usual=_USUAL,
+            password_chars_min=PASSWORD_CHARS_MIN,
             **{"path": "", "problem": "", "created": None, **values},
         )  # fmt: skip
 

@@ -24,6 +24,7 @@ from ralnode.api import (
     UnavailableError,
     UsageError,
 )
+from ralnode.api.access import Grant
 from ralnode.internal.reverse_proxy import prefix_of
 from ralnode_ui_web.text_format import sentence
 
@@ -33,7 +34,7 @@ _URL_START: Final = re.compile(r'\s(?:href|src|action|formaction|poster|data-liv
 
 
 class ForbiddenError(RefusedError):
-    """The visitor's token lacks the scope for a part of the request. This becomes status 403."""
+    """The visitor's grant does not allow a part of the request. This becomes status 403."""
 
 
 _STATUS: Final[tuple[tuple[type[RalnodeError], int], ...]] = (
@@ -87,6 +88,12 @@ def status_of(error: RalnodeError) -> int:
 def error_reply_of(error: RalnodeError) -> ErrorReply:
     headers = {"Retry-After": "5"} if isinstance(error, UnavailableError) else None
     return ErrorReply(status_of(error), f"{error}", headers, type(error).__name__, error.exit_code)
+
+
+def redacted(request: Request, error: RalnodeError) -> RalnodeError:
+    """Return an error as the sender of this request may see it. Pass every error through this before showing it."""
+    grant: Grant = request.state.who.grant
+    return grant.redact(error)
 
 
 def node_of(request: Request) -> NodeApi:

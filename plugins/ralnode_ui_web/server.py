@@ -12,6 +12,7 @@ import ipaddress
 import socket
 import ssl
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any
 
 from ralnode.api import ConfigError, Context, LocalError, RalnodeError, UnavailableError, UsageError
@@ -91,7 +92,7 @@ class WebUi:
         self._context = context
         self._options = options
         self._accounts = Accounts(context.settings.data_dir, pool=context.node)
-        self._auth = Authenticator(self._accounts, options, lambda: self._listener.port)
+        self._auth = Authenticator(context.node, self._accounts, options, lambda: self._listener.port)
         self._hosts = Hosts(
             (*options.hosts, host_of_url(options.public_url)),
             socket.gethostname(),
@@ -111,6 +112,9 @@ class WebUi:
         self._moving: asyncio.Task[None] | None = None
         self._following: asyncio.Task[None] | None = None
         self._move_lock = asyncio.Lock()
+        self._last_wanted_host = ""
+        """The address that was tried last, so that a failed move is not repeated every second."""
+        self._was_open_to_all = options.view_without_sign_in == "always"
         self._adoption_errors: dict[str, str] = {}
         """The last error in adopting the pool's password for each role, so that each error is logged only once."""
 
@@ -135,7 +139,8 @@ class WebUi:
         await self._adopt_passwords()
         self._ended.clear()
         tls = await _tls(self._certificate)
-        await self._listener.open(self._wanted_host(), self._context.settings.page_port, tls)
+        self._last_wanted_host = self._wanted_host()
+        await self._listener.open(self._last_wanted_host, self._context.settings.page_port, tls)
         await self._site.start()
         self._following = asyncio.create_task(self._follow(), name="the pool's passwords, and the certificate")
 
@@ -176,7 +181,9 @@ class WebUi:
             found["token"] = await self._accounts.add_token(str(params["name"]), scopes, days)
         elif action == "remove_token":
             await self._accounts.remove_token(str(params["name"]))
-        elif action != "show":
+        elif action == "show":
+            await self._follow_pool()  # a user who was just added changes the page's address
+        else:
             raise UsageError(f"the status page has no action {action[:80]!r}")
         tokens = [
             {"id": t.id, "name": t.name, "scopes": t.scopes, "expires_unix_ms": t.expires_unix_ms}
@@ -189,16 +196,24 @@ class WebUi:
         return self._listener.port or self._context.settings.page_port
 
     def _wanted_host(self) -> str:
-        """Return the address to listen on: the configured one, or else loopback until a password exists and the node's
+        """Return the address to listen on: the configured one, or else loopback until a password or user exists and the node's
         address after that.
         """
         if self._options.listen_host:
             return self._options.listen_host
+        if self._has_users():
+            return self._context.settings.dual_stack_host
         # A page without sign-in would be open to the whole network, so only a password set on this machine may expose
         # it.
         is_unguarded = self._options.view_without_sign_in == "always"
         may_leave = self._accounts.has_own_password if is_unguarded else bool(self._accounts.roles)
         return self._context.settings.dual_stack_host if may_leave else _LOOPBACK
+
+    def _has_users(self) -> bool:
+        try:
+            return bool(self._context.node.access.users())
+        except UnavailableError:  # the node is starting or stopping
+            return False
 
     def _shown_host(self) -> str:
         """Return the host for the page's URL. If the page listens on all addresses, choose one that other machines can
@@ -219,10 +234,24 @@ class WebUi:
             await asyncio.sleep(_FOLLOW_SECONDS)
             if self._certificate:
                 await self._certificate.refresh()
-            before = self._wanted_host()
-            await self._adopt_passwords()
-            if self._wanted_host() != before:
-                await self._move()
+            await self._follow_pool()
+
+    async def _follow_pool(self) -> None:
+        """Apply the changes that any machine has made to the passwords and the users."""
+        await self._adopt_passwords()
+        with suppress(UnavailableError, LocalError):  # the next round tries again, and requests check for themselves
+            await self._follow_users()
+        if self._wanted_host() != self._last_wanted_host:
+            await self._move()
+
+    async def _follow_users(self) -> None:
+        """End the sessions and tokens that users have lost, so that they stay ended if a right is given back."""
+        access = self._context.node.access
+        self._auth.sessions.end_revoked(access.users())
+        await self._accounts.remove_orphaned_tokens(self._auth.admins())
+        if self._was_open_to_all and access.requires_sign_in():
+            self._was_open_to_all = False
+            self._context.node.note("warning", 'view_without_sign_in = "always" has no effect in a pool with users')
 
     async def _adopt_passwords(self) -> None:
         for role in ROLES:
@@ -248,7 +277,8 @@ class WebUi:
     async def _move(self) -> None:
         try:
             async with self._move_lock:
-                await self._listener.move(self._wanted_host())
+                self._last_wanted_host = self._wanted_host()
+                await self._listener.move(self._last_wanted_host)
         except RalnodeError as error:
             self._context.node.note("error", f"the status page still listens at its old address: {error}")
 

@@ -6,8 +6,10 @@ in seconds.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from ralnode.api.access import User
 from ralnode_ui_web import hashing
 from ralnode_ui_web.bounds import SESSIONS_MAX
 
@@ -15,11 +17,14 @@ from ralnode_ui_web.bounds import SESSIONS_MAX
 @dataclass(slots=True)
 class Session:
     role: str
+    """The role of the shared password that was used, or else the user's name."""
     began_at: float
     used_at: float
     flashes: list[str] = field(default_factory=list)
     """Messages to show once, on the next page."""
     is_ended: bool = False
+    user: User | None = None
+    """The user as of the session's latest request, or None after a sign-in with a shared password or a link."""
 
 
 class Sessions:
@@ -35,13 +40,15 @@ class Sessions:
     def __len__(self) -> int:
         return len(self._open)
 
-    def begin(self, role: str, now: float) -> str:
-        """Start a session and return its id. At the limit, the least recently used session ends."""
+    def begin(self, role: str, now: float, user: User | None = None) -> str:
+        """Start a session and return its id. At the limit, the least recently used session of the same role or
+        user ends, so that nobody can sign others out.
+        """
         self._expire(now)
-        while len(self._open) >= SESSIONS_MAX:
-            self._end(min(self._open, key=lambda key: self._open[key].used_at))
+        while len(own := [key for key, each in self._open.items() if each.role == role]) >= SESSIONS_MAX:
+            self._end(min(own, key=lambda key: self._open[key].used_at))
         session_id = hashing.new_secret()
-        self._open[hashing.digest(session_id)] = Session(role, now, now)
+        self._open[hashing.digest(session_id)] = Session(role, now, now, user=user)
         return session_id
 
     def find(self, session_id: str, now: float) -> Session | None:
@@ -66,6 +73,11 @@ class Sessions:
     def end_role(self, role: str, but: Session | None = None) -> None:
         """End all sessions of a role except `but`, after the role's password has changed."""
         for key in [key for key, each in self._open.items() if each.role == role and each is not but]:
+            self._end(key)
+
+    def end_revoked(self, users: Mapping[str, User]) -> None:
+        """End the sessions of users who are gone from `users`, have a new password, or have lost a right."""
+        for key in [key for key, each in self._open.items() if each.user and not each.user.is_still_valid(users)]:
             self._end(key)
 
     def _end(self, key: str) -> None:

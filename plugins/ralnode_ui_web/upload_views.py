@@ -41,6 +41,8 @@ from ralnode_ui_web.replies import (
     as_json,
     error_reply_of,
     go_to,
+    node_of,
+    redacted,
     wants_json,
 )
 from ralnode_ui_web.visitors import Visitor
@@ -57,7 +59,7 @@ class UploadViews(Views):
     def __init__(self, node: NodeApi, replies: Replies) -> None:
         super().__init__(node, replies)
         self._running = 0
-        self._refusals: dict[tuple[str, int, int], tuple[float, str]] = {}
+        self._refusals: dict[tuple[str, int, int], tuple[float, RalnodeError]] = {}
         """An expiry time and the reason for each upload that was refused halfway. The key is its path, size and
         date.
         """
@@ -76,10 +78,10 @@ class UploadViews(Views):
         shows no reason.
         """
         content = _content(request.query_params)
-        if await self._is_stored(content):
+        if await self._is_stored(request, content):
             return as_json({"offset": content.size_bytes, "refusal": "", "is_there": True})
-        offset = await self._node.resume_offset(content)
-        refusal = await self._refusal(request.state.who, content, offset)
+        offset = await node_of(request).resume_offset(content)
+        refusal = await self._refusal(request, content, offset)
         return as_json({"offset": offset, "refusal": refusal, "is_there": False})
 
     async def put(self, request: Request) -> Response:
@@ -96,13 +98,13 @@ class UploadViews(Views):
         content = None
         try:
             content = _content({"size": str(_number(query, "offset", 0) + int(length)), **query})
-            answer = await self._add(request.state.who, content, pieces)
+            answer = await self._add(request, content, pieces)
         except RalnodeError as error:
             if not await _drain(pieces) and content is not None and isinstance(error, StorageFullError):
                 now = time.monotonic()
                 self._refusals = {key: each for key, each in self._refusals.items() if each[0] > now}
-                self._refusals[_attempt(content)] = now + _REFUSAL_SECONDS, str(error)
-            return self._replies.error_reply(request, error_reply_of(error))
+                self._refusals[_attempt(content)] = now + _REFUSAL_SECONDS, error.with_traceback(None)
+            return self._replies.error_reply(request, error_reply_of(redacted(request, error)))
         return as_json(answer, 201)
 
     async def form(self, request: Request) -> Response:
@@ -112,7 +114,7 @@ class UploadViews(Views):
             return await self._form(request, pieces)
         except RalnodeError as error:
             await _drain(pieces)
-            return self._replies.error_reply(request, error_reply_of(error))
+            return self._replies.error_reply(request, error_reply_of(redacted(request, error)))
 
     async def _form(self, request: Request, pieces: AsyncIterator[bytes]) -> Response:
         length = request.headers.get("content-length", "")
@@ -131,7 +133,7 @@ class UploadViews(Views):
             name = fields.get("name", "").strip() or _base_name(part.filename)
             query = {key: fields.get(key, "") for key in ("copies", "folder", "replace")}
             query |= {"name": name, "size": str(reader.rest_of(int(length)))}
-            added = await self._add(request.state.who, _content(query), _only_file(reader))
+            added = await self._add(request, _content(query), _only_file(reader))
             if wants_json(request):
                 return as_json({"added": [added]}, 201)
             request.state.who.flash(
@@ -140,57 +142,59 @@ class UploadViews(Views):
             return go_to(fields.get("back", "/files"))
         raise UsageError("no file was chosen. Nothing was stored")
 
-    async def _refusal(self, who: Visitor, content: Content, offset: int) -> str:
+    async def _refusal(self, request: Request, content: Content, offset: int) -> str:
         """Return the reason why the node would refuse the rest of an upload, or "". To find out, begin the write and
         abort it before its first byte.
 
         A lack of room may show only while content arrives. If the last attempt failed in that way, return its reason,
         once.
         """
-        until, reason = self._refusals.pop(_attempt(content), (0.0, ""))
-        if time.monotonic() < until:
-            return reason
+        until, reason = self._refusals.pop(_attempt(content), (0.0, None))
+        if reason and time.monotonic() < until:
+            return str(redacted(request, reason))
         try:
-            _check_allowed(who, content, await self._stat_or_none(_path(content)))
+            _check_allowed(request.state.who, content, await self._stat_or_none(request, _path(content)))
             with suppress(EOFError):
-                await self._node.tree.stage(
+                await node_of(request).tree.stage(
                     _no_content(), is_part=True, path=_path(content), size_bytes=content.size_bytes - offset
                 )
         except (StorageFullError, UnavailableError, RefusedError) as error:
-            return str(error)
+            return str(redacted(request, error))
         return ""
 
-    async def _is_stored(self, content: Content) -> bool:
+    async def _is_stored(self, request: Request, content: Content) -> bool:
         """Tell whether a file with this size and modification time is already stored, under its own name or a numbered
         name from an earlier upload.
         """
-        paths = numbered_paths(_path(content._replace(folder=await self._node.tree.resolve(content.folder))))
-        while existing := await self._stat_or_none(next(paths)):
+        paths = numbered_paths(_path(content._replace(folder=await node_of(request).tree.resolve(content.folder))))
+        while existing := await self._stat_or_none(request, next(paths)):
             mtime_ns = existing.facts.mtime_ms * 1_000_000
             is_same = (existing.size_bytes, mtime_ns) == (content.size_bytes, content.mtime_ns)
             if is_same or existing.is_folder or not content.keeps_both:
                 return is_same
         return False
 
-    async def _stat_or_none(self, path: str) -> Item | None:
+    async def _stat_or_none(self, request: Request, path: str) -> Item | None:
         """Return the item at a path, or None."""
         try:
-            return await self._node.tree.stat(path)
+            return await node_of(request).tree.stat(path)
         except NotFoundError:
             return None
 
-    async def _add(self, who: Visitor, content: Content, pieces: AsyncIterator[bytes]) -> Mapping[str, Any]:
+    async def _add(self, request: Request, content: Content, pieces: AsyncIterator[bytes]) -> Mapping[str, Any]:
         if self._running >= UPLOADS_MAX:
             raise UnavailableError(f"{UPLOADS_MAX} uploads are running; try again when one has finished")
         self._running += 1
         try:
-            _check_allowed(who, content, await self._stat_or_none(_path(content)))
-            if who.only_adds:  # another file may take the name during the upload
+            _check_allowed(request.state.who, content, await self._stat_or_none(request, _path(content)))
+            if request.state.who.only_adds:  # another file may take the name during the upload
                 content = content._replace(keeps_both=True)
-            added = await self._node.add(content, pieces)
+            added = await node_of(request).add(content, pieces)
         finally:
             self._running -= 1
-        self._node.note("info", f"{who.name}: added {added['name']} ({format_size(int(added['size_bytes']))})")
+        node_of(request).note(
+            "info", f"{request.state.who.name}: added {added['name']} ({format_size(int(added['size_bytes']))})"
+        )
         name = _base_name(added["name"])
         return {**added, "note": "" if name == content.name else _BOTH.format(content.name, name)}
 

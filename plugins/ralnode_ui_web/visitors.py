@@ -1,4 +1,4 @@
-"""Authentication for the page: a request's session cookie or bearer token becomes a `Visitor` with scopes.
+"""Authentication for the page: a request's session cookie or bearer token becomes a `Visitor` with a grant.
 
 `guard.py` calls `Authenticator.recognise` for every request. Routes and templates get the visitor as `who`.
 """
@@ -8,72 +8,92 @@ from __future__ import annotations
 import ipaddress
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from starlette.datastructures import Headers
 from starlette.requests import HTTPConnection
 from starlette.types import Scope
 
+from ralnode.api import NodeApi
+from ralnode.api.access import FULL_CONTROL, Grant, Right, User
 from ralnode.api.sockets import unmapped
 from ralnode.internal.reverse_proxy import is_proxied, prefix_of
-from ralnode_ui_web.accounts import Accounts
+from ralnode_ui_web.accounts import SCOPES, Accounts, Token
 from ralnode_ui_web.bounds import FLASHES_MAX
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.sessions import Session, Sessions
 
-_SCOPES: Final = {"admin": frozenset({"view", "add", "admin", "metrics"}), "viewer": frozenset({"view", "metrics"})}
+_VIEWER: Final = Grant(read=("",), rights=frozenset({Right.STATUS, Right.METRICS, Right.DIAGNOSTICS}))
+_ROLE_GRANTS: Final = {"admin": FULL_CONTROL, "viewer": _VIEWER}
+_ROLE_SCOPES: Final = {"admin": frozenset(SCOPES), "viewer": frozenset({"view", "metrics"})}
 
 
 @dataclass(frozen=True, slots=True)
 class Visitor:
-    """The sender of one request, and the sender's rights. `name` identifies the sender in the event log."""
+    """The sender of one request, and the sender's grant. `name` identifies the sender in the event log.
+
+    Templates use the `may_` members to choose which controls to show.
+    """
 
     name: str
     address: str
+    grant: Grant = field(default_factory=Grant)
+    user: User | None = None
+    """The user who is signed in, or who made the request's token."""
+    session: Session | None = None
+    by_token: bool = False
     scopes: frozenset[str] = frozenset()
-    role: str = ""
+    """The scopes that /api/v1/me reports. They decide nothing."""
     needs_password: bool = False
+    """Whether the pool has neither a shared password nor a user."""
     is_local: bool = False
     """Whether the request comes from this machine itself, and not through a proxy."""
-    by_token: bool = False
-    session: Session | None = None
-    only_adds: bool = False
-    """Whether the visitor's uploads are barred from replacing files and changing settings."""
 
     @property
     def is_signed_in(self) -> bool:
         return self.session is not None
 
     @property
-    def may_view(self) -> bool:
-        return "view" in self.scopes or self.may_change
+    def user_name(self) -> str:
+        return self.user.name if self.user else ""
+
+    @property
+    def role(self) -> str:
+        """The role that /api/v1/me reports: admin, viewer, user, or "" for none."""
+        return "admin" if self.is_admin else "viewer" if self.sees_pool else "user" if self.user else ""
+
+    @property
+    def is_admin(self) -> bool:
+        return self.grant.has(Right.ADMIN)
 
     @property
     def may_change(self) -> bool:
-        return "admin" in self.scopes
+        return self.is_admin
 
     @property
     def sees_pool(self) -> bool:
         """Tell whether the visitor may see all files, and with them the machines, the status and CIDs."""
-        return self.may_view
+        return self.grant.has(Right.STATUS)
 
     @property
     def may_share(self) -> bool:
         """Tell whether the visitor may create shared links and keys."""
-        return self.may_change
+        return self.grant.has(Right.SHARE)
+
+    @property
+    def only_adds(self) -> bool:
+        """Tell whether the visitor may upload anywhere, but neither replace files nor choose their copies."""
+        return self.grant.has(Right.UPLOAD) and not self.grant.has(Right.OVERWRITE)
 
     def may_read(self, path: str) -> bool:
-        """Tell whether the visitor may read this path and everything below it."""
-        return self.may_view
+        return self.grant.may_read(path)
 
     def may_write(self, path: str) -> bool:
-        """Tell whether the visitor may replace, rename or delete this file or folder."""
-        return self.may_change
+        return self.grant.may_write(path)
 
     def may_write_in(self, folder: str) -> bool:
-        """Tell whether the visitor may add, delete and restore entries of this folder."""
-        return self.may_change
+        return self.grant.may_write_in(folder)
 
     def flash(self, text: str) -> None:
         """Queue a message for the visitor's next page. Without a session, the message is dropped."""
@@ -87,21 +107,14 @@ class Visitor:
         flashes, self.session.flashes = self.session.flashes, []
         return flashes
 
-    def may(self, scope: str) -> bool:
-        """Tell whether the visitor has a scope. Admins have all scopes, and `metrics` is also open to viewers and to
-        this machine.
-        """
-        if scope == "metrics" and (self.may_view or self.is_local):
-            return True
-        return not scope or scope in self.scopes or self.may_change
-
 
 class Authenticator:
     """The identifier of one page's visitors, and the owner of their sessions. `port` returns the page's port, which
     goes into the cookie's name.
     """
 
-    def __init__(self, accounts: Accounts, options: WebOptions, port: Callable[[], int]) -> None:
+    def __init__(self, node: NodeApi, accounts: Accounts, options: WebOptions, port: Callable[[], int]) -> None:
+        self._node = node
         self.accounts = accounts
         self.sessions = Sessions(options.session_idle_seconds, options.session_seconds)
         self._options = options
@@ -112,37 +125,64 @@ class Authenticator:
         headers = Headers(scope=scope)
         address = unmapped((scope.get("client") or ("", 0))[0])
         is_local = _is_loopback(address) and not is_proxied(scope)
-        needs_password = not self.accounts.roles
+        users = self._node.access.users()
+        needs_password = not (self.accounts.roles or users)
+        visitor = Visitor(f"somebody at {address}", address, needs_password=needs_password, is_local=is_local)
         scheme, _, secret = headers.get("authorization", "").partition(" ")
         if scheme.lower() == "bearer":
-            token = self.accounts.token(secret.strip())
-            if token is None:
-                return None
-            role = "admin" if "admin" in token.scopes else "viewer" if "view" in token.scopes else ""
-            name = f"the key {token.name} at {address}"
-            scopes, only_adds = frozenset(token.scopes), token.is_restricted and role != "admin"
-            return Visitor(name, address, scopes, role, needs_password, is_local, by_token=True, only_adds=only_adds)
+            return self._with_token(visitor, secret.strip())
+        self.sessions.end_revoked(users)
         session_id = HTTPConnection(scope).cookies.get(self._cookie_name(scope), "")
         session = self.sessions.find(session_id, time.monotonic()) if session_id else None
-        if session is not None:
-            name, scopes = f"{session.role} at {address}", _SCOPES[session.role]
-            return Visitor(name, address, scopes, session.role, needs_password, is_local, session=session)
-        scopes = frozenset({"view"} if self._is_open(is_local, needs_password) else ())
-        role = "viewer" if scopes else ""
-        return Visitor(f"somebody at {address}", address, scopes, role, needs_password, is_local)
+        if session is None:
+            grant = self._anonymous_grant(visitor)
+            return replace(visitor, grant=grant, scopes=frozenset({"view"} if grant.read else ()))
+        session.user = session.user and users[session.user.name]  # a new right needs no new sign-in
+        grant = session.user.grant if session.user else _ROLE_GRANTS[session.role]
+        visitor = replace(visitor, name=f"{session.role} at {address}", grant=grant, user=session.user, session=session)
+        return replace(visitor, scopes=_ROLE_SCOPES.get(visitor.role, frozenset()))
 
-    def _is_open(self, is_local: bool, needs_password: bool) -> bool:
-        mode = self._options.view_without_sign_in
-        return mode == "always" or (mode == "until_password" and needs_password and is_local)
+    def _with_token(self, visitor: Visitor, secret: str) -> Visitor | None:
+        token = self.accounts.token(secret)
+        if token is None:
+            return None
+        owner = self.admins().get(token.owner_id)
+        if token.owner_id and owner is None:
+            return None
+        grant = _token_grant(token, reads_metrics=self._has_open_metrics(visitor))
+        name = f"the key {token.name} at {visitor.address}"
+        return replace(visitor, name=name, grant=grant, user=owner, by_token=True, scopes=frozenset(token.scopes))
+
+    def _anonymous_grant(self, visitor: Visitor) -> Grant:
+        """Return the grant of a visitor without any credential."""
+        mode = "never" if self._node.access.requires_sign_in() else self._options.view_without_sign_in
+        if mode == "always" or (mode == "until_password" and not self.accounts.roles and visitor.is_local):
+            return _VIEWER
+        return Grant(rights=frozenset({Right.METRICS} if self._has_open_metrics(visitor) else ()))
+
+    def _has_open_metrics(self, visitor: Visitor) -> bool:
+        """Tell whether a visitor may read /metrics without a credential. They name folders, so users end that."""
+        return visitor.is_local and not self._node.access.requires_sign_in()
+
+    def admins(self) -> dict[str, User]:
+        """Return the users who are admins, by id."""
+        return {user.id: user for user in self._node.access.users().values() if user.grant.has(Right.ADMIN)}
+
+    def is_revoked(self, visitor: Visitor) -> bool:
+        """Tell whether a request that is still running has lost the grant with which it began."""
+        if visitor.user is not None:
+            return not visitor.user.is_still_valid(self._node.access.users())
+        is_anonymous = not (visitor.session or visitor.by_token)
+        return is_anonymous and visitor.sees_pool and self._node.access.requires_sign_in()
 
     def is_live(self, visitor: Visitor) -> bool:
         """Tell whether a visitor's running stream may continue, which it may unless the visitor's session has ended."""
         return visitor.session is None or self.sessions.is_live(visitor.session, time.monotonic())
 
-    def sign_in(self, scope: Scope, role: str) -> str:
+    def sign_in(self, scope: Scope, role: str, user: User | None = None) -> str:
         """Replace the browser's session with a new one, and return the Set-Cookie header for it."""
         self.sign_out(scope)
-        return self._cookie(scope, self.sessions.begin(role, time.monotonic()))
+        return self._cookie(scope, self.sessions.begin(role, time.monotonic(), user))
 
     def sign_out(self, scope: Scope) -> str:
         """End the browser's session, and return the Set-Cookie header that deletes the cookie."""
@@ -162,6 +202,19 @@ class Authenticator:
     def _cookie(self, scope: Scope, value: str, more: str = "") -> str:
         secure = "; Secure" if scope["scheme"] == "https" else ""
         return f"{self._cookie_name(scope)}={value}; Path={prefix_of(scope) or '/'}; HttpOnly; SameSite=Strict{secure}{more}"
+
+
+def _token_grant(token: Token, *, reads_metrics: bool) -> Grant:
+    """Return the grant that a token's scopes stand for. `reads_metrics` adds the right to read /metrics."""
+    if "admin" in token.scopes:
+        return FULL_CONTROL
+    grant = _VIEWER if "view" in token.scopes else Grant()
+    rights = {*grant.rights, Right.DIAGNOSTICS}
+    if reads_metrics or "metrics" in token.scopes:
+        rights.add(Right.METRICS)
+    if "add" in token.scopes:
+        rights |= {Right.UPLOAD} if token.is_restricted else {Right.UPLOAD, Right.OVERWRITE}
+    return replace(grant, rights=frozenset(rights))
 
 
 def _is_loopback(address: str) -> bool:

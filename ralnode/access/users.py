@@ -98,7 +98,7 @@ class Users:
                 is_right = await asyncio.to_thread(passwords.is_password, password, record)
             except (ValueError, RecursionError):  # the stored hash is missing or malformed
                 return None
-        return user if is_right and user == self.all().get(name) else None
+        return user if is_right and user and user.is_still_valid(self.all()) else None
 
     async def add(self, name: str, password: str, change: RightsChange) -> User:
         """Create a user, and any missing folder that the user may write to.

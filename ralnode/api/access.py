@@ -149,6 +149,13 @@ class User:
     password_hash: str = field(default="", repr=False)
     """The stored form of the password. It changes whenever the password is set."""
 
+    def is_still_valid(self, users: Mapping[str, User]) -> bool:
+        """Tell whether a sign-in as this user still holds: among the current `users`, the account has the same password
+        and has lost no right.
+        """
+        now = users.get(self.name)
+        return now is not None and now.password_hash == self.password_hash and now.grant.covers(self.grant)
+
 
 class LockedLinkError(NotFoundError):
     """A shared link has a password, which the visitor has not given."""

@@ -7,6 +7,8 @@ from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from no_users import NoUsers
+
 from ralnode.api import (
     Address,
     BlockKey,
@@ -33,6 +35,7 @@ class MemoryNode:
         self.shares_with: Readers = "members"
         self.keys = {key.name: key for key in keys}
         self.tree = MemoryTree()
+        self.access = NoUsers()
         self.notes: list[str] = []
         self.changed = asyncio.Event()
         """Setting this event makes `changes` yield once."""

@@ -238,7 +238,11 @@ class RecordingNode(ScriptedNode):
             case "rm":
                 return {"path": params["path"], "keep_seconds": [0 if params.get("now") else 86_400]}
             case "token":
-                return {"secret": "abc", "sign_in": []}
+                return {"secret": "abc", "sign_in": [], "tokens": []}
+            case "user_list":
+                return {"users": []}
+            case "user_add" | "user_set" | "user_remove":
+                return {"user": params, "notes": []}
             case "link_add":
                 return {"id": "0" * 12, "path": params["path"], "expires_unix_ms": 1, "url": "/s/a", "warning": ""}
             case "link_list":
@@ -280,9 +284,6 @@ class RecordingNode(ScriptedNode):
 
     async def resume_offset(self, content: Content) -> int:
         return self.partial.get((content.name, content.size_bytes, content.mtime_ns), 0)
-
-    async def open_link(self, secret: str, path: str = "") -> Any:
-        raise NotFoundError("this link opens nothing")
 
     async def open(self, reference: str) -> Any:
         if reference not in self.things:

@@ -12,6 +12,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
+from no_users import NoUsers
 from usage_days import days_of, usage_answer
 
 from ralnode.api import (
@@ -126,6 +127,7 @@ class ScriptedNode:
         self.usage_days = days_of([1])
         self.now = now
         self.tree = ScriptedTree(self)
+        self.access = NoUsers()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._changed = asyncio.Event()
         self.settings: dict[str, str] = {}

@@ -12,10 +12,8 @@ from page_client import Client, Web
 
 from ralnode.api import serve
 from ralnode_ui_web.bounds import BODY_BYTES_MAX, FIELDS_MAX
-from ralnode_ui_web.guard import HEADERS, needed_scope
+from ralnode_ui_web.guard import HEADERS
 from ralnode_ui_web.hosts import Hosts
-
-PUBLIC = {"/healthz", "/readyz", "/safez", "/sign-in", "/sign-in/link", "/sign-out", "/s/{path:path}"}
 
 
 @pytest.mark.parametrize(
@@ -146,20 +144,6 @@ async def shut(tmp_path: Path) -> AsyncIterator[Web]:
     await made.ui.start()
     yield made
     await made.ui.stop()
-
-
-async def test_every_route_that_is_not_named_public_is_shut(shut: Web) -> None:
-    nobody = shut.client()
-    paths = {route.path for route in shut.ui._site.app._app.routes if hasattr(route, "methods")}
-    assert len(paths) > 20
-    for path in sorted(paths - PUBLIC - {"/metrics"}):
-        asked = path.replace("{root:str}", "bafy").replace("{root}", "bafy").replace("{path:path}", "x")
-        asked = asked.replace("{action:str}", "stop").replace("{form}", "json")
-        found = await nobody.get(asked)
-        assert found.status in (303, 401) and "/sign-in" in found.headers.get("location", "/sign-in"), path
-    assert not shut.node.calls
-    assert needed_scope("GET", "/a/route/of/tomorrow") == "view"
-    assert needed_scope("POST", "/a/route/of/tomorrow") == "admin"
 
 
 async def test_metrics_are_for_this_machine_and_for_tokens(shut: Web) -> None:

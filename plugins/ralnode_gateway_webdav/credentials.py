@@ -1,0 +1,103 @@
+"""Identifies the sender of a WebDAV request by HTTP Basic, as an access key or as a user.
+
+Clients send the password with every request, and checking a user's password takes a third of a second. The results are
+therefore remembered, and only new guesses count against the rate limit.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import hmac
+import secrets
+from collections.abc import Callable
+from typing import Final
+
+from ralnode.access.attempt_limit import ATTEMPTS_PER_MINUTE, AttemptLimit
+from ralnode.api import NodeApi, ProgramKey
+from ralnode.api.access import User
+from ralnode_gateway_webdav.documents import DavError
+
+_REMEMBERED_MAX: Final = 1024
+"""The most results that are remembered, which is far more than a household has devices."""
+_BLOCK_SECONDS: Final = 60 / ATTEMPTS_PER_MINUTE
+
+
+class Credentials:
+    """The checker of Authorization headers. `clock` returns the time in seconds."""
+
+    def __init__(self, node: NodeApi, clock: Callable[[], float]) -> None:
+        self._node = node
+        self._clock = clock
+        self._attempts = AttemptLimit()
+        self._checking = asyncio.Lock()
+        self._hash_key = secrets.token_bytes(32)
+        self._results: dict[bytes, bool] = {}
+        """Whether a password was right, by a keyed hash of it, the address, the name and the user's stored hash."""
+        self._blocked_until: dict[tuple[str, str], float] = {}
+        """The time until which a name is refused from an address that has passed the limit. The right password is
+        refused too, because a remembered success would otherwise confirm guesses without limit.
+        """
+
+    async def identify(self, authorization: str, address: str) -> ProgramKey | User | None:
+        """Return the key or user that a header proves, or None. Raises DavError after too many wrong passwords."""
+        scheme, _, encoded = authorization.partition(" ")
+        try:
+            name, _, password = _decode(base64.b64decode(encoded, validate=True)).partition(":")
+        except ValueError:
+            return None
+        if scheme.lower() != "basic" or not password:
+            return None
+        key = self._node.program_keys().get(name)
+        if key and hmac.compare_digest(password.encode(), key.secret.encode()):
+            return key
+        return await self._identify_user(name.lower()[:64], password, address) if self._node.access.users() else None
+
+    async def _identify_user(self, name: str, password: str, address: str) -> User | None:
+        user = self._node.access.users().get(name)
+        attempt = hmac.digest(
+            self._hash_key, ascii((address, name, password, user and user.password_hash)).encode(), "sha256"
+        )
+        self._refuse_if_blocked(address, name)
+        if attempt not in self._results:
+            async with self._checking:  # a client that opens many connections at once makes only one attempt
+                if attempt not in self._results:
+                    self._results[attempt] = await self._check_password(name, password, address)
+                    if len(self._results) > _REMEMBERED_MAX:
+                        del self._results[next(iter(self._results))]
+        return user if self._results.get(attempt) else None
+
+    async def _check_password(self, name: str, password: str, address: str) -> bool:
+        now = self._clock()
+        if not self._attempts.take(address, now):
+            self._blocked_until = {each: until for each, until in self._blocked_until.items() if until > now}
+            if name in self._node.access.users():  # other names need no entry, so a client cannot fill the table
+                self._blocked_until[address, name] = now + _BLOCK_SECONDS
+            raise _too_many_attempts()
+        if await self._node.access.authenticate(name, password) is None:
+            return False
+        self._attempts.note_success(address)
+        return True
+
+    def _refuse_if_blocked(self, address: str, name: str) -> None:
+        if (address, name) in self._blocked_until and self._clock() < self._blocked_until[address, name]:
+            raise _too_many_attempts()
+
+
+def is_still_valid(node: NodeApi, client: ProgramKey | User) -> bool:
+    """Tell whether a key or user that was identified earlier has kept its password and all its rights."""
+    if isinstance(client, ProgramKey):
+        return node.program_keys().get(client.name) == client
+    return client.is_still_valid(node.access.users())
+
+
+def _too_many_attempts() -> DavError:
+    return DavError(429, "too many wrong passwords came from this address; try again in a minute")
+
+
+def _decode(raw: bytes) -> str:
+    """Decode a name and password as UTF-8, or else as Latin-1, which some clients send whatever the server asks for."""
+    try:
+        return raw.decode()
+    except UnicodeDecodeError:
+        return raw.decode("latin-1")

@@ -1,0 +1,63 @@
+"""The node as a user or the visitor of a link may use it. `guard.py` hands it to the routes in place of the real one.
+
+It has only those methods of `NodeApi` that can be limited to a grant's folders. A route that calls any other method
+fails, so a forgotten check cannot reveal anything.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping
+from typing import Any, Final
+
+from ralnode.api import Content, NodeApi, Reading
+from ralnode.api.access import Grant, Right
+from ralnode_ui_web.confined_tree import ConfinedTree
+from ralnode_ui_web.replies import ForbiddenError
+
+_ON_BEHALF_OF_USER: Final = frozenset({"token", "link_add", "link_list", "link_remove"})
+"""The commands that take the name of the user who asks, and check that user's rights themselves."""
+
+
+class ConfinedNode:
+    """A part of `NodeApi`, limited to a grant. `link_ticket` proves that the visitor has given a link's password."""
+
+    def __init__(self, node: NodeApi, grant: Grant, user_name: str = "", link_ticket: str = "") -> None:
+        self._node = node
+        self._grant = grant
+        self._user_name = user_name
+        self._link_ticket = link_ticket
+
+    @property
+    def tree(self) -> ConfinedTree:
+        return ConfinedTree(self._node.tree, self._grant)
+
+    def note(self, level: str, text: str) -> None:
+        self._node.note(level, text)
+
+    async def open(self, reference: str) -> Reading:
+        return await self._node.open(await self.tree.check_reference(reference))
+
+    async def open_link(self, secret: str, path: str = "") -> Reading:
+        return await self._node.access.open_link(secret, path, self._link_ticket)
+
+    async def add(self, content: Content, pieces: AsyncIterator[bytes]) -> Mapping[str, Any]:
+        return await self._node.add(await self._check_upload(content), pieces)
+
+    async def resume_offset(self, content: Content) -> int:
+        return await self._node.resume_offset(await self._check_upload(content))
+
+    async def _check_upload(self, content: Content) -> Content:
+        if content.copies is not None:
+            raise ForbiddenError("only an admin can set the number of copies. Nothing was stored")
+        path = await self.tree.check_writable(f"{content.folder}/{content.name}")
+        return content._replace(folder=path.rpartition("/")[0])
+
+    async def command(self, name: str, params: Mapping[str, Any], node: str | None = None) -> Mapping[str, Any]:
+        """Run a command for the user's own keys or links, or one that moves a path to the trash or previews that."""
+        if name in _ON_BEHALF_OF_USER and self._user_name and self._grant.has(Right.SHARE) and node is None:
+            checked = {"path": await self.tree.check_readable(params["path"])} if name == "link_add" else {}
+            return await self._node.command(name, {**params, **checked, "user": self._user_name})
+        is_removal = name == "rm" or (name == "preview" and params.get("action") == "remove")
+        if is_removal and params.keys() <= {"action", "path"} and node is None:
+            return await self._node.command(name, {**params, "path": await self.tree.check_writable(params["path"])})
+        raise ForbiddenError("only an admin can do that. Nothing was changed")

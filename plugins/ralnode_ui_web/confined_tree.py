@@ -1,0 +1,206 @@
+"""The pool's tree as a user sees it: the folders of a grant, at their usual paths, and nothing else.
+
+Every path is checked before the tree is asked, so the answer for a foreign path is the same whether or not it exists.
+The folders above a granted folder are *waypoints*. Their listings are made from the grant, and their searches, trash
+and sizes from the granted folders below them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, Final
+
+from ralnode.api import Item, NotFoundError, PoolTree, Staged
+from ralnode.api.access import Grant
+from ralnode.api.damaged import PAGE_FILES_MAX, DamagedPage
+from ralnode.api.finding import FolderSize, FoundPage, Search
+from ralnode.api.limits import RESERVED_PREFIX
+from ralnode.api.tree_answers import (
+    BroughtBackAnswer,
+    FileAnswer,
+    FolderAnswer,
+    ListingLine,
+    LogAnswer,
+    MovedAnswer,
+    PolicyAnswer,
+    RemovedAnswer,
+    TrashAnswer,
+)
+from ralnode_ui_web.replies import ForbiddenError
+
+_NOT_FOUND: Final = "there is no such file or folder"
+_NOT_WRITABLE: Final = "you may change only what is inside the folders that you may write to. Nothing was changed"
+
+
+class ConfinedTree:
+    """The methods of `PoolTree` that the page needs for a user, limited to a grant. `PoolTree` documents them."""
+
+    def __init__(self, tree: PoolTree, grant: Grant) -> None:
+        self._tree = tree
+        self._grant = grant
+
+    # --- checks -------------------------------------------------------------------------------------------------------
+
+    async def resolve(self, path: str) -> str:
+        path = self._grant.respell(path)
+        stored = await self._tree.resolve(path) if self._may_read(path) else path
+        return stored if self._may_read(stored) else path
+
+    async def check_readable(self, path: str) -> str:
+        """Return the stored spelling of a path. Raises NotFoundError unless the grant may read it."""
+        path = self._grant.respell(path.strip("/"))
+        if not self._may_read(path) or not self._may_read(stored := await self._tree.resolve(path)):
+            raise NotFoundError(_NOT_FOUND)
+        return stored
+
+    async def check_writable(self, path: str) -> str:
+        """Return a path with its granted folder spelled as in the grant. Raises ForbiddenError unless the grant may
+        change it.
+        """
+        path = self._grant.respell(path.strip("/"))
+        is_allowed = self._may_read(path) and self._grant.may_write(path)
+        if not is_allowed or not self._grant.may_write(await self._tree.resolve(path)):
+            raise ForbiddenError(_NOT_WRITABLE)
+        return path
+
+    async def check_reference(self, reference: str) -> str:
+        """Check `PATH` or `PATH@TIME` as `check_readable` does.
+
+        `FOLDER@TIME` could also be the name of a foreign folder beside a granted one. It is therefore returned as
+        `FOLDER/@TIME`, which lies inside the grant in either reading.
+        """
+        folder, at_sign, time = reference.strip("/").rpartition("@")
+        is_granted_folder = self._grant.respell(folder) in (*self._grant.read, *self._grant.write)
+        if at_sign and folder and is_granted_folder and not self._may_read(reference):
+            reference = f"{folder}/@{time}"
+        return await self.check_readable(reference)
+
+    def _may_read(self, path: str) -> bool:
+        is_plain = not path.startswith(RESERVED_PREFIX) and {".", ".."}.isdisjoint(path.split("/"))
+        return is_plain and self._grant.may_read(path)
+
+    def _is_waypoint(self, path: str) -> bool:
+        return self._grant.sees(path) and not self._grant.may_read(path)
+
+    async def _readable_folders(self, path: str) -> Sequence[str]:
+        """Return the granted folders below a waypoint, or else the path itself once it is checked."""
+        return self._grant.folders_below(path) if self._is_waypoint(path) else [await self.check_readable(path)]
+
+    # --- reads --------------------------------------------------------------------------------------------------------
+
+    async def stat(self, path: str) -> Item:
+        await self.check_readable(path)
+        return await self._tree.stat(self._grant.respell(path))
+
+    async def is_folder(self, path: str) -> bool:
+        if self._is_waypoint(path) or path in self._grant.folders:
+            return True
+        return self._may_read(path) and await self._tree.is_folder(path)
+
+    async def browse(self, path: str, start: str = "", limit: int = 1000) -> FolderAnswer:
+        path = self._grant.respell(path)
+        if self._is_waypoint(path):
+            names = [name for each in self._grant.visible_children(path) if (name := each.rpartition("/")[2]) >= start]
+            lines = tuple(ListingLine(name, "", kind="directory") for name in names[:limit])
+            return FolderAnswer(path, is_folder=True, entries=lines, next=next(iter(names[limit:]), ""))
+        if path in self._grant.folders and not await self._tree.is_folder(path):  # an admin has moved or deleted it
+            return FolderAnswer(path, is_folder=True)
+        return await self._tree.browse(await self.check_readable(path), start, limit)
+
+    async def search(self, folder: str, words: str, limit: int = 1000) -> FolderAnswer:
+        if not self._is_waypoint(folder):
+            return await self._tree.search(await self.check_readable(folder), words, limit)
+        lines: list[ListingLine] = []
+        for granted in self._grant.folders_below(folder):
+            found = await self._tree.search(await self.check_readable(granted), words, limit - len(lines))
+            way = granted[len(folder) :].lstrip("/")
+            lines += (replace(line, path=f"{way}/{line.path}") for line in found.entries)
+        return FolderAnswer(folder, is_folder=True, entries=tuple(lines))
+
+    async def find(self, reference: str, search: Search, start: str = "", limit: int = 1000) -> FoundPage:
+        return await self._tree.find(await self.check_reference(reference), search, start, limit)
+
+    async def folder_sizes(self, paths: Sequence[str], time_ms: int | None = None) -> Mapping[str, FolderSize]:
+        parts = {path: [path] if self._may_read(path) else self._grant.folders_below(path) for path in paths}
+        sizes = await self._tree.folder_sizes([each for folders in parts.values() for each in folders], time_ms)
+        totals = {}
+        for path, folders in parts.items():
+            if found := [sizes[each] for each in folders if each in sizes]:
+                file_count, size_bytes = sum(each.file_count for each in found), sum(each.size_bytes for each in found)
+                totals[path] = FolderSize(path, file_count, size_bytes)
+        return totals
+
+    async def count_later(self, path: str, time_ms: int) -> int:
+        return await self._tree.count_later(await self.check_readable(path), time_ms)
+
+    async def describe(self, path: str) -> FileAnswer:
+        found = await self._tree.describe(await self.check_readable(path))
+        warning = found.warning and "This version cannot be read in full now. Try again later, or tell an admin."
+        settings = found.settings and self._own_settings(found.settings)
+        return replace(found, health="", holders=(), warning=warning, settings=settings)
+
+    async def policy(self, path: str) -> PolicyAnswer:
+        return self._own_settings(await self._tree.policy(await self.check_readable(path)))
+
+    def _own_settings(self, settings: PolicyAnswer) -> PolicyAnswer:
+        """Leave out the quotas of folders above the grant, since their use includes other people's files."""
+        quotas = tuple(each for each in settings.quotas if self._may_read(each.folder))
+        return replace(settings, quotas=quotas, warnings=())
+
+    async def history(self, path: str, limit: int = 1000) -> LogAnswer:
+        found = await self._tree.history(await self.check_reference(path), limit)
+        versions = (
+            replace(each, other=each.other if self._may_read(each.other) else "")  # it was moved in or out
+            for each in found.versions
+            if self._may_read(each.path)
+        )
+        return replace(found, versions=tuple(versions))
+
+    async def trash(self, folder: str = "", limit: int = 1000) -> TrashAnswer:
+        answers = [await self._tree.trash(each, limit) for each in await self._readable_folders(folder)]
+        answers = [each for each in answers if self._may_read(each.path)]
+        deleted = (line for each in answers for line in each.deleted if self._may_read(line.path))
+        latest = sorted(deleted, key=lambda line: -line.deleted_unix_ms)[:limit]
+        size_bytes = sum(each.folder_bytes or 0 for each in answers)
+        return TrashAnswer(folder, tuple(latest), size_bytes, size_bytes)
+
+    async def damaged(self, path: str = "", start: str = "", limit: int = PAGE_FILES_MAX) -> DamagedPage:
+        if not self._is_waypoint(path):
+            return await self._tree.damaged(await self.check_readable(path), start, limit)
+        folders = [each for each in self._grant.folders_below(path) if await self._tree.is_folder(each)]
+        pages = [await self._tree.damaged(each, start, limit) for each in folders]
+        files = sorted((file for page in pages for file in page.files), key=lambda file: file.path)
+        following = [*(file.path for file in files[limit:]), *(page.next for page in pages if page.next)]
+        count, is_exact = sum(page.count for page in pages), all(page.is_exact for page in pages)
+        return DamagedPage(path, count, tuple(files[:limit]), min(following, default=""), is_exact)
+
+    # --- changes ------------------------------------------------------------------------------------------------------
+
+    async def stage(self, source: AsyncIterator[bytes], *, path: str, **options: Any) -> Staged:
+        return await self._tree.stage(source, path=await self.check_writable(path), **options)
+
+    async def make_folder(self, path: str) -> Item:
+        return await self._tree.make_folder(await self.check_writable(path))
+
+    async def copy(self, source: Item, new: str, **options: Any) -> Item:
+        await self.check_readable(source.path)
+        return await self._tree.copy(source, await self.check_writable(new), **options)
+
+    async def rename(self, old: str, new: str, *, into_folder: bool = False) -> MovedAnswer:
+        old, target = await self.check_writable(old), await self.resolve(new.strip("/"))
+        is_into_existing = into_folder and target != await self.resolve(old) and await self.is_folder(target)
+        if is_into_existing or (new.endswith("/") and not await self.is_folder(old)):
+            new = f"{target}/{old.rpartition('/')[2]}"
+        return await self._tree.rename(old, await self.check_writable(new), may_shorten_keep=False)
+
+    async def remove(self, path: str) -> RemovedAnswer:
+        return await self._tree.remove(await self.check_writable(path))
+
+    async def restore(self, path: str, *, trash_later: bool = False) -> BroughtBackAnswer:
+        path = self._grant.respell(path.strip("/"))
+        folder, _, time = path.rpartition("@")
+        if not self._grant.may_write_in(path) and self._grant.respell(folder) in self._grant.write:
+            path = f"{folder}/@{time}"  # see `check_reference`
+        checked = await self.check_readable(path) if path in self._grant.write else await self.check_writable(path)
+        return await self._tree.restore(checked, trash_later=trash_later)

@@ -1,0 +1,111 @@
+"""The pages on which an admin adds, changes and removes users. The node stores them, through its `user_*` commands."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from ralnode.access.passwords import PASSWORD_CHARS_MIN
+from ralnode.api import NotFoundError, RalnodeError, UsageError
+from ralnode_ui_web.guard import Form
+from ralnode_ui_web.replies import Views, go_to, node_of, status_of
+from ralnode_ui_web.text_format import sentence
+
+
+class UserViews(Views):
+    """The routes under /account/users."""
+
+    def routes(self) -> list[Route]:
+        return [
+            Route("/account/users", self.show_all, methods=["GET"]),
+            Route("/account/users", self.add, methods=["POST"]),
+            Route("/account/users/{name}", self.show, methods=["GET"]),
+            Route("/account/users/{name}", self.change, methods=["POST"]),
+            Route("/account/users/{name}/remove", self.remove, methods=["POST"]),
+        ]
+
+    async def show_all(self, request: Request, error: RalnodeError | None = None) -> Response:
+        return self._page(request, "users.html", error, users=await _users(request))
+
+    async def show(self, request: Request, error: RalnodeError | None = None) -> Response:
+        user = next((each for each in await _users(request) if each["name"] == request.path_params["name"]), None)
+        if user is None:
+            raise NotFoundError("there is no such user")
+        return self._page(request, "user.html", error, user=user)
+
+    async def add(self, request: Request) -> Response:
+        form: Form = request.state.form
+        try:
+            params = {
+                "name": form.text("name").strip(), "password": new_password(form), "admin": form.text("admin") == "yes",
+                "read": _folders(form, "read"), "write": _folders(form, "write"),
+            }  # fmt: skip
+            return _report(request, "added", await node_of(request).command("user_add", params))
+        except RalnodeError as error:
+            return await self.show_all(request, error)
+
+    async def change(self, request: Request) -> Response:
+        try:
+            params = {"name": request.path_params["name"], **_edits(request.state.form)}
+            return _report(request, "changed", await node_of(request).command("user_set", params))
+        except RalnodeError as error:
+            return await self.show(request, error)
+
+    async def remove(self, request: Request) -> Response:
+        return _report(request, "removed", await node_of(request).command("user_remove", request.path_params))
+
+    def _page(self, request: Request, template: str, error: RalnodeError | None, **values: Any) -> Response:
+        """Render a page. After an error, its form shows what was typed."""
+        return self._replies.page(
+            request, template, status_of(error) if error else 200, problem=sentence(str(error)) if error else "",
+            typed=request.state.form if error else None, password_chars_min=PASSWORD_CHARS_MIN, **values,
+        )  # fmt: skip
+
+
+def new_password(form: Form) -> str:
+    """Return the password that a form has twice. Raises UsageError if the two differ."""
+    if form.text("password") != form.text("again"):
+        raise UsageError("the passwords do not match. Nothing was changed")
+    return form.text("password")
+
+
+async def _users(request: Request) -> list[Mapping[str, Any]]:
+    return list((await node_of(request).command("user_list", {}))["users"])
+
+
+def _folders(form: Form, field: str) -> list[str]:
+    """Return the folders of a field that has one on each line."""
+    lines = filter(None, map(str.strip, form.text(field).split("\n")))
+    return [line.strip("/") or "/" for line in lines]
+
+
+def _edits(form: Form) -> dict[str, Any]:
+    """Return the parameters of `user_set` for the fields that differ from their `was_` fields.
+
+    Only differences are sent, so that a form which was open for long does not give back a right that was revoked since.
+    """
+    read, write, was_read, was_write = (
+        set(_folders(form, each)) for each in ("read", "write", "was_read", "was_write")
+    )
+    if both := read & write:
+        raise UsageError(f"{min(both)} is in both lists. Nothing was changed")
+    edits: dict[str, Any] = {"read": sorted(read - was_read), "write": sorted(write - was_write)}
+    is_admin = form.text("admin") == "yes"
+    if not is_admin:
+        edits["revoke"] = sorted((was_read | was_write) - read - write)
+    if is_admin != (form.text("was_admin") == "yes"):
+        edits["admin"] = is_admin
+    if password := new_password(form):
+        edits["password"] = password
+    return edits
+
+
+def _report(request: Request, verb: str, answer: Mapping[str, Any]) -> Response:
+    who, text = request.state.who, f"{verb} the user {answer['user']['name']}"
+    node_of(request).note("info", f"{who.name} {text}")
+    who.flash(" ".join([sentence(text), *answer["notes"]]).replace("`", ""))
+    return go_to("/account/users")
