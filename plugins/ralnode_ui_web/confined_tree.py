@@ -16,6 +16,7 @@ from ralnode.api.access import Grant
 from ralnode.api.damaged import PAGE_FILES_MAX, DamagedPage
 from ralnode.api.finding import FolderSize, FoundPage, Search
 from ralnode.api.limits import RESERVED_PREFIX
+from ralnode.api.ordering import SortedListing
 from ralnode.api.tree_answers import (
     BroughtBackAnswer,
     FileAnswer,
@@ -83,6 +84,10 @@ class ConfinedTree:
     def _is_waypoint(self, path: str) -> bool:
         return self._grant.sees(path) and not self._grant.may_read(path)
 
+    async def _is_missing(self, path: str) -> bool:
+        """Tell whether a path is a granted folder that an admin has moved or deleted. It is then shown as empty."""
+        return path in self._grant.folders and not await self._tree.is_folder(path)
+
     async def _readable_folders(self, path: str) -> Sequence[str]:
         """Return the granted folders below a waypoint, or else the path itself once it is checked."""
         return self._grant.folders_below(path) if self._is_waypoint(path) else [await self.check_readable(path)]
@@ -104,19 +109,29 @@ class ConfinedTree:
             names = [name for each in self._grant.visible_children(path) if (name := each.rpartition("/")[2]) >= start]
             lines = tuple(ListingLine(name, "", kind="directory") for name in names[:limit])
             return FolderAnswer(path, is_folder=True, entries=lines, next=next(iter(names[limit:]), ""))
-        if path in self._grant.folders and not await self._tree.is_folder(path):  # an admin has moved or deleted it
+        if await self._is_missing(path):
             return FolderAnswer(path, is_folder=True)
         return await self._tree.browse(await self.check_readable(path), start, limit)
 
-    async def search(self, folder: str, words: str, limit: int = 1000) -> FolderAnswer:
+    async def sorted_listing(
+        self, folder: str, order: str = "name", words: str = "", time_ms: int | None = None
+    ) -> SortedListing:
+        if time_ms is None and await self._is_missing(folder):
+            return SortedListing()
+        return await self._tree.sorted_listing(await self.check_readable(folder), order, words, time_ms)
+
+    async def search(self, folder: str, words: str, limit: int = 1000, start: str = "") -> FolderAnswer:
         if not self._is_waypoint(folder):
-            return await self._tree.search(await self.check_readable(folder), words, limit)
-        lines: list[ListingLine] = []
-        for granted in self._grant.folders_below(folder):
-            found = await self._tree.search(await self.check_readable(granted), words, limit - len(lines))
-            way = granted[len(folder) :].lstrip("/")
-            lines += (replace(line, path=f"{way}/{line.path}") for line in found.entries)
-        return FolderAnswer(folder, is_folder=True, entries=tuple(lines))
+            return await self._tree.search(await self.check_readable(folder), words, limit, start)
+        if not (folders := self._grant.folders_below(folder)):
+            return FolderAnswer(folder, is_folder=True)
+        # Each page comes from one granted folder. The cursor is that folder's index, and the tree's cursor within it.
+        index, _, cursor = (start or "0").partition(" ")
+        granted, following = folders[int(index)], int(index) + 1
+        found = await self._tree.search(await self.check_readable(granted), words, limit, cursor)
+        lines = tuple(replace(line, path=f"{granted[len(folder) :].lstrip('/')}/{line.path}") for line in found.entries)
+        cursor = f"{index} {found.next}" if found.next else str(following) if following < len(folders) else ""
+        return FolderAnswer(folder, is_folder=True, entries=lines, next=cursor)
 
     async def find(self, reference: str, search: Search, start: str = "", limit: int = 1000) -> FoundPage:
         return await self._tree.find(await self.check_reference(reference), search, start, limit)

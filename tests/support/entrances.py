@@ -43,6 +43,18 @@ def _halves(data, halfway):
     yield data[len(data) // 2 :]
 
 
+def signed_for_s3(name, secret, port, method, target, headers):
+    """Return the headers of a request with those that sign it for a key."""
+    date, parts = datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ"), urlsplit(target)
+    required = {"host": f"127.0.0.1:{port}", "x-amz-content-sha256": UNSIGNED, "x-amz-date": date}
+    headers = dict(sorted((headers | required).items()))
+    claim = Claim(name, f"{date[:8]}/ralnode/s3/aws4_request", tuple(headers), "", date, False)
+    signed = Signed(method, parts.path.encode(), parse_qsl(parts.query, keep_blank_values=True), headers)
+    signature = Signer(secret, claim).sign(canonical_request(signed, claim))
+    proof = f"Credential={name}/{claim.scope}, SignedHeaders={';'.join(headers)}, Signature={signature}"
+    return headers | {"authorization": f"AWS4-HMAC-SHA256 {proof}"}
+
+
 class Entrances:
     """`ports`: of page, s3 and webdav. `folder` has the node's watched folder, and takes temporary files.
 
@@ -199,15 +211,8 @@ class Entrances:
             self.ask_s3("PUT", f"/{path.partition('/')[0]}")
 
     def ask_s3(self, method, target, data=b"", halfway=lambda: None):
-        date, parts = datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ"), urlsplit(target)
-        headers = {"host": f"127.0.0.1:{self._ports['s3']}", "x-amz-content-sha256": UNSIGNED, "x-amz-date": date}
-        claim = Claim("write", f"{date[:8]}/ralnode/s3/aws4_request", tuple(headers), "", date, False)
-        signed = Signed(method, parts.path.encode(), parse_qsl(parts.query, keep_blank_values=True), headers)
-        signature = Signer(self._secret, claim).sign(canonical_request(signed, claim))
-        proof = (
-            f"AWS4-HMAC-SHA256 Credential=write/{claim.scope}, SignedHeaders={';'.join(headers)}, Signature={signature}"
-        )
-        return self._ask("s3", method, target, headers | {"authorization": proof}, data, halfway)
+        headers = signed_for_s3("write", self._secret, self._ports["s3"], method, target, {})
+        return self._ask("s3", method, target, headers, data, halfway)
 
     def _ask(self, door, method, target, headers, data=b"", halfway=lambda: None):
         with closing(http.client.HTTPConnection("127.0.0.1", self._ports[door], timeout=60)) as connection:

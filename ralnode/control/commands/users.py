@@ -5,7 +5,8 @@ An admin can read the pool's secret, so peers may not send these commands. acces
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Mapping
+from typing import Any, Final
 
 from ralnode.access.users import Ended, RightsChange
 from ralnode.api import UsageError
@@ -42,9 +43,8 @@ async def add(node: ControlAccess, params: AddUserParams) -> UserAnswer:
     change = RightsChange(params.read, params.write, is_admin=params.admin)
     user = await node.users.add(params.name, params.password, change)
     node.log_event("info", f"the user {user.name} was added")
+    shown = await _refresh_page(node)
     if page := page_of(node):
-        shown = await page.administer("show", {})
-        await node.admin.announce_page_url()
         notes.insert(
             0, f"The name and password work for WebDAV and the page of every machine: {getattr(page, 'url', '')}"
         )
@@ -66,6 +66,7 @@ async def set_user(node: ControlAccess, params: SetUserParams) -> UserAnswer:
     change = RightsChange(params.read, params.write, params.revoke, params.admin)
     user, ended = await node.users.change(params.name, params.password, change)
     node.log_event("info", f"the user {user.name} was changed")
+    await _refresh_page(node)
     notes = _consequences(node, ended)
     if before.grant.has(Right.ADMIN) and not user.grant.has(Right.ADMIN):
         notes.append(_FORMER_ADMIN.format(name=user.name))
@@ -78,10 +79,19 @@ async def set_user(node: ControlAccess, params: SetUserParams) -> UserAnswer:
 async def remove(node: ControlAccess, params: RemoveUserParams) -> UserAnswer:
     user, ended = await node.users.remove(params.name)
     node.log_event("info", f"the user {user.name} was removed")
+    await _refresh_page(node)
     notes = ["No files were deleted.", *_consequences(node, ended)]
     if user.grant.has(Right.ADMIN):
         notes.append(_FORMER_ADMIN.format(name=user.name))
     return UserAnswer(await _line_of(node, user), *ended, tuple(notes))
+
+
+async def _refresh_page(node: ControlAccess) -> Mapping[str, Any]:
+    """Have this node's page apply a change of users at once, and return what it shows of its own credentials."""
+    page = page_of(node)
+    shown = await page.administer("show", {}) if page else {}
+    await node.admin.announce_page_url()
+    return shown
 
 
 def _consequences(node: ControlAccess, ended: Ended) -> list[str]:
