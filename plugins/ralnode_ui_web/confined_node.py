@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping
 from typing import Any, Final
 
-from ralnode.api import Content, NodeApi, Reading
+from ralnode.api import Content, Listed, NodeApi, Reading, UsageError
 from ralnode.api.access import Grant, Right
 from ralnode_ui_web.confined_tree import ConfinedTree
 from ralnode_ui_web.replies import ForbiddenError
@@ -35,6 +35,8 @@ class ConfinedNode:
         self._node.note(level, text)
 
     async def open(self, reference: str) -> Reading:
+        if self.tree.is_waypoint(reference) or await self.tree.is_missing(reference):
+            return _Waypoint(self, reference, self._grant.visible_children(reference))
         return await self._node.open(await self.tree.check_reference(reference))
 
     async def open_link(self, secret: str, path: str = "") -> Reading:
@@ -61,3 +63,24 @@ class ConfinedNode:
         if is_removal and params.keys() <= {"action", "path"} and node is None:
             return await self._node.command(name, {**params, "path": await self.tree.check_writable(params["path"])})
         raise ForbiddenError("only an admin can do that. Nothing was changed")
+
+
+class _Waypoint:
+    """The `Reading` of a folder above the granted ones, so that a user can download all their folders at once."""
+
+    kind, cid, size_bytes, target, mtime_ms, is_executable = "directory", b"", 0, "", 0, False
+
+    def __init__(self, node: ConfinedNode, path: str, children: tuple[str, ...]) -> None:
+        self.name = path.rpartition("/")[2]
+        self._node = node
+        self._children = children
+
+    def read(self, offset: int = 0, length: int | None = None) -> AsyncIterator[bytes]:
+        raise UsageError(f"{self.name!r} is a folder, it has no bytes to read")
+
+    async def entries(self) -> AsyncIterator[Listed]:
+        for path in self._children:
+            yield Listed(path.rpartition("/")[2], b"", 0, is_folder=True, found=path)
+
+    async def child(self, listed: Listed) -> Reading:
+        return await self._node.open(listed.found)

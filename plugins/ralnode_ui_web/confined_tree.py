@@ -7,11 +7,11 @@ and sizes from the granted folders below them.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, Final
+from typing import Any, Concatenate, Final, ParamSpec, TypeVar
 
-from ralnode.api import Item, NotFoundError, PoolTree, Staged
+from ralnode.api import Item, NotFoundError, PoolTree, RalnodeError, Staged
 from ralnode.api.access import Grant
 from ralnode.api.damaged import PAGE_FILES_MAX, DamagedPage
 from ralnode.api.finding import FolderSize, FoundPage, Search
@@ -34,23 +34,41 @@ _NOT_FOUND: Final = "there is no such file or folder"
 _NOT_WRITABLE: Final = "you may change only what is inside the folders that you may write to. Nothing was changed"
 
 
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
+
+
+def _redacting(
+    method: Callable[Concatenate[ConfinedTree, _P], Awaitable[_T]],
+) -> Callable[Concatenate[ConfinedTree, _P], Awaitable[_T]]:
+    """Wrap a method so that its errors name no foreign file, as a suggestion for a mistyped name would."""
+
+    async def redacting(tree: ConfinedTree, /, *arguments: _P.args, **keywords: _P.kwargs) -> _T:
+        try:
+            return await method(tree, *arguments, **keywords)
+        except RalnodeError as error:
+            raise tree.grant.redact(error) from None
+
+    return redacting
+
+
 class ConfinedTree:
     """The methods of `PoolTree` that the page needs for a user, limited to a grant. `PoolTree` documents them."""
 
     def __init__(self, tree: PoolTree, grant: Grant) -> None:
         self._tree = tree
-        self._grant = grant
+        self.grant = grant
 
     # --- checks -------------------------------------------------------------------------------------------------------
 
     async def resolve(self, path: str) -> str:
-        path = self._grant.respell(path)
+        path = self.grant.respell(path)
         stored = await self._tree.resolve(path) if self._may_read(path) else path
         return stored if self._may_read(stored) else path
 
     async def check_readable(self, path: str) -> str:
         """Return the stored spelling of a path. Raises NotFoundError unless the grant may read it."""
-        path = self._grant.respell(path.strip("/"))
+        path = self.grant.respell(path.strip("/"))
         if not self._may_read(path) or not self._may_read(stored := await self._tree.resolve(path)):
             raise NotFoundError(_NOT_FOUND)
         return stored
@@ -59,9 +77,9 @@ class ConfinedTree:
         """Return a path with its granted folder spelled as in the grant. Raises ForbiddenError unless the grant may
         change it.
         """
-        path = self._grant.respell(path.strip("/"))
-        is_allowed = self._may_read(path) and self._grant.may_write(path)
-        if not is_allowed or not self._grant.may_write(await self._tree.resolve(path)):
+        path = self.grant.respell(path.strip("/"))
+        is_allowed = self._may_read(path) and self.grant.may_write(path)
+        if not is_allowed or not self.grant.may_write(await self._tree.resolve(path)):
             raise ForbiddenError(_NOT_WRITABLE)
         return path
 
@@ -72,58 +90,63 @@ class ConfinedTree:
         `FOLDER/@TIME`, which lies inside the grant in either reading.
         """
         folder, at_sign, time = reference.strip("/").rpartition("@")
-        is_granted_folder = self._grant.respell(folder) in (*self._grant.read, *self._grant.write)
+        is_granted_folder = self.grant.respell(folder) in (*self.grant.read, *self.grant.write)
         if at_sign and folder and is_granted_folder and not self._may_read(reference):
             reference = f"{folder}/@{time}"
         return await self.check_readable(reference)
 
     def _may_read(self, path: str) -> bool:
         is_plain = not path.startswith(RESERVED_PREFIX) and {".", ".."}.isdisjoint(path.split("/"))
-        return is_plain and self._grant.may_read(path)
+        return is_plain and self.grant.may_read(path)
 
-    def _is_waypoint(self, path: str) -> bool:
-        return self._grant.sees(path) and not self._grant.may_read(path)
+    def is_waypoint(self, path: str) -> bool:
+        return self.grant.sees(path) and not self.grant.may_read(path)
 
-    async def _is_missing(self, path: str) -> bool:
+    async def is_missing(self, path: str) -> bool:
         """Tell whether a path is a granted folder that an admin has moved or deleted. It is then shown as empty."""
-        return path in self._grant.folders and not await self._tree.is_folder(path)
+        return path in self.grant.folders and not await self._tree.is_folder(path)
 
     async def _readable_folders(self, path: str) -> Sequence[str]:
         """Return the granted folders below a waypoint, or else the path itself once it is checked."""
-        return self._grant.folders_below(path) if self._is_waypoint(path) else [await self.check_readable(path)]
+        return self.grant.folders_below(path) if self.is_waypoint(path) else [await self.check_readable(path)]
 
     # --- reads --------------------------------------------------------------------------------------------------------
 
+    @_redacting
     async def stat(self, path: str) -> Item:
         await self.check_readable(path)
-        return await self._tree.stat(self._grant.respell(path))
+        return await self._tree.stat(self.grant.respell(path))
 
+    @_redacting
     async def is_folder(self, path: str) -> bool:
-        if self._is_waypoint(path) or path in self._grant.folders:
+        if self.is_waypoint(path) or path in self.grant.folders:
             return True
         return self._may_read(path) and await self._tree.is_folder(path)
 
+    @_redacting
     async def browse(self, path: str, start: str = "", limit: int = 1000) -> FolderAnswer:
-        path = self._grant.respell(path)
-        if self._is_waypoint(path):
-            names = [name for each in self._grant.visible_children(path) if (name := each.rpartition("/")[2]) >= start]
+        path = self.grant.respell(path)
+        if self.is_waypoint(path):
+            names = [name for each in self.grant.visible_children(path) if (name := each.rpartition("/")[2]) >= start]
             lines = tuple(ListingLine(name, "", kind="directory") for name in names[:limit])
             return FolderAnswer(path, is_folder=True, entries=lines, next=next(iter(names[limit:]), ""))
-        if await self._is_missing(path):
+        if await self.is_missing(path):
             return FolderAnswer(path, is_folder=True)
         return await self._tree.browse(await self.check_readable(path), start, limit)
 
+    @_redacting
     async def sorted_listing(
         self, folder: str, order: str = "name", words: str = "", time_ms: int | None = None
     ) -> SortedListing:
-        if time_ms is None and await self._is_missing(folder):
+        if time_ms is None and await self.is_missing(folder):
             return SortedListing()
         return await self._tree.sorted_listing(await self.check_readable(folder), order, words, time_ms)
 
+    @_redacting
     async def search(self, folder: str, words: str, limit: int = 1000, start: str = "") -> FolderAnswer:
-        if not self._is_waypoint(folder):
+        if not self.is_waypoint(folder):
             return await self._tree.search(await self.check_readable(folder), words, limit, start)
-        if not (folders := self._grant.folders_below(folder)):
+        if not (folders := self.grant.folders_below(folder)):
             return FolderAnswer(folder, is_folder=True)
         # Each page comes from one granted folder. The cursor is that folder's index, and the tree's cursor within it.
         index, _, cursor = (start or "0").partition(" ")
@@ -133,11 +156,13 @@ class ConfinedTree:
         cursor = f"{index} {found.next}" if found.next else str(following) if following < len(folders) else ""
         return FolderAnswer(folder, is_folder=True, entries=lines, next=cursor)
 
+    @_redacting
     async def find(self, reference: str, search: Search, start: str = "", limit: int = 1000) -> FoundPage:
         return await self._tree.find(await self.check_reference(reference), search, start, limit)
 
+    @_redacting
     async def folder_sizes(self, paths: Sequence[str], time_ms: int | None = None) -> Mapping[str, FolderSize]:
-        parts = {path: [path] if self._may_read(path) else self._grant.folders_below(path) for path in paths}
+        parts = {path: [path] if self._may_read(path) else self.grant.folders_below(path) for path in paths}
         sizes = await self._tree.folder_sizes([each for folders in parts.values() for each in folders], time_ms)
         totals = {}
         for path, folders in parts.items():
@@ -146,15 +171,18 @@ class ConfinedTree:
                 totals[path] = FolderSize(path, file_count, size_bytes)
         return totals
 
+    @_redacting
     async def count_later(self, path: str, time_ms: int) -> int:
         return await self._tree.count_later(await self.check_readable(path), time_ms)
 
+    @_redacting
     async def describe(self, path: str) -> FileAnswer:
         found = await self._tree.describe(await self.check_readable(path))
         warning = found.warning and "This version cannot be read in full now. Try again later, or tell an admin."
         settings = found.settings and self._own_settings(found.settings)
         return replace(found, health="", holders=(), warning=warning, settings=settings)
 
+    @_redacting
     async def policy(self, path: str) -> PolicyAnswer:
         return self._own_settings(await self._tree.policy(await self.check_readable(path)))
 
@@ -163,6 +191,7 @@ class ConfinedTree:
         quotas = tuple(each for each in settings.quotas if self._may_read(each.folder))
         return replace(settings, quotas=quotas, warnings=())
 
+    @_redacting
     async def history(self, path: str, limit: int = 1000) -> LogAnswer:
         found = await self._tree.history(await self.check_reference(path), limit)
         versions = (
@@ -172,6 +201,7 @@ class ConfinedTree:
         )
         return replace(found, versions=tuple(versions))
 
+    @_redacting
     async def trash(self, folder: str = "", limit: int = 1000) -> TrashAnswer:
         answers = [await self._tree.trash(each, limit) for each in await self._readable_folders(folder)]
         answers = [each for each in answers if self._may_read(each.path)]
@@ -180,10 +210,11 @@ class ConfinedTree:
         size_bytes = sum(each.folder_bytes or 0 for each in answers)
         return TrashAnswer(folder, tuple(latest), size_bytes, size_bytes)
 
+    @_redacting
     async def damaged(self, path: str = "", start: str = "", limit: int = PAGE_FILES_MAX) -> DamagedPage:
-        if not self._is_waypoint(path):
+        if not self.is_waypoint(path):
             return await self._tree.damaged(await self.check_readable(path), start, limit)
-        folders = [each for each in self._grant.folders_below(path) if await self._tree.is_folder(each)]
+        folders = [each for each in self.grant.folders_below(path) if await self._tree.is_folder(each)]
         pages = [await self._tree.damaged(each, start, limit) for each in folders]
         files = sorted((file for page in pages for file in page.files), key=lambda file: file.path)
         following = [*(file.path for file in files[limit:]), *(page.next for page in pages if page.next)]
@@ -192,16 +223,20 @@ class ConfinedTree:
 
     # --- changes ------------------------------------------------------------------------------------------------------
 
+    @_redacting
     async def stage(self, source: AsyncIterator[bytes], *, path: str, **options: Any) -> Staged:
         return await self._tree.stage(source, path=await self.check_writable(path), **options)
 
+    @_redacting
     async def make_folder(self, path: str) -> Item:
         return await self._tree.make_folder(await self.check_writable(path))
 
+    @_redacting
     async def copy(self, source: Item, new: str, **options: Any) -> Item:
         await self.check_readable(source.path)
         return await self._tree.copy(source, await self.check_writable(new), **options)
 
+    @_redacting
     async def rename(self, old: str, new: str, *, into_folder: bool = False) -> MovedAnswer:
         old, target = await self.check_writable(old), await self.resolve(new.strip("/"))
         is_into_existing = into_folder and target != await self.resolve(old) and await self.is_folder(target)
@@ -209,13 +244,15 @@ class ConfinedTree:
             new = f"{target}/{old.rpartition('/')[2]}"
         return await self._tree.rename(old, await self.check_writable(new), may_shorten_keep=False)
 
+    @_redacting
     async def remove(self, path: str) -> RemovedAnswer:
         return await self._tree.remove(await self.check_writable(path))
 
+    @_redacting
     async def restore(self, path: str, *, trash_later: bool = False) -> BroughtBackAnswer:
-        path = self._grant.respell(path.strip("/"))
+        path = self.grant.respell(path.strip("/"))
         folder, _, time = path.rpartition("@")
-        if not self._grant.may_write_in(path) and self._grant.respell(folder) in self._grant.write:
+        if not self.grant.may_write_in(path) and self.grant.respell(folder) in self.grant.write:
             path = f"{folder}/@{time}"  # see `check_reference`
-        checked = await self.check_readable(path) if path in self._grant.write else await self.check_writable(path)
+        checked = await self.check_readable(path) if path in self.grant.write else await self.check_writable(path)
         return await self._tree.restore(checked, trash_later=trash_later)

@@ -1,7 +1,7 @@
 """The pages that a visitor of a shared link sees: the owner's listing, gallery and previews, and downloads.
 
 Visitors have no session and learn nothing about the pool. The node decides what a link opens. Its errors name paths and
-machines, so their text is never passed on. Admins create links in `link_admin_views.py`.
+machines, so their text is never passed on. Users and admins create links in `link_admin_views.py`.
 """
 
 from __future__ import annotations
@@ -18,14 +18,16 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from ralnode.api import NotFoundError, RalnodeError, Reading, UsageError
+from ralnode.api.access import LockedLinkError
 from ralnode.api.buckets import Buckets
 from ralnode.api.ordering import SortedListing
 from ralnode.api.serve import group_of
 from ralnode_ui_web import hashing
-from ralnode_ui_web.bounds import SHARED_SORTS_MAX, SIGN_INS_PER_MINUTE
+from ralnode_ui_web.bounds import LINK_MISSES_PER_MINUTE, SHARED_SORTS_MAX
 from ralnode_ui_web.content import Contents, read_text, send_file, send_folder, send_zip
 from ralnode_ui_web.filelist import Neighbours, Query, joined, neighbours_of, page_of
 from ralnode_ui_web.guard import SHARED
+from ralnode_ui_web.link_passwords import ask_for_password
 from ralnode_ui_web.listings import read_shared
 from ralnode_ui_web.media import type_of
 from ralnode_ui_web.replies import Replies, node_of
@@ -52,7 +54,7 @@ class LinkViews:
         self._replies = replies
         self._sort_slots = asyncio.Semaphore(SHARED_SORTS_MAX)
         self._files_shown = files_shown
-        self._misses = Buckets(SIGN_INS_PER_MINUTE / 60, SIGN_INS_PER_MINUTE)
+        self._misses = Buckets(LINK_MISSES_PER_MINUTE / 60, LINK_MISSES_PER_MINUTE)
 
     def routes(self) -> list[Route]:
         return [Route(SHARED + "{path:path}", self.visit)]
@@ -62,6 +64,8 @@ class LinkViews:
         asked = Query.of(rest, request.query_params)
         try:
             return await self._answer(request, Query(rest, order=asked.order, page=asked.page, secret=secret))
+        except LockedLinkError:
+            return ask_for_password(request, self._replies, request.path_params["path"])
         except StaleSelectionError:
             return self._problem(request, 409)
         except (NotFoundError, UsageError):

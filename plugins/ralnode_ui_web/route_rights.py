@@ -54,10 +54,11 @@ _ROUTES: Final[Mapping[Need, Mapping[str, tuple[str, ...]]]] = {
             "/", "/dashboard", "/files", "/files/{path}", "/content/{path}", "/small/{path}", "/trash", "/trash/{path}",
             "/damaged", "/damaged/{path}", "/api/v1/me", "/api/v1/files", "/api/v1/files/{path}",
             "/api/v1/content/{path}", "/api/v1/versions/{path}", "/api/v1/trash", "/api/v1/trash/{path}",
-            "/api/v1/damaged", "/api/v1/damaged/{path}",
+            "/api/v1/damaged", "/api/v1/damaged/{path}", "/zip", "/zip/{path}",
         ),
     },
     Need.WRITE: {
+        "GET": ("/pick", "/pick/{path}"),
         "POST": ("/files", "/files/{path}"),
     },
     Need.UPLOAD: {
@@ -74,7 +75,7 @@ _ROUTES: Final[Mapping[Need, Mapping[str, tuple[str, ...]]]] = {
     Need.STATUS: {
         "GET": (
             "/machines", "/machines/{node}", "/details", "/live", "/watched", "/settings/{path}", "/why/{path}",
-            "/api/v1/status", "/api/v1/plan", "/api/v1/events", "/api/v1/why/{path}",
+            "/api/v1/status", "/api/v1/plan", "/api/v1/events", "/api/v1/usage", "/api/v1/why/{path}",
             "/api/v1/sources/{source}", "/api/v1/sources/{source}/why", "/dashboard/live", "/dashboard/source/{source}",
             "/dashboard/why", "/dashboard/events.{form}",
         ),

@@ -86,7 +86,7 @@ class StatusViews(Views):
         card = next((card for card in cards(self._node.status()) if card.status.id == wanted), None)
         if card is None:
             raise NotFoundError("this machine is not part of your pool any more")
-        is_controlled = request.state.who.may_change and card.is_up
+        is_controlled = request.state.who.is_admin and card.is_up
         controls = await ask_controls(self._node, wanted) if is_controlled else None
         return self._replies.page(request, "machine.html", node=card, controls=controls, tab="machines")
 
@@ -95,8 +95,13 @@ class StatusViews(Views):
         return self.tab(request, "details.html", View("details"), usage=usage)
 
     def tab(self, request: Request, template: str, view: View, **values: Any) -> Response:
-        """Render a page that the stream keeps up to date, passing `values` to its template."""
-        view = view._replace(may_change=request.state.who.may_change)
+        """Render a page that the stream keeps up to date, passing `values` to its template.
+
+        A visitor who may not see the pool's status gets the page without it, and without a stream.
+        """
+        if not request.state.who.sees_pool:
+            return self._replies.page(request, template, tab=view.tab, **values)
+        view = view._replace(may_change=request.state.who.is_admin)
         page = Page(self._node.status(), self.live.history)
         part = fragments_of(self._templates, page, view)
         return self._replies.page(
@@ -124,7 +129,7 @@ class StatusViews(Views):
             return PlainTextResponse("Too many browsers have this page open.\n", 503, {"Retry-After": "30"})
         # A ticket is valid once. A browser that reconnects with it may have missed events, so it gets every fragment.
         sent = self._shown.pop(query.get("since", ""), None) or SentFragments()
-        view = View(query.get("tab", ""), query.get("entry", ""), may_change=who.may_change)
+        view = View(query.get("tab", ""), query.get("entry", ""), may_change=who.is_admin)
         headers = {**NO_STORE, "X-Accel-Buffering": "no"}
         events = self._follow(who.name, view, sent, prefix_of(request.scope))
         return StreamingResponse(events, media_type="text/event-stream", headers=headers)

@@ -68,10 +68,6 @@ class Visitor:
         return self.grant.has(Right.ADMIN)
 
     @property
-    def may_change(self) -> bool:
-        return self.is_admin
-
-    @property
     def sees_pool(self) -> bool:
         """Tell whether the visitor may see all files, and with them the machines, the status and CIDs."""
         return self.grant.has(Right.STATUS)

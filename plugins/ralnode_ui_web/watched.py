@@ -35,7 +35,7 @@ class WatchedFolders(Views):
         if not nodes:
             raise NotFoundError("this machine is not part of your pool any more")
         params = {"all": query.get("all") == "yes", "start": query.get("start", ""), "limit": _FILES_SHOWN}
-        if params["all"] and not request.state.who.may_change:
+        if params["all"] and not request.state.who.is_admin:
             raise HTTPException(403, "Only an admin may see the names of excluded and hidden files.")
         answers = await asyncio.gather(*(self._ask(node, params) for node in nodes))
         machines = [(node, *answer) for node, answer in zip(nodes, answers, strict=True)]

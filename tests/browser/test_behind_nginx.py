@@ -23,7 +23,7 @@ from page_client import Answer
 from waits import wait_for
 from webdav_drive import sign_in
 
-from ralnode_ui_web.bounds import SIGN_INS_PER_MINUTE
+from ralnode_ui_web.bounds import LINK_MISSES_PER_MINUTE
 
 PASSWORD = "behind the proxy"
 ODD = '100% #1? "a&b"+c grüße.txt'
@@ -137,7 +137,7 @@ def test_a_file_keeps_its_content_and_cannot_run_scripts_at_the_shared_host(prox
 
 
 def test_wrong_passwords_shut_out_only_their_sender_whatever_address_it_claims(proxy) -> None:
-    tries = range(3 * SIGN_INS_PER_MINUTE)
+    tries = range(3 * LINK_MISSES_PER_MINUTE)
     assert any(try_password(proxy, "wrong", "127.0.0.3", f"192.0.2.{each}").status == 429 for each in tries)
     assert try_password(proxy, PASSWORD, "127.0.0.4").status == 303
     events = wait_for(lambda: "127.0.0.4" in (text := str(proxy.node.ask("status")["events"])) and text, 30, "events")

@@ -54,7 +54,7 @@ def members(answer: Answer) -> dict[str, bytes]:
 
 @pytest.fixture
 async def attic(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Node]:
-    monkeypatch.setattr(link_views, "SIGN_INS_PER_MINUTE", 1000)
+    monkeypatch.setattr(link_views, "LINK_MISSES_PER_MINUTE", 1000)
     async with running(tmp_path, "attic") as node:
         for path, data in FILES.items():
             await put(node, path, data)
