@@ -133,7 +133,7 @@ class ReadMethods:
             return await self._node.tree.room()
         quotas = (await self._node.tree.policy(call.path)).quotas if call.grant.may_read(call.path) else ()
         own = next((each for each in quotas if call.grant.may_read(each.folder)), None)
-        return own and Room(own.used_bytes, max(0, own.quota_bytes - own.used_bytes))
+        return Room(own.used_bytes, max(0, own.quota_bytes - own.used_bytes)) if own else None
 
     async def _described(
         self, call: Call, item: Item, page: Sequence[Item], wanted: PropfindRequest

@@ -224,7 +224,7 @@ class ConfinedTree:
     # --- changes ------------------------------------------------------------------------------------------------------
 
     @_redacting
-    async def stage(self, source: AsyncIterator[bytes], *, path: str, **options: Any) -> Staged:
+    async def stage(self, /, source: AsyncIterator[bytes], *, path: str, **options: Any) -> Staged:
         return await self._tree.stage(source, path=await self.check_writable(path), **options)
 
     @_redacting
@@ -232,7 +232,7 @@ class ConfinedTree:
         return await self._tree.make_folder(await self.check_writable(path))
 
     @_redacting
-    async def copy(self, source: Item, new: str, **options: Any) -> Item:
+    async def copy(self, /, source: Item, new: str, **options: Any) -> Item:
         await self.check_readable(source.path)
         return await self._tree.copy(source, await self.check_writable(new), **options)
 

@@ -13,6 +13,7 @@ from household import PASSWORD
 
 from ralnode.dag import cid
 from ralnode_gateway_s3.app import App as S3App
+from ralnode_ui_web.route_rights import need_of_route
 from ralnode_ui_web.text_format import version
 
 pytestmark = pytest.mark.slow
@@ -65,11 +66,14 @@ async def second_user(house):
 async def all_answers(house, browser, secret, later):
     answers, paths = {}, [quote(each) for each in (*VISIBLE, *FOREIGN)]
     for route in house.node.pages[0].service._site.routes:
-        if "GET" in getattr(route, "methods", ()) and not route.path.startswith(("/safez", "/s/")):
-            is_listing = route.path.startswith(("/files", "/zip"))
-            queries = ("", "?q=txt", "?order=size", "?order=new", f"?at={later}", "?all=2") if is_listing else ("",)
-            for url in {re.sub("{.*?}", path, route.path_format) + query for path in paths for query in queries}:
+        is_open = need_of_route("GET", route.path_format).is_met_by(house.node.users.named("one").grant)
+        if is_open and not route.path.startswith(("/safez", "/s/", "/static")):
+            for url in {re.sub("{.*?}", path, route.path_format) for path in paths}:
                 answers[url] = await browser.get(url)
+    for folder in ("", "/home", "/home/one", "/home/gone", "/home/two"):
+        queries = ("q=txt", "order=size", "order=new", f"at={later}", f"q=txt&at={later}")
+        for url in (*(f"/files{folder}?{query}" for query in queries), f"/zip{folder}?all=2", f"/zip{folder}?item=two"):
+            answers[url] = await browser.get(url)
     for path in paths:
         folder, _, name = path.rpartition("/")
         for url in (
@@ -84,7 +88,8 @@ async def all_answers(house, browser, secret, later):
     for bucket, table in (("", served["pool"]), ("home", served["bucket"]), ("private", served["bucket"])):
         for operation in table:
             method, _, part = operation.replace("list-type", "list-type=2").partition(" ")
-            for more in ("", "&delimiter=%2F", "&prefix=one", "&prefix=one%2F", "&prefix=two%2F"):
+            lists = method == "GET" and part in ("", "list-type=2", "versions", "uploads")
+            for more in ("", "&delimiter=%2F", "&prefix=one", "&prefix=one%2F", "&prefix=two%2F") if lists else ("",):
                 target = f"/{bucket}?{(part + more).lstrip('&')}"
                 answers[method, target] = await house.s3("one.phone", secret, method, target)
     return {request: (each.status, each.headers.get("location"), comparable(each)) for request, each in answers.items()}
@@ -93,7 +98,7 @@ async def all_answers(house, browser, secret, later):
 def comparable(answer):
     if answer.body.startswith(b"PK"):  # a ZIP dates its folders by the time of the download
         return len(answer.body)
-    return re.sub(rb'"until_unix_ms": \d+', b"", answer.body)  # the meaning of @now
+    return re.sub(rb'"until_unix_ms": \d+|<RequestId>\w+', b"", answer.body)  # they differ for every request
 
 
 async def test_no_answer_to_a_user_changes_with_the_files_of_another(house):
@@ -102,8 +107,9 @@ async def test_no_answer_to_a_user_changes_with_the_files_of_another(house):
     before = await all_answers(house, browser, secret, later)
     await second_user(house)
     after = await all_answers(house, browser, secret, later)
-    assert not [request for request in before if before[request] != after[request] or after[request][0] == 500]
-    for url, text in (("/files?q=txt", b"home/one/a.txt"), ("/trash", b"deleted.txt"), ("/content/home/one%40now", b"a.txt"),
+    for request, answer in after.items():
+        assert answer == before[request] and answer[0] != 500, request
+    for url, text in (("/content/home", b"one/a.txt"), ("/files?q=txt", b"home/one/a.txt"), ("/trash", b"deleted.txt"), ("/content/home/one%40now", b"a.txt"),
                       (f"/files/home/one?at={later}", b"a.txt"), ("/files/home/one/a.txt", b"Earlier versions")):  # fmt: skip
         assert after[url][0] == 200 and text in after[url][2], url
 

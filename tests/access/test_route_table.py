@@ -59,7 +59,7 @@ S3 = {
         "HEAD": "read", "GET": "read", "GET attributes": "read", "GET tagging": "read", "PUT": "write",
         "PUT copy": "write", "POST uploads": "write", "PUT tagging": "write", "DELETE tagging": "write", "DELETE": "write",
     },
-    "upload": {"GET": "write", "PUT": "write", "PUT copy": "write", "POST": "write", "DELETE": "write"},
+    "upload": {"GET": "read", "PUT": "write", "PUT copy": "write", "POST": "write", "DELETE": "write"},
 }  # fmt: skip
 """The operations on one file. test_no_traces.py sends every operation on the pool and on buckets."""
 

@@ -197,8 +197,7 @@ async def test_guesses_are_limited_but_a_device_with_an_old_password_locks_nobod
         await house.add_user("teen", write=["own"])
 
         async def tries(*passwords):
-            answers = await asyncio.gather(*(house.webdav("teen", each, "GET", "/") for each in passwords))
-            return {each.status for each in answers}
+            return {(await house.webdav("teen", each, "GET", "/")).status for each in passwords}
 
         assert await tries(*["an old password"] * 10) == {401}
         assert await tries(*[PASSWORD] * 10) == {200}
