@@ -101,7 +101,7 @@ async def test_a_folder_is_browsed_and_opens_nothing_else(attic: Node) -> None:
     for path in ("/files", "/content/trips/rome/a.txt", "/trash", "/api/v1/status", "/account/links"):
         assert (await visitor.get(path)).status in (303, 401)
         assert (await visitor.get(path, Authorization=f"Bearer {secret}")).status == 401
-    assert (await visitor.post(link)).status == 401
+    assert (await visitor.post(link)).status == 405
     assert not attic.program_keys.all() and not visitor.cookies
 
 
@@ -148,6 +148,7 @@ async def test_wrong_expired_and_revoked_links_look_alike(attic: Node, monkeypat
     assert second["expires_unix_ms"] - second["created_unix_ms"] == 7 * 86_400_000
     await run(attic, "link_remove", {"link": f"http://attic:9080{revoked}"})
     monkeypatch.setattr(links, "clock", lambda: clock()._replace(unix_ms=first["expires_unix_ms"]))
+    vars(attic.api).pop("access", None)  # it holds the earlier clock
     answers = [await visitor.get(path) for path in (expired, revoked, "/s/" + "a" * 32, "/s/x", "/s/")]
     assert {(each.status, each.body) for each in answers} == {(404, answers[0].body)}
     assert not await listed(attic)

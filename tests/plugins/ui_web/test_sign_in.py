@@ -127,11 +127,11 @@ async def test_strangers_who_guess_do_not_lock_out_an_address_that_has_signed_in
     right = {"role": "admin", "password": PASSWORD}
     assert (await owner.post("/sign-in", right)).status == 303
     signing = next(r.endpoint.__self__ for r in web.ui._site.app._app.routes if r.path == "/sign-in/link")
-    signing._all_tries.per_second = 0  # however long the next steps take
-    while signing._all_tries.take("", time.monotonic()):  # as many guesses from elsewhere
+    signing._attempts._overall.per_second = 0  # however long the next steps take
+    while signing._attempts._overall.take("", time.monotonic()):  # as many guesses from elsewhere
         pass
     assert (await owner.post("/sign-in", right)).status == 303
-    signing._known.clear()
+    signing._attempts._known.clear()
     assert (await owner.post("/sign-in", right)).status == 429
 
 
@@ -158,7 +158,7 @@ def test_there_are_at_most_16_sessions_and_the_one_unused_longest_goes() -> None
     sessions = Sessions(100.0, 1000.0)
     ids = [sessions.begin("admin", float(n)) for n in range(SESSIONS_MAX)]
     assert sessions.find(ids[0], 50.0)
-    sessions.begin("viewer", 51.0)
+    sessions.begin("admin", 51.0)
     assert len(sessions) == SESSIONS_MAX
     assert sessions.find(ids[1], 51.0) is None and sessions.find(ids[0], 51.0)
     assert sessions.find(ids[0], 152.0) is None  # idle
