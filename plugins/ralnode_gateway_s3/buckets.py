@@ -80,6 +80,8 @@ class Buckets:
         """Return the buckets with this prefix that the access key may see, from `start` on. Stop reading once there are
         `enough`.
         """
+        if _is_above_users_folder(call, own := call.program.folder.partition("/")[0]):
+            return [Item(own, is_folder=True)] if own.startswith(prefix) and own >= start else []
         found: list[Item] = []
         while (enough is None or len(found) < enough) and (page := await self._tree.list("", start, KEYS_MAX)):
             found += [
@@ -110,7 +112,7 @@ class Buckets:
             if element.tag != "LocationConstraint" and (len(element) or (element.text or "").strip()):
                 raise S3Error("NotImplemented", f"{element.tag} of a bucket is not supported. Nothing was changed")
         try:
-            if await stat_or_none(self._tree, bucket):
+            if _is_above_users_folder(call, bucket) or await stat_or_none(self._tree, bucket):
                 raise S3Error("BucketAlreadyOwnedByYou", f"There is a file or folder {bucket} already")
             await self._tree.make_folder(bucket)
         except BadNameError as error:
@@ -180,6 +182,10 @@ class Buckets:
             return NO_FACTS
         return item.facts if item.is_folder else NO_FACTS
 
+    async def visible_facts(self, call: Call) -> Facts:
+        """Return the facts of the request's bucket, as far as the access key may see them."""
+        return NO_FACTS if _is_above_users_folder(call, call.request.bucket) else await self.facts(call.request.bucket)
+
     async def change(self, call: Call, changed: Callable[[Facts], Facts]) -> None:
         """Replace a bucket's facts with `changed(facts)`. Raises S3Error unless the access key may write the whole
         bucket and the new facts fit.
@@ -207,6 +213,13 @@ class Buckets:
             return  # the bucket of a key's own folder exists even before its first file
         if not await self._tree.is_folder(bucket):
             raise S3Error("NoSuchBucket", f"There is no folder {bucket!r} at the top of the pool")
+
+
+def _is_above_users_folder(call: Call, bucket: str) -> bool:
+    """Tell whether a user's key opens only a folder within this bucket. The bucket then always seems to exist, without
+    a date or facts, because those would tell of other people's changes.
+    """
+    return bool(call.program.user) and call.program.folder.startswith(f"{bucket}/")
 
 
 async def stat_or_none(tree: VersionedTree, path: str) -> Item | None:

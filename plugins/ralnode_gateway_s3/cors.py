@@ -43,7 +43,7 @@ class Cors:
 
     async def get(self, call: Call) -> Response:
         await self._buckets.check_plain_request(call)
-        if not (rules := _rules_of(await self._buckets.facts(call.request.bucket))):
+        if not (rules := _rules_of(await self._buckets.visible_facts(call))):
             raise S3Error("NoSuchCORSConfiguration", "The bucket has no CORS rules")
         elements = [("CORSRule", [(name, text) for name, texts in rule.items() for text in texts]) for rule in rules]
         return answer("CORSConfiguration", elements)

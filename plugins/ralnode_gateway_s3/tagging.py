@@ -32,7 +32,7 @@ class TagOperations:
 
     async def get_of_bucket(self, call: Call) -> Response:
         await self._buckets.check_plain_request(call)
-        if not (tags := tags_of(await self._buckets.facts(call.request.bucket))):
+        if not (tags := tags_of(await self._buckets.visible_facts(call))):
             raise S3Error("NoSuchTagSet", "The bucket has no tags")
         return _tags_response(tags)
 

@@ -167,3 +167,24 @@ async def test_no_entrance_shows_a_password_hash_to_a_reader_of_the_whole_pool(h
         for method in ("PROPFIND", "COPY", "DELETE"):
             assert (await house.webdav("all", secret, method, f"/{path}", Depth="0", Destination="/out")).status == 404
         assert (await house.s3("all", secret, "GET", f"/{path}/")).status >= 400
+
+
+async def test_the_bucket_above_a_users_folder_shows_neither_its_existence_nor_its_date_tags_or_rules(house):
+    await house.add_user("one", write=["home/one"])
+    secret, owner = await house.key("k", "write", folder="home/one", user="one"), await house.key("all", "write")
+    await house.tree.remove("home")
+
+    async def answers():
+        requests = (("GET", "/"), ("GET", "/home?tagging"), ("GET", "/home?cors"), ("PUT", "/home"))
+        return [comparable(await house.s3("one.k", secret, *each)) for each in requests]
+
+    before = await answers()
+    await house.put("home/two/diary.txt")
+    rule = "<CORSRule><AllowedOrigin>https://two.example</AllowedOrigin><AllowedMethod>GET</AllowedMethod></CORSRule>"
+    for part, body in (
+        ("tagging", "<Tagging><TagSet><Tag><Key>a</Key><Value>two</Value></Tag></TagSet></Tagging>"),
+        ("cors", f"<CORSConfiguration>{rule}</CORSConfiguration>"),
+    ):
+        assert (await house.s3("all", owner, "PUT", f"/home?{part}", body.encode())).status in (200, 204)
+        assert "two" in (await house.s3("all", owner, "GET", f"/home?{part}")).text
+    assert await answers() == before and b"<Name>home</Name>" in before[0]
