@@ -128,10 +128,17 @@ class ReadMethods:
             return []
 
     async def _room(self, call: Call) -> Room | None:
-        """Return the space to report: that of the pool, or for a user only the quota of a folder of their own."""
+        """Return the space to report: that of the pool, or for a user only the quota of a folder of their own.
+
+        Clients ask at the top of the drive, so that reports the quota of the user's writable folder, if there is only one.
+        """
         if call.grant.has(Right.DIAGNOSTICS):
             return await self._node.tree.room()
-        quotas = (await self._node.tree.policy(call.path)).quotas if call.grant.may_read(call.path) else ()
+        path = call.grant.write[0] if not call.path and len(call.grant.write) == 1 else call.path
+        try:
+            quotas = (await self._node.tree.policy(path)).quotas if path and call.grant.may_read(path) else ()
+        except NotFoundError:  # an admin has moved or deleted the granted folder
+            return None
         own = next((each for each in quotas if call.grant.may_read(each.folder)), None)
         return Room(own.used_bytes, max(0, own.quota_bytes - own.used_bytes)) if own else None
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final
 
 from starlette.requests import Request
@@ -15,12 +16,13 @@ from starlette.routing import Route
 
 from ralnode.access.attempt_limit import AttemptLimit
 from ralnode.access.passwords import PASSWORD_CHARS_MIN
-from ralnode.api import NodeApi, RalnodeError, UsageError
+from ralnode.api import NodeApi, NotFoundError, RalnodeError, UsageError
 from ralnode.api.access import User
+from ralnode.api.tree_answers import QuotaUse
 from ralnode_ui_web import bounds
 from ralnode_ui_web.accounts import ROLES, wall_ms
 from ralnode_ui_web.guard import Form
-from ralnode_ui_web.replies import Replies, Views, go_to, redacted, safe_path, status_of
+from ralnode_ui_web.replies import Replies, Views, go_to, node_of, redacted, safe_path, status_of
 from ralnode_ui_web.text_format import sentence
 from ralnode_ui_web.user_views import new_password
 from ralnode_ui_web.visitors import Authenticator, Visitor
@@ -98,7 +100,7 @@ class AuthViews(Views):
         return answer
 
     async def account(self, request: Request) -> Response:
-        return self._account(request)
+        return await self._account(request)
 
     async def set_own_password(self, request: Request) -> Response:
         """Change the password of the user who is signed in. That signs out the user's other browsers."""
@@ -106,13 +108,13 @@ class AuthViews(Views):
         if who.user is None or who.session is None:
             raise UsageError("only a user who is signed in has a password of their own. Nothing was changed")
         if not self._attempts.take(who.address, time.monotonic()):
-            return self._account(request, 429, problem=_TOO_MANY)
+            return await self._account(request, 429, problem=_TOO_MANY)
         if await self._node.access.authenticate(who.user.name, form.text("current")) is None:
-            return self._account(request, 400, problem="The current password is wrong. Nothing was changed.")
+            return await self._account(request, 400, problem="The current password is wrong. Nothing was changed.")
         try:
             await self._node.command("user_set", {"name": who.user.name, "password": new_password(form)})
         except RalnodeError as error:
-            return self._account(request, status_of(error), problem=sentence(str(redacted(request, error))))
+            return await self._account(request, status_of(error), problem=sentence(str(redacted(request, error))))
         user = await self._node.access.authenticate(who.user.name, new_password(form))
         return self._signed_in(request, user.name, "/account?changed", user) if user else go_to("/sign-in")
 
@@ -122,7 +124,7 @@ class AuthViews(Views):
         try:
             await self._auth.accounts.set_password(role, new_password(form))
         except RalnodeError as error:
-            return self._account(request, status_of(error), problem=sentence(str(error)))
+            return await self._account(request, status_of(error), problem=sentence(str(error)))
         self._auth.sessions.end_role(role, but=who.session)
         self._node.note("info", f"{who.name} set the {role} password")
         who.flash(f"The {role} password is set.")
@@ -140,9 +142,9 @@ class AuthViews(Views):
                 who.user.id if who.user else "",
             )
         except RalnodeError as error:
-            return self._account(request, status_of(error), problem=sentence(str(error)))
+            return await self._account(request, status_of(error), problem=sentence(str(error)))
         self._node.note("info", f"{who.name} created the key {form.text('name').strip()}")
-        return self._account(request, new_token=secret)
+        return await self._account(request, new_token=secret)
 
     async def remove_token(self, request: Request) -> Response:
         form, who = _form_and_visitor(request)
@@ -180,13 +182,22 @@ class AuthViews(Views):
         answer.headers.update(headers or {})
         return answer
 
-    def _account(self, request: Request, status: int = 200, problem: str = "", new_token: str = "") -> Response:
+    async def _account(self, request: Request, status: int = 200, problem: str = "", new_token: str = "") -> Response:
         accounts = self._auth.accounts
         return self._replies.page(
             request, "account.html", status, accounts=accounts.roles, tokens=accounts.tokens, now_ms=wall_ms(), new_token=new_token,
             is_password_changed="changed" in request.query_params, problem=problem, session_count=len(self._auth.sessions),
-            password_chars_min=PASSWORD_CHARS_MIN, token_days=bounds.TOKEN_DAYS,
+            password_chars_min=PASSWORD_CHARS_MIN, token_days=bounds.TOKEN_DAYS, quotas=await _own_quotas(request),
         )  # fmt: skip
+
+
+async def _own_quotas(request: Request) -> list[QuotaUse]:
+    """Return the quotas that limit a user's writable folders, as far as the user may see them."""
+    quotas: dict[str, QuotaUse] = {}
+    for folder in filter(None, request.state.who.grant.write):
+        with suppress(NotFoundError):  # an admin has moved or deleted the folder
+            quotas |= {each.folder: each for each in (await node_of(request).tree.policy(folder)).quotas}
+    return list(quotas.values())
 
 
 def _form_and_visitor(request: Request) -> tuple[Form, Visitor]:

@@ -213,13 +213,18 @@ class ConfinedTree:
     @_redacting
     async def damaged(self, path: str = "", start: str = "", limit: int = PAGE_FILES_MAX) -> DamagedPage:
         if not self.is_waypoint(path):
-            return await self._tree.damaged(await self.check_readable(path), start, limit)
+            return await self._damaged_without_machines(await self.check_readable(path), start, limit)
         folders = [each for each in self.grant.folders_below(path) if await self._tree.is_folder(each)]
-        pages = [await self._tree.damaged(each, start, limit) for each in folders]
+        pages = [await self._damaged_without_machines(each, start, limit) for each in folders]
         files = sorted((file for page in pages for file in page.files), key=lambda file: file.path)
         following = [*(file.path for file in files[limit:]), *(page.next for page in pages if page.next)]
         count, is_exact = sum(page.count for page in pages), all(page.is_exact for page in pages)
         return DamagedPage(path, count, tuple(files[:limit]), min(following, default=""), is_exact)
+
+    async def _damaged_without_machines(self, path: str, start: str, limit: int) -> DamagedPage:
+        page = await self._tree.damaged(path, start, limit)
+        files = tuple(replace(file, machines=(), needs_all=False, is_certain=False) for file in page.files)
+        return replace(page, files=files)
 
     # --- changes ------------------------------------------------------------------------------------------------------
 
@@ -242,7 +247,11 @@ class ConfinedTree:
         is_into_existing = into_folder and target != await self.resolve(old) and await self.is_folder(target)
         if is_into_existing or (new.endswith("/") and not await self.is_folder(old)):
             new = f"{target}/{old.rpartition('/')[2]}"
-        return await self._tree.rename(old, await self.check_writable(new), may_shorten_keep=False)
+        if "/" not in new and not self.grant.may_write(new):
+            raise ForbiddenError(f"give the whole path, such as {old.rpartition('/')[0]}/{new}. Nothing was changed")
+        moved = await self._tree.rename(old, await self.check_writable(new), may_shorten_keep=False)
+        fewer_copies = moved.warning.partition(". ")[0]  # the second sentence recommends a command
+        return replace(moved, warning=fewer_copies and f"{fewer_copies}. An admin can change that.")
 
     @_redacting
     async def remove(self, path: str) -> RemovedAnswer:

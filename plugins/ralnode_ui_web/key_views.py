@@ -12,7 +12,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from ralnode.api import RalnodeError
+from ralnode.api import RalnodeError, UsageError
 from ralnode_ui_web.replies import Views, go_to, node_of, redacted, status_of
 from ralnode_ui_web.text_format import sentence
 
@@ -44,6 +44,7 @@ class KeyViews(Views):
             "user": request.state.who.user_name,
         }
         try:
+            await _check_folder(request, scope, folder.strip("/"))
             created = await node_of(request).command("token", params)
         except RalnodeError as error:
             return await self._page(request, status_of(error), sentence(str(redacted(request, error))))
@@ -63,5 +64,17 @@ class KeyViews(Views):
         listed = (await node_of(request).command("token", {}))["tokens"]
         keys = sorted((key["name"], key["scopes"][0], key["folder"]) for key in listed if key["scopes"][0] in _SCOPES)
         return self._replies.page(
-            request, "keys.html", status, tab="files", keys=keys, scopes=_SCOPES, problem=problem, created=created
-        )
+            request, "keys.html", status, tab="files", keys=keys, scopes=_SCOPES, problem=problem, created=created,
+            typed=request.state.form if problem else None,
+        )  # fmt: skip
+
+
+async def _check_folder(request: Request, scope: str, folder: str) -> None:
+    """Raise UsageError if a user's read key would open nothing. An admin may make a key for a future folder."""
+    if (
+        scope == "read"
+        and folder
+        and not request.state.who.is_admin
+        and not await node_of(request).tree.is_folder(folder)
+    ):
+        raise UsageError(f"you have no folder {folder!r}. Nothing was changed")

@@ -25,6 +25,7 @@ from ralnode_ui_web.visitors import Visitor
 
 _DURATIONS: Final = {"1h": "an hour", "1d": "a day", "7d": "a week", "30d": "30 days", "365d": "a year"}
 _USUAL: Final = "7d"
+_ONLY_LOCAL: Final = "This link works only on this machine. Ask an admin to open the page to your network."
 
 
 class LinkAdminViews(Views):
@@ -60,6 +61,8 @@ class LinkAdminViews(Views):
                 request, status_of(error), path=path, problem=sentence(str(redacted(request, error)))
             )
         self._node.note("info", f"{who.name} created the link {created['id']}")
+        if created["warning"] and not who.is_admin:
+            created = {**created, "warning": _ONLY_LOCAL}
         reached = {} if self._has_public_url else _as_reached(request, who, created)
         return await self._page(request, created={**created, **reached})
 
@@ -72,8 +75,9 @@ class LinkAdminViews(Views):
 
     async def _page(self, request: Request, status: int = 200, **values: Any) -> Response:
         links = (await node_of(request).command("link_list", {}))["links"]
+        chosen = request.state.form.text("expires") if values.get("problem") else ""
         return self._replies.page(
-            request, "links.html", status, tab="files", links=links, durations=_DURATIONS, usual=_USUAL,
+            request, "links.html", status, tab="files", links=links, durations=_DURATIONS, chosen=chosen if chosen in _DURATIONS else _USUAL,
             password_chars_min=PASSWORD_CHARS_MIN,
             **{"path": "", "problem": "", "created": None, **values},
         )  # fmt: skip
