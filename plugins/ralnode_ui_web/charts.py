@@ -40,7 +40,7 @@ class Axes:
         least = max(1.0, peak_bytes / steps_max)
         power = 10 ** math.floor(math.log10(least))
         self._step: int = next(factor * power for factor in (1, 2, 5, 10) if factor * power >= least)
-        self._top = self._step * max(1, math.ceil(peak_bytes / self._step))
+        self._top: int = self._step * max(1, math.ceil(peak_bytes / self._step))
 
     def line(self, points: Sequence[Point]) -> str:
         """Return an SVG path through the points. A single point becomes a dot."""
