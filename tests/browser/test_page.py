@@ -113,7 +113,7 @@ def test_every_part_is_there_without_scripts(chromium: Any, cluster: Any, signed
     page.goto(cluster.address)
     navigate(page.get_by_role("link", name="Details"))
     headings = page.locator("h2").all_inner_texts()
-    assert headings == ["Copies", "Files that need attention", "Free space", "Planner", "Events"]
+    assert headings == ["Copies", "Files that need attention", "Usage", "Free space", "Planner", "Events"]
     navigate(page.get_by_role("link", name="Machines"))
     assert page.locator("h2").all_inner_texts() == ["Your machines", "Who can read your files"]
     wait_for(
@@ -323,7 +323,7 @@ def test_another_node_is_drained_to_its_end_and_taken_back(page: Any) -> None:
 
 
 def test_another_nodes_blocks_are_checked(page: Any, cluster: Any) -> None:
-    navigate(manage(page, "cellar").get_by_role("link", name="Start"))
+    navigate(manage(page, "cellar").get_by_role("link", name="Start", exact=True))
     confirm(page)
     page.locator(".flash", has_text="check of cellar").wait_for()
     assert cluster.demo.nodes[1].client.command("verify", {"action": "progress"})["bad_count"] == 0
