@@ -30,9 +30,8 @@ class Credentials:
         self._node = node
         self._clock = clock
         self._attempts = AttemptLimit()
-        self._checking = asyncio.Lock()
         self._hash_key = secrets.token_bytes(32)
-        self._results: dict[bytes, bool] = {}
+        self._results: dict[bytes, asyncio.Task[bool]] = {}
         """Whether a password was right, by a keyed hash of it, the address, the name and the user's stored hash."""
         self._blocked_until: dict[tuple[str, str], float] = {}
         """The time until which a name is refused from an address that has passed the limit. The right password is
@@ -58,30 +57,30 @@ class Credentials:
         attempt = hmac.digest(
             self._hash_key, ascii((address, name, password, user and user.password_hash)).encode(), "sha256"
         )
-        self._refuse_if_blocked(address, name)
-        if attempt not in self._results:
-            async with self._checking:  # a client that opens many connections at once makes only one attempt
-                if attempt not in self._results:
-                    self._results[attempt] = await self._check_password(name, password, address)
-                    if len(self._results) > _REMEMBERED_MAX:
-                        del self._results[next(iter(self._results))]
-        return user if self._results.get(attempt) else None
+        result, now = self._results.get(attempt), self._clock()
+        is_known_as_wrong = result is not None and result.done() and not result.result()
+        if not is_known_as_wrong and now < self._blocked_until.get((address, name), now):
+            raise _too_many_attempts()
+        if result is None:  # a client that opens many connections at once makes only one attempt
+            self._count_attempt(address, name, now)
+            result = self._results[attempt] = asyncio.create_task(self._check_password(name, password, address))
+            if len(self._results) > _REMEMBERED_MAX:
+                del self._results[next(iter(self._results))]
+        return user if await asyncio.shield(result) else None
 
-    async def _check_password(self, name: str, password: str, address: str) -> bool:
-        now = self._clock()
+    def _count_attempt(self, address: str, name: str, now: float) -> None:
+        """Count a new guess. If it passes the limit, block the name for this address and raise DavError."""
         if not self._attempts.take(address, now):
             self._blocked_until = {each: until for each, until in self._blocked_until.items() if until > now}
             if name in self._node.access.users():  # other names need no entry, so a client cannot fill the table
                 self._blocked_until[address, name] = now + _BLOCK_SECONDS
             raise _too_many_attempts()
+
+    async def _check_password(self, name: str, password: str, address: str) -> bool:
         if await self._node.access.authenticate(name, password) is None:
             return False
         self._attempts.note_success(address)
         return True
-
-    def _refuse_if_blocked(self, address: str, name: str) -> None:
-        if (address, name) in self._blocked_until and self._clock() < self._blocked_until[address, name]:
-            raise _too_many_attempts()
 
 
 def is_still_valid(node: NodeApi, client: ProgramKey | User) -> bool:

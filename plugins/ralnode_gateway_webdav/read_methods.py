@@ -152,6 +152,7 @@ class ReadMethods:
             locks = "".join(
                 lock.described(call.href_of(lock.path, is_folder=lock.path != item.path or item.is_folder))
                 for lock in self._locks.covering(item.path)
+                if call.grant.may_read(item.path)
             )
             return documents.response(
                 call.href_of(item.path, is_folder=item.is_folder), described(item, wanted, locks, room)

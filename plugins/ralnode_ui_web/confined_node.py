@@ -6,7 +6,7 @@ fails, so a forgotten check cannot reveal anything.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Any, Final
 
 from ralnode.api import Content, Listed, NodeApi, Reading, UsageError
@@ -19,17 +19,23 @@ _ON_BEHALF_OF_USER: Final = frozenset({"token", "link_add", "link_list", "link_r
 
 
 class ConfinedNode:
-    """A part of `NodeApi`, limited to a grant. `link_ticket` proves that the visitor has given a link's password."""
+    """A part of `NodeApi`, limited to a grant. `link_ticket` proves that the visitor has given a link's password.
 
-    def __init__(self, node: NodeApi, grant: Grant, user_name: str = "", link_ticket: str = "") -> None:
+    `is_revoked` tells whether the grant has been taken away since, which stops a long series of changes.
+    """
+
+    def __init__(
+        self, node: NodeApi, grant: Grant, user_name: str, link_ticket: str, is_revoked: Callable[[], bool]
+    ) -> None:
         self._node = node
         self._grant = grant
+        self._is_revoked = is_revoked
         self._user_name = user_name
         self._link_ticket = link_ticket
 
     @property
     def tree(self) -> ConfinedTree:
-        return ConfinedTree(self._node.tree, self._grant)
+        return ConfinedTree(self._node.tree, self._grant, self._is_revoked)
 
     def note(self, level: str, text: str) -> None:
         self._node.note(level, text)

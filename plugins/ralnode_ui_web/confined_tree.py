@@ -55,7 +55,8 @@ def _redacting(
 class ConfinedTree:
     """The methods of `PoolTree` that the page needs for a user, limited to a grant. `PoolTree` documents them."""
 
-    def __init__(self, tree: PoolTree, grant: Grant) -> None:
+    def __init__(self, tree: PoolTree, grant: Grant, is_revoked: Callable[[], bool]) -> None:
+        self._is_revoked = is_revoked
         self._tree = tree
         self.grant = grant
 
@@ -78,7 +79,7 @@ class ConfinedTree:
         change it.
         """
         path = self.grant.respell(path.strip("/"))
-        is_allowed = self._may_read(path) and self.grant.may_write(path)
+        is_allowed = self._may_read(path) and self.grant.may_write(path) and not self._is_revoked()
         if not is_allowed or not self.grant.may_write(await self._tree.resolve(path)):
             raise ForbiddenError(_NOT_WRITABLE)
         return path
@@ -93,7 +94,17 @@ class ConfinedTree:
         is_granted_folder = self.grant.respell(folder) in (*self.grant.read, *self.grant.write)
         if at_sign and folder and is_granted_folder and not self._may_read(reference):
             reference = f"{folder}/@{time}"
-        return await self.check_readable(reference)
+        return await self._check_spelling_in_trash(await self.check_readable(reference))
+
+    async def _check_spelling_in_trash(self, path: str) -> str:
+        """Return `path`. Raises NotFoundError if its granted folder is gone and the trash has a folder whose name differs
+        only in its Unicode form, because a lookup of the past would lead there.
+        """
+        for folder in self.grant.folders:
+            is_at_risk = not folder.isascii() and f"{path}/".startswith(f"{folder}/") and await self.is_missing(folder)
+            if is_at_risk and (await self._tree.trash(folder, 1)).path != folder:
+                raise NotFoundError(_NOT_FOUND)
+        return path
 
     def _may_read(self, path: str) -> bool:
         is_plain = not path.startswith(RESERVED_PREFIX) and {".", ".."}.isdisjoint(path.split("/"))
@@ -264,4 +275,4 @@ class ConfinedTree:
         if not self.grant.may_write_in(path) and self.grant.respell(folder) in self.grant.write:
             path = f"{folder}/@{time}"  # see `check_reference`
         checked = await self.check_readable(path) if path in self.grant.write else await self.check_writable(path)
-        return await self._tree.restore(checked, trash_later=trash_later)
+        return await self._tree.restore(await self._check_spelling_in_trash(checked), trash_later=trash_later)

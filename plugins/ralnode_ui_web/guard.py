@@ -213,7 +213,13 @@ class Guard:
         """Return the node for a visitor's routes. Only a grant that extends to the whole pool gets the real one."""
         if who.grant.has(Right.STATUS) or who.grant.has(Right.UPLOAD):
             return self._node
-        return ConfinedNode(self._node, who.grant, who.user_name, request.cookies.get(LINK_COOKIE, ""))
+        return ConfinedNode(
+            self._node,
+            who.grant,
+            who.user_name,
+            request.cookies.get(LINK_COOKIE, ""),
+            lambda: self._auth.is_revoked(who),
+        )
 
     def _refuse(self, request: Request, who: Visitor) -> ErrorReply | Response:
         """Return the answer to a visitor whose grant does not reach a route."""

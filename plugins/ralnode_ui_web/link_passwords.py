@@ -38,9 +38,11 @@ class LinkPasswordViews(Views):
 
     async def unlock(self, request: Request) -> Response:
         link, password = request.state.form.text("link"), request.state.form.text("password")
+        secret, answer = link.partition("/")[0], go_to(SHARED + quoted(link))
+        if not await self._is_locked(secret):  # so that strangers without a link cannot use up the attempts
+            return answer
         if not self._attempts.take(request.state.who.address, time.monotonic()):
             return ask_for_password(request, self._replies, link, 429, "Too many attempts. Try again in a minute.")
-        secret, answer = link.partition("/")[0], go_to(SHARED + quoted(link))
         try:
             ticket = await self._node.access.unlock_link(secret, password)
         except LockedLinkError:
@@ -50,3 +52,11 @@ class LinkPasswordViews(Views):
         path = prefix_of(request.scope) + SHARED + secret
         answer.set_cookie(LINK_COOKIE, ticket, path=path, secure=request.url.scheme == "https", httponly=True)
         return answer
+
+    async def _is_locked(self, secret: str) -> bool:
+        """Tell whether a link is valid and has a password."""
+        try:
+            await self._node.access.open_link(secret, "", ticket="")
+        except RalnodeError as error:
+            return isinstance(error, LockedLinkError)
+        return False

@@ -161,6 +161,8 @@ class Replies:
         """Redirect a browser to the sign-in form. Programs and attempted changes get status 401 instead."""
         if wants_json(request) or request.method not in ("GET", "HEAD") or request.url.path == "/metrics":
             text = "Sign in, or send a key (ralnode key add): Authorization: Bearer ral_…"
+            if "origin" in request.headers:  # a form or script of the page
+                text = "You are no longer signed in. Nothing was changed."
             return self.error_reply(
                 request,
                 ErrorReply(401, text, {"WWW-Authenticate": 'Bearer realm="ralnode"'}, links=(("/sign-in", "Sign in"),)),

@@ -129,6 +129,21 @@ async def test_removing_a_user_cuts_off_their_upload_and_download(house):
     assert [each.name for each in await house.tree.list("own")] == ["film"]
 
 
+async def test_removing_a_user_stops_their_deletion_of_many_files(house, monkeypatch):
+    teen, remove = await house.add_user("teen", write=["own"]), house.tree.remove
+    for name in "ab":
+        await house.put(f"own/{name}")
+
+    async def remove_with_user(path):
+        if house.node.users.all():
+            await house.run("user_remove", name="teen")
+        return await remove(path)
+
+    monkeypatch.setattr(house.tree, "remove", remove_with_user)
+    assert (await teen.post("/files/own", {"do": "delete", "item": ["a", "b"]})).status == 403
+    assert [each.name for each in await house.tree.list("own")] == ["b"]
+
+
 async def test_a_stale_form_does_not_give_a_revoked_right_back(house):
     admin, form = await page_of(house.node), {"name": "teen", "password": PASSWORD, "again": PASSWORD}
     assert (await admin.post("/account/users", {**form, "write": "a\r\n /b/ \r\n"})).status == 303
@@ -203,5 +218,8 @@ async def test_guesses_are_limited_but_a_device_with_an_old_password_locks_nobod
         assert await tries(*[PASSWORD] * 10) == {200}
         assert await tries(*map(str, range(10))) == {401, 429}
         assert await tries(PASSWORD) == {429}
+        assert await tries("an old password") == {401}  # as for a name that does not exist
+        for _ in range(10):
+            assert (await house.browser().post("/s/unlock", {"link": "no link"})).status == 303
         form = {"link": (await house.link("own", password=PASSWORD))[3:], "password": "a guess"}
         assert {(await house.browser().post("/s/unlock", form)).status for _ in range(10)} == {401, 429}
