@@ -30,7 +30,7 @@ from ralnode.dag.path import Resolved, resolve
 from ralnode.dag.unixfs import Kind as NodeKind
 from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.model.modes import mode_of
-from ralnode.namespace.model.rows import Kind, Row, decode_facts, folders_above, split
+from ralnode.namespace.model.rows import Kind, Row, decode_facts, decode_mtime, folders_above, split
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.service.path_resolver import dag_path, resolve_in_dag, resolve_path
@@ -293,7 +293,7 @@ class FolderReading:
     async def entries(self) -> AsyncIterator[Listed]:
         async for dir_entry in self._tree.list(self._path):
             content = dir_entry.row.content if dir_entry.row is not None else None
-            mtime_ms = decode_facts(dir_entry.row.facts).mtime_ms if dir_entry.row is not None else 0
+            mtime_ms = decode_mtime(dir_entry.row.facts) if dir_entry.row is not None else 0
             size_bytes = content.size_bytes if content is not None else 0
             yield Listed(
                 dir_entry.name, content.root if content else b"", size_bytes, dir_entry.is_folder, mtime_ms, dir_entry

@@ -19,11 +19,11 @@ from ralnode.api.tree_answers import ListingLine
 from ralnode.files.tree.access import NamespaceAccess, check_not_hidden
 from ralnode.files.tree.damaged import DamagedPaths
 from ralnode.files.tree.name_finder import line_of
-from ralnode.namespace.model.rows import Kind, decode_facts, joined
+from ralnode.namespace.model.rows import Kind, decode_mtime, joined
 from ralnode.namespace.query.paged_walk import Walk, find_step
 from ralnode.namespace.query.patterns import Pattern
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
-from ralnode.namespace.query.views import view_of
+from ralnode.namespace.query.views import BulkView, NameRange, PastView
 
 _CACHED_ENTRIES_MAX: Final = 300_000
 """The most entries in all cached listings, about 36 MB. The latest listing is kept even if it is larger."""
@@ -101,7 +101,8 @@ class SortedListings:
         position = ""
         while True:
             lines, position = await self._namespace.read(partial(_read_step, request=request, position=position))
-            yield lines
+            for start in range(0, len(lines), STEP_ENTRIES):
+                yield lines[start : start + STEP_ENTRIES]
             if not position:
                 return
 
@@ -121,15 +122,16 @@ class SortedListings:
 def _read_step(txn: ReadTransaction, request: _Request, position: str) -> tuple[Sequence[ListingLine], str]:
     """Return the next entries, and the position of those that follow or "" at the end."""
     folder, _, words, time_ms = request
-    found: Sequence[DirEntry]
-    if words or time_ms is not None:
-        walk = Walk(folder, position, None if words else 1)
-        found, position = find_step(view_of(txn, time_ms), walk, Pattern(words), STEP_ENTRIES)
-    else:
-        page = txn.page(folder, position, STEP_ENTRIES + 1)
-        found = page[:STEP_ENTRIES]
-        position = page[-1].name + "/" * page[-1].is_folder if len(page) > STEP_ENTRIES else ""
-    return [_line(entry, entry.path[len(folder) :].lstrip("/")) for entry in found], position
+    view = BulkView(txn) if time_ms is None else PastView(txn, time_ms)
+    pattern, cut, lines = Pattern(words), len(folder) + bool(folder), list[ListingLine]()
+
+    def add_files(name_range: NameRange) -> None:
+        if isinstance(view, BulkView):
+            files = view.files(name_range, pattern)
+            lines.extend(ListingLine(path[cut:], "", size, "file", "", mtime_ms) for path, size, mtime_ms in files)
+
+    found, position = find_step(view, Walk(folder, position, None if words else 1), pattern, STEP_ENTRIES, add_files)
+    return [*lines, *(_line(entry, entry.path[cut:]) for entry in found)], position
 
 
 def _line(entry: DirEntry, name: str) -> ListingLine:
@@ -137,4 +139,4 @@ def _line(entry: DirEntry, name: str) -> ListingLine:
     row = entry.row
     if row is None or row.content.kind is not Kind.FILE:
         return replace(line_of(entry), path=name)
-    return ListingLine(name, "", row.content.size_bytes, "file", "", decode_facts(row.facts).mtime_ms or row.born)
+    return ListingLine(name, "", row.content.size_bytes, "file", "", decode_mtime(row.facts) or row.born)

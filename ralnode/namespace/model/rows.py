@@ -118,6 +118,13 @@ def decode_facts(data: bytes) -> Facts:
     return _facts_of(fields.array(dagcbor.decode(data), "the facts", 1)) if data else NO_FACTS
 
 
+def decode_mtime(data: bytes) -> int:
+    """Return the time of modification in a row's facts. For the usual dates this is much faster than `decode_facts`."""
+    if data[1:2] == b"\x1b" and 0x80 < data[0] < 0x98:  # a short CBOR array that begins with a number of eight bytes
+        return clamp_time(int.from_bytes(data[2:10]))
+    return decode_facts(data).mtime_ms
+
+
 def _facts_of(values: list[Any]) -> Facts:
     mtime_ms = clamp_time(fields.integer(values[0], "the time of change", NEVER, -NEVER))
     if len(values) == 1:

@@ -60,7 +60,9 @@ def find_step(
         last = name_range.after
         for name, entry in view.matching(name_range, pattern):
             if name != last and len(found) >= limit:
-                visit(NameRange(name_range.folder, name_range.after, [last] if last else []))
+                visit(
+                    NameRange(name_range.folder, name_range.after, [each for each in name_range.names if each <= last])
+                )
                 return found, f"{name_range.folder}/{last}"
             last = name
             if not entry.path.startswith(HIDDEN) and not (entry.is_folder and view.has_below(entry.path)):

@@ -37,6 +37,8 @@ class Pattern:
 
     def among(self, names: Sequence[str]) -> list[str]:
         """Return the names that match. Most lists have no match, which one scan of their joined text shows."""
+        if not self._words:
+            return list(names)
         if not all(map(_folded("/".join(names)).__contains__, self._parts)):
             return []
         return list(filter(self.matches, names))

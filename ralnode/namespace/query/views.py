@@ -6,12 +6,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import groupby
 from typing import Any, ClassVar
 
 from ralnode.namespace.model.encodings import HIDDEN, HIDDEN_NAME
-from ralnode.namespace.model.rows import Kind, joined, split
+from ralnode.namespace.model.rows import Kind, decode_mtime, joined, split
 from ralnode.namespace.query.patterns import Pattern
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 
@@ -106,6 +106,29 @@ class View:
         return [each for each in paths if not each[0].startswith(HIDDEN)]
 
 
+class BulkView(View):
+    """The present namespace for reading very many files. `matching` leaves files out, and `files` reads the few columns
+    that a listing shows, for a whole range at once.
+    """
+
+    def matching(self, name_range: NameRange, pattern: Pattern) -> Iterator[tuple[str, DirEntry]]:
+        if pattern.among(name_range.names):
+            where = f"{self._in_range} AND r.kind != {Kind.FILE} ORDER BY r.shown"
+            names = [name for (name,) in self._select("r.shown", where, **name_range.values)]
+            yield from super().matching(replace(name_range, names=names), pattern)
+
+    def files(self, name_range: NameRange, pattern: Pattern) -> Iterator[tuple[str, int, int]]:
+        """Yield the path, size and time of modification of each file in a range whose name matches."""
+        if not (wanted := set(pattern.among(name_range.names))):
+            return
+        where = f"{self._in_range} AND r.kind = {Kind.FILE}"
+        for name, size_bytes, facts, born in self._select(
+            "r.shown, r.size, r.facts, r.born", where, **name_range.values
+        ):
+            if name in wanted and not (path := joined(name_range.folder, name)).startswith(HIDDEN):
+                yield path, size_bytes, decode_mtime(facts) or born
+
+
 class PastView(View):
     """The namespace as it was at a past time, as far as its versions are still kept."""
 
@@ -121,8 +144,10 @@ class PastView(View):
 
     def matching(self, name_range: NameRange, pattern: Pattern) -> Iterator[tuple[str, DirEntry]]:
         rows = self._txn.table.rows(f"{self._in_range} ORDER BY r.name", time=self._time_ms, **name_range.values)
+        has_subfolders = bool(name_range.names and self.subfolder_after(name_range.folder, ""))
         for path, twins in groupby(list(rows), lambda row: row.path):
-            shown = self._txn.shown_then(list(twins), self._time_ms, self._is_taken, is_folder=self.has_below(path))
+            is_folder = has_subfolders and self.has_below(path)
+            shown = self._txn.shown_then(list(twins), self._time_ms, self._is_taken, is_folder=is_folder)
             entries = (DirEntry(row.path, row) for row in shown)
             yield from ((split(path)[1], entry) for entry in entries if pattern.matches(entry.name))
 

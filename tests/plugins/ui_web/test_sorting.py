@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 import time
+from collections import Counter
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -13,7 +15,9 @@ from page_nodes import href, page_of, put, running, share
 from ralnode.api import Facts
 from ralnode.control.commands.registry import run
 from ralnode.dag import cid
+from ralnode.files.tree import sorted_listings
 from ralnode.namespace.model.rows import Content, Kind, encode_facts
+from ralnode.namespace.query.views import View
 from ralnode_ui_web.text_format import version
 
 
@@ -68,3 +72,17 @@ async def test_folders_links_and_imported_folders_take_their_places(tmp_path: Pa
             assert names(await client.get(f"/files/{place}")) == ["hit 9", "hit 10"]
         result = await client.get(href(await client.get("/files?q=hit"), "top/a/hit 10"))
         assert href(result, "Next").startswith("/files/top/b/hit?")
+
+
+async def test_no_entry_is_lost_or_repeated_between_two_steps(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(View, "RANGE_NAMES_MAX", 5)
+    async with running(tmp_path, "attic") as attic:
+        for name in ("a/a", "a-b", "a.txt", "ba", "d", "fa", "h/i/a", "z"):
+            await put(attic, f"top/{name}", name.encode())
+        for name in ("a", "a-c", "ca", "e", "ga"):
+            await attic.tree.make_folder(f"top/{name}")
+        for words, plain in (("", await attic.tree.browse("top")), ("a", await attic.tree.search("top", "a"))):
+            for step, order in enumerate(("name", "new", "size"), 1):
+                monkeypatch.setattr(sorted_listings, "STEP_ENTRIES", step)
+                found = await attic.tree.sorted_listing("top", order, words)
+                assert Counter(list(found)) == Counter(replace(line, cid="") for line in plain.entries)
