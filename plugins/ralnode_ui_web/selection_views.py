@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 from bisect import bisect_left
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from itertools import islice
@@ -14,7 +15,8 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from ralnode.api import NotFoundError, RefusedError, UsageError
+from ralnode.api import NotFoundError, RefusedError, UnavailableError, UsageError
+from ralnode.api.ordering import STEP_ENTRIES
 from ralnode.api.tree_answers import ListingLine
 from ralnode_ui_web.bounds import CHANGED_ENTRIES_MAX
 from ralnode_ui_web.bulk_changes import Outcome, Transfer, delete_all
@@ -49,7 +51,9 @@ class SelectionViews:
         selection, query = Selection.of(request.query_params.getlist), await read_query(request, request.query_params)
         if query.at:
             query, _first = await locate_past(request, query)
-        lines = await selection.among(await read_listing(request, replace(query, order="name")))
+        listing = await read_listing(request, replace(query, order="name"))
+        await _refuse_unreadable(await selection.among(listing))
+        lines = await selection.among(listing)
 
         async def members() -> AsyncIterator[Member]:
             for line in lines:
@@ -101,6 +105,16 @@ class SelectionViews:
             )
         who.flash(sentence(outcome.text))
         return go_to(query.href())
+
+
+async def _refuse_unreadable(lines: Iterator[ListingLine]) -> None:
+    """Raise UnavailableError for known damage, since a download that has begun can only break off without a reason."""
+    while step := list(islice(lines, STEP_ENTRIES)):
+        if damaged := [line.path for line in step if line.unreadable_count]:
+            raise UnavailableError(
+                f"not all of {listed(damaged)} can be read now. Untick that, or use “Download the readable files”"
+            )
+        await asyncio.sleep(0)
 
 
 async def _selected(request: Request, query: Query, selection: Selection) -> list[ListingLine]:

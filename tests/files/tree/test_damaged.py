@@ -6,6 +6,7 @@ RALNODE_DAMAGED_FILES=100000 makes the long list that long, and with `-s` prints
 import asyncio
 import html
 import http.client
+import io
 import json
 import logging
 import os
@@ -14,6 +15,7 @@ import shlex
 import sys
 import tempfile
 import time
+import zipfile
 from pathlib import Path
 
 import pytest
@@ -133,6 +135,10 @@ async def test_ls_get_and_the_page_name_the_last_whole_version(attic, cli, page,
     }
     assert "no known machine" in (await page.get("/files/a/new")).text
     assert b"a/_NOT INCLUDED.txt" in (await page.get("/content/a?readable")).body
+    with zipfile.ZipFile(io.BytesIO((await page.get("/content/a?readable&zip")).body)) as archive:
+        assert b"a/new" in archive.read("a/_NOT INCLUDED.txt") and "a/new" not in archive.namelist()
+    refused = await page.get("/zip/a?item=new")
+    assert refused.status == 503 and "Not all of new can be read" in refused.text
 
 
 @pytest.mark.needs_plugin("import")
