@@ -116,3 +116,13 @@ def test_faint_text_would_be_found(desk: Any) -> None:
     desk.evaluate("document.querySelector('h1').style.color = '#c8c8c8'")
     (found,) = desk.evaluate(SCRIPT_FINDS_FAINT_TEXT)
     assert "too few copies" in found
+
+
+def test_select_all_covers_every_page_until_one_entry_is_unticked(desk: Any) -> None:
+    sent = "[...new FormData(document.getElementById('picked')).keys()]"
+    desk.check("input[name=all]")
+    assert (desk.inner_text("#picked b"), desk.evaluate(sent)) == ("10,000 selected on all pages", ["all"])
+    desk.get_by_label("Select file-00001.bin").uncheck()
+    assert (desk.inner_text("#picked b"), desk.evaluate(sent)) == ("199 selected on this page", ["pick"])
+    desk.keyboard.press("Escape")
+    assert not desk.is_visible("#picked")

@@ -1,12 +1,14 @@
-"""A folder of photos on a phone, from a real pool."""
+"""Folders of photos in a real pool, as their owner and the visitor of a link handle them on a desk and a phone."""
 
 from __future__ import annotations
 
+import zipfile
 from pathlib import Path
 from typing import Any
 
 import pytest
 from photos import HEIC, encoded, quarters
+from waits import wait_for
 
 
 @pytest.mark.needs_plugin("watch")
@@ -31,3 +33,74 @@ def test_on_a_phone_sharp_photos_begin_in_the_top_quarter(
     page.click("label[for=tools]")
     assert page.is_visible("#q") and page.is_visible("#add")
     context.close()
+
+
+def names(page: Any) -> list[str]:
+    page.wait_for_load_state()
+    found: list[str] = page.locator(".file .name").all_inner_texts()
+    return found
+
+
+def download_selection(page: Any) -> list[str]:
+    with page.expect_download() as download:
+        page.get_by_role("button", name="Download").click()
+    with zipfile.ZipFile(download.value.path()) as archive:
+        return archive.namelist()
+
+
+@pytest.mark.needs_plugin("watch")
+@pytest.mark.parametrize(("width", "has_scripts"), [(1366, True), (390, False)])
+def test_photos_are_selected_copied_shared_and_downloaded(
+    chromium: Any, cluster: Any, signed_in: Path, watch: Any, width: int, has_scripts: bool
+) -> None:
+    options = {"viewport": {"width": width, "height": 768}, "java_script_enabled": has_scripts}
+    owner = watch.follow(chromium.new_context(storage_state=signed_in, **options)).new_page()
+    photos, data = [f"DSC{number}.jpg" for number in range(8, 13)], encoded(quarters())
+    for name in photos:
+        upload = f"{cluster.address}/actions/upload?folder={width}/trip&name={name}"
+        assert owner.request.put(upload, data=data, headers={"Origin": cluster.address}).ok
+    owner.goto(f"{cluster.address}/files/{width}/trip")
+    owner.check("input[name=all]")
+    assert download_selection(owner) == photos
+    owner.get_by_role("button", name="Clear").click()
+    owner.get_by_label("Select DSC11.jpg").click()
+    owner.get_by_label("Select DSC9.jpg").click(modifiers=["Shift"])
+    chosen = photos[1:4] if has_scripts else ["DSC9.jpg", "DSC11.jpg"]
+    owner.get_by_role("button", name="Copy").click()
+    owner.locator(".picker").get_by_role("link", name=str(width)).click()
+    owner.get_by_role("link", name="trip").wait_for()
+    owner.get_by_label("Into a new folder").fill("best")
+    owner.get_by_role("button", name="Copy here").click()
+    owner.locator(".flash", has_text=f"to {width}/best").wait_for()
+    assert names(owner) == photos
+
+    link = cluster.first.client.command("link_add", {"path": f"{width}/best"})["url"].partition("/s/")[2]
+    visitor = watch.follow(chromium.new_context(**options)).new_page()
+    visitor.goto(f"{cluster.address}/s/{link}")
+    assert names(visitor) == chosen
+    wait_for(lambda: visitor.locator(".thumb").first.evaluate("image => image.naturalWidth") == 560, 40)
+    visitor.get_by_label("Select DSC11.jpg").check()
+    assert visitor.evaluate("document.documentElement.scrollWidth") <= width
+    assert download_selection(visitor) == ["DSC11.jpg"]
+    visitor.get_by_role("link", name="DSC9.jpg").click()
+    visitor.wait_for_url("**/DSC9.jpg")
+    visitor.keyboard.press("ArrowRight") if has_scripts else visitor.get_by_role("link", name="Next").click()
+    visitor.wait_for_url(f"**/{chosen[1]}")
+    for each in (owner, visitor):
+        each.context.close()
+
+
+@pytest.mark.needs_plugin("watch")
+def test_without_the_live_stream_an_upload_appears_unselected_and_sizes_line_up(page: Any, cluster: Any) -> None:
+    upload = f"{cluster.address}/actions/upload?folder=mixed/inner&name=a"
+    assert page.request.put(upload, data=b"x", headers={"Origin": cluster.address}).ok
+    page.route("**/live?*", lambda route: route.abort())
+    page.goto(f"{cluster.address}/files/mixed")
+    page.check("input[name=all]")
+    page.set_input_files("#add-files", {"name": "new.txt", "mimeType": "text/plain", "buffer": b"new"})
+    assert not page.get_by_label("Select new.txt").is_checked()
+    assert download_selection(page) == ["inner/", "inner/a"]
+    assert len({each.bounding_box()["x"] for each in page.locator(".file .size").all()}) == 1
+    assert (
+        page.get_by_role("link", name="Download folder").bounding_box()["y"] < page.locator("#list").bounding_box()["y"]
+    )

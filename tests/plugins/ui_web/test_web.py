@@ -155,7 +155,7 @@ async def test_many_files_come_in_pages(page: tuple[FakeNode, Browser]) -> None:
     many = tuple(map(entry, range(10_000)))
     fake.now = cluster(entries=(*many, entry(10_000, name="lost", health=Health.UNAVAILABLE)))
     _status, _headers, body = await browser.get("/files?page=2")
-    assert "201–400 of " in body
+    assert "201–400 of 10,001" in body
     assert "file-00199" not in body and "file-00200" in body
     assert len(body) < 300_000
     _status, _headers, body = await browser.get("/details")
