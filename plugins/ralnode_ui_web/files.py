@@ -64,6 +64,8 @@ class Files(Views):
 
     async def show(self, request: Request) -> Response:
         """Show a folder, the results of a search in and below it, or a file."""
+        if "ralnode-refresh" in request.headers:  # listing.js takes only the entries, so the session keeps its messages
+            request.state.who = replace(request.state.who, session=None)
         query = await read_query(request, request.query_params)
         if query.at:
             return await self._past(request, query)

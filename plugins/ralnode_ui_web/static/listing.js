@@ -70,7 +70,7 @@
 
   // Ticks survive a refresh. An entry that has just arrived is never selected.
   const fetchEntries = async () => {
-    const answer = await fetch(location.href, { cache: "no-store" });
+    const answer = await fetch(location.href, { cache: "no-store", headers: { "Ralnode-Refresh": "1" } });
     const found = new DOMParser().parseFromString(await answer.text(), "text/html");
     const [here, there] = [document, found].map((page) => page.getElementById("list"));
     if (!here || !there) { // the first file has come, or the last one has gone; a reload would end uploads

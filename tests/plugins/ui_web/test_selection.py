@@ -98,3 +98,10 @@ async def test_a_failure_halfway_says_what_was_done(attic: Node) -> None:
     assert answer.status == 507 and "Moved only 2 of 3 to to/me@home: sub and a.txt. Stopped at Köln.txt" in answer.text
     assert "Nothing was" not in answer.text
     assert (await all_files(client)).keys() - FILES.keys() == {"to/me@home/sub/sub.txt", "to/me@home/a.txt"}
+
+
+async def test_a_refresh_in_the_background_does_not_swallow_the_report(attic: Node) -> None:
+    client = await page_of(attic)
+    await client.post("/files/from", {"do": "delete", "pick": pick("a.txt")})
+    assert "Köln.txt" in (await client.get("/files/from", Ralnode_Refresh="1")).text
+    assert "Deleted a.txt." in (await client.get("/files/from")).text
