@@ -50,9 +50,12 @@ def check(target: Target) -> Iterator[Finding]:
 def _judge_online_peers(status: ClusterStatus, online_ids: Set[str]) -> Finding:
     """Report how many other machines are online. `online_ids` holds the ids of the online nodes."""
     unit = "node" if unit_of_copies(status.nodes) == "node" else "machine"
-    others = [machine for machine in listed(status.nodes) if not machine.is_me]
+    others = [machine for machine in listed(status.storing_nodes) if not machine.is_me]
     if online_count := sum(any(node.id in online_ids for node in machine.nodes) for machine in others):
         return ok("peers", f"{count(online_count, f'other {unit}')} online")
+    if status.is_away:
+        remedy = "nothing is wrong if it is on another network. At home, check the firewalls and the other machines"
+        return warning("peers", "this laptop reaches no machine that stores the pool", remedy)
     if others:
         remedy = (
             "are they running? does a firewall drop UDP (gossip_port) or TCP (transport_port) between the machines?"
@@ -61,7 +64,8 @@ def _judge_online_peers(status: ClusterStatus, online_ids: Set[str]) -> Finding:
             return warning("peers", f"the other {unit} does not answer", remedy)
         return warning("peers", f"none of the {len(others)} other {unit}s answers", remedy)
     remedy = "to add a machine: `ralnode invite` here, `ralnode join CODE` there"
-    return warning("peers", "this is the only machine in the pool", remedy)
+    which = "that stores" if any(node.laptop for node in status.nodes) else "in"
+    return warning("peers", f"this is the only machine {which} the pool", remedy)
 
 
 def identity_of(target: Target) -> NodeIdentity | None:
@@ -91,7 +95,8 @@ def _addresses(target: Target) -> Iterator[Address]:
     code = find_join_code(node, os.environ)
     yield from code.addresses if code else ()
     if target.status is not None:
-        yield from (Address.parse(each.address) for each in target.status.nodes if not each.is_me and each.address)
+        others = (each for each in target.status.nodes if not (each.is_me or each.is_away))
+        yield from (Address.parse(each.address) for each in others if each.address)
     elif node.data_dir is not None:
         try:
             hints = json.loads((node.data_dir / NODE_FILE).read_text()).get("hints", ())

@@ -27,7 +27,7 @@ def check(target: Target) -> Iterator[Finding]:
     for node in target.status.nodes if target.status else ():
         for problem in node.problems:
             found = f"on {node.name}, {problem.summary}" + (problem.text and f": {problem.text}")
-            if node.liveness is Liveness.DEAD:
+            if node.liveness is Liveness.DEAD and not node.laptop:
                 yield warning(
                     problem.kind, found, f"switch on {node.name}, or `ralnode forget` it if it is gone for good"
                 )

@@ -17,6 +17,8 @@ def reason_not_to_start(status: ClusterStatus) -> str:
     """Return the reason not to make a snapshot now. A damaged pool is still copied, because its readable files are
     worth saving.
     """
+    if status.is_away:
+        return "this laptop is away from its pool"
     if status.stored_health is Health.CHECKING:
         return "the node is still checking which files the pool has"
     return "" if any(entry.file_count for entry in status.entries) else "the pool shows no files"

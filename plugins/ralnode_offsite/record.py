@@ -57,9 +57,9 @@ def _number_and_rest(value: str) -> tuple[int, str]:
 
 def with_offsite(status: ClusterStatus, copy: OffsiteStatus | None) -> ClusterStatus:
     """Return the status with the off-site record. An overdue copy adds a problem to this node, and makes the health at
-    least AT_RISK.
+    least AT_RISK. A laptop that is away cannot know of newer copies, so it reports none as overdue.
     """
-    if copy is None or not copy.is_overdue(status.unix_ms):
+    if copy is None or status.is_away or not copy.is_overdue(status.unix_ms):
         return replace(status, offsite=copy)
     problem = Problem(OFFSITE_OVERDUE)
     return replace(

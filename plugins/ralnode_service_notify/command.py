@@ -132,7 +132,8 @@ def test(
     targets = [each for each in client.ask(Overview, "notify_list").targets if target_id in ("", each.id)]
     if not targets:
         raise NotFoundError("no target has this ID. See: ralnode notify list" if target_id else _NONE_YET)
-    nodes = client.ask(ClusterStatus, "status").nodes
+    status = client.ask(ClusterStatus, "status")
+    nodes = status.nodes if global_options(ctx).node else status.storing_nodes  # laptops send no notifications
     senders = [node for node in nodes if node.is_me or not (global_options(ctx).node or node.liveness is Liveness.LEFT)]
     trials = [_try(client.for_node(node.id), node, target) for target in targets for node in senders]
     show(ctx, {"trials": trials}, lambda _: _outcomes(trials))

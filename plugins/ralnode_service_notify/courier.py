@@ -69,7 +69,7 @@ class Courier:
         """Deliver what is due, unless another machine does. Return False to pause before the next attempt."""
         nodes = self._node.status().nodes
         me = next(node.id for node in nodes if node.is_me)
-        rank = sorted(node.id for node in nodes if node.liveness in LIVE).index(me)
+        rank = sum(node.id < me for node in nodes if node.liveness in LIVE and not node.laptop)
         await asyncio.sleep(2 * self._options.step_seconds * min(rank, _TURNS_MAX))
         await self._wait_for_claim(me)
         if due() is None:
@@ -110,7 +110,7 @@ class Courier:
 
     async def _can_another_record(self) -> bool:
         """Tell whether a machine is online that sends notifications, and can note that in the pool."""
-        for node in self._node.status().nodes:
+        for node in self._node.status().storing_nodes:
             if node.liveness in LIVE and not node.is_me:
                 with suppress(RalnodeError, TimeoutError):
                     async with asyncio.timeout(_ASK_SECONDS_MAX):

@@ -144,7 +144,7 @@ def _causes(before: ClusterStatus, status: ClusterStatus) -> Iterator[tuple[str,
             elif problem.kind != SCANNING:  # it has no count that would show progress
                 text = one_line(f"on {node.name}, {problem.summary}")
                 has_changed = problem not in was.problems or node.used_bytes > was.used_bytes
-                is_expected = (problem.is_transient and has_changed) or node.liveness not in LIVE
+                is_expected = (problem.is_transient and has_changed) or (node.liveness not in LIVE and not node.laptop)
                 cause = Cause(text, is_expected, _STALL_FACTOR if problem.is_transient else 1)
                 yield _problem_key(node) + _key(problem.kind), cause
     health = status.stored_health
@@ -171,7 +171,7 @@ def _is_behind(status: ClusterStatus) -> bool:
 
 
 def _is_offline(node: NodeStatus) -> bool:
-    return node.liveness is Liveness.DEAD and not (node.draining and node.activity == "drained")
+    return node.liveness is Liveness.DEAD and not node.laptop and not (node.draining and node.activity == "drained")
 
 
 def _cannot_report(node: NodeStatus) -> bool:

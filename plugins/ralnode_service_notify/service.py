@@ -1,7 +1,7 @@
 """The service `notify`, which runs in every node and also answers the control commands of `ralnode notify`.
 
 It reads the targets from the `Ledger`, passes the pool's status to `Incidents`, and keeps a `Courier` running for each
-target.
+target. A laptop sends nothing: when it is away it would report the pool as lost, and its heartbeat would hide a dead pool.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 import time
+from collections.abc import Mapping
 from functools import partial
 from typing import Final
 
@@ -18,7 +19,7 @@ from ralnode_service_notify.incidents import Due, Incidents, one_line
 from ralnode_service_notify.ledger import Ledger
 from ralnode_service_notify.model import AddParams, Message, NotifyOptions, Overview, TargetParams, TargetStatus
 from ralnode_service_notify.relay import deliver
-from ralnode_service_notify.targets import parse
+from ralnode_service_notify.targets import Target, parse
 
 TARGETS_MAX: Final = 16
 _UNREADABLE: Final = "this release cannot read its URL; upgrade ralnode"
@@ -64,8 +65,12 @@ class Notifications:
         except RalnodeError as error:
             self._load_failure = f"the targets of notifications cannot be read: {error}"
 
+    def _served_targets(self) -> Mapping[str, Target]:
+        """Return the targets to which this node sends."""
+        return self._ledger.targets if self._ledger.targets and not self._node.nodes()[0].laptop else {}
+
     def _observe(self) -> None:
-        if all(target.kind == "heartbeat" for target in self._ledger.targets.values()):
+        if all(target.kind == "heartbeat" for target in self._served_targets().values()):
             self._incidents = None
         elif self._incidents is None:
             self._incidents = Incidents(self._options, self._node.status(), time.monotonic())
@@ -76,9 +81,9 @@ class Notifications:
         for target_id, (_, task) in list(self._couriers.items()):
             if task.done():
                 task.result()  # a bug: the node reports it and rebuilds the service
-            if target_id not in self._ledger.targets:
+            if target_id not in self._served_targets():
                 await self._dismiss(target_id)
-        for target_id in self._ledger.targets.keys() - self._couriers.keys():
+        for target_id in self._served_targets().keys() - self._couriers.keys():
             courier = Courier(self._context, self._options, self._ledger, target_id)
             self._couriers[target_id] = courier, asyncio.create_task(courier.run(partial(self._due, target_id)))
 

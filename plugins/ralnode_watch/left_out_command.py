@@ -32,6 +32,8 @@ class Machine:
     files: list[LeftOutFile] = field(default_factory=list)
     error: str = ""
     """The reason why this node's list is missing or incomplete."""
+    is_away: bool = False
+    """Whether this is a laptop that has left without a problem, so that the lack of its list is no error."""
 
 
 def command(
@@ -63,6 +65,8 @@ def _collect(client: NodeClient, node: NodeStatus, *, everything: bool) -> Machi
     """Fetch one node's list. A failure is recorded in the result, with the watching problems that the node last
     reported.
     """
+    if node.is_away and not node.problems:
+        return Machine(node.name, node.id, is_away=True)
     machine = Machine(node.name, node.id)
     try:
         for page in _pages(client, everything=everything):
@@ -101,6 +105,8 @@ def _lines(machine: Machine, *, everything: bool) -> Iterator[str]:
     yield from map(_file_line, files)
     if machine.error:
         yield f"{machine.name} gave no full list: {machine.error}"
+    elif machine.is_away:
+        yield f"{machine.name} is away, and had reported no problem"
     elif not machine.folders:
         yield f"{machine.name} watches no folder"
 

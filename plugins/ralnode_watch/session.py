@@ -185,6 +185,9 @@ class WatchSession:
         if now >= self._compare_at and await self._removals.find():
             self._compare_at = now + (self._clock.seconds() - now) / _SCAN_SHARE
             self._count()
+        if self._publisher.node.engine.is_away():  # every file that a laptop has handed over would seem to be lost
+            self._confirm_at = max(self._confirm_at, now + MOUNT_SECONDS)
+            self._heal_at = max(self._heal_at, now + MOUNT_SECONDS)
         if now > self._confirm_at:
             before, self.never_copied = self.never_copied, await self._replication.confirm_gone()
             self._confirm_at = (

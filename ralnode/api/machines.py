@@ -62,7 +62,13 @@ def listed(nodes: Sequence[NodeStatus]) -> list[Machine]:
 
 def unit_of_copies(nodes: Sequence[NodeStatus]) -> str:
     """Return the unit that holds one replica: `machine`, or `disk` or `node` in a pool on a single host."""
-    machines = by_host(nodes)
-    if len(machines) != 1 or len(nodes) == 1:
+    machines = by_host(node for node in nodes if not node.laptop)
+    if len(machines) != 1 or len(machines[0].nodes) == 1:
         return "machine"
     return "disk" if machines[0].main_name else "node"
+
+
+def describe_laptop(node: NodeStatus, nodes: Sequence[NodeStatus], now_ms: int) -> str:
+    """Say when the files of a laptop among `nodes` were last stored. Return an empty string for a storing node."""
+    is_home = not node.is_away and any(each.liveness is Liveness.ALIVE and not each.laptop for each in nodes)
+    return node.laptop.describe(now_ms, is_home=is_home) if node.laptop else ""

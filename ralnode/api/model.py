@@ -12,6 +12,7 @@ from enum import StrEnum
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
+from ralnode.api.laptop import LaptopReport
 from ralnode.api.problems import Problem
 from ralnode.compat.api import restore
 
@@ -252,6 +253,13 @@ class NodeInfo:
     """The size of its unfinished uploads whose programs have paused; 0 from a release before 0.3.0."""
     unreachable: tuple[NodeId, ...] = ()
     """Live peers to which this node cannot open a connection."""
+    laptop: LaptopReport | None = None
+    """The report of a member that keeps no copies for the pool; None for a storing node."""
+
+    @property
+    def takes_copies(self) -> bool:
+        """Tell whether plans may give this node a share."""
+        return not (self.draining or self.laptop)
 
 
 @dataclass(frozen=True, slots=True)

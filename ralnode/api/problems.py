@@ -32,9 +32,21 @@ NAMES_DIFFERED: Final = "names differed"
 NAMES_TOO_LARGE: Final = "names too large"
 CLOCK_WRONG: Final = "clock wrong"
 SERVICE_FAILING: Final = "service failing"
+UNSTORED: Final = "unstored"
+LONG_AWAY: Final = "away too long"
+PEER_TOO_OLD: Final = "peer too old"
 OFFSITE_OVERDUE: Final = "off-site copy overdue"
 """A problem of the whole pool. Each node works it out and shows it as its own, and does not publish it."""
-RUNNING_KINDS: Final = (*DISK_KINDS, UNREACHABLE, NAMES_STUCK, COPIES_LOST, NAMES_DAMAGED, NAMES_TOO_LARGE, CLOCK_WRONG)
+RUNNING_KINDS: Final = (
+    *DISK_KINDS,
+    UNREACHABLE,
+    NAMES_STUCK,
+    COPIES_LOST,
+    NAMES_DAMAGED,
+    NAMES_TOO_LARGE,
+    CLOCK_WRONG,
+    PEER_TOO_OLD,
+)
 """The kinds that matter only while their node is online. Once it is offline, its replicas are replaced anyway."""
 
 _ACCEPT: Final = "`ralnode verify --accept-loss` on that machine"
@@ -60,6 +72,9 @@ _TEXTS: Final = {
     NAMES_DIFFERED: ("file differed from another machine's list", "files differed from another machine's list", f"bring back what you miss from `ralnode ls --deleted`, then run {_ACCEPT}"),
     CLOCK_WRONG: ("clock is wrong", "clocks are wrong", "set it right on that machine: timedatectl set-ntp true"),
     SERVICE_FAILING: ("service cannot report its problems", "services cannot report their problems", "fix its plugin, or remove it"),
+    UNSTORED: ("file is not in the pool yet", "files are not in the pool yet", "connect that laptop to the pool, and keep it on until `ralnode status` shows it as all stored"),
+    LONG_AWAY: ("day has passed without contact to the pool", "days have passed without contact to the pool", "connect that laptop to the pool, or `ralnode forget` it if it is gone for good"),
+    PEER_TOO_OLD: ("machine needs a newer ralnode to work with a laptop", "machines need a newer ralnode to work with a laptop", "upgrade ralnode there; an older one raises false alarms about the laptop, and trusts its clock"),
     OFFSITE_OVERDUE: ("off-site copy is overdue", "off-site copies are overdue", "see `ralnode offsite`, and `journalctl -u ralnode-offsite` on the machine that makes it; `ralnode offsite off` ends this warning"),
 }  # fmt: skip
 """The singular wording, the plural wording and the advice for each built-in kind."""

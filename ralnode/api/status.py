@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, Literal, TypeAlias
 
+from ralnode.api.laptop import LaptopReport
 from ralnode.api.model import Liveness
 from ralnode.api.offsite import OffsiteStatus
 from ralnode.api.problems import OFFSITE_OVERDUE, Problem
@@ -114,6 +115,13 @@ class NodeStatus:
     """The problems that it last reported. For this node, those that need help are also appended to `warning`."""
     host: str = ""
     """An identifier that the nodes of one machine share; empty if it reports none."""
+    laptop: LaptopReport | None = None
+    """The report of a member that keeps no copies for the pool; None for a storing node."""
+
+    @property
+    def is_away(self) -> bool:
+        """Tell whether this is a laptop that does not answer, which is no fault."""
+        return self.laptop is not None and self.liveness in (Liveness.SUSPECT, Liveness.DEAD)
 
     @property
     def problem_warning(self) -> str:
@@ -267,6 +275,17 @@ class ClusterStatus:
     """The status of the off-site copy; None in a pool that has none and expects none."""
     upload_bytes: int = 0
     """The size of the unfinished uploads on the machines that are online; `ralnode du` lists them."""
+
+    @property
+    def storing_nodes(self) -> tuple[NodeStatus, ...]:
+        """All nodes except the laptops."""
+        return tuple(node for node in self.nodes if not node.laptop)
+
+    @property
+    def is_away(self) -> bool:
+        """Tell whether the reporting node is a laptop that reaches no storing machine, and so cannot judge the pool."""
+        is_any_online = any(node.liveness in (Liveness.ALIVE, Liveness.SUSPECT) for node in self.storing_nodes)
+        return not is_any_online and any(node.is_me and node.laptop for node in self.nodes)
 
     @property
     def stored_health(self) -> Health:

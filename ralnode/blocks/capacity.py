@@ -6,9 +6,14 @@ store's `Usage`.
 
 from __future__ import annotations
 
+from typing import Final
+
 from ralnode.api import Usage
 from ralnode.api.limits import CAPACITY_BYTES_MIN
 from ralnode.api.quantities import format_size
+
+LAPTOP_CAPACITY_BYTES: Final = 10 * 10**9
+"""The most that a laptop takes by default. The files that it has handed over stay as cache, and fill any capacity."""
 
 
 def room_bytes(usage: Usage) -> int | None:

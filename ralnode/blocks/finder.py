@@ -209,7 +209,12 @@ class BlockFinder:
         return [peer.id for peer, is_there in zip(peers, answers, strict=True) if is_there and peer.id]
 
     async def who_has(
-        self, keys: Keys, version_vector: Mapping[bytes, int] | None = None, *, is_urgent: bool = False
+        self,
+        keys: Keys,
+        version_vector: Mapping[bytes, int] | None = None,
+        *,
+        is_urgent: bool = False,
+        asks_laptops: bool = True,
     ) -> Mapping[NodeId, HaveResponse]:
         """Send a have request to the live peers, and return the responses that arrive in time. `keys` must be
         ascending.
@@ -217,7 +222,8 @@ class BlockFinder:
         With the version vector `version_vector`, every peer is asked, and only a peer that has merged those changes may report
         replicas.
         """
-        peers = _rotated(self._live_peers(), next(self._turn))
+        peers = self._live_peers() if asks_laptops else list(map(self.engine.peer, self.engine.live_storing()))
+        peers = _rotated(peers, next(self._turn))
         peers = peers[:_HAVE_PEERS_MAX] if version_vector is None else peers  # a count of replicas needs every answer
         requests = (self.ask_about(peer, keys, version_vector, is_urgent=is_urgent) for peer in peers)
         answers = await asyncio.gather(*requests)
@@ -371,6 +377,8 @@ class BlockFinder:
         source, block, what = wanted.source, f"block {cids.to_text(missing[0])}", _cannot_read(wanted, missing)
         if wanted.is_local_only:
             return f"{what}: {block} is not on this node, and no other was to be asked"
+        if self.engine.is_away():
+            return f"{what}: this laptop is away from its pool. Connect it and try again"
         if names := self.engine.names_of_absent(cids.short_keys(missing)):
             return (
                 f"{what}: part of it is on a machine that is offline: {listed(names, 'or')}. Switch it on and try again"

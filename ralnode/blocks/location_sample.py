@@ -35,7 +35,8 @@ async def sample_map(finder: BlockFinder, engine: PoolView, leaves: Keys) -> Map
     keys = leaves[places]
     sampled, at = np.unique(keys, return_inverse=True)
     held = engine.table.held_of(sampled)
-    answers = {engine.me.id: HaveResponse(held == COPY, held != ABSENT), **await finder.who_has(sampled)}
+    own = HaveResponse((held == COPY) & (not engine.me.laptop), held != ABSENT)
+    answers = {engine.me.id: own, **await finder.who_has(sampled)}
     cells = places * CELLS // len(leaves) if len(leaves) > CELLS else np.arange(len(places))
     return {
         node: (_digits(found.copies[at], cells), _digits(found.there[at], cells)) for node, found in answers.items()

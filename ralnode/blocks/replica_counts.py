@@ -36,10 +36,10 @@ class ReplicaCounter:
         self._finder = finder
 
     async def have_all_merged(self, version_vector: Mapping[bytes, int]) -> bool:
-        """Tell whether every responding peer has merged the changes up to this version vector. The request urges the
-        others to catch up. A peer that reports a disk problem is ignored, since it may never catch up.
+        """Tell whether every responding storing peer has merged the changes up to this version vector. The request
+        urges the others to catch up. A peer that reports a disk problem is ignored, since it may never catch up.
         """
-        answers = await self._finder.who_has(np.zeros(1, np.uint64), version_vector, is_urgent=True)
+        answers = await self._finder.who_has(np.zeros(1, np.uint64), version_vector, is_urgent=True, asks_laptops=False)
         behind = (self._engine.node(node) for node, answer in answers.items() if answer.is_behind)
         return all(info is not None and has_disk_problem(info) for info in behind)
 
@@ -49,9 +49,14 @@ class ReplicaCounter:
         """Return, for each content, how many machines have a replica of its rarest leaf. Leave out contents whose
         leaves are not known here.
 
-        A peer counts only if it answers and has merged `version_vector`, which defaults to this node's.
+        A peer counts only if it answers and has merged `version_vector`, which defaults to this node's. A laptop never counts.
         """
         version_vector = self._engine.version_vector() if version_vector is None else version_vector
+        return await self._count(roots, version_vector, is_urgent=is_urgent, counts_own=not self._engine.me.laptop)
+
+    async def _count(
+        self, roots: Iterable[Root], version_vector: Mapping[bytes, int], *, is_urgent: bool, counts_own: bool
+    ) -> Mapping[Root, int]:
         table = self._engine.table
         leaves = {root: keys for root, keys in table.leaves_by_root(roots).items() if len(keys)}
         if not leaves:
@@ -60,17 +65,20 @@ class ReplicaCounter:
         counts = np.zeros(len(keys), np.int64)
         for start in range(0, len(keys), KEYS_MAX):
             part = keys[start : start + KEYS_MAX]
-            answers = await self._finder.who_has(part, version_vector, is_urgent=is_urgent)
+            answers = await self._finder.who_has(part, version_vector, is_urgent=is_urgent, asks_laptops=False)
             has = {node: answer.copies for node, answer in answers.items()}
-            has[self._engine.me.id] = (table.held_of(part) == COPY) & (not has_failed(self._engine.usage))
+            has[self._engine.me.id] = (table.held_of(part) == COPY) & (
+                counts_own and not has_failed(self._engine.usage)
+            )
             counts[start : start + KEYS_MAX] = self._engine.machines().copies(has, len(part))
         starts = np.cumsum([0, *(len(each) for each in leaves.values())])[:-1]
         found = np.minimum.reduceat(counts[np.searchsorted(keys, np.concatenate(list(leaves.values())))], starts)
         return dict(zip(leaves, found.tolist(), strict=True))
 
     async def whole(self, roots: Iterable[Root]) -> set[Root]:
-        """Return the contents of which every leaf has a replica on some machine that answers."""
-        return {root for root, count in (await self.of(roots)).items() if count}
+        """Return the contents of which every leaf has a replica here, even on a laptop, or on a peer that answers."""
+        counts = await self._count(roots, self._engine.version_vector(), is_urgent=False, counts_own=True)
+        return {root for root, count in counts.items() if count}
 
     async def confirm(self, roots: Iterable[Root]) -> None:
         """Wait until restored old versions are safe, or raise UnavailableError.

@@ -64,6 +64,7 @@ CORE_COMMANDS: Final = dict([
     _declare("user", "Add, list, change or remove the people who use the pool.", NODE),
     _declare("key", "Create, list or remove keys for other programs.", NODE),
     _declare("capacity", "Show or change how much space this machine shares.", NODE),
+    _declare("storage", "Show or change whether this machine keeps copies for the pool.", NODE),
     _declare("clock", "Show whether this machine's clock is trusted, or confirm it.", NODE),
     _declare("verify", "Check every block on disk against its hash.", NODE),
     _declare("rebuild-index", "Rebuild the block index; stop the node first.", NODE, "ralnode.node.rebuild_index_command:command"),

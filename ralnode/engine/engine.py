@@ -159,6 +159,8 @@ class Engine(PoolView):
         self._record.former = former if is_loading else None
         # keep the last run's problems until they are checked again
         state.me = replace(state.me, problems=former.problems if former else ())
+        if state.me.laptop and former and former.laptop:
+            state.me = replace(state.me, laptop=former.laptop)
         self._cluster.probe_for_clones(former.addresses if former else (), now)
         state.changes |= Change.PLAN_INPUTS
         self._act_on_changes(now)  # before `publish`, which cancels the request for a record that this makes

@@ -331,6 +331,8 @@ class NodeChanged:
     upload_bytes: int | None = None
     lan_networks: tuple[str, ...] | None = None
     """The subnets of this machine's LAN interfaces. They are not published."""
+    is_laptop: bool | None = None
+    """Whether this node keeps no copies for the pool. A change ends any draining."""
 
 
 @dataclass(frozen=True, slots=True)

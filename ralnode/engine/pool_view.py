@@ -46,6 +46,8 @@ class PoolView:
         self.liveness = state.membership.liveness
         self.live = state.membership.live
         self.live_others = state.membership.live_others
+        self.live_storing = state.membership.live_storing
+        self.is_away = state.membership.is_away
         self.peer = state.membership.peer
         self.features_of = state.node_records.features_of
         self.ever_met = state.node_records.known
@@ -61,6 +63,11 @@ class PoolView:
     def me(self) -> NodeInfo:
         """This node's record, as last published."""
         return self._state.me
+
+    @property
+    def own_copy_count(self) -> int:
+        """The number of copies for which a replica on this node counts: 0 on a laptop, and otherwise 1."""
+        return 0 if self.me.laptop else 1
 
     @property
     def usage(self) -> Usage:
@@ -115,7 +122,7 @@ class PoolView:
     @property
     def least_copies(self) -> int:
         """The fewest replicas that must remain elsewhere when this node releases its own."""
-        return self._state.releaser.least_copies
+        return 1 if self._state.accepts_one_copy() else self._state.releaser.least_copies
 
     @property
     def readers(self) -> Readers:
@@ -165,10 +172,12 @@ class PoolView:
     def left_out(self, now: Instant) -> list[NodeId]:
         """Return the peers that the plan omits but may soon include: they are online, or were a minute ago."""
         state, membership = self._state, self._state.membership
+        if membership.is_away():
+            return []
 
         def is_expected(node: NodeId) -> bool:
             is_restarting = membership.has_died(node) and membership.silent_seconds(node, now) < _RESTART_SECONDS
             return node not in state.cut_off and (membership.is_live(node) or is_restarting)
 
-        others = [info.id for info in state.node_records.node_infos() if not info.draining and info.id != self.me.id]
+        others = [info.id for info in state.node_records.node_infos() if info.takes_copies and info.id != self.me.id]
         return [node for node in others if node not in state.planning.holders and is_expected(node)]

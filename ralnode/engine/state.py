@@ -154,12 +154,24 @@ class EngineState:
         """Tell whether a node still belongs to the pool, online or not."""
         return not has_left(info, self.membership.liveness(info.id))
 
+    def may_have_last_copies(self, info: NodeInfo) -> bool:
+        """Tell whether a node may have blocks that no other has. A laptop may only if it has left with new files."""
+        if info.laptop is None:
+            return self.is_member(info)
+        return bool(info.laptop.held_count) or self.content_set.number_of(info.id) > info.laptop.change_count
+
     def machines(self) -> Machines:
-        """Return the hosts of all members, online or not."""
+        """Return the hosts of all storing members, online or not."""
         if self.cached_machines is None:
-            self.cached_machines = Machines(list(filter(self.is_member, self.nodes())))
+            self.cached_machines = Machines([info for info in self.nodes() if self.is_member(info) and not info.laptop])
         return self.cached_machines
+
+    def accepts_one_copy(self) -> bool:
+        """Tell whether this is a laptop whose pool has a single storing machine. If it waited for two confirmations, it
+        would be the second copy for ever, and fill up.
+        """
+        return bool(self.me.laptop) and self.machines().total_count == 1
 
     def damage(self, now: Instant) -> Damaged:
         """Return the contents that cannot be read now."""
-        return self.losses.damaged(self.is_member)
+        return self.losses.damaged(self.may_have_last_copies)

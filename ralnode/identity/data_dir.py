@@ -63,6 +63,7 @@ _VALIDATORS: Final[Mapping[str, Callable[[Any], bool]]] = {
     "configured_bytes": lambda value: value is None or type(value) is int,
     "boot_nonce": lambda value: type(value) is int and 0 <= value < INT_MAX,  # data format 1 had no boot.json
     "draining": lambda value: type(value) is bool,
+    "laptop": lambda value: type(value) is bool,
     "one_copy": lambda value: type(value) is bool,
     "replaces": lambda value: type(value) is str and len(value) in (0, 64) and set(value) <= set("0123456789abcdef"),
     "sources": lambda value: type(value) is str and value[:1] in ("", "/") and "\0" not in value,
@@ -222,6 +223,10 @@ class DataDir:
             self._write(capacity_bytes=configured_bytes, configured_bytes=configured_bytes)
         return self._values.get("capacity_bytes")
 
+    def is_capacity_configured(self) -> bool:
+        """Tell whether the configuration has ever named a capacity."""
+        return self._values.get("configured_bytes") is not None
+
     def declare_capacity(self, capacity_bytes: int) -> None:
         """Store a capacity, which applies until the configured capacity changes."""
         self._write(capacity_bytes=capacity_bytes)
@@ -234,6 +239,13 @@ class DataDir:
     def declare_draining(self, draining: bool) -> None:
         """Store whether the node is draining, so that this survives a restart."""
         self._write(draining=draining)
+
+    def is_laptop(self) -> bool:
+        return bool(self._values.get("laptop", False))
+
+    def declare_laptop(self, is_laptop: bool, *, one_copy: bool = False) -> None:
+        """Store whether the node keeps no copies for the pool. This ends any draining."""
+        self._write(laptop=is_laptop, draining=False, one_copy=one_copy)
 
     def least_copies(self) -> int:
         """Return the fewest replicas that a drain or a lower capacity may leave: 1 if the user has accepted that, else
@@ -292,7 +304,7 @@ class DataDir:
         if isinstance(values, dict):
             return self._drop_invalid(values)
         self.notes.append(
-            f"{path} is damaged and not used. No files depend on it, only this node's capacity, its watched folder, whether it was drained, and "
+            f"{path} is damaged and not used. No files depend on it, only this node's capacity, its watched folder, whether it was drained or a laptop, and "
             "addresses of other nodes"
         )
         return {}

@@ -20,6 +20,7 @@ from ralnode.blocks.capacity import fitting_capacity
 from ralnode.core import limits
 from ralnode.core.clock import clock
 from ralnode.core.config.addresses import reachable_port
+from ralnode.engine.cluster.features import LAPTOPS
 from ralnode.engine.events import FeatureActivated, NodeChanged, NodeForgotten, PeerHinted, ReadersChosen, TimeConfirmed
 
 if TYPE_CHECKING:
@@ -71,6 +72,13 @@ class Admin:
         """Begin or end draining, which moves this node's replicas to its peers. The choice survives a restart."""
         await self.write_data_folder(partial(self._node.data.declare_draining, draining))
         await self._node.inbox.put(NodeChanged(draining=draining))
+
+    async def set_laptop(self, is_laptop: bool, *, one_copy: bool) -> None:
+        """Turn this node into a laptop, or into a storing node. Raise RefusedError as `require_feature` does."""
+        if is_laptop:
+            await self.require_feature(LAPTOPS, "a machine without storage")
+        await self.write_data_folder(partial(self._node.data.declare_laptop, is_laptop, one_copy=one_copy))
+        self._node.core_loop.turn([NodeChanged(is_laptop=is_laptop, least_copies=self._node.data.least_copies())])
 
     async def accept_one_copy(self, one_copy: bool) -> None:
         """Set whether this node may release replicas although files are then left on one machine only."""

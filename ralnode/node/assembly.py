@@ -19,10 +19,11 @@ from typing import TYPE_CHECKING, Any, TypeAlias, cast
 from ralnode.access.keys import ProgramKeys
 from ralnode.access.users import Users
 from ralnode.api import Address, ConfigError, Context, EventLine, Hint, ListsHeld, NodeInfo, Transport
+from ralnode.api.laptop import LaptopReport
 from ralnode.api.quantities import format_size
 from ralnode.api.roles.storage import RecoveringStorage
 from ralnode.api.roles.transport import CopyingTransport
-from ralnode.blocks.capacity import fitting_capacity, room_bytes
+from ralnode.blocks.capacity import LAPTOP_CAPACITY_BYTES, fitting_capacity, room_bytes
 from ralnode.blocks.dag_index import DagIndex
 from ralnode.blocks.fetch import Fetches
 from ralnode.blocks.finder import BlockFinder
@@ -208,6 +209,8 @@ async def _fit_capacity(node: Node) -> None:
     usage, wanted_bytes = await node.storage.measure(), node.data.wanted_capacity(None)
     is_lost = wanted_bytes is None and not node.data.is_first_start
     capacity_bytes = fitting_capacity(usage, 0 if is_lost else wanted_bytes)
+    if wanted_bytes is None and not is_lost and node.data.is_laptop():
+        capacity_bytes = min(capacity_bytes, LAPTOP_CAPACITY_BYTES)
     if capacity_bytes != usage.capacity_bytes:
         await node.storage.set_capacity(capacity_bytes)
     node.settings = replace(node.settings, capacity_bytes=capacity_bytes)
@@ -279,8 +282,9 @@ def open_cluster(node: Node, names: NamespaceStore) -> None:
     """Build the engine, its loop and the objects that carry out its effects. Nothing runs until `_start_engine`."""
     options, settings = node.config.node, node.settings
     me = info_of(node.identity.id, settings, node.addresses(), node.udp.port)
+    me = replace(me, laptop=LaptopReport()) if node.data.is_laptop() else replace(me, draining=node.data.is_draining())
     node.engine = engine = Engine(
-        replace(me, draining=node.data.is_draining(), replaces=node.data.replaced()),
+        replace(me, replaces=node.data.replaced()),
         node.identity,
         node.gossip,
         engine_options(options, node.planner),

@@ -9,7 +9,7 @@ import sys
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 from rich.text import Text
@@ -19,6 +19,7 @@ from ralnode.api.machines import by_host, unit_of_copies
 from ralnode.cli.client import NodeClient
 from ralnode.cli.commands.capacity import parse_capacity
 from ralnode.cli.commands.stop import wait_until_gone
+from ralnode.cli.commands.storage import FULL_ACCESS
 from ralnode.cli.context import data_dir, global_options, node_client
 from ralnode.cli.lazy import load
 from ralnode.cli.option_checks import refuse_given
@@ -28,7 +29,13 @@ from ralnode.cli.text import clean, count, files
 from ralnode.control.protocol.answers import NodesAnswer
 
 if TYPE_CHECKING:
+    from ralnode.identity.data_dir import DataDir
     from ralnode.identity.join_code import JoinCode
+
+_STORES_ALREADY: Final = (
+    "this machine is a member already, and may have copies that the pool needs. Nothing was changed. "
+    "Leave --no-storage out, and run `ralnode storage off` while its node is online"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +47,8 @@ class Joined:
     state: str
     data_dir: str
     addresses: tuple[str, ...]
+    warning: str = ""
+    """The caution for a machine that joins without storage."""
 
 
 def command(
@@ -53,7 +62,7 @@ def command(
         typer.Option(
             metavar="SIZE",
             help="How much space this machine shares, such as 500GB.",
-            show_default="half of what is free",
+            show_default="half of what is free; at most 10 GB with --no-storage",
         ),
     ] = "",
     run: Annotated[
@@ -67,15 +76,21 @@ def command(
     again: Annotated[
         bool, typer.Option("--again", help="Join again after `ralnode rotate`; this machine keeps its data.")
     ] = False,
+    no_storage: Annotated[
+        bool, typer.Option("--no-storage", help="Join as a laptop, which keeps no copies for others and may be away.")
+    ] = False,
 ) -> None:
     """Then starts the node: as a service if ralnode is installed as one, otherwise in the foreground. A node that is already
     running here is restarted if it is still empty and on its own. If it belongs to another pool, nothing is changed.
+
+    Every member can read and erase everything, with --no-storage too. Other people's computers should use WebDAV or SMB.
 
     \b
     Examples:
       ralnode join ral1abc… --capacity 500GB
       sudo ralnode join ral1abc…       where ralnode is installed as a service
       ralnode join ral1abc… --no-run
+      ralnode join ral1abc… --no-storage
       ralnode join ral1abc… --again    after ralnode rotate on another machine
     """
     refuse_given(ctx, "--node", because="run this on the machine that is to join")
@@ -83,7 +98,7 @@ def command(
     found: JoinCode = load("ralnode.identity.join_code", "JoinCode").decode(pasted)
     folder = data_dir(ctx)
     capacity_bytes = parse_capacity(capacity) if capacity else 0
-    state = _join(ctx, found, folder, again=again)
+    state = _join(ctx, found, folder, again=again, as_laptop=no_storage)
     if capacity_bytes and state == "told":
         node_client(ctx).command("capacity", {"capacity_bytes": capacity_bytes})
     elif capacity_bytes:
@@ -95,19 +110,22 @@ def command(
         state = "started"
     at_terminal = sys.stdout.isatty() and not global_options(ctx).json
     runs = state == "stored" and (at_terminal if run is None else run)
-    show(ctx, Joined(state, str(folder), tuple(map(str, found.addresses))), partial(_format, runs=runs))
+    warning = f"A laptop keeps no copies for others. {FULL_ACCESS}" if no_storage else ""
+    show(ctx, Joined(state, str(folder), tuple(map(str, found.addresses)), warning), partial(_format, runs=runs))
     if runs:
         ctx.invoke(load("ralnode.node.run_command", "command"), ctx=ctx)
 
 
-def _join(ctx: typer.Context, found: JoinCode, folder: Path, *, again: bool) -> str:
+def _join(ctx: typer.Context, found: JoinCode, folder: Path, *, again: bool, as_laptop: bool) -> str:
     """Join with this code, and return the state for `Joined`. Raise RalnodeError if the join is refused or fails."""
     client = node_client(ctx)
     try:
         mine: JoinCode = load("ralnode.identity.join_code", "JoinCode").decode(client.command("invite")["code"])
     except UnavailableError:
-        store(folder, found, again=again)
+        store(folder, found, again=again, as_laptop=as_laptop)
         return "stored"
+    if as_laptop and (again or mine.secret == found.secret) and client.command("storage")["is_storing"]:
+        raise RefusedError(_STORES_ALREADY)
     if mine.secret == found.secret:
         if found.addresses:
             client.command("hint_peer", {"addresses": list(map(str, found.addresses))})
@@ -117,7 +135,7 @@ def _join(ctx: typer.Context, found: JoinCode, folder: Path, *, again: bool) -> 
         wait_until_gone(int(client.command("stop")["pid"]))
     else:
         _leave_empty_cluster(client, folder)
-    store(folder, found, again=again)
+    store(folder, found, again=again, as_laptop=as_laptop)
     return "stored"
 
 
@@ -152,16 +170,40 @@ def _leave_empty_cluster(client: NodeClient, folder: Path) -> None:
     (folder / load("ralnode.identity.identity", "SECRET_FILE")).unlink(missing_ok=True)
 
 
-def store(folder: Path, code: JoinCode, *, again: bool = False) -> None:
+def store(folder: Path, code: JoinCode, *, again: bool = False, as_laptop: bool = False) -> None:
     """Save the secret and the peers' addresses in the data folder, whose lock keeps a node from starting meanwhile."""
     load("ralnode.identity.data_dir_record", "DataDirRecord").of(folder, os.environ).check()
     with load("ralnode.identity.data_dir", "DataDir")(folder) as opened:
+        if as_laptop and not opened.is_laptop():
+            _make_laptop(opened, code, again=again)
         load("ralnode.identity.identity", "replace_secret" if again else "store_secret")(folder, code.secret)
         opened.remember_hints(code.addresses)
     load("ralnode.cli.systemd_service", "chown_to_folder_owner")(folder)
 
 
+def _make_laptop(data: DataDir, code: JoinCode, *, again: bool) -> None:
+    """Make a new member a laptop. Raise RefusedError if the node has run in this pool: only a running node can check
+    that the others have room for its copies.
+    """
+    identity = partial(load, "ralnode.identity.identity")
+    has_secret, has_run = ((data.path / identity(name)).exists() for name in ("SECRET_FILE", "KEY_FILE"))
+    if has_secret and not again:
+        identity("store_secret")(data.path, code.secret)  # raises if the node belongs to another pool
+    if has_secret and has_run:
+        raise RefusedError(_STORES_ALREADY)
+    data.declare_laptop(True)
+    default_bytes = load("ralnode.blocks.capacity", "LAPTOP_CAPACITY_BYTES")
+    if has_run and (data.wanted_capacity(None) or 0) > default_bytes and not data.is_capacity_configured():
+        data.declare_capacity(default_bytes)  # the empty service had taken half of the disk
+
+
 def _format(joined: Joined, *, runs: bool) -> Text:
+    return Text("\n").join(
+        [_format_state(joined, runs=runs), *([Text(joined.warning, "yellow")] if joined.warning else [])]
+    )
+
+
+def _format_state(joined: Joined, *, runs: bool) -> Text:
     where = f" (peers at {clean(', '.join(joined.addresses))})" if joined.addresses else ""
     if joined.state == "told":
         return Text(f"this machine is already a member of this pool{where}")

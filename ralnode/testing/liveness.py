@@ -117,7 +117,7 @@ def copies_missing(world: World, nodes: Sequence[SimulatedNode]) -> str:
 
     Blocks that no live node has are ignored.
     """
-    nodes = [node for node in nodes if not node.engine.me.draining]
+    nodes = [node for node in nodes if node.engine.me.takes_copies]
     if not nodes:
         return ""
     rows, counts = nodes[0].engine.table.all_rows(), copies_of(nodes)
@@ -152,7 +152,7 @@ def needless(world: World, nodes: Sequence[SimulatedNode]) -> str:
         rows = node.engine.table.all_rows()
         surplus = rows[(rows.rank == 0) & (rows.held == COPY)]
         copies = surplus.copies
-        staying_count = sum(not other.engine.me.draining for other in nodes if other is not node)
+        staying_count = sum(other.engine.me.takes_copies for other in nodes if other is not node)
         enough = np.minimum(copies, staying_count)
         enough[enough < np.minimum(copies, node.engine.least_copies)] = len(nodes)  # then it keeps them
         keys = world.contents.keys_of(surplus.keys)

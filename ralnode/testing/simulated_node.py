@@ -33,6 +33,7 @@ from ralnode.api import (
     StorageFullError,
     View,
 )
+from ralnode.api.laptop import LaptopReport
 from ralnode.dag import cid
 from ralnode.engine import events as ev
 from ralnode.engine.blockmap.block_lists import Leaves
@@ -85,6 +86,7 @@ class SimulatedNode:
         *,
         zone: str = "",
         host: str = "",
+        is_laptop: bool = False,
         options: EngineOptions,
         known: Sequence[Address] = (),
         planner: Callable[[Context], Planner] | None = None,
@@ -93,6 +95,7 @@ class SimulatedNode:
         self.name = name
         self.zone = zone
         self.host = host or name
+        self.is_laptop = is_laptop
         self.identity = FakeIdentity(name)
         self.id = self.identity.id
         self.take_address(number)
@@ -160,6 +163,7 @@ class SimulatedNode:
             addresses=(self.transport_address,),
             gossip_port=GOSSIP_PORT,
             host=self.host,
+            laptop=LaptopReport() if self.is_laptop else None,
         )
         self.names = SimulatedNames(self, self._rng("names"))
         self._engine = Engine(info, self.identity, gossip, self.options, self._rng("engine"), self.gossip_address)
@@ -445,6 +449,11 @@ class SimulatedNode:
     def stay(self) -> None:
         """Cancel draining."""
         self.send_event(ev.NodeChanged(draining=False, least_copies=2))
+
+    def set_laptop(self, is_laptop: bool) -> None:
+        """Turn this node into a laptop, or back into a storing node."""
+        self.is_laptop = is_laptop
+        self.send_event(ev.NodeChanged(is_laptop=is_laptop))
 
     def replace(self, node: SimulatedNode) -> None:
         """Take over another node's share."""

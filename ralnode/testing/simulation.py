@@ -47,6 +47,7 @@ class NodeSpec:
     zone: str = ""
     name: str = ""
     host: str = ""
+    is_laptop: bool = False
 
 
 class Cluster:
@@ -105,6 +106,7 @@ class Cluster:
             spec.capacity_bytes,
             zone=spec.zone,
             host=spec.host,
+            is_laptop=spec.is_laptop,
             options=replace(self._options, planner=""),
             known=known,
             planner=planner,

@@ -265,10 +265,10 @@ def await_copies(
 
 
 def _count_expected(status: api.ClusterStatus) -> int:
-    """Count the nodes that are online, or whose return the pool still waits for."""
+    """Count the storing nodes that are online, or whose return the pool still waits for."""
     return sum(
         node.liveness in (api.Liveness.ALIVE, api.Liveness.SUSPECT) or bool(node.repair_in_seconds)
-        for node in status.nodes
+        for node in status.storing_nodes
     )
 
 
@@ -284,6 +284,8 @@ def format_added(answer: AddedAnswer) -> str:
     if 0 < answer.machine_count < answer.copies:
         machines, copies = count(answer.machine_count, "machine"), count(answer.machine_count, "copy", "copies")
         lines.append(f"only {machines}: {copies} for now")
+    if answer.is_away:
+        lines.append("this laptop is away: the pool gets it when the laptop is back")
     if answer.lacking_bytes:
         lines.append(
             f"there is no room for {format_size(answer.lacking_bytes)} of further copies: add a machine, or raise a capacity"

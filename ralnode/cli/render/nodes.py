@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Sequence
 from typing import Final
 
@@ -9,7 +10,7 @@ from rich.table import Table
 from rich.text import Text
 
 from ralnode.api import Liveness, NodeStatus
-from ralnode.api.machines import Machine, listed
+from ralnode.api.machines import Machine, describe_laptop, listed
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.cli.render.health import LIVENESS
 from ralnode.cli.table import grid
@@ -49,6 +50,8 @@ def table(nodes: Sequence[NodeStatus], *, in_full: bool = False) -> Table:
             style = "" if node.liveness in (Liveness.ALIVE, Liveness.SUSPECT) else "dim"
             name = branch + clean(node.name) + (" *" if node.is_me else "")
             used = usage(node.used_bytes, node.capacity_bytes)
+            if node.laptop:
+                used = f"laptop, {describe_laptop(node, nodes, time.time_ns() // 1_000_000)}"
             rows.add_row(name, state(node), used, *map(clean, cells_of[id(node)]), style=style)
     return rows
 
@@ -71,6 +74,8 @@ def state(node: NodeStatus) -> Text:
     """Render a live node's activity, or how long a node has been gone and when its copies will be replaced."""
     if node.liveness is Liveness.ALIVE:
         return Text(clean(node.activity) or "online", style=LIVENESS[node.liveness])
+    if node.is_away:
+        return Text("away")
     if node.liveness is Liveness.LEFT:
         return Text("left", style=LIVENESS[node.liveness])
     text = "not answering" if node.liveness is Liveness.SUSPECT else "offline"

@@ -73,15 +73,19 @@ def _footer(status: ClusterStatus) -> Text:
 
 def _format_space(status: ClusterStatus) -> str:
     """Say how much more can be stored, or why nothing can."""
+    if status.is_away:
+        free_bytes = next(node.free_bytes for node in status.nodes if node.is_me)
+        return f"About {format_size(free_bytes)} more can wait on this laptop."
     trash = ""
     if status.trash_bytes > status.storable_bytes // _TRASH_DIVISOR:
         size = format_size(status.trash_bytes)
         trash = f" Deleted files and old versions take up to {size}: ralnode rm --trash removes them."
     if status.storable_bytes:
         return f"About {format_size(status.storable_bytes)} more can be stored.{trash}"
-    if len(status.nodes) == 1 and status.default_copies > 1:
+    if len(status.storing_nodes) == 1 and status.default_copies > 1:
         return "To add a machine: ralnode invite"
-    unit, online = unit_of_copies(status.nodes), [node for node in status.nodes if node.liveness is Liveness.ALIVE]
+    unit = unit_of_copies(status.nodes)
+    online = [node for node in status.storing_nodes if node.liveness is Liveness.ALIVE]
     if 0 < len(by_host(online) if unit == "machine" else online) < status.default_copies:
         return f"Too few {unit}s are online for {status.default_copies} copies of new files."
     return f"There is no room for more files with {count(status.default_copies, 'copy', 'copies')}.{trash}"

@@ -1,4 +1,5 @@
-"""Handles the control commands that change how much space a node offers to the pool: `capacity`, `drain` and `replace`.
+"""Handles the control commands that change how much space a node offers to the pool: `capacity`, `drain`, `storage`
+and `replace`.
 
 The handlers check that the other nodes have space for the replicas that must move, and then record the change through
 `node.admin`. The replicas move later; a node releases none before others hold it. preview.py uses the same checks.
@@ -11,7 +12,7 @@ import time
 from dataclasses import asdict
 from typing import Final
 
-from ralnode.api import Liveness, NodeId, NodeInfo, RefusedError, UnavailableError
+from ralnode.api import Liveness, NodeId, RefusedError, UnavailableError
 from ralnode.api.quantities import format_size
 from ralnode.blocks.capacity import refusal
 from ralnode.control.access import ControlAccess
@@ -60,10 +61,8 @@ async def drain(node: ControlAccess, params: parameters.DrainParams) -> answers.
     """
     engine = node.engine
     if params.draining and not engine.me.draining:
-        if not any(info.id != engine.me.id and not info.draining for info in live_nodes(engine)):
-            raise RefusedError(
-                f"cannot drain {engine.me.name}: no other machine is online to take its files. Nothing was changed"
-            )
+        if reason := why_not_drainable(engine):
+            raise RefusedError(f"cannot drain {engine.me.name}: {reason}. Nothing was changed")
         check_room(engine, 0, one_copy=params.one_copy)
         await node.admin.accept_one_copy(params.one_copy)
         await node.admin.set_draining(True)
@@ -77,6 +76,25 @@ async def drain(node: ControlAccess, params: parameters.DrainParams) -> answers.
     return answers.DrainAnswer(engine.me.name, draining, *left, draining and engine.is_drained)
 
 
+@command("storage")
+async def storage(node: ControlAccess, params: parameters.StorageParams) -> answers.StorageAnswer:
+    """Show or change whether this node keeps copies for the pool. Giving them up is refused where a drain would be."""
+    engine = node.engine
+    if params.is_storing is False and not engine.me.laptop:
+        if reason := why_not_drainable(engine):
+            raise RefusedError(f"{engine.me.name} cannot give up its storage: {reason}. Nothing was changed")
+        check_room(engine, 0, one_copy=params.one_copy)
+        await node.admin.set_laptop(True, one_copy=params.one_copy)
+    elif params.is_storing is False:
+        await node.admin.accept_one_copy(params.one_copy)
+    elif params.is_storing and engine.me.laptop:
+        await node.admin.set_laptop(False, one_copy=False)
+    waiting_bytes = engine.table.figures().copy_bytes if engine.me.laptop else 0
+    return answers.StorageAnswer(
+        engine.me.name, not engine.me.laptop, node.storage.usage().capacity_bytes, waiting_bytes
+    )
+
+
 @command("replace")
 async def replace(node: ControlAccess, params: parameters.ReplaceParams) -> answers.ReplacedAnswer:
     """Give this node the share of another one, and drain that one if it is online. Raises RefusedError as `drain` does."""
@@ -84,6 +102,10 @@ async def replace(node: ControlAccess, params: parameters.ReplaceParams) -> answ
     old = find_node(engine.nodes(), params.node)
     if old.id == engine.me.id:
         raise RefusedError(f"{old.name} cannot replace itself: run this on the new machine. Nothing was changed")
+    if engine.me.laptop:
+        raise RefusedError(f"{engine.me.name} keeps no copies: run `ralnode storage on` first. Nothing was changed")
+    if old.laptop:
+        raise RefusedError(f"{old.name} is a laptop, and has no copies to take over. Nothing was changed")
     is_live = engine.liveness(old.id) in (Liveness.ALIVE, Liveness.SUSPECT)
     if is_live:
         await _drain_replaced(node, old.id, one_copy=params.one_copy)
@@ -112,9 +134,12 @@ async def _drain_replaced(node: ControlAccess, old: NodeId, *, one_copy: bool) -
         await asyncio.sleep(_PLAN_POLL_SECONDS)
 
 
-def live_nodes(engine: PoolView) -> list[NodeInfo]:
-    """Return the nodes that are alive or suspected, including this one."""
-    return [info for info in engine.nodes() if engine.liveness(info.id) in (Liveness.ALIVE, Liveness.SUSPECT)]
+def why_not_drainable(engine: PoolView) -> str:
+    """Say why this node has no share that it could hand to the others now, or return an empty string."""
+    if engine.me.laptop:
+        return "it is a laptop, and keeps no copies. Stop it once all is stored, and `ralnode forget` it on another machine"
+    has_heir = any(info is not None and info.takes_copies for info in map(engine.node, engine.live_others()))
+    return "" if has_heir else "no other machine is online to take its files"
 
 
 def check_room(engine: PoolView, room_bytes: int, *, one_copy: bool) -> None:

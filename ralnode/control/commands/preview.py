@@ -5,12 +5,13 @@ It changes nothing. Clients send it to the node that would be changed, since onl
 from __future__ import annotations
 
 from ralnode.api import RefusedError, Usage, UsageError
+from ralnode.api.laptop import LaptopReport
 from ralnode.api.policy_text import undo_sentence
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.blocks.capacity import refusal as capacity_refusal
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
-from ralnode.control.commands.departure import describe_shortfall, live_nodes
+from ralnode.control.commands.departure import describe_shortfall, why_not_drainable
 from ralnode.control.commands.lookup import find_dead_node
 from ralnode.control.protocol import parameters
 from ralnode.control.protocol.answers import ChangePreview
@@ -79,8 +80,8 @@ def _drain(engine: PoolView, *, one_copy: bool) -> ChangePreview:
         f"The other machines copy everything that {name} has. It stays online, and you can undo this.",
         f"Then you can switch {name} off without losing anything.",
     )
-    if not any(info.id != engine.me.id and not info.draining for info in live_nodes(engine)):
-        return ChangePreview(name, lines, refusal="No other machine is online to take its files.")
+    if reason := why_not_drainable(engine):
+        return ChangePreview(name, lines, refusal=f"{reason[0].upper()}{reason[1:]}.")
     return _room(engine, lines, 0, one_copy=one_copy)
 
 
@@ -104,8 +105,9 @@ def _stop(engine: PoolView, away_minutes: float) -> ChangePreview:
         f"{me.name} stops. You can start it again only on the machine itself.",
         f"If it is not back after {wait}, the other machines replace its copies.",
     )
-    others = [info for info in live_nodes(engine) if info.id != me.id]
-    is_alone = me.copy_bytes > 0 and (not others or not engine.copies().is_whole)
+    if me.laptop:
+        return ChangePreview(me.name, lines[:1], _unstored(me.name, me.laptop))
+    is_alone = me.copy_bytes > 0 and (not engine.live_storing() or not engine.copies().is_whole)
     return ChangePreview(me.name, lines, _only_here(me.name) if is_alone and not engine.is_drained else ())
 
 
@@ -128,7 +130,17 @@ def _forget(engine: PoolView, name_or_id: str) -> ChangePreview:
         f"The other machines replace the copies that were on {found.name} at once.",
         "If it comes back, it is a member again, with everything on its disk.",
     )
+    if found.laptop:
+        lines = (
+            f"{found.name} keeps no copies. It still has the pool's secret: if it was lost, run `ralnode rotate`.",
+            lines[1],
+        )
+        return ChangePreview(found.name, lines, _unstored(found.name, found.laptop))
     return ChangePreview(found.name, lines, () if engine.copies().is_whole else _only_here(found.name))
+
+
+def _unstored(name: str, report: LaptopReport) -> tuple[str, ...]:
+    return () if report.is_stored else (f"Some files of {name} may not be in the pool yet.",)
 
 
 def _only_here(name: str) -> tuple[str, ...]:

@@ -175,6 +175,17 @@ class DrainAnswer:
 
 
 @dataclass(frozen=True, slots=True)
+class StorageAnswer:
+    """Whether a node keeps copies for the pool, or is a laptop."""
+
+    node: str
+    is_storing: bool
+    capacity_bytes: int
+    waiting_bytes: int
+    """The size of the blocks that a laptop keeps until the storing machines have confirmed their copies."""
+
+
+@dataclass(frozen=True, slots=True)
 class ReplacedAnswer:
     node: str
     old: str

@@ -211,6 +211,14 @@ class DrainParams:
 
 
 @dataclass(frozen=True, slots=True)
+class StorageParams:
+    is_storing: bool | None = None
+    """The new role: True keeps copies for the pool, False makes a laptop, and None only shows the role."""
+    one_copy: bool = False
+    """Accept that some files are on one machine only afterwards."""
+
+
+@dataclass(frozen=True, slots=True)
 class PreviewParams:
     """The change to preview, with the parameters that it would have."""
 

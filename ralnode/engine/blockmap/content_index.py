@@ -88,7 +88,8 @@ class ContentIndex:
         may be in use.
         """
         return self._lacks_only_unreachable_trash() and any(
-            info.id not in self._state.membership.live() and self._state.is_member(info) for info in self._state.nodes()
+            info.id not in self._state.membership.live() and self._state.may_have_last_copies(info)
+            for info in self._state.nodes()
         )
 
     @property

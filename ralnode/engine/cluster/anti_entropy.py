@@ -131,6 +131,7 @@ class AntiEntropy:
             run=self.run,
             run_seconds=self.run_seconds(now),
             names=self._content_set.vector_digest,
+            is_laptop=self._node_records.is_laptop,
         )
 
     # --- messages in ------------------------------------------------------------------------------------------------

@@ -2,7 +2,7 @@
 it.
 
 It joins two kinds of evidence: what other machines say (peer_clocks.py), and how the wall clock has behaved against the
-node's running time (trusted_time.py).
+node's running time (trusted_time.py). A laptop's clock is judged by the storing machines, and is no evidence for theirs.
 """
 
 from __future__ import annotations
@@ -46,7 +46,9 @@ class TrustedDates(NamedTuple):
     """The facts about time on which `TrashExpiry` (namespace/model/trash_expiry.py) may rely when it expires or re-dates rows."""
 
     certain_date_ms: int
-    """The latest date that has certainly passed. The pool's shared date of the trash may advance up to it."""
+    """The latest date that has certainly passed. The pool's shared date of the trash may advance up to it. It is
+    0 on a laptop, which leaves that to the storing machines.
+    """
     ages_alone: bool
     """Whether the trash ages by running time, since no other machine could close the gaps."""
     is_confirmed: bool
@@ -104,7 +106,7 @@ class ClockGuard:
             dates = [self._node_records.dated_unix_ms(info.id) for info in self._other_machines()]
             self._shared_until_ms = max(dates) + CLOCK_AHEAD_MS_MAX if dates else 0
         self.follow(now)
-        if not self._unconfirmed_since_ms and any(self._other_machines()):
+        if not self._unconfirmed_since_ms and self._has_other_voters():
             self._unconfirmed_since_ms = self._time.expected_ms(now)
         self._is_unsaved = True
 
@@ -121,12 +123,14 @@ class ClockGuard:
     def heard(self, peer: NodeId, body: SyncBody, now: Instant) -> None:
         """Compare clocks with a peer. If it is another machine and agrees, it confirms the time."""
         self.follow(now)
-        self._peers.heard(peer, body.unix_ms, now, self._node_records.dated_unix_ms(peer))
+        self._peers.heard(peer, body.unix_ms, now, self._node_records.dated_unix_ms(peer), is_laptop=body.is_laptop)
         info = self._node_records.node_info(peer)
         is_other = info is not None and not self._shares_clock(info)
         if is_other and body.unix_ms >= EARLIEST_MS:
             self._peer_origin_ms = origin_ms(now._replace(unix_ms=body.unix_ms))
             self._note_skew(now.unix_ms - body.unix_ms, now)
+        if body.is_laptop:
+            return
         if is_other and self._peers.ahead_ms(peer, now) > 0:
             self._later_peer = peer
         if info is None or self._peers.ahead_ms(peer, now) or now.unix_ms < EARLIEST_MS:
@@ -176,7 +180,7 @@ class ClockGuard:
         if objection := self.why_unconfirmable(now):
             return f"{objection} {_MEANWHILE}"
         behind_ms = self._time.behind_ms(now, self._content_set.latest_ms, has_written=self._has_written)
-        others = self._membership.live_others()
+        others = self._live_voters()
         if (behind_ms or self._node_records.is_ahead(now)) and others and not self._peers.is_compared(others, now):
             return (
                 "This machine's clock is behind changes that it already has. It is being compared with the other "
@@ -205,7 +209,7 @@ class ClockGuard:
 
     def describe_jump(self, now: Instant) -> str:
         """Describe the long gaps that await confirmation. A gap of three days, for example, is mentioned for three days."""
-        if self.fault(now) or not all(self._is_sibling(node) for node in self._membership.live_others()):
+        if self.fault(now) or self._node_records.is_laptop or not all(map(self._is_sibling, self._live_voters())):
             return ""
         gaps = list(self._time.gaps)
         if self._time.has_initial_gap and (not gaps[0].start_ms or gaps[0].size_ms < _INITIAL_JUMP_MS):
@@ -232,13 +236,13 @@ class ClockGuard:
         )
 
     def trusted_dates(self, now: Instant) -> TrustedDates | None:
-        """Return what the expiry of trash may rely on; None while the clock is wrong, or may be."""
+        """Return what the expiry of trash may rely on; None while the clock may be wrong, and on a laptop that is away."""
         self.follow(now)
-        if self.fault(now):
+        if self.fault(now) or self._membership.is_away():
             return None
         return TrustedDates(
-            certain_date_ms=self._time.certain_date_ms(now),
-            ages_alone=bool(self._time.gaps) and not any(self._other_machines()),
+            certain_date_ms=0 if self._node_records.is_laptop else self._time.certain_date_ms(now),
+            ages_alone=bool(self._time.gaps) and not self._has_other_voters(),
             is_confirmed=self.is_confirmed(now),
             shared_until_ms=self._shared_until_ms,
             own_nodes=self.own_nodes(),
@@ -250,7 +254,7 @@ class ClockGuard:
 
     def is_agreed(self, now: Instant) -> bool:
         """Tell whether some peer has been compared with, and nothing speaks against this machine's clock."""
-        return self._peers.is_compared(self._membership.live_others(), now) and not self.fault(now)
+        return self._peers.is_compared(self._live_voters(), now) and not self.fault(now)
 
     def warning_of(self, node: NodeId, now: Instant) -> str:
         """Say what is wrong with a node's clock, for its line in the status."""
@@ -281,9 +285,15 @@ class ClockGuard:
     def _has_written(self) -> bool:
         return self._content_set.number_of(self._me.id) > 0
 
+    def _live_voters(self) -> list[NodeId]:
+        return [node for node in self._membership.live_storing() if not self._peers.is_laptop(node)]
+
+    def _has_other_voters(self) -> bool:
+        return any(not info.laptop for info in self._other_machines())
+
     def _vote(self, now: Instant) -> ClockFault | None:
         """Let the live machines vote on this one's clock."""
-        others = self._membership.live_others()
+        others = self._live_voters()
         if not any(self._peers.ahead_ms(node, now) for node in others):
             return None
         return self._peers.fault(self._voters(others, now), now)

@@ -30,7 +30,7 @@ from ralnode.engine.cluster.anti_entropy import SyncResult
 from ralnode.engine.cluster.clock_guard import DOCUMENT as CLOCK_DOCUMENT
 from ralnode.engine.cluster.clone_detector import CloneDetector
 from ralnode.engine.cluster.exchange_failures import RETRY_SECONDS
-from ralnode.engine.cluster.features import TURNED_AWAY
+from ralnode.engine.cluster.features import LAPTOPS, TURNED_AWAY
 from ralnode.engine.cluster.local_record import LOOKING_FOR_PEERS, LocalRecord
 from ralnode.engine.cluster.membership import LIVE
 from ralnode.engine.cluster.node_records import TOO_FAR_AHEAD, MergeResult
@@ -132,6 +132,8 @@ class Cluster:
                 state.interiors.retry_now()
                 state.wake_releaser(now)
                 state.log.add(now, "info", f"{member.name} is online")
+        elif member.liveness is Liveness.DEAD and member.id in state.node_records.laptops - self.turned_away.keys():
+            state.log.add(now, "info", f"{member.name} is away")
         elif member.liveness is not Liveness.SUSPECT:
             outcome = "left the pool" if member.liveness is Liveness.LEFT else "is offline"
             outcome = "is turned away until its ralnode is upgraded" if member.id in self.turned_away else outcome
@@ -239,7 +241,7 @@ class Cluster:
         if is_behind:
             state.anti_entropy.has_more(event.peer, now)
         answer = state.releaser.answer(request, event.peer, is_behind=is_behind)
-        if has_failed(state.usage):
+        if has_failed(state.usage) or state.me.laptop:
             nothing = np.zeros_like(answer.copies)
             answer = replace(answer, copies=nothing, there=nothing if state.usage.unreadable_reason else answer.there)
         if state.indexer.is_checking and request.version_vector is None:  # it may have more than it knows yet
@@ -302,7 +304,30 @@ class Cluster:
         self._state.peer_digests[peer] = result.body.names
         if result.body.names == self._state.content_set.vector_digest:
             self._state.failed_delta_pulls.clear(peer)
-        return effects + self._pull(peer) + self._clock_compared(peer, result.body, now)
+        if self._state.me.laptop:  # the peer may have its changes now
+            self._state.record_schedule.record_soon(now, 1.0)
+        effects += self._activate_laptops(result.body, now)
+        effects += [] if self._is_activating_laptops(peer, result.body) else self._pull(peer)
+        return effects + self._clock_compared(peer, result.body, now)
+
+    def _activate_laptops(self, body: SyncBody, now: Instant) -> list[Effect]:
+        """Activate the feature for a laptop that has sent this message, if all members support it.
+
+        `ralnode join` cannot do that, since it runs before the laptop has met anybody.
+        """
+        records = self._state.node_records
+        if not body.is_laptop or records.is_laptop or LAPTOPS in records.features.active:
+            return []
+        if not all(map(records.version, body.digest)) or self._record.members_without_feature(LAPTOPS):
+            return []
+        return self.feature_activated(ev.FeatureActivated(LAPTOPS), now)
+
+    def _is_activating_laptops(self, peer: NodeId, body: SyncBody) -> bool:
+        """Tell whether a laptop and its peer are about to agree on the feature. A pull in between would be refused."""
+        records = self._state.node_records
+        if body.is_laptop == records.is_laptop or LAPTOPS in records.features_of(peer).active:
+            return False
+        return not records.version(peer) or not self._record.members_without_feature(LAPTOPS)
 
     def _pull(self, peer: NodeId) -> list[Effect]:
         """Pull from a peer whose vector digest differs. The digest does not show which side is behind, so both sides

@@ -21,7 +21,9 @@ USERS: Final = "users"
 """Users (access/users.py). A node without it would show all files on its page without a sign-in."""
 LINK_PASSWORDS: Final = "link passwords"
 """Shared links with a password (access/shared_links.py). A node without it could not open them, and would delete them."""
-SUPPORTED: Final = frozenset({USERS, LINK_PASSWORDS, PATH_POLICY, PLACING_RULES, CUT_OFF_NODES, PEER_CALLS})
+LAPTOPS: Final = "laptops"
+"""Members without storage (laptops.py). A node without it would take a laptop for a draining machine, and trust its clock."""
+SUPPORTED: Final = frozenset({USERS, LINK_PASSWORDS, PATH_POLICY, PLACING_RULES, CUT_OFF_NODES, PEER_CALLS, LAPTOPS})
 """The features that this release supports. A name is never removed or given another meaning."""
 FEATURES_MAX: Final = 22
 FEATURE_BYTES_MAX: Final = 16

@@ -30,6 +30,7 @@ class Machines:
             {} if self.is_one_host else {info.id: info.host for info in infos if sizes[info.host] > 1}
         )
         """The host of each node that counts together with another one."""
+        self.total_count = self.count(info.id for info in infos)
 
     def of(self, node: NodeId) -> Machine:
         return self.shared.get(node, node)

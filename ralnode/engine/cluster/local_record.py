@@ -9,11 +9,23 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from ralnode.api import Instant, NodeId, NodeInfo
-from ralnode.api.problems import COPIES_LOST, DISK_FILLED, NAMES_STUCK, READ_ONLY, UNREACHABLE, UNREADABLE, Problem
+from ralnode.api import Instant, NodeId, NodeInfo, Report
+from ralnode.api.laptop import LaptopReport
+from ralnode.api.problems import (
+    COPIES_LOST,
+    DISK_FILLED,
+    NAMES_STUCK,
+    PEER_TOO_OLD,
+    READ_ONLY,
+    UNREACHABLE,
+    UNREADABLE,
+    Problem,
+)
 from ralnode.engine import events as ev
 from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.blockmap.content_index import ContentIndex
+from ralnode.engine.cluster.features import LAPTOPS
+from ralnode.engine.cluster.laptops import LaptopReporter
 from ralnode.engine.cluster.membership import LIVE
 from ralnode.engine.cluster.problem_records import bounded, merge
 from ralnode.engine.cluster.record_schedule import published_free_bytes
@@ -31,14 +43,17 @@ class LocalRecord:
         self._state = state
         self._contents = contents
         self._reports = ReplicaReports(state.table, state.content_set.are_trash)
+        self.laptop = LaptopReporter(state)
         self.former: NodeInfo | None = None
         """This node's record from before the start. Its space figures stand until the contents are loaded."""
 
     def publish(self, now: Instant) -> None:
         """Update this node's record. If it has changed, save it and schedule an announcement."""
         state = self._state
-        state.me = self._describe()
+        state.me = replace(self._describe(), laptop=self.laptop.update(now))
         state.record_schedule.record_done()
+        if state.me.laptop and self.laptop.is_starting(now):
+            state.record_schedule.record_soon(now, 1.0)
         if state.node_records.node_info(state.me.id) != state.me:
             state.documents.update(state.node_records.put_node(state.me, now))
             state.record_schedule.announce_soon(now)
@@ -46,7 +61,7 @@ class LocalRecord:
     def _describe(self) -> NodeInfo:
         """Return this node's record as it should read now."""
         state = self._state
-        return replace(
+        info = replace(
             state.me,
             used_bytes=state.usage.used_bytes,
             room_bytes=self.former.room_bytes if self.former else state.space_offer.offered_bytes,
@@ -58,6 +73,7 @@ class LocalRecord:
             disk_total_bytes=state.usage.disk_total_bytes,
             disk_free_bytes=published_free_bytes(state.me, state.usage),
         )
+        return replace(info, room_bytes=0, copy_bytes=0, report=Report()) if info.laptop else info
 
     def _activity(self) -> str:
         state = self._state
@@ -65,6 +81,8 @@ class LocalRecord:
             return DRAINED if not self._contents.check_progress() and not state.table.count(COPY) else "draining"
         if state.indexer.is_checking:
             return CHECKING_FILES
+        if state.me.laptop:
+            return "away" if state.membership.is_away() else "uploading" if state.table.count(COPY) else "online"
         if not state.membership.live_others():
             return LOOKING_FOR_PEERS
         if state.fetcher.full_reason or state.interiors.is_refused or state.space_offer.is_closed:
@@ -97,6 +115,10 @@ class LocalRecord:
             yield Problem(UNREACHABLE, len(unreachable), listed(sorted(map(state.name, unreachable)), "and"))
         if stuck := [each for each in state.failed_delta_pulls.lasting().items() if each[0] not in unreachable]:
             yield Problem(NAMES_STUCK, len(stuck), f"{state.name(stuck[0][0])}: {stuck[0][1]}")
+        if state.me.laptop and LAPTOPS not in state.node_records.features.active:
+            known = {info.name for info in state.nodes()}  # a peer whose record has yet to arrive may be up to date
+            if old := [name for name in self.members_without_feature(LAPTOPS) if name in known]:
+                yield Problem(PEER_TOO_OLD, len(old), f"upgrade ralnode on {listed(old, 'and')}")
 
     def copies(self) -> ReplicaSummary:
         """Return the state of the pool's replicas, according to the nodes' reports."""
@@ -138,6 +160,9 @@ class LocalRecord:
             self._state.releaser.least_copies = event.least_copies
             self._state.wake_releaser(now)
         changes: dict[str, Any] = {name: value for name in names if (value := getattr(event, name)) is not None}
+        if event.is_laptop is not None and event.is_laptop != bool(self._state.me.laptop):
+            changes |= {"laptop": LaptopReport() if event.is_laptop else None, "draining": False}
+            self._state.cached_machines = None
         self._state.me = replace(self._state.me, **changes)
         self.publish(now)
         self._state.changes |= Change.PLAN_INPUTS

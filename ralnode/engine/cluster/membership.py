@@ -93,6 +93,15 @@ class Membership:
             self._live_others = [node for node in self.live() if node != self.me]
         return self._live_others
 
+    def live_storing(self) -> Sequence[NodeId]:
+        """Return the live peers that are not laptops."""
+        laptops = self._node_records.laptops
+        return [node for node in self.live_others() if node not in laptops] if laptops else self.live_others()
+
+    def is_away(self) -> bool:
+        """Tell whether this node is a laptop that has no contact with any storing node."""
+        return self._node_records.is_laptop and not self.live_storing()
+
     def live_peers(self) -> Sequence[Peer]:
         if self._live_peers is None:
             self._live_peers = [self.peer(node) for node in self.live_others()]

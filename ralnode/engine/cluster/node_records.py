@@ -69,6 +69,8 @@ class NodeRecords:
     def __init__(self, me: NodeId, identity: Identity, supported: frozenset[str] = SUPPORTED) -> None:
         self.features = Features(supported)
         """The features that this node supports, and those of them that any record has declared active."""
+        self.laptops: set[NodeId] = set()
+        """The nodes whose records say that they are laptops. Readers must not change it."""
         self._me = me
         self._identity = identity
         self._records: dict[NodeId, Signed] = {}
@@ -270,6 +272,9 @@ class NodeRecords:
 
     def _put(self, signed: Signed) -> None:
         self._records[signed.author] = signed
+        self.laptops.discard(signed.author)
+        if signed.record and signed.record.info.laptop:
+            self.laptops.add(signed.author)
         self._digest = None
         self._note_forgotten(signed)
         self._note_active(self.features_of(signed.author).active)
@@ -282,6 +287,11 @@ class NodeRecords:
             self._forgotten[node] = max(clock, self._forgotten.get(node, 0))
 
     # --- questions --------------------------------------------------------------------------------------------------
+
+    @property
+    def is_laptop(self) -> bool:
+        """Tell whether this node's own record is that of a laptop."""
+        return self._me in self.laptops
 
     def is_ahead(self, now: Instant) -> bool:
         """Tell whether the records' hybrid clock is so far ahead that this machine's clock is, or was, wrong."""

@@ -40,6 +40,7 @@ class _Comparison(NamedTuple):
     differs_since: float | None
     """Monotonic seconds since which every comparison has shown a difference."""
     has_own_clock: bool
+    is_laptop: bool
 
 
 class ClockFault(NamedTuple):
@@ -56,7 +57,9 @@ class PeerClocks:
     def __init__(self) -> None:
         self._comparisons: dict[NodeId, _Comparison] = {}
 
-    def heard(self, peer: NodeId, unix_ms: int, now: Instant, dated_unix_ms: int = 0) -> None:
+    def heard(
+        self, peer: NodeId, unix_ms: int, now: Instant, dated_unix_ms: int = 0, *, is_laptop: bool = False
+    ) -> None:
         """Record the time that a peer has just sent. `dated_unix_ms` is the date of its latest record here."""
         before, ahead_ms, is_wrong = self._current(peer, now), unix_ms - now.unix_ms, False
         differs_since, has_own_clock = None, self.has_own_clock(peer)
@@ -69,7 +72,13 @@ class PeerClocks:
                 is_wrong |= before.is_wrong or (was_right and abs(ahead_ms - before.ahead_ms) > STEP_MS)
         if peer not in self._comparisons and len(self._comparisons) >= AUTHORS_MAX:
             del self._comparisons[next(iter(self._comparisons))]
-        self._comparisons[peer] = _Comparison(ahead_ms, origin_ms(now), is_wrong, differs_since, has_own_clock)
+        self._comparisons[peer] = _Comparison(
+            ahead_ms, origin_ms(now), is_wrong, differs_since, has_own_clock, is_laptop
+        )
+
+    def is_laptop(self, peer: NodeId) -> bool:
+        """Tell whether the peer's latest message came from a laptop."""
+        return peer in self._comparisons and self._comparisons[peer].is_laptop
 
     def has_own_clock(self, peer: NodeId) -> bool:
         """Tell whether the peer's clock has ever differed from ours, which proves that they are not the same clock."""

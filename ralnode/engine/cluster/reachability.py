@@ -3,6 +3,8 @@
 Such a node, behind NAT for instance, fetches its share and can serve it to nobody. Each node's record lists the peers that
 it cannot reach. When all other live members list a node, they plan as if it were offline. The node itself still plans with
 its own share, since a further copy does no harm, and it releases no copy while it is cut off.
+
+Laptops take no part: they have no share, and come and go.
 """
 
 from __future__ import annotations
@@ -20,12 +22,14 @@ def cut_off_nodes(me: NodeInfo, live: Collection[NodeId], node_records: NodeReco
     The answer is empty while a live member does not support the rule, because that member would make another plan.
     """
 
+    storing = [node for node in live if node not in node_records.laptops]
+
     def is_reported_by_all(node: NodeId) -> bool:
-        reporters = (node_records.node_info(each) for each in live if each not in (node, me.id))
+        reporters = (node_records.node_info(each) for each in storing if each not in (node, me.id))
         return all(info is not None and node in info.unreachable for info in reporters)
 
-    candidates = [node for node in me.unreachable if node in live] + [me.id] * (len(live) > 1)
-    found = frozenset(filter(is_reported_by_all, candidates))
+    candidates = storing if me.laptop else [*(node for node in me.unreachable if node in storing), me.id]
+    found = frozenset(filter(is_reported_by_all, candidates if len(storing) > 1 else ()))
     if found and all(CUT_OFF_NODES in node_records.features_of(node).supported for node in live):
         return found
     return frozenset()

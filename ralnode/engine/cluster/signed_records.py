@@ -11,6 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple
 
+from ralnode.api.laptop import LaptopReport
 from ralnode.api.limits import ABSENCE_DAYS_MAX, CLOCK_AHEAD_MS_MAX, NAME_BYTES_MAX, RECORD_BYTES_MAX
 from ralnode.api.model import Address, NodeId, NodeInfo, Report
 from ralnode.api.roles import Identity
@@ -165,7 +166,7 @@ def _pack(record: Record) -> list[Any]:
         info.version,
         info.planner,
         info.activity,
-        info.draining,
+        not info.takes_copies,  # to older releases a laptop is draining, so they plan without it too
         info.away_until_ms,
         info.gateway_port,
         [info.disk_total_bytes, info.disk_free_bytes, info.started_unix_ms, info.copied_unix_ms],
@@ -180,6 +181,14 @@ def _pack(record: Record) -> list[Any]:
         problem_records.pack(info.problems),
         [info.host, info.boot_id],
         list(info.unreachable),
+        _pack_laptop(info.laptop) if info.laptop else None,
+    ]  # fmt: skip
+
+
+def _pack_laptop(report: LaptopReport) -> list[Any]:
+    return [
+        report.seen_unix_ms, report.stored_unix_ms, report.is_stored, report.held_count, report.change_count,
+        report.has_unsent_changes,
     ]  # fmt: skip
 
 
@@ -191,6 +200,7 @@ def _read_node(author: NodeId, clock: int, items: list[Any]) -> Record:
     room, copies, cache, replaces, uploads = [*fields.array(blocks, "the room", 4), 0][:5]
     host, boot_id = fields.array(items[24], "the host", 2)[:2] if items[24:] else ("", "")
     unreachable = fields.array(items[25], "the unreachable nodes", 0, UNREACHABLE_MAX) if items[25:] else ()
+    laptop = _read_laptop(items[26]) if items[26:] and items[26] is not None else None
     info = NodeInfo(
         id=fields.binary(author, "the author", NODE_ID_BYTES, NODE_ID_BYTES),
         name=fields.text(name, "the name", NAME_BYTES_MAX),
@@ -203,7 +213,7 @@ def _read_node(author: NodeId, clock: int, items: list[Any]) -> Record:
         version=fields.text(version, "the version", SHORT_TEXT_BYTES_MAX),
         planner=fields.text(planner, "the planner", SHORT_TEXT_BYTES_MAX),
         activity=fields.text(activity, "the activity", SHORT_TEXT_BYTES_MAX),
-        draining=fields.boolean(draining, "draining"),
+        draining=fields.boolean(draining, "draining") and laptop is None,
         away_until_ms=_read_absence(away, clock),
         gateway_port=fields.integer(gateway, "the gateway's port", 65535),
         disk_total_bytes=fields.integer(total, "the size of the disk"),
@@ -220,6 +230,7 @@ def _read_node(author: NodeId, clock: int, items: list[Any]) -> Record:
         host=fields.text(host, "the host", SHORT_TEXT_BYTES_MAX),
         boot_id=fields.text(boot_id, "the boot id", SHORT_TEXT_BYTES_MAX),
         unreachable=tuple(fields.binary(node, "a node", NODE_ID_BYTES, NODE_ID_BYTES) for node in unreachable),
+        laptop=laptop,
     )
     return Record(
         info,
@@ -227,6 +238,18 @@ def _read_node(author: NodeId, clock: int, items: list[Any]) -> Record:
         tuple(_read_forgotten(each) for each in fields.array(forgotten, "the forgotten nodes", 0, FORGOTTEN_MAX)),
         _read_sharing(sharing, clock),
         Features(*map(_read_features, fields.array(items[22], "the features", 2)[:2])) if items[22:] else NO_FEATURES,
+    )
+
+
+def _read_laptop(value: Any) -> LaptopReport:
+    seen, stored, is_stored, held, changes, has_unsent = fields.array(value, "the laptop's report", 6)[:6]
+    return LaptopReport(
+        seen_unix_ms=fields.integer(seen, "the time of the last contact"),
+        stored_unix_ms=fields.integer(stored, "the time when all was stored"),
+        is_stored=fields.boolean(is_stored, "all stored"),
+        held_count=fields.integer(held, "the count of held files"),
+        change_count=fields.integer(changes, "the count of changes"),
+        has_unsent_changes=fields.boolean(has_unsent, "unsent changes"),
     )
 
 

@@ -35,13 +35,16 @@ class SyncBody:
     """The time since that start by the monotonic clock, since the wall clock may be years off."""
     names: bytes = b""
     """The vector digest of the sender's namespace."""
+    is_laptop: bool = False
+    """Whether the sender is a laptop. Its record says so too, but is refused if a wrong clock has dated it."""
 
 
 def encode_sync(body: SyncBody) -> bytes:
     """Encode a message. Raise ValueError if it exceeds `SYNC_BYTES_MAX`."""
     times = [body.unix_ms, body.run, body.run_seconds]
+    role = [True] if body.is_laptop else []
     data = dagcbor.encode(
-        [VERSION, TYPE_SYNC, pack_digest(body.digest), list(body.records), body.gossip, *times, body.names]
+        [VERSION, TYPE_SYNC, pack_digest(body.digest), list(body.records), body.gossip, *times, body.names, *role]
     )
     if len(data) > SYNC_BYTES_MAX:
         raise ValueError(f"the sync body has {len(data)} bytes; at most {SYNC_BYTES_MAX} are allowed")
@@ -70,6 +73,7 @@ def decode_sync(data: bytes, mine: Callable[[], Digest] = dict) -> SyncBody:
         run=fields.integer(run, "the number of the run"),
         run_seconds=fields.integer(run_seconds, "the time since the start"),
         names=fields.binary(names, "the mark of the names", 16),
+        is_laptop=len(items) > 9 and items[9] is True,
     )
 
 

@@ -95,14 +95,14 @@ class LossDetector:
     def schedule(self, now: Instant) -> list[tuple[Peer, HaveRequest]]:
         return self.census.schedule(self._suspects, self._membership.live_peers(), now.seconds)
 
-    def damaged(self, is_member: Callable[[NodeInfo], bool]) -> Damaged:
-        """Return the unreadable contents. `is_member` tells which offline nodes may come back."""
+    def damaged(self, may_help: Callable[[NodeInfo], bool]) -> Damaged:
+        """Return the unreadable contents. `may_help` tells which offline nodes may bring blocks back."""
         lost, is_alone = self.census.lost, not self._membership.live_others()
         unlisted = self._interiors.wanted.numbers() if is_alone else self._interiors.nowhere()
         offline = [
             info
             for info in self._node_records.node_infos()
-            if info.id != self._membership.me and not self._membership.is_live(info.id) and is_member(info)
+            if info.id != self._membership.me and not self._membership.is_live(info.id) and may_help(info)
         ]
         stamp = (self._content_set.turn, self._table.figures(), unlisted.tobytes(), offline)
         if self._damaged is None or self._damaged[0] != stamp or self._damaged[1] is not lost:

@@ -334,7 +334,7 @@ class HealthAssessor:
     ) -> HeadlineInputs:
         """Gather the inputs of the headline."""
         staying = [node for node in inputs.nodes if node.liveness in LIVE and node.info.id in inputs.holders]
-        gone = [node.info for node in inputs.nodes if node.liveness is Liveness.DEAD]
+        gone = [node.info for node in inputs.nodes if node.liveness is Liveness.DEAD and not node.info.laptop]
         repairs = [node.repair_in_seconds or 0.0 for node in inputs.nodes if node.info in away.nodes]
         leaving = [node.info for node in inputs.nodes if node.info.draining and node.liveness in LIVE]
         return HeadlineInputs(
@@ -393,6 +393,7 @@ class HealthAssessor:
             warning=node.warning,
             problems=_problems(node),
             host=info.host,
+            laptop=info.laptop,
         )
 
 
@@ -428,7 +429,7 @@ def _overall(entries: Sequence[EntryStatus], inputs: HealthInputs) -> Health:
     worst = max((entry.health for entry in entries), key=list(Health).index, default=Health.HEALTHY)
     if worst is not Health.HEALTHY:
         return worst
-    live = [n.info for n in inputs.nodes if n.liveness is Liveness.ALIVE]
+    live = [n.info for n in inputs.nodes if n.liveness is Liveness.ALIVE and not n.info.laptop]
     is_full = live and all(n.used_bytes - n.cache_bytes > 0.95 * n.capacity_bytes for n in live)
     return Health.FULL if is_full else Health.HEALTHY
 
@@ -438,7 +439,7 @@ def _storable(inputs: HealthInputs, nodes: Sequence[NodeStatus]) -> int:
     free = {
         node.info.id: max(0, min(shown.free_bytes, node.info.room_bytes - node.info.report.planned_bytes))
         for node, shown in zip(inputs.nodes, nodes, strict=True)
-        if node.liveness in LIVE and not (node.info.draining or node.is_cut_off)
+        if node.liveness in LIVE and node.info.takes_copies and not node.is_cut_off
     }
     return max(0, storable_bytes(inputs.machines.rooms(free), inputs.default_copies) - inputs.copies.unplaced_bytes)
 

@@ -45,4 +45,6 @@ def _headline(node: NodeStatus, problem: Problem) -> str:
     if node.liveness in LIVE:
         detail = f" ({problem.text})" if problem.text and problem.kind in RUNNING_KINDS else ""
         return f"On {node.name}, {problem.summary}{detail}."
+    if node.laptop:
+        return f"{node.name} is away, and {problem.summary}."
     return f"{node.name} is offline, and last reported: {problem.summary}."

@@ -17,6 +17,7 @@ from ralnode.engine.cluster.hosts import same_kernel
 from ralnode.engine.cluster.local_record import LocalRecord
 from ralnode.engine.cluster.membership import LIVE
 from ralnode.engine.health.headline import listed
+from ralnode.engine.health.laptop_status import with_laptops
 from ralnode.engine.health.pool_status import HealthAssessor, HealthInputs, NodeInputs
 from ralnode.engine.health.problem_status import with_problems
 from ralnode.engine.replication.replicator import Replicator
@@ -50,7 +51,11 @@ class StatusBuilder:
         """Build the status. `problems` are this node's current problems, which its record follows with a delay."""
         state = self._state
         own = state.me.problems if problems is None else problems
-        infos = [replace(info, problems=own) if info.id == state.me.id else info for info in self._record.all_nodes()]
+        laptop = self._record.laptop.current(own, now)
+        infos = [
+            replace(info, problems=own, laptop=laptop) if info.id == state.me.id else info
+            for info in self._record.all_nodes()
+        ]
         infos = [state.clocks.with_problem(info, now) for info in infos]
         is_urgent, twins = state.planning.is_urgent(), self._on_one_kernel()
         disagreeing_since = self._cluster.disagreeing_since
@@ -80,7 +85,10 @@ class StatusBuilder:
             is_settling=now.seconds < self._replicator.settled_at,
             alarm=self._alarm(now),
         )
-        status = with_problems(self._assessor.make(inputs))
+        merged_counts = {
+            inputs.node_text(info.id): state.content_set.number_of(info.id) for info in infos if info.laptop
+        }
+        status = with_problems(with_laptops(self._assessor.make(inputs), merged_counts, inputs.alarm))
         advice = [jump] if (jump := state.clocks.describe_jump(now)) else []
         if names := [info.name for info in twins]:
             advice.append(f"{listed(names, 'and')} run on one computer: give them the same `[node] host`.")
@@ -90,7 +98,8 @@ class StatusBuilder:
 
     def _on_one_kernel(self) -> Sequence[NodeInfo]:
         """Return the live nodes that share a computer but count as separate machines."""
-        return same_kernel(info for info in self._state.nodes() if self._state.membership.liveness(info.id) in LIVE)
+        storing = (info for info in self._state.nodes() if not info.laptop)
+        return same_kernel(info for info in storing if self._state.membership.liveness(info.id) in LIVE)
 
     def _alarm(self, now: Instant) -> str:
         """Give every reason why this node cannot take changes or judge the pool, as sentences."""

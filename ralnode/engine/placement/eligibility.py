@@ -2,7 +2,8 @@
 
 Gossip reports a death within seconds, but a dead node keeps its share for a grace period, so that a reboot moves no
 data. The period is `grace_seconds`, or `grace_last_copy_seconds` when some block may have only one replica left. An
-announced absence extends it. A node that drains or leaves is dropped at once. A node that replaces another is planned
+announced absence extends it. A node that drains or leaves is dropped at once, and a laptop never takes part.
+A node that replaces another is planned
 under the other's id, and so takes over exactly its share.
 """
 
@@ -68,10 +69,10 @@ class Eligibility:
 
     def repair_at(self, info: NodeInfo, now: Instant, *, is_urgent: bool) -> float | None:
         """Return the monotonic time at which an absent node's share moves to others, or None if it is present or
-        draining.
+        takes no copies.
         """
         absence = self._absent.get(info.id)
-        if absence is None or info.draining:
+        if absence is None or not info.takes_copies:
             return None
         if absence.is_over:
             return now.seconds
@@ -97,7 +98,7 @@ class Eligibility:
             if leaves_at is not None and leaves_at <= now.seconds:
                 self._absent[info.id].is_over = True
                 continue
-            if info.draining or has_left(info.id):
+            if not info.takes_copies or has_left(info.id):
                 continue
             next_change = min(next_change, leaves_at if leaves_at is not None else next_change)
             known_as = info.replaces or info.id

@@ -171,25 +171,28 @@ class ReplicaReleaser:
         version_vector: Mapping[bytes, int],
         now_seconds: float,
         machines: Machines = NO_SHARING,
+        *,
+        accepts_one: bool = False,
     ) -> list[tuple[Peer, HaveRequest]]:
         """Withdraw a batch of surplus replicas, and return the have requests to send. `nodes` are those of the plan in
-        force, and `version_vector` is the current version vector.
+        force, and `version_vector` is the current version vector. With `accepts_one`, `least_copies` counts as 1.
         """
         if self._batch is not None or now_seconds < self._at or not self._table.is_planned:
             return []
         peers = [peer for peer in live if peer.id is not None]
         others = machines.count(node for node in nodes if node != self.me)
+        least = 1 if accepts_one else self.least_copies
         surplus = self._table.select(is_planned=False, held=COPY, turn=self._next_number * _GOLDEN_TURN % 1)
-        able = (rows[self._needed(rows, others) > 0] for rows in surplus)
+        able = (rows[self._needed(rows, others, least) > 0] for rows in surplus)
         if not peers or not len(rows := Rows.gathered(able, BATCH_KEYS)):
             self._at = float("inf")  # until something changes
             return []
         if len(peers) > PEERS_ASKED_MAX:
-            peers, chosen = self._choose_peers(peers, rows, self._needed(rows, others), nodes)
+            peers, chosen = self._choose_peers(peers, rows, self._needed(rows, others, least), nodes)
             rows = rows[chosen]
         start = self._rng.randrange(max(0, len(rows) - BATCH_KEYS) + 1)
         rows = rows[start : start + BATCH_KEYS]
-        needed, copies = self._needed(rows, others), rows.copies.astype(np.int64)
+        needed, copies = self._needed(rows, others, least), rows.copies.astype(np.int64)
         request, number = HaveRequest(rows.keys, dict(version_vector)), self._next_number
         self._next_number += 1
         self._batch = _Batch(number, request, copies, needed, np.ones(len(rows), bool), machines, now_seconds)
@@ -213,12 +216,12 @@ class ReplicaReleaser:
         batch.is_committing = True
         return [ReleaseBlocks(batch.number, batch.keys[batch.marked])]
 
-    def _needed(self, rows: Rows, machine_count: int) -> npt.NDArray[np.int64]:
+    def _needed(self, rows: Rows, machine_count: int, least_copies: int) -> npt.NDArray[np.int64]:
         """Return on how many of so many other machines each block must be; 0 where that many would not be enough."""
         needed = np.minimum(rows.copies.astype(np.int64), machine_count)
-        if self.least_copies < 2 and rows.owners:  # not all copies have a place
+        if least_copies < 2 and rows.owners:  # not all copies have a place
             needed = np.minimum(needed, np.maximum((rows.owner_table() >= 0).sum(axis=0), 1))
-        return np.where(needed >= np.minimum(rows.copies, self.least_copies), needed, 0)
+        return np.where(needed >= np.minimum(rows.copies, least_copies), needed, 0)
 
     def _pause(self, now_seconds: float, *, has_failed: bool) -> None:
         self._batch = None

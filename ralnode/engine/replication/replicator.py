@@ -7,7 +7,7 @@ calls `schedule` at the end of each turn.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from ralnode.api import Instant, NodeId, Peer, PeerError
@@ -62,21 +62,34 @@ class Replicator:
             self._log_unavailable_blocks(now)
             is_certain = not state.indexer.is_busy and state.interiors.count <= len(state.interiors.nowhere())
             effects += state.releaser.commit(now.seconds, is_certain=is_certain)
-            is_cut_off = state.me.id in state.cut_off
-            if now.seconds >= self.settled_at and not state.usage.read_only_reason and not is_cut_off:
-                vector = state.content_set.version_vector
-                asked = state.releaser.begin(live, holders, vector, now.seconds, state.machines())
-                effects += self._send_have_requests(asked)
+            effects += self._begin_release(live, now)
             effects += self._send_have_requests(state.losses.schedule(now))
         self.retry_at = min(
             state.losses.census.wake_at(now.seconds),
             state.fetcher.wake_at(now.seconds),
             state.interiors.wake_at(now.seconds),
-            max(state.releaser.wake_at(now.seconds), self.settled_at),
+            max(state.releaser.wake_at(now.seconds), self._may_release_at),
         )
         if effects:
             state.record_schedule.record_soon(now)
         return effects
+
+    @property
+    def _may_release_at(self) -> float:
+        """The time of the first release. A laptop need not wait for its peers, since no plan will give it a share."""
+        return float("-inf") if self._state.me.laptop else self.settled_at
+
+    def _begin_release(self, live: Sequence[Peer], now: Instant) -> list[Effect]:
+        """Ask the storing peers to confirm a batch of surplus replicas, if this node may release any."""
+        state = self._state
+        if now.seconds < self._may_release_at or state.usage.read_only_reason or state.me.id in state.cut_off:
+            return []
+        laptops, machines, vector = state.node_records.laptops, state.machines(), state.content_set.version_vector
+        peers = [peer for peer in live if peer.id not in laptops] if laptops else live
+        asked = state.releaser.begin(
+            peers, state.planning.holders, vector, now.seconds, machines, accepts_one=state.accepts_one_copy()
+        )
+        return self._send_have_requests(asked)
 
     def _log_unavailable_blocks(self, now: Instant) -> None:
         """Tell the loss detector how many missing blocks no reachable node has, and log an error when the first ones
@@ -223,7 +236,7 @@ class Replicator:
             figures.copy_bytes, fetcher.room_bytes, is_refusing, self._can_be_spared, is_filling, figures.planned_bytes
         )
         offered_bytes = state.space_offer.measured(event.usage, state.content_set.interior_bytes, now, intake)
-        if offered_bytes != state.me.room_bytes:
+        if offered_bytes != state.me.room_bytes and not state.me.laptop:
             state.changes |= Change.SPACE_OFFER
         if state.record_schedule.is_worth_publishing(state.me, event.usage):
             state.changes |= Change.FIGURES

@@ -270,12 +270,16 @@ class Ingest:
 
     async def _run(self, add: _AddState, jobs: Jobs, measure_source: Measure | None) -> Added | None:
         """Store an add in a transaction. Return None if a block from an interrupted add turns out to be gone."""
-        is_linked = add.options.link
+        is_linked, is_laptop = add.options.link, bool(self._writes.engine.me.laptop)
+        if is_linked and is_laptop:
+            raise UsageError(
+                "a laptop cannot add by reference, since it takes the file along. Leave --link out. Nothing was stored."
+            )
         size = replace(upper_bound(add.totals, is_linked=is_linked), measure=measure_source)
         options = WriteOptions(
             reserves=True,
             is_resumable=True,
-            can_link=not is_linked,
+            can_link=not (is_linked or is_laptop),
             documents=add.documents,
             alongside=partial(self._link, add),
             spool=add.spool,

@@ -112,7 +112,8 @@ class Push:
         """Call `send` with each chosen peer and the positions of its blocks. The share of a peer that fails goes to the
         next choice.
         """
-        wanted_count = (placement.copies if self._is_sync else min(placement.copies, 2)) - 1
+        remote_count = placement.copies - self._engine.own_copy_count
+        wanted_count = remote_count if self._is_sync else min(remote_count, 1)
         if not wanted_count:
             return True
         orders = await self._pusher.rank(keys, placement, prefers_near=not self._is_sync)
@@ -162,11 +163,11 @@ class Push:
     # --- names --------------------------------------------------------------------------------------------------------
 
     async def send_names(self) -> bool:
-        """Send the committed changes to the peers that have stored blocks, and with `is_sync` to all live peers.
+        """Send the committed changes to the peers that have stored blocks, and with `is_sync` to all live storing peers.
 
         Return whether all of those have merged the changes and still had their leases.
         """
-        nodes = self._holders.union(self._engine.live_others() if self._is_sync else ())
+        nodes = self._holders.union(self._engine.live_storing() if self._is_sync else ())
         return await self.send_names_to(sorted(nodes))
 
     async def send_names_to(self, nodes: Sequence[NodeId]) -> bool:

@@ -81,12 +81,13 @@ class Pusher:
         return bool(peers) and set(peers).isdisjoint(self.engine.live_others())
 
     def begin_sync(self) -> Push | None:
-        """Begin the push of a write with `sync`. Return None if this node's own replica would not count as a copy."""
+        """Begin the push of a write with `sync`. Return None if this node is draining, or its disk fails."""
         return None if self.engine.me.draining or has_failed(self.engine.usage) else Push(self, is_sync=True)
 
     def wants_second_copy(self, copies: int) -> bool:
         """Tell whether a write without `sync` should be pushed now."""
-        return copies > 1 and self.wait_seconds > 0 and bool(self.ready_peers() or self._is_awaiting_first_peer())
+        is_wanted = copies > self.engine.own_copy_count and self.wait_seconds > 0
+        return is_wanted and bool(self.ready_peers() or self._is_awaiting_first_peer())
 
     @asynccontextmanager
     async def second_copy(self, store: SendBlocks) -> AsyncIterator[None]:
@@ -119,7 +120,7 @@ class Pusher:
         return False
 
     async def push_names_to_all(self) -> bool:
-        """Send the committed changes to all live peers, and return whether each has merged them."""
+        """Send the committed changes to all live storing peers, and return whether each has merged them."""
         with closing(Push(self, is_sync=True)) as push:
             return await push.send_names()
 

@@ -122,7 +122,7 @@ class PushReceiver:
     def _check_room(self, size_bytes: int) -> None:
         """Refuse blocks that would use space needed for planned replicas or for exchanging blocks."""
         usage = self.storage.usage()
-        if self.engine.me.draining or has_failed(usage) or usage.full_reason:
+        if not self.engine.me.takes_copies or has_failed(usage) or usage.full_reason:
             raise UnavailableError("this node takes no copies now")
         free_bytes = usage.capacity_bytes - usage.used_bytes - usage.reserved_bytes
         if usage.disk_total_bytes:

@@ -57,7 +57,7 @@ class Targets:
             node
             for node in offering
             if machines.of(node) != machines.of(engine.me.id)
-            if (info := engine.node(node)) is not None and not info.draining and not has_disk_problem(info)
+            if (info := engine.node(node)) is not None and info.takes_copies and not has_disk_problem(info)
         ]
 
     def is_far(self, node: NodeId) -> bool:

@@ -195,7 +195,8 @@ class NodeTree:
         used_bytes = sum(entry.size_bytes for entry in self._engine.content_set.entries.values())
         status = self._engine.status(self._now())
         # a single node keeps only one replica
-        live = [node for node in status.nodes if node.liveness is Liveness.ALIVE]
+        live = [node for node in status.storing_nodes if node.liveness is Liveness.ALIVE]
+        live = live or [node for node in status.nodes if node.is_me]  # a laptop that is away has only its own space
         reclaimable_bytes = await self._writes.trash.reclaimable_bytes()
         if len(live) == 1:
             return Room(used_bytes, live[0].free_bytes + reclaimable_bytes)

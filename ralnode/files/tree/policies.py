@@ -61,7 +61,7 @@ class PathPolicies:
     def _warnings(self, answer: PolicyAnswer) -> Iterator[str]:
         engine, policy = self.engine, answer.policy
         members = [
-            each.id for each in engine.nodes() if not each.draining and engine.liveness(each.id) is not Liveness.LEFT
+            each.id for each in engine.nodes() if each.takes_copies and engine.liveness(each.id) is not Liveness.LEFT
         ]
         count, online_count = map(engine.machines().count, (members, set(members).intersection(engine.live())))
         need = f"{policy.copies} copies need {policy.copies} machines"

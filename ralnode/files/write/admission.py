@@ -161,7 +161,8 @@ class Admission:
         )
 
     def _has_peers(self) -> bool:
-        return self.engine.active_plan is not None and len(self.engine.active_plan.view.nodes) > 1
+        plan = self.engine.active_plan
+        return plan is not None and len(plan.view.nodes) > self.engine.own_copy_count and not self.engine.is_away()
 
     def new_sizes(self, keys: Keys, sizes: npt.ArrayLike, copies: int) -> npt.NDArray[np.int64]:
         """Return the bytes that each block adds to the pool, per copy, if it is kept with `copies` copies.
@@ -326,6 +327,11 @@ class Admission:
         self, destination: Destination, missing_bytes: int, *, can_link: bool = False, is_upper_bound: bool = False
     ) -> StorageFullError:
         """Return the error with which every entrance refuses a write for lack of room."""
+        if self.engine.is_away():
+            return StorageFullError(
+                f"there is no room for {destination.path or 'this upload'} on this laptop, which is away from its pool. "
+                "Nothing was stored. Connect it, or give it more space for waiting files (ralnode capacity)"
+            )
         copies = destination.policy.copies
         purpose = f" for {copies} copies of it" if self._has_peers() and copies > 1 else ""
         link = "share it from where it is (ralnode add --link), " if can_link and not self._has_peers() else ""

@@ -29,7 +29,9 @@ class CopyCheck(ReplicaCounter):
         """Return how many hosts are online, reachable from here, and accepting replicas."""
         cut_off = self._engine.cut_off - {self._engine.me.id}
         infos = filter(None, (self._engine.node(node) for node in self._engine.live() if node not in cut_off))
-        return self._engine.machines().count(each.id for each in infos if not (each.draining or has_disk_problem(each)))
+        return self._engine.machines().count(
+            each.id for each in infos if each.takes_copies and not has_disk_problem(each)
+        )
 
     async def count(self, wanted: Mapping[Root, int], version_vector: Mapping[bytes, int]) -> tuple[int, bool]:
         """Return the lowest replica count of any leaf, and whether every content has its `wanted` replicas, including
@@ -71,9 +73,10 @@ class CopyCheck(ReplicaCounter):
             return True
         for root, copies in wanted.items():
             source = engine.content_set.get(root)
-            if source is not None and source.interior_count and copies > 1:
+            if source is not None and source.interior_count and copies > engine.own_copy_count:
                 interior = (await self._index.dag(source)).interior
                 peers = await self._finder.peers_with(interior[len(interior) - 1])  # the last one stands for all
-                if engine.machines().count([engine.me.id, *peers]) < copies:
+                holders = [engine.me.id] * engine.own_copy_count + [*set(peers).intersection(engine.live_storing())]
+                if engine.machines().count(holders) < copies:
                     return False
         return True

@@ -168,7 +168,7 @@ class GroupCommit:
     async def _write_synced(self, files: _Files) -> list[Any]:
         """Write files with `sync`. They get their names only once their copies exist."""
         push, most = self._pusher.begin_sync(), max(policy.copies for _, policy in files)
-        if push is None or (most > 1 and not self._pusher.ready_peers()):
+        if push is None or (most > self._pusher.engine.own_copy_count and not self._pusher.ready_peers()):
             raise NeedsTransactionError
 
         async def make_copies() -> None:

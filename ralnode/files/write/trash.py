@@ -66,7 +66,8 @@ class Trash:
             await asyncio.sleep(_CHECK_SECONDS)
             with suppress(RalnodeError):  # the disk or a peer has failed; the next round tries again
                 await self.expire()
-                await self._make_room_for_repair()
+                if not self.engine.me.laptop:  # a laptop may reach only a part of the pool
+                    await self._make_room_for_repair()
 
     async def expire(self) -> None:
         """Delete the versions whose time is up, and release the holds that are no longer needed."""
@@ -87,7 +88,7 @@ class Trash:
         """
         deadline = self.clock().seconds + _RELEASE_SECONDS
         await self.expire()
-        while len(self.engine.live()) > 1 and self.clock().seconds < deadline:
+        while self.engine.live_storing() and self.clock().seconds < deadline:
             if not await self.namespace_db.read(lambda txn: any(row.is_held for row in txn.versions_at(path))):
                 return
             await asyncio.sleep(ROOM_SECONDS)
@@ -103,7 +104,7 @@ class Trash:
         engine = self.engine
         count = engine.machines().count
         members = count(
-            each.id for each in engine.nodes() if not each.draining and engine.liveness(each.id) is not Liveness.LEFT
+            each.id for each in engine.nodes() if each.takes_copies and engine.liveness(each.id) is not Liveness.LEFT
         )
         sources = (engine.content_set.get(row.content.root) for hold in holds for row in hold.versions)
         wanted = {source.root: max(1, min(source.copies, members)) for source in sources if source}
@@ -171,6 +172,8 @@ class Trash:
         now = self.clock()
         if not self.engine.content_set.trash_bytes or self.engine.clocks.trusted_dates(now) is None:
             return []
+        if self.engine.me.laptop and not (self.engine.active_plan and self.engine.active_plan.holders):
+            return []  # the shortage is in the laptop's own space, which the trash does not take
         if self.engine.is_freeing_paused:  # the trash would go without freeing any room
             return []
         return await self.namespace_db.read(lambda txn: retention.victims(txn.table, now.unix_ms, path))

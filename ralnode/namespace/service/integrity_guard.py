@@ -52,7 +52,7 @@ class IntegrityGuard:
         move away.
         """
         usage, made = self._engine.usage, self._engine.active_plan
-        is_alone = made is not None and len(made.view.nodes) == 1
+        is_alone = made is not None and len(made.view.nodes) == self._engine.own_copy_count
         return usage.used_bytes - usage.cache_bytes - self._engine.content_set.trash_bytes if is_alone else 0
 
     def _needed_bytes(self) -> int:

@@ -39,7 +39,7 @@ def from_status(status: ClusterStatus) -> Iterator[Metric]:
     yield sample("ralnode_offsite_success_timestamp_seconds", copy.success_unix_ms / 1000)
     yield sample("ralnode_offsite_overdue", float(copy.is_overdue(status.unix_ms)))
     for liveness in Liveness:
-        count = sum(node.liveness is liveness for node in status.nodes)
+        count = sum(node.liveness is liveness for node in status.storing_nodes)
         yield sample("ralnode_nodes", count, liveness=liveness.value)
 
 
@@ -60,6 +60,9 @@ def from_nodes(nodes: Sequence[NodeStatus]) -> Iterator[Metric]:
             ("ralnode_node_missing_bytes", node.missing_bytes),
         ):
             yield sample(name, value, node=node.name, id=node.id)
+        if node.laptop:
+            stored_seconds = node.laptop.stored_unix_ms / 1000
+            yield sample("ralnode_laptop_stored_timestamp_seconds", stored_seconds, node=node.name, id=node.id)
         counts = Counter(dict.fromkeys(KINDS, 0))
         for problem in node.problems:  # a peer's own words never become labels
             counts[problem.kind if problem.kind in KINDS else "other"] += problem.count

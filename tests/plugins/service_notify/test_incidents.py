@@ -6,12 +6,14 @@ import pytest
 from page_status import NOW_MS, node, status
 
 from ralnode.api import Health, Liveness
+from ralnode.api.laptop import LaptopReport
 from ralnode.api.problems import (
     DISK_FILLED,
     NAMES_STUCK,
     OFFSITE_OVERDUE,
     READ_ONLY,
     SCANNING,
+    UNSTORED,
     WAITING,
     WATCH_MISSING,
     Problem,
@@ -170,3 +172,12 @@ def test_an_overdue_offsite_copy_is_one_cause_whichever_machine_shows_it(story):
     assert told == ["ralnode: the off-site copy is overdue"]
     assert story.goes(30, Health.AT_RISK, stored=Health.HEALTHY, cellar=overdue) == []
     assert story.goes(10) == [WELL]
+
+
+def test_a_laptop_that_is_away_is_reported_only_for_the_files_that_it_took_along(story):
+    away = {**DEAD, "laptop": LaptopReport()}
+    assert story.goes(120, desk=away) == []
+    unstored = {**away, "problems": (Problem(UNSTORED, 3),)}
+    titles = story.goes(20, Health.AT_RISK, stored=Health.HEALTHY, desk=unstored)
+    assert titles == ["ralnode: on desk, 3 files are not in the pool yet"]
+    assert story.goes(20, desk=away) == [WELL]

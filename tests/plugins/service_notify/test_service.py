@@ -118,3 +118,14 @@ async def test_a_node_that_cannot_write_sends_once_and_only_if_no_other_can(home
         await asyncio.sleep(4)  # in which a repeated message would come
     sent = [(each.json["machine"], each.json["title"]) for each in inbox.got]
     assert sent == [("cellar", "ralnode: desk is offline"), ("attic", "ralnode: cellar is offline")]
+
+
+async def test_a_laptop_sends_neither_messages_nor_heartbeats(home, inbox):
+    async with home.node("attic") as attic, home.node("desk") as desk:
+        await until(lambda: know_each_other(attic, desk))
+        for is_heartbeat in (False, True):
+            await run(desk, "notify_add", {"url": f"http://{inbox.where}/", "heartbeat": is_heartbeat})
+        couriers = [node.services.running("notify")._couriers for node in (attic, desk)]
+        await until(lambda: list(map(len, couriers)) == [2, 2])
+        await run(desk, "storage", {"is_storing": False})
+        await until(lambda: list(map(len, couriers)) == [2, 0])
