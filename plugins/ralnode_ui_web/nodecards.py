@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
-from ralnode.api.machines import Machine, by_host, listed, unit_of_copies
+from ralnode.api.machines import Machine, by_host, describe_laptop, listed, unit_of_copies
 from ralnode.api.quantities import format_duration, format_size
 from ralnode_ui_web.text_format import counted, percent
 
@@ -46,6 +46,8 @@ class NodeCard:
         """The colour of the card: "good", "busy", "warn" or "down"."""
         self.bar = _bar(node, largest_bytes)
         self.missing = missing(node)
+        self.laptop = describe_laptop(node, status.nodes, status.unix_ms)
+        """When the files of a laptop were last stored; "" for a storing node."""
         self.absence = _absence(node, status)
         self.countdown_percent = _countdown(node) if not self.is_up else None
         """The percentage of the wait that has passed before other nodes replace an offline node's replicas."""
@@ -61,16 +63,17 @@ def cards(status: ClusterStatus) -> tuple[NodeCard, ...]:
     name.
     """
     ordered = sorted(status.nodes, key=lambda node: (not node.is_me, node.liveness not in UP, node.name, node.id))
-    largest_bytes = max((node.capacity_bytes for node in ordered), default=0) or 1
+    largest_bytes = max((node.capacity_bytes for node in status.storing_nodes), default=0) or 1
     return tuple(NodeCard(node, each, status, largest_bytes) for each in listed(ordered) for node in each.nodes)
 
 
 def online_summary(status: ClusterStatus) -> str:
-    """Return a phrase that says how many machines are online, and how many disks of those machines are offline."""
-    unit, up = unit_of_copies(status.nodes), sum(node.liveness is Liveness.ALIVE for node in status.nodes)
+    """Return a phrase that says how many storing machines are online, and how many of their disks are offline."""
+    nodes = status.storing_nodes
+    unit, up = unit_of_copies(nodes), sum(node.liveness is Liveness.ALIVE for node in nodes)
     if unit != "machine":
-        return f"{up} of {len(status.nodes)} {unit}s online, on one machine"
-    machines = by_host(status.nodes)
+        return f"{up} of {len(nodes)} {unit}s online, on one machine"
+    machines = by_host(nodes)
     online = [each for each in machines if each.online_count]
     summary = f"{len(online)} of {counted(len(machines), 'machine', 'machines')} online"
     missing_count = sum(len(each.nodes) - each.online_count for each in online)
@@ -101,12 +104,16 @@ def missing(node: NodeStatus) -> str:
 
 
 def _state(node: NodeStatus) -> str:
+    if node.is_away:
+        return "away"
     if node.liveness is Liveness.ALIVE:
         return node.activity or "online"
     return {Liveness.SUSPECT: "not answering", Liveness.DEAD: "offline", Liveness.LEFT: "left"}[node.liveness]
 
 
 def _tone(node: NodeStatus) -> str:
+    if node.is_away:
+        return "warn" if node.problems else "good"
     if node.liveness not in UP:
         return "down"
     if node.liveness is Liveness.SUSPECT or node.read_only_reason or node.activity in FULL:
@@ -115,7 +122,7 @@ def _tone(node: NodeStatus) -> str:
 
 
 def _absence(node: NodeStatus, status: ClusterStatus) -> str:
-    if node.liveness in UP:
+    if node.liveness in UP or node.laptop:
         return ""
     if node.liveness is Liveness.LEFT:
         return "left the pool"
@@ -145,8 +152,12 @@ def _facts(node: NodeStatus, status: ClusterStatus) -> tuple[tuple[str, str], ..
     is_up = node.liveness in UP
     other_bytes = node.disk_total_bytes - node.disk_free_bytes - node.used_bytes
     found = (
-        ("shares", format_size(node.capacity_bytes) if node.capacity_bytes else ""),
-        ("copies", format_size(node.copy_bytes)),
+        (
+            "room for new files" if node.laptop else "shares",
+            format_size(node.capacity_bytes) if node.capacity_bytes else "",
+        ),
+        ("copies", "none: it is a laptop" if node.laptop else format_size(node.copy_bytes)),
+        ("its files", describe_laptop(node, status.nodes, status.unix_ms)),
         ("cache", format_size(node.cache_bytes) if node.cache_bytes else ""),
         ("other data on its disk", format_size(other_bytes) if node.disk_total_bytes and other_bytes > 0 else ""),
         ("zone", node.zone),

@@ -64,7 +64,7 @@ def _unreadable(status: ClusterStatus) -> Iterator[Repair]:
 
 def _away(status: ClusterStatus) -> Iterator[Repair]:
     for node in status.nodes:
-        if node.liveness is not Liveness.DEAD or node.draining:
+        if node.liveness is not Liveness.DEAD or node.draining or node.laptop or status.is_away:
             continue
         level, title, left = "info", f"{node.name} is offline", node.repair_in_seconds
         if left:
@@ -159,7 +159,7 @@ def _reported(status: ClusterStatus) -> Iterator[Repair]:
 
 def _alone(status: ClusterStatus) -> Iterator[Repair]:
     live = sum(1 for _ in _up(status))
-    if live < status.default_copies:
+    if live < status.default_copies and not status.is_away:
         title = f"Only {counted(live, 'machine', 'machines')} online for {status.default_copies} copies"
         text = "Each copy needs its own machine: then nothing is lost when a disk dies."
         yield Repair("warning", title, text, "/machines/add", "Add a machine", needs_admin=True)
@@ -190,7 +190,7 @@ def _errors(status: ClusterStatus) -> Iterator[Repair]:
 
 
 def _up(status: ClusterStatus) -> Iterator[NodeStatus]:
-    return (node for node in status.nodes if node.liveness in UP)
+    return (node for node in status.storing_nodes if node.liveness in UP)
 
 
 _FINDERS: Final[tuple[Callable[[ClusterStatus], Iterator[Repair]], ...]] = (

@@ -39,7 +39,9 @@ class Room:
 
 
 def room(status: ClusterStatus) -> Room:
-    online = (node for node in status.nodes if node.liveness in UP and node.capacity_bytes and not node.draining)
+    online = (
+        node for node in status.storing_nodes if node.liveness in UP and node.capacity_bytes and not node.draining
+    )
     machines = by_host(online) if unit_of_copies(status.nodes) == "machine" else [Machine((node,)) for node in online]
     live = sorted(machines, key=lambda machine: (-machine.free_bytes, machine.name))
     copies = max(1, min(status.default_copies, len(live)))
@@ -81,7 +83,7 @@ def _reasons(status: ClusterStatus, live: list[Machine], copies: int) -> list[st
         for node in machine.nodes
         if (left := node.capacity_bytes - node.used_bytes) > node.free_bytes
     ]
-    gone = [node for node in status.nodes if node.liveness not in UP and node.free_bytes]
+    gone = [node for node in status.storing_nodes if node.liveness not in UP and node.free_bytes]
     if gone:
         offline = "that is offline is" if len(gone) == 1 else "that are offline are"
         is_shared = len(by_host(status.nodes)) < len(status.nodes)

@@ -16,6 +16,7 @@ from starlette.routing import Route
 
 from ralnode.api import Liveness, NodeStatus, NotFoundError, RalnodeError
 from ralnode.api.left_out import explain_failure
+from ralnode.api.machines import describe_laptop
 from ralnode_ui_web.replies import Views
 
 _FILES_SHOWN: Final = 200
@@ -30,7 +31,8 @@ class WatchedFolders(Views):
 
     async def show(self, request: Request) -> Response:
         query = request.query_params
-        members = (node for node in self._node.status().nodes if node.liveness is not Liveness.LEFT)
+        status = self._node.status()
+        members = (node for node in status.nodes if node.liveness is not Liveness.LEFT)
         nodes = [node for node in members if query.get("node", node.id) == node.id]
         if not nodes:
             raise NotFoundError("this machine is not part of your pool any more")
@@ -38,7 +40,10 @@ class WatchedFolders(Views):
         if params["all"] and not request.state.who.is_admin:
             raise HTTPException(403, "Only an admin may see the names of excluded and hidden files.")
         answers = await asyncio.gather(*(self._ask(node, params) for node in nodes))
-        machines = [(node, *answer) for node, answer in zip(nodes, answers, strict=True)]
+        machines = [
+            (node, describe_laptop(node, status.nodes, status.unix_ms), *answer)
+            for node, answer in zip(nodes, answers, strict=True)
+        ]
         return self._replies.page(request, "watched.html", machines=machines, shows_all=params["all"], tab="machines")
 
     async def _ask(self, node: NodeStatus, params: Mapping[str, Any]) -> tuple[Mapping[str, Any], str]:

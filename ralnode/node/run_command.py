@@ -139,7 +139,8 @@ async def _greet(ctx: typer.Context, node: Node, socket_path: Path, *, founded: 
         }  # fmt: skip
         typer.echo(json.dumps(table))
     else:
-        typer.echo(f"{clean(me.name)} is running and shares {format_size(me.capacity_bytes)}")
+        role = "as a laptop, without storage" if me.laptop else f"and shares {format_size(me.capacity_bytes)}"
+        typer.echo(f"{clean(me.name)} is running {role}")
         for watcher in node.watchers:
             typer.echo(f"watching {clean(str(watcher.folder.path))}")
         if me.page_url and not link:

@@ -444,7 +444,8 @@ class SimulatedNode:
         self.send_event(ev.NodeChanged(capacity_bytes=capacity_bytes))
 
     def drain(self, *, one_copy: bool = False) -> None:
-        self.send_event(ev.NodeChanged(draining=True, least_copies=1 if one_copy else 2))
+        if not self.is_laptop:  # the command refuses a laptop
+            self.send_event(ev.NodeChanged(draining=True, least_copies=1 if one_copy else 2))
 
     def stay(self) -> None:
         """Cancel draining."""

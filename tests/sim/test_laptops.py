@@ -1,6 +1,7 @@
 """A member without storage hands its files over, counts for nothing, and is missed only when that matters."""
 
 from dataclasses import replace
+from random import Random
 
 import pytest
 
@@ -10,8 +11,11 @@ from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.cluster.features import LAPTOPS, SUPPORTED
 from ralnode.engine.events import ProblemsChanged, ReplySync, SyncRequested
 from ralnode.engine.replication import have
+from ralnode.testing.chaos_schedule import ChaosSchedule
 from ralnode.testing.simulated_node import Lie
 from ralnode.testing.simulation import NodeSpec, cluster
+
+pytestmark = pytest.mark.slow
 
 LAPTOP = NodeSpec(name="laptop", is_laptop=True)
 DAY_MS = 86_400_000
@@ -231,3 +235,11 @@ def test_a_laptop_becomes_a_storing_machine_and_back(parts):
     c["laptop"].set_laptop(True)
     c.run(40)
     assert replicas(c) == [10, 10, 0]
+
+
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.release) for seed in range(1, 40))])
+def test_mixed_accidents_break_no_invariant_in_a_pool_with_a_laptop(parts, seed):
+    c = cluster(seed, [*[NodeSpec()] * (2 + seed % 2), LAPTOP], parts)
+    ChaosSchedule(c, Random(seed)).play(20)
+    c.settle()
+    assert all(c["laptop"].id not in node.engine.active_plan.holders for node in c.up())

@@ -53,8 +53,9 @@ def _format(answer: CapacityAnswer) -> RenderableType:
     linked = (
         f"\n{format_size(answer.linked_bytes)} more are shared from files where they are" if answer.linked_bytes else ""
     )
+    verb = "keeps its new files and cache in" if answer.is_laptop else "shares"
     text = (
-        f"{clean(answer.node)} shares {format_size(answer.capacity_bytes)}{changed}\n"
+        f"{clean(answer.node)} {verb} {format_size(answer.capacity_bytes)}{changed}\n"
         f"{bar(answer.used_bytes, answer.capacity_bytes)} {format_size(answer.used_bytes)} used in {count(answer.block_count, 'block')}"
         f"{cached}{reserved}{linked}\n"
         f"its disk has {format_size(answer.disk_free_bytes)} of {format_size(answer.disk_total_bytes)} left for it"

@@ -176,4 +176,9 @@ def describe_shortfall(engine: PoolView, room_bytes: int) -> tuple[str, bool]:
 
 
 def _capacity(node: ControlAccess, before_bytes: int | None) -> answers.CapacityAnswer:
-    return answers.CapacityAnswer(**asdict(node.storage.usage()), node=node.engine.me.name, before_bytes=before_bytes)
+    return answers.CapacityAnswer(
+        **asdict(node.storage.usage()),
+        node=node.engine.me.name,
+        before_bytes=before_bytes,
+        is_laptop=bool(node.engine.me.laptop),
+    )

@@ -21,6 +21,7 @@ class CapacityAnswer(Usage):
     node: str = ""
     before_bytes: int | None = None
     """The capacity until this command changed it; None when it only asked."""
+    is_laptop: bool = False
 
 
 @dataclass(frozen=True, slots=True)

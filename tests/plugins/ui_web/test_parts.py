@@ -9,12 +9,13 @@ import pytest
 from page_status import NOW_MS, entry, node, sorted_lines, status
 
 from ralnode.api import CheckStatus, EventLine, Health, Liveness, PlanChange
+from ralnode.api.laptop import LaptopReport
 from ralnode.api.tree_answers import HolderLine, ListingLine
 from ralnode_ui_web import blockmap, filelist, text_format
 from ralnode_ui_web.copies import Copies
 from ralnode_ui_web.filelist import Query, page_of, short, state
 from ralnode_ui_web.history import SAMPLES_MAX, History
-from ralnode_ui_web.nodecards import Bar, cards, missing
+from ralnode_ui_web.nodecards import Bar, cards, missing, online_summary
 from ralnode_ui_web.pages import moved
 from ralnode_ui_web.repairs import repairs
 from ralnode_ui_web.room import room
@@ -375,3 +376,13 @@ async def test_videos_count_towards_a_gallery_if_there_is_a_photo() -> None:
     lines = [line(name) for name in ("a.heif", "b.MOV", "c.mp4", "d.pdf")]
     assert (await first_page(*lines)).is_gallery
     assert not (await first_page(*lines[1:])).is_gallery
+
+
+def test_an_absent_laptop_changes_nothing_on_the_page_but_its_own_card() -> None:
+    report = LaptopReport(stored_unix_ms=NOW_MS - 3 * 3_600_000, is_stored=True)
+    before = status(3, 2)
+    after = replace(before, nodes=(*before.nodes, node("laptop", liveness=Liveness.DEAD, laptop=report)))
+    for part in (repairs, room, online_summary):
+        assert part(after) == part(before)
+    card = cards(after)[-1]
+    assert (card.state, card.laptop, card.absence) == ("away", "last stored 3 h ago", "")
