@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from ralnode.api import Health, Liveness
+from ralnode.api import ClusterStatus, Health, Liveness
 from ralnode.api.checks import Finding
 from ralnode.api.problems import DISK_KINDS
 from ralnode_doctor.finding import Target, bad, ok, warning
@@ -37,5 +37,19 @@ def check(target: Target) -> Iterator[Finding]:
                 yield bad(problem.kind, found, problem.advice)
             else:
                 yield warning(problem.kind, found, problem.advice)
+    if target.status:
+        yield from _check_planners(target.status)
     if target.status and target.status.health in _REMEDIES:
         yield warning("files", target.status.sentence, _REMEDIES[target.status.health])
+
+
+def _check_planners(status: ClusterStatus) -> Iterator[Finding]:
+    """Warn if this node and the storing nodes that are online do not all use the same planner."""
+    users: dict[str, list[str]] = {}
+    for node in status.nodes:
+        if node.planner and node.liveness is Liveness.ALIVE and (node.is_me or not node.laptop):
+            users.setdefault(node.planner, []).append(node.name)
+    if len(users) > 1:
+        found = "; ".join(f"{planner} on {', '.join(names)}" for planner, names in sorted(users.items()))
+        remedy = "set the same [use] planner on every machine, and restart the nodes that you change"
+        yield warning("planner", f"copies cannot be counted, because the planners differ: {found}", remedy)

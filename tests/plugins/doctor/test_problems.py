@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 from page_status import node, status
 
+from ralnode.api import Liveness
 from ralnode.api.checks import Level
 from ralnode.api.problems import DISK_KINDS, FILE_FAILING, READ_ONLY, UNREADABLE, Problem
 from ralnode.cli.client import NodeClient
@@ -34,3 +35,14 @@ def test_doctor_does_not_touch_a_disk_that_may_hang(kind, tmp_path, monkeypatch)
     findings = command._examine(None).findings
     assert not touched
     assert any(each.level is Level.BAD and "it hangs" in each.found for each in findings)
+
+
+def test_doctor_names_mixed_planners():
+    def found(**changes):
+        nodes = (node("attic", planner="rendezvous/2"), node("cellar", **{"planner": "random/1", **changes}))
+        findings = problems.check(Target(None, None, replace(status(0), nodes=nodes)))
+        return [(each.level, each.found) for each in findings if each.about == "planner"]
+
+    text = "copies cannot be counted, because the planners differ: random/1 on cellar; rendezvous/2 on attic"
+    assert found() == [(Level.WARNING, text)]
+    assert found(planner="rendezvous/2") == found(planner="") == found(liveness=Liveness.DEAD) == []
