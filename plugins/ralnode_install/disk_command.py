@@ -206,7 +206,7 @@ def _carry_out(ctx: typer.Context, disk: Disk, plan: Plan, *, dry_run: bool) -> 
 
 
 def _format(answer: Disks) -> RenderableType:
-    table = grid("DISK", "NODE", "STATE", "USED OF CAPACITY", "FOLDER")
+    table = grid("DISK", "NODE", "STATE", "ON DISK OF CAPACITY", "FOLDER")
     for disk in answer.disks:
         used = usage(disk.used_bytes or 0, disk.capacity_bytes or 0)
         table.add_row(disk.name, disk.node, disk.state, used, disk.data_dir, style="" if disk.is_running else "dim")

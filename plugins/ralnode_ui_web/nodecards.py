@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
-from ralnode.api.machines import Machine, by_host, describe_laptop, listed, unit_of_copies
+from ralnode.api.machines import Machine, by_host, describe_laptop, listed, traffic_of, unit_of_copies
 from ralnode.api.quantities import format_duration, format_size
 from ralnode_ui_web.text_format import counted, percent
 
@@ -45,6 +45,8 @@ class NodeCard:
         self.tone = _tone(node)
         """The colour of the card: "good", "busy", "warn" or "down"."""
         self.bar = _bar(node, largest_bytes)
+        self.blocks = _blocks(node)
+        self.traffic = traffic_of(node)
         self.missing = missing(node)
         self.laptop = describe_laptop(node, status.nodes, status.unix_ms)
         """When the files of a laptop were last stored; "" for a storing node."""
@@ -93,6 +95,13 @@ def _page_url(node: NodeStatus, status: ClusterStatus) -> str:
 def _bar(node: NodeStatus, largest_bytes: int) -> Bar:
     """Return a node's bar. A part that is not zero gets at least four thousandths, so that it is visible."""
     return Bar(*(max(4, SCALE * part // largest_bytes) if part else 0 for part in (node.copy_bytes, node.free_bytes)))
+
+
+def _blocks(node: NodeStatus) -> str:
+    """Compare a node's stored blocks with its share of the plan, as it last reported. Return "" if it has no share."""
+    stored_count = max(0, node.planned_count - node.missing_count)
+    planned = counted(node.planned_count, "planned block", "planned blocks")
+    return f"{stored_count:,} of {planned} stored" if node.planned_count else ""
 
 
 def missing(node: NodeStatus) -> str:
@@ -159,6 +168,7 @@ def _facts(node: NodeStatus, status: ClusterStatus) -> tuple[tuple[str, str], ..
         ("copies", "none: it is a laptop" if node.laptop else format_size(node.copy_bytes)),
         ("its files", describe_laptop(node, status.nodes, status.unix_ms)),
         ("cache", format_size(node.cache_bytes) if node.cache_bytes else ""),
+        ("on disk, with index and reserve", format_size(node.used_bytes) if node.used_bytes else ""),
         ("other data on its disk", format_size(other_bytes) if node.disk_total_bytes and other_bytes > 0 else ""),
         ("zone", node.zone),
         ("version", node.version),

@@ -72,3 +72,11 @@ def describe_laptop(node: NodeStatus, nodes: Sequence[NodeStatus], now_ms: int) 
     """Say when the files of a laptop among `nodes` were last stored. Return an empty string for a storing node."""
     is_home = not node.is_away and any(each.liveness is Liveness.ALIVE and not each.laptop for each in nodes)
     return node.laptop.describe(now_ms, is_home=is_home) if node.laptop else ""
+
+
+def traffic_of(node: NodeStatus) -> tuple[float, float]:
+    """Return the bytes per second that a node receives and sends. For a peer, only its traffic with the reporting node
+    is known.
+    """
+    received, sent = node.receive_bytes_per_second, node.send_bytes_per_second
+    return (received, sent) if node.is_me else (sent, received)

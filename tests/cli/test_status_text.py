@@ -14,6 +14,7 @@ from ralnode.api.tree_answers import LogAnswer, VersionLine
 from ralnode.cli.commands.add import format_added
 from ralnode.cli.console import console as standard_output
 from ralnode.cli.render import files, status
+from ralnode.cli.render.nodes import table as node_table
 from ralnode.cli.text import format_time
 from ralnode.control.protocol.adds import AddedAnswer
 from ralnode.control.protocol.times import parse_time
@@ -153,3 +154,19 @@ def test_in_a_pipe_one_long_name_does_not_pad_the_other_lines(capsys: pytest.Cap
     found = printed("a", "写真", long)
     assert found.pop(3).split()[2:] == ["added", f"docs/{long}", "1", "B", "attic"]
     assert found == printed("a", "写真")
+
+
+def table_lines(*nodes: NodeStatus) -> list[str]:
+    out = io.StringIO()
+    Console(file=out, width=100).print(node_table(nodes))
+    return [" ".join(line.split()) for line in out.getvalue().splitlines()]
+
+
+def test_a_node_without_files_has_used_nothing() -> None:
+    assert table_lines(node("attic", copy_bytes=0, used_bytes=50_600_000))[1].endswith(" 0 B of 1.0 TB")
+
+
+def test_what_is_sent_to_a_machine_is_shown_as_its_input() -> None:
+    head, row, *note = table_lines(node("cellar", send_bytes_per_second=442_000, receive_bytes_per_second=0))
+    assert head.endswith(" IN") and row.endswith("442 kB/s")
+    assert "with this one" in " ".join(note)

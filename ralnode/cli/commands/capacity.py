@@ -56,7 +56,7 @@ def _format(answer: CapacityAnswer) -> RenderableType:
     verb = "keeps its new files and cache in" if answer.is_laptop else "shares"
     text = (
         f"{clean(answer.node)} {verb} {format_size(answer.capacity_bytes)}{changed}\n"
-        f"{bar(answer.used_bytes, answer.capacity_bytes)} {format_size(answer.used_bytes)} used in {count(answer.block_count, 'block')}"
+        f"{bar(answer.used_bytes, answer.capacity_bytes)} {format_size(answer.used_bytes)} on disk, with the index and the reserve, for {count(answer.block_count, 'block')}"
         f"{cached}{reserved}{linked}\n"
         f"its disk has {format_size(answer.disk_free_bytes)} of {format_size(answer.disk_total_bytes)} left for it"
     )

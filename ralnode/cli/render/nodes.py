@@ -10,7 +10,7 @@ from rich.table import Table
 from rich.text import Text
 
 from ralnode.api import Liveness, NodeStatus
-from ralnode.api.machines import Machine, describe_laptop, listed
+from ralnode.api.machines import Machine, describe_laptop, listed, traffic_of
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.cli.render.health import LIVENESS
 from ralnode.cli.table import grid
@@ -22,16 +22,16 @@ _EIGHTHS: Final = " ▏▎▍▌▋▊▉█"
 
 def table(nodes: Sequence[NodeStatus], *, in_full: bool = False) -> Table:
     """Render one row per node, below a heading if its machine has several nodes. Offline nodes are grey, and show the
-    time until their copies are replaced.
+    time until their copies are replaced. The used space is the size of the copies, as on the page.
 
     The table fits 80 columns and omits empty columns. With `in_full` it has all columns, including address, zone and
     version.
     """
     figures = {
-        "COPIES": [format_size(node.copy_bytes) if node.copy_bytes and in_full else "" for node in nodes],
+        "ON DISK": [format_size(node.used_bytes) if node.used_bytes and in_full else "" for node in nodes],
         "TO GET": [format_size(node.missing_bytes) if node.missing_bytes else "" for node in nodes],
-        "IN": [rate(node.receive_bytes_per_second) for node in nodes],
-        "OUT": [rate(node.send_bytes_per_second) for node in nodes],
+        "IN": [rate(traffic_of(node)[0]) for node in nodes],
+        "OUT": [rate(traffic_of(node)[1]) for node in nodes],
     }
     where = {
         "ADDRESS": [node.address for node in nodes],
@@ -40,6 +40,8 @@ def table(nodes: Sequence[NodeStatus], *, in_full: bool = False) -> Table:
     }
     columns = {**figures, **where} if in_full else {name: cells for name, cells in figures.items() if any(cells)}
     rows = grid("MACHINE", "STATE", "USED OF CAPACITY", *columns, right=figures)
+    if any(rate(max(traffic_of(node))) for node in nodes if not node.is_me):
+        rows.caption, rows.caption_justify = "Another machine's IN and OUT are its traffic with this one.", "left"
     cells_of = {id(node): cells for node, *cells in zip(nodes, *columns.values(), strict=True)}
     for machine in listed(nodes):
         branches = [""]
@@ -49,7 +51,7 @@ def table(nodes: Sequence[NodeStatus], *, in_full: bool = False) -> Table:
         for branch, node in zip(branches, machine.nodes, strict=True):
             style = "" if node.liveness in (Liveness.ALIVE, Liveness.SUSPECT) else "dim"
             name = branch + clean(node.name) + (" *" if node.is_me else "")
-            used = usage(node.used_bytes, node.capacity_bytes)
+            used = usage(node.copy_bytes, node.capacity_bytes)
             if node.laptop:
                 used = f"laptop, {describe_laptop(node, nodes, time.time_ns() // 1_000_000)}"
             rows.add_row(name, state(node), used, *map(clean, cells_of[id(node)]), style=style)
@@ -57,7 +59,7 @@ def table(nodes: Sequence[NodeStatus], *, in_full: bool = False) -> Table:
 
 
 def _add_heading(rows: Table, machine: Machine) -> None:
-    used = usage(sum(node.used_bytes for node in machine.nodes), sum(node.capacity_bytes for node in machine.nodes))
+    used = usage(sum(node.copy_bytes for node in machine.nodes), sum(node.capacity_bytes for node in machine.nodes))
     is_partly_up = 0 < machine.online_count < len(machine.nodes)
     summary = Text(machine.summary, style="yellow" if is_partly_up else "")
     rows.add_row(clean(machine.name), summary, used, style="" if machine.online_count else "dim")

@@ -386,3 +386,11 @@ def test_an_absent_laptop_changes_nothing_on_the_page_but_its_own_card() -> None
         assert part(after) == part(before)
     card = cards(after)[-1]
     assert (card.state, card.laptop, card.absence) == ("away", "last stored 3 h ago", "")
+
+
+def test_a_card_shows_the_stored_blocks_against_the_planned_ones() -> None:
+    nodes = (node("attic", planned_count=1200, missing_count=150), node("cellar", planned_count=0))
+    assert [card.blocks for card in cards(replace(status(0), nodes=nodes))] == [
+        "1,050 of 1,200 planned blocks stored",
+        "",
+    ]
