@@ -162,7 +162,7 @@ def _placement(status: ClusterStatus, file: FileAnswer) -> dict[str, Any]:
     return {
         "state": next((state(entry) for entry in status.entries if entry.name == file.path), None),
         "map": blockmap.rows(file.holders),
-        "silent": listed([node.name for node in status.nodes if node.id not in answered]),
+        "silent": listed([node.name for node in status.storing_nodes if node.id not in answered]),
     }
 
 

@@ -48,7 +48,7 @@ def _free_bytes(pool: PoolView, status: ClusterStatus) -> int | None:
     members = [
         info
         for info in pool.nodes()
-        if info.capacity_bytes and not info.draining and pool.liveness(info.id) is not Liveness.LEFT
+        if info.capacity_bytes and info.takes_copies and pool.liveness(info.id) is not Liveness.LEFT
     ]
     copies = min(status.default_copies, machines.count(info.id for info in members))
     live = [info for info in members if pool.liveness(info.id) in LIVE]
