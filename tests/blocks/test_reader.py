@@ -119,6 +119,12 @@ class FakeEngine:
     def live(self) -> Sequence[NodeId]:
         return [node for node in (ME, ANN, BOB) if node not in self.dead]
 
+    def live_storing(self) -> Sequence[NodeId]:
+        return [node for node in self.live() if node != ME]
+
+    def is_away(self) -> bool:
+        return False
+
     def peer(self, node: NodeId) -> Peer:
         return Peer(node, (Address("10.0.0.1", 1),))
 

@@ -20,7 +20,14 @@ GB = 10**9
 
 def disk(name: str, host: str, **changes: Any) -> NodeStatus:
     return page_status.node(
-        name, host=host, is_me=False, capacity_bytes=100 * GB, used_bytes=10 * GB, cache_bytes=0, **changes
+        name,
+        host=host,
+        is_me=False,
+        capacity_bytes=100 * GB,
+        used_bytes=10 * GB,
+        copy_bytes=10 * GB,
+        cache_bytes=0,
+        **changes,
     )
 
 

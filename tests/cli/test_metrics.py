@@ -30,7 +30,7 @@ def test_a_node_exports_every_documented_metric_with_its_kind_labels_and_help(pa
     node.cli.ok("add", tmp_path / "file")
     families = {each.name: each for each in text_string_to_metric_families(page)}
     found = {family.name + ("_total" if family.type == "counter" else ""): family for family in families.values()}
-    assert set(found) >= set(SPECS) - HIDDEN
+    assert set(found) >= set(SPECS) - HIDDEN - {"ralnode_laptop_stored_timestamp_seconds"}  # the pool has no laptop
     assert set(found) <= set(SPECS)
     for name, family in found.items():
         spec = SPECS[name]

@@ -40,6 +40,9 @@ async def test_a_laptop_stores_more_than_it_has_room_for_and_is_never_one_of_the
         await add(laptop, tmp_path / "film", 45_000_000)
         await until(lambda: nas.status().health is Health.HEALTHY and report_on(laptop).is_stored)
         assert laptop.engine.table.count(COPY) == 0
+        await until(lambda: report_on(nas).is_stored)
+        [stored] = [each for each in nas.metrics() if each.name == "ralnode_laptop_stored_timestamp_seconds"]
+        assert (stored.labels["node"], stored.value) == ("laptop", report_on(nas).stored_unix_ms / 1000)
         assert await whole(attic, "film") == random.Random("film").randbytes(45_000_000)
 
         await laptop.api.command("set", {"path": "safe", "settings": {"sync": 1}, "create": True})

@@ -24,7 +24,10 @@ WRONG_CLOCKS = (-START_MS, -40 * DAY_MS, -DAY_MS, -HOUR_MS, HOUR_MS, DAY_MS, 20 
 def new_guard(me, files, records, live):
     """Make a guard that knows the `NodeInfo`s in the dictionary `records`, and the peers that `live()` returns."""
     membership = SimpleNamespace(
-        live_others=live, is_live=lambda node: node in live(), liveness=lambda node: Liveness.ALIVE
+        live_storing=live,
+        is_away=lambda: False,
+        is_live=lambda node: node in live(),
+        liveness=lambda node: Liveness.ALIVE,
     )
     catalogue = SimpleNamespace(
         node_info=records.get,
@@ -32,6 +35,7 @@ def new_guard(me, files, records, live):
         known=records.keys,
         dated_unix_ms=lambda node: 0,
         is_ahead=lambda now: False,
+        is_laptop=False,
     )
     return ClockGuard(me, membership, catalogue, files, lambda node: node.decode().strip())
 

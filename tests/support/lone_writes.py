@@ -2,6 +2,7 @@
 
 from types import SimpleNamespace
 
+from ralnode.api import NodeInfo
 from ralnode.blocks.gc_guard import GcGuard
 from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.blockmap.content_set import ContentSet
@@ -51,6 +52,8 @@ def lone_writes(storage, index, names=None):
         is_listed=lambda: False,
         left_out=lambda _now: [],
         nodes=list,
+        me=NodeInfo(bytes(32), "lone", 0),
+        is_away=lambda: False,
     )
     return WritePath(
         storage=storage, index=index, engine=engine, namespace_db=names, finder=None, guard=GcGuard(), trash=NoTrash(),

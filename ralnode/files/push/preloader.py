@@ -39,8 +39,11 @@ class Preloader:
         self._pusher = pusher
         self._placement = placement
         self._is_sync = is_sync
-        remote_count = placement.copies - pusher.engine.own_copy_count
-        self._machine_count = remote_count if is_sync else int(pusher.wants_second_copy(placement.copies))
+        self._machine_count = (
+            placement.copies - pusher.engine.own_copy_count
+            if is_sync
+            else int(pusher.wants_second_copy(placement.copies))
+        )
         self._begins_at = time.monotonic() + (0 if is_sync else _DELAY_WITHOUT_SYNC_SECONDS)
         self._sending: set[asyncio.Task[None]] = set()
 

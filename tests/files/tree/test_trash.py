@@ -38,7 +38,12 @@ class Bench:
         )
         self.clocks.start(b"", machine.now)
         engine = SimpleNamespace(
-            content_set=machine.files, clocks=self.clocks, active_plan=None, table=BlockTable(), is_freeing_paused=False
+            me=NodeInfo(bytes(32), "me", 0),
+            content_set=machine.files,
+            clocks=self.clocks,
+            active_plan=None,
+            table=BlockTable(),
+            is_freeing_paused=False,
         )
         self.engine = engine
         self.table = engine.table

@@ -164,7 +164,9 @@ async def test_an_open_node_answers_what_it_is_asked(lab: Lab) -> None:
 async def test_every_documented_metric_is_exported(lab: Lab) -> None:
     async with lab.running() as node:
         told = {each["name"].removesuffix("_count") for each in (await node.api.command("metrics", {}))["metrics"]}
-    assert set(SPECS) - told == {"ralnode_gossip_state"}, "the fake membership has no gauges"
+    assert set(SPECS) - told == {"ralnode_gossip_state", "ralnode_laptop_stored_timestamp_seconds"}, (
+        "there are no gossip gauges, and no laptop"
+    )
 
 
 async def test_the_control_socket_may_set_the_capacity_and_it_is_kept(lab: Lab) -> None:
