@@ -58,8 +58,6 @@ class AddedAnswer:
     reused_bytes: int = 0
     machine_count: int = 0
     """The machines that are online and not draining, which limits the number of copies."""
-    is_away: bool = False
-    """Whether the node is a laptop that reaches no storing machine."""
     lacking_bytes: int = 0
     """The size of the further copies for which no machine has space."""
     left_out: tuple[SkippedFile, ...] = ()
@@ -70,6 +68,8 @@ class AddedAnswer:
     originals_removed_count: int = 0
     originals_kept: tuple[SkippedFile, ...] = ()
     """The files that were stored, but that `--move` did not remove."""
+    is_away: bool = False
+    """Whether the node is a laptop that reaches no storing machine."""
 
 
 def describe_added(added: AddedAnswer) -> dict[str, Any]:
