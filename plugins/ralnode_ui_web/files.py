@@ -7,7 +7,7 @@ The handlers get their listings from `listings.py` and render templates. `select
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any
@@ -17,9 +17,9 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from ralnode.api import ClusterStatus, NodeApi, NotFoundError, RalnodeError, UnavailableError, UsageError
-from ralnode.api.ordering import is_macos_metadata, with_totals
+from ralnode.api.ordering import is_macos_metadata
 from ralnode.api.policy_text import setting_lines
-from ralnode.api.tree_answers import FileAnswer, ListingLine
+from ralnode.api.tree_answers import FileAnswer
 from ralnode_ui_web import blockmap
 from ralnode_ui_web.bounds import INDEX_DIGITS_MAX
 from ralnode_ui_web.content import read_text
@@ -164,8 +164,3 @@ def _placement(status: ClusterStatus, file: FileAnswer) -> dict[str, Any]:
         "map": blockmap.rows(file.holders),
         "silent": listed([node.name for node in status.storing_nodes if node.id not in answered]),
     }
-
-
-async def with_sizes(node: NodeApi, folder: str, lines: Sequence[ListingLine]) -> Sequence[ListingLine]:
-    """Return the lines with the present file counts and sizes of their subfolders."""
-    return await with_totals(node.tree.folder_sizes, folder, lines)

@@ -17,9 +17,9 @@ from starlette.routing import Route
 
 from ralnode.api import ClusterStatus, EntryStatus, EventLine, NodeApi, UsageError
 from ralnode.api.limits import EVENT_LOG_MAX
+from ralnode.api.ordering import with_totals
 from ralnode_ui_web.bounds import FOLDER_PAGE, QUERY_CHARS_MAX, STATUS_ENTRIES, STATUS_ENTRIES_MAX
 from ralnode_ui_web.compat import OldStatus
-from ralnode_ui_web.files import with_sizes
 from ralnode_ui_web.guard import parse_number
 from ralnode_ui_web.replies import NO_STORE, as_json, node_of
 
@@ -90,7 +90,7 @@ class JsonApi:
         found = await node_of(request).tree.browse(path, query.get("start", ""), limit)
         if not found.is_folder:
             return as_json(dataclasses.asdict(await node_of(request).tree.describe(path)))
-        entries = tuple(await with_sizes(node_of(request), found.path, found.entries))
+        entries = tuple(await with_totals(node_of(request).tree.folder_sizes, found.path, found.entries))
         return as_json(dataclasses.asdict(dataclasses.replace(found, entries=entries)))
 
     async def versions(self, request: Request) -> Response:

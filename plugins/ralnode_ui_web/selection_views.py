@@ -68,7 +68,7 @@ class SelectionViews:
         if (action := params.get("do")) not in ("move", "copy"):
             raise UsageError("do must be move or copy")
         selection, source = Selection.of(params.getlist), await read_query(request, params)
-        names = [line.path for line in await _selected(request, source, selection)]
+        names = [line.path for line in await _selected(request, source, selection, action)]
         destination = await node_of(request).tree.resolve(params.get("to", source.path).strip("/"))
         listing = await read_listing(request, Query(destination))
         folder_count = bisect_left(range(len(listing)), True, key=lambda at: listing[at].kind != "directory")
@@ -117,8 +117,8 @@ async def _refuse_unreadable(lines: Iterator[ListingLine]) -> None:
         await asyncio.sleep(0)
 
 
-async def _selected(request: Request, query: Query, selection: Selection) -> list[ListingLine]:
-    """Return the entries that are to be changed. Raises RefusedError if they are too many for one request."""
+async def _selected(request: Request, query: Query, selection: Selection, action: str) -> list[ListingLine]:
+    """Return the entries that are to be changed. Raises RefusedError if they are too many, or cannot be copied."""
     found = await selection.among(await read_listing(request, Query(query.path, query.text)))
     lines = list(islice(found, CHANGED_ENTRIES_MAX + 1))
     if not lines:
@@ -127,6 +127,10 @@ async def _selected(request: Request, query: Query, selection: Selection) -> lis
         raise RefusedError(
             f"at most {CHANGED_ENTRIES_MAX:,} entries can be changed at a time. Select fewer, or select the folder "
             "that holds them. Nothing was changed"
+        )
+    if action == "copy" and (links := [line.path for line in lines if line.kind == "symlink"]):
+        raise RefusedError(
+            f"a symbolic link is copied only with its folder. Untick {listed(links)}. Nothing was changed"
         )
     return lines
 
@@ -138,11 +142,7 @@ async def _names_to_change(request: Request, query: Query) -> list[str]:
         if not all(name.strip("/") for name in form.texts("item")):
             raise UsageError("an item has no name. Nothing was changed")
         return list(dict.fromkeys(form.texts("item")))
-    lines = await _selected(request, query, Selection.of(form.texts))
-    if form.text("do") == "copy" and (links := [line.path for line in lines if line.kind == "symlink"]):
-        raise RefusedError(
-            f"a symbolic link is copied only with its folder. Untick {listed(links)}. Nothing was changed"
-        )
+    lines = await _selected(request, query, Selection.of(form.texts), form.text("do"))
     return [line.path for line in lines]
 
 

@@ -36,7 +36,8 @@ def listed(names: Sequence[str], shown: int = 3) -> str:
 
 def sentence(text: str) -> str:
     """Turn an error message into a sentence, with a capital letter and a full stop."""
-    return f"{text[:1].upper()}{text[1:]}{'' if text.endswith(('.', '?')) else '.'}"
+    first = text[:1] if "/" in text.partition(" ")[0] else text[:1].upper()  # a path keeps its case
+    return f"{first}{text[1:]}{'' if text.endswith(('.', '?')) else '.'}"
 
 
 def marked(text: str) -> Markup:

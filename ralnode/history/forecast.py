@@ -17,8 +17,8 @@ from ralnode.history.usage import UsageDay
 _SPAN_DAYS_MIN: Final = 14
 """Two weeks show a weekly backup twice, which tells it from a single import."""
 _SAMPLES_MIN: Final = 7
-_WINDOWS_DAYS: Final = (90, _SPAN_DAYS_MIN)
-"""The periods over which growth is averaged. The faster growth counts, because a late warning is the worse error."""
+_SPAN_DAYS_MAX: Final = 90
+"""Growth is averaged over both spans. The faster growth counts, because a late warning is the worse error."""
 _QUIET_DAYS: Final = 35
 """Growth has ended after this long without any. A monthly backup comes sooner."""
 _BURST_STEPS_MAX: Final = 5
@@ -87,7 +87,10 @@ def forecast(days: Sequence[UsageDay], default_copies: int) -> Forecast:
         _Point((today - date.fromisoformat(day.date)).days, max(day.used_bytes, day.copy_bytes // default_copies))
         for day in days
     ]
-    windows = [[point for point in points if point.age_days <= length] for length in _WINDOWS_DAYS]
+    recent = [point for point in points if point.age_days <= _SPAN_DAYS_MAX]
+    # The machine may have been off on the day on which the short period would begin.
+    short_days = min((point.age_days for point in recent if point.age_days >= _SPAN_DAYS_MIN), default=0)
+    windows = [recent, [point for point in recent if point.age_days <= short_days]]
     trends = [_trend(each) for each in windows if len(each) >= _SAMPLES_MIN and each[0].age_days >= _SPAN_DAYS_MIN]
     if not trends:
         return Forecast(Outlook.TOO_LITTLE_HISTORY, windows[0][0].age_days)

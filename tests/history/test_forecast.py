@@ -46,6 +46,7 @@ GROWING = {
     "weekly backups": (grown(*[0, 0, 0, 0, 0, 0, 70] * 2), 10, 0),
     "monthly backups": (grown(*[*[0] * 29, 90] * 3), 3, 0),
     "on once a week": ([2 * day if day % 7 == 0 else None for day in range(71)], 2, 0),
+    "faster lately, and off two weeks ago": ([*range(70), 100, None, *range(140, 420, 20)], 20, 0),
     "faster lately": (grown(*[1] * 70, *[20] * 14), 20, 0),
 }
 
