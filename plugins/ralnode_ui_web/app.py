@@ -31,7 +31,7 @@ from ralnode_ui_web.guard import Guard, log_failure
 from ralnode_ui_web.hosts import Hosts
 from ralnode_ui_web.json_api import JsonApi
 from ralnode_ui_web.key_views import KeyViews
-from ralnode_ui_web.link_admin_views import LinkAdminViews
+from ralnode_ui_web.link_admin_views import LinkManagementViews
 from ralnode_ui_web.link_passwords import LinkPasswordViews
 from ralnode_ui_web.link_views import LinkViews
 from ralnode_ui_web.options import WebOptions
@@ -66,7 +66,7 @@ class Site:
             UserViews(node, self._replies),
             LinkPasswordViews(node, self._replies),  # before the pattern /s/{path}
             KeyViews(node, self._replies),
-            LinkAdminViews(node, self._replies, has_public_url=bool(options.public_url)),
+            LinkManagementViews(node, self._replies, has_public_url=bool(options.public_url)),
             LinkViews(self._contents, self._replies, options.files_shown),
             UploadViews(node, self._replies),  # before the pattern /actions/{action}
             ActionViews(node, self._replies),

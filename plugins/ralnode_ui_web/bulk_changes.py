@@ -24,7 +24,7 @@ class Outcome:
     text: str
     error: RalnodeError | None = None
 
-    def adding(self, remark: str) -> Outcome:
+    def with_remark(self, remark: str) -> Outcome:
         return replace(self, text=f"{self.text.removesuffix('.')}. {remark}")
 
 
@@ -42,7 +42,7 @@ async def delete_all(tree: PoolTree, folder: str, names: Sequence[str]) -> Outco
     async def delete(name: str) -> None:
         keep_seconds.update((await tree.remove(joined(folder, name))).keep_seconds)
 
-    return (await _apply(names, delete, "deleted")).adding(undo_sentence(keep_seconds))
+    return (await _apply(names, delete, "deleted")).with_remark(undo_sentence(keep_seconds))
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,9 +72,9 @@ class Transfer:
         verb = "copied" if self.is_copy else "moved"
         outcome = await _apply(self.names, transfer, verb, f" to {self.destination or 'the top'}")
         if renamed:
-            outcome = outcome.adding(f"Where a name was taken, both were kept: see {listed(renamed)}")
+            outcome = outcome.with_remark(f"Where a name was taken, both were kept: see {listed(renamed)}")
         if fewer:
-            outcome = outcome.adding(f"Fewer copies are now kept of {listed(fewer)}: see the settings there")
+            outcome = outcome.with_remark(f"Fewer copies are now kept of {listed(fewer)}: see the settings there")
         return outcome
 
     def _plan(self, taken: set[str]) -> dict[str, str]:

@@ -18,7 +18,7 @@ from ralnode.api.ordering import STEP_ENTRIES, SortedListing, natural_sort_key
 from ralnode.api.tree_answers import ListingLine
 from ralnode_ui_web.bounds import QUERY_CHARS_MAX
 from ralnode_ui_web.media import type_of
-from ralnode_ui_web.selection import token_of
+from ralnode_ui_web.selection import name_hash
 from ralnode_ui_web.text_format import address, counted, version
 
 _RANK: Final = {health: rank for rank, health in enumerate(reversed(Health))}
@@ -77,7 +77,7 @@ class Row:
     @property
     def token(self) -> str:
         """The value of the row's checkbox."""
-        return token_of(self.name)
+        return name_hash(self.name)
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,7 +163,7 @@ class Page:
     """The positions of the rows in the whole listing."""
     count: int
     """The number of rows on all pages together."""
-    is_cut: bool
+    is_truncated: bool
     """Whether a search has more matches than the listing holds."""
 
     @property
@@ -190,7 +190,7 @@ def page_of(listing: SortedListing, query: Query, page_size: int, count: int | N
     page = min(max(1, query.page), max(1, -(-count // page_size)))
     positions = range(count)[(page - 1) * page_size : page * page_size]
     rows = [row_of(query.path, listing[position]) for position in positions]
-    return Page(replace(query, page=page), rows, positions, count, listing.is_cut)
+    return Page(replace(query, page=page), rows, positions, count, listing.is_truncated)
 
 
 async def neighbours_of(listing: SortedListing, query: Query, path: str) -> Neighbours:

@@ -28,7 +28,7 @@ _USUAL: Final = "7d"
 _ONLY_LOCAL: Final = "This link works only on this machine. Ask an admin to open the page to your network."
 
 
-class LinkAdminViews(Views):
+class LinkManagementViews(Views):
     """The routes under /account/links. A user manages their own there, and an admin all."""
 
     def __init__(self, node: NodeApi, replies: Replies, *, has_public_url: bool) -> None:

@@ -34,7 +34,7 @@ class Selection:
     def of(values: Callable[[str], Sequence[str]]) -> Selection:
         """Read the fields `pick` (hashes, joined by dots), `item` (a name) and `all`. Raises UsageError without any."""
         tokens = {token for each in values("pick") for token in each.split(".") if token}
-        found = Selection(frozenset(tokens.union(map(token_of, values("item")))), "".join(values("all")[:1]))
+        found = Selection(frozenset(tokens.union(map(name_hash, values("item")))), "".join(values("all")[:1]))
         if not (found.tokens or found.all_count):
             raise UsageError("tick some files first. Nothing was changed")
         return found
@@ -53,14 +53,14 @@ class Selection:
         if self.all_count:
             positions, is_current = range(len(listing)), self.all_count == str(len(listing))
         else:
-            positions = [position async for position, name in listing.names() if token_of(name) in self.tokens]
+            positions = [position async for position, name in listing.names() if name_hash(name) in self.tokens]
             is_current = len(positions) == len(self.tokens)
         if not is_current:
             raise StaleSelectionError("This folder is no longer as you saw it. Go back, reload and select again.")
         return _outermost(listing[position] for position in positions)
 
 
-def token_of(name: str) -> str:
+def name_hash(name: str) -> str:
     """Return the value of a name's checkbox: a hash of 72 bits, in 12 characters."""
     digest = hashlib.blake2s(name.encode("utf-8", "surrogatepass"), digest_size=9).digest()
     return base64.urlsafe_b64encode(digest).decode()

@@ -45,7 +45,7 @@ class Right(StrEnum):
     """Create keys and shared links that allow no more than this grant."""
 
 
-_DISCREET_ERRORS: Final[tuple[tuple[type[RalnodeError], str], ...]] = (
+_REDACTED_MESSAGES: Final[tuple[tuple[type[RalnodeError], str], ...]] = (
     (NotFoundError, "there is no such file, folder or earlier version"),
     (QuotaError, "this does not fit the folder's quota. Nothing was stored. Deleted files count too; ask an admin for room"),
     (StorageFullError, "the pool has no room for this. Nothing was stored. Tell an admin"),
@@ -132,7 +132,7 @@ class Grant:
         """
         if self.has(Right.DIAGNOSTICS):
             return error
-        discreet = (kind(text) for kind, text in _DISCREET_ERRORS if isinstance(error, kind))
+        discreet = (kind(text) for kind, text in _REDACTED_MESSAGES if isinstance(error, kind))
         return next(discreet, None) or _without_command_advice(error)
 
 

@@ -42,7 +42,7 @@ class SortedListing:
     """An immutable list of entries in one order. It keeps neither the CIDs of files nor the totals of folders."""
 
     _records: Sequence[bytes] = ()
-    is_cut: bool = False
+    is_truncated: bool = False
     """Whether a search stopped at `MATCHES_MAX`, so that further matches are missing."""
 
     def __len__(self) -> int:
@@ -73,19 +73,19 @@ async def sort_lines(
     """
     if order not in ORDERS:
         raise UsageError(f"order = {order[:40]!r}: must be one of {', '.join(ORDERS)}")
-    runs, count, is_cut = list[list[bytes]](), 0, False
+    runs, count, is_truncated = list[list[bytes]](), 0, False
     async for batch in batches:
         run = [_pack(line, order) for line in batch if line.kind == "directory" or not is_macos_metadata(line.path)]
         runs.append(sorted(run))
         count += len(run)
-        if is_cut := is_search and count > MATCHES_MAX:
+        if is_truncated := is_search and count > MATCHES_MAX:
             break
         await asyncio.sleep(0)
-    merged, records = islice(heapq.merge(*runs), MATCHES_MAX if is_cut else None), list[bytes]()
+    merged, records = islice(heapq.merge(*runs), MATCHES_MAX if is_truncated else None), list[bytes]()
     while step := list(islice(merged, STEP_ENTRIES)):
         records += step
         await asyncio.sleep(0)
-    return SortedListing(records, is_cut)
+    return SortedListing(records, is_truncated)
 
 
 async def with_totals(

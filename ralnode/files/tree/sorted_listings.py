@@ -64,7 +64,7 @@ class SortedListings:
             listing = self._cache.pop(request, None)
             if listing is None:
                 async with self._slots:
-                    listing = await sort_lines(self._completed(request, damaged), order, is_search=bool(words))
+                    listing = await sort_lines(self._read_with_counts(request, damaged), order, is_search=bool(words))
             if revision == self._revision:
                 self._remember(request, listing)
             return listing
@@ -80,7 +80,7 @@ class SortedListings:
             self._expiry.cancel()
         self._expiry = asyncio.get_running_loop().call_later(_IDLE_SECONDS, cache.clear)
 
-    async def _completed(self, request: _Request, damaged: DamagedPaths) -> AsyncIterator[Sequence[ListingLine]]:
+    async def _read_with_counts(self, request: _Request, damaged: DamagedPaths) -> AsyncIterator[Sequence[ListingLine]]:
         """Yield the entries with their counts of unreadable files, and with the sizes of subfolders if those matter."""
         folder = request.folder
         async for batch in self._read(request):

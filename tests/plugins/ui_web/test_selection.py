@@ -16,7 +16,7 @@ from ralnode.api import Facts
 from ralnode.namespace.model.rows import Content, Kind, encode_facts
 from ralnode.node.node import Node
 from ralnode_ui_web import selection_views
-from ralnode_ui_web.selection import token_of
+from ralnode_ui_web.selection import name_hash
 from ralnode_ui_web.text_format import version
 
 FILES = {"from/a.txt": b"a", "from/Köln.txt": b"k" * 5000, "from/sub/sub.txt": b"s", "to/Ko\u0308ln.txt": b"other"}
@@ -31,7 +31,7 @@ async def attic(tmp_path: Path) -> AsyncIterator[Node]:
 
 
 def pick(*names: str) -> str:
-    return ".".join(map(token_of, names))
+    return ".".join(map(name_hash, names))
 
 
 def unzipped(answer: Answer) -> dict[str, bytes]:
