@@ -6,7 +6,6 @@ machines, so their text is never passed on. Users and admins create links in `li
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import time
 from collections.abc import AsyncIterator
@@ -20,18 +19,17 @@ from starlette.routing import Route
 from ralnode.api import NotFoundError, RalnodeError, Reading, UsageError
 from ralnode.api.access import LockedLinkError
 from ralnode.api.buckets import Buckets
-from ralnode.api.ordering import SortedListing
 from ralnode.api.serve import group_of
 from ralnode_ui_web import hashing
-from ralnode_ui_web.bounds import LINK_MISSES_PER_MINUTE, SHARED_SORTS_MAX
+from ralnode_ui_web.bounds import LINK_MISSES_PER_MINUTE
 from ralnode_ui_web.content import Contents, read_text, send_file, send_folder, send_zip
 from ralnode_ui_web.filelist import Neighbours, Query, joined, neighbours_of, page_of
 from ralnode_ui_web.guard import SHARED
 from ralnode_ui_web.link_passwords import ask_for_password
-from ralnode_ui_web.listings import read_shared
 from ralnode_ui_web.media import type_of
 from ralnode_ui_web.replies import Replies, node_of
 from ralnode_ui_web.selection import Selection, StaleSelectionError
+from ralnode_ui_web.shared_listings import SharedListings
 from ralnode_ui_web.zip_archive import Member
 
 _PROBLEMS: Final = {
@@ -52,7 +50,7 @@ class LinkViews:
     def __init__(self, contents: Contents, replies: Replies, files_shown: int) -> None:
         self._contents = contents
         self._replies = replies
-        self._sort_slots = asyncio.Semaphore(SHARED_SORTS_MAX)
+        self._listings = SharedListings()
         self._files_shown = files_shown
         self._misses = Buckets(LINK_MISSES_PER_MINUTE / 60, LINK_MISSES_PER_MINUTE)
 
@@ -85,14 +83,14 @@ class LinkViews:
                 return await self._send_selection(request, query, found)
             if params.keys() & {"download", "zip"}:
                 return await send_folder(request, found)
-            page = page_of(await self._sorted(found, query.order), query, self._files_shown)
+            page = page_of(await self._listings.recent(found, query), query, self._files_shown)
             return await self._page(request, query, found, listed=page)
         if "download" in params:  # hide the CID: an IPFS gateway would serve it after the link has ended
             return await send_file(request, found, hashing.digest(query.secret + found.cid.hex()))
         neighbours = Neighbours()
         if query.path:
             around = replace(query, path=query.path.rpartition("/")[0])
-            listing = await self._sorted(await _open(request, query, around.path), query.order)
+            listing = await self._listings.recent(await _open(request, query, around.path), around)
             neighbours = await neighbours_of(listing, around, query.path)
         return await self._page(
             request, query, found, listed=None, neighbours=neighbours, size_bytes=found.size_bytes,
@@ -105,12 +103,8 @@ class LinkViews:
             request, "shared.html", title=found.name, top=top.name, problem="", query=query, **values
         )
 
-    async def _sorted(self, folder: Reading, order: str) -> SortedListing:
-        async with self._sort_slots:
-            return await read_shared(folder, order)
-
     async def _send_selection(self, request: Request, query: Query, folder: Reading) -> Response:
-        lines = await Selection.of(request.query_params.getlist).among(await self._sorted(folder, "name"))
+        lines = await Selection.of(request.query_params.getlist).among(await self._listings.current(folder, "name"))
 
         async def members() -> AsyncIterator[Member]:
             for line in lines:

@@ -19,6 +19,8 @@ _SPAN_DAYS_MIN: Final = 14
 _SAMPLES_MIN: Final = 7
 _SPAN_DAYS_MAX: Final = 90
 """Growth is averaged over both spans. The faster growth counts, because a late warning is the worse error."""
+_DAYS_OFF_MAX: Final = 2
+"""The days by which the short span may shrink, because the machine was off at its start."""
 _QUIET_DAYS: Final = 35
 """Growth has ended after this long without any. A monthly backup comes sooner."""
 _BURST_STEPS_MAX: Final = 5
@@ -88,12 +90,11 @@ def forecast(days: Sequence[UsageDay], default_copies: int) -> Forecast:
         for day in days
     ]
     recent = [point for point in points if point.age_days <= _SPAN_DAYS_MAX]
-    # The machine may have been off on the day on which the short period would begin.
-    short_days = min((point.age_days for point in recent if point.age_days >= _SPAN_DAYS_MIN), default=0)
-    windows = [recent, [point for point in recent if point.age_days <= short_days]]
-    trends = [_trend(each) for each in windows if len(each) >= _SAMPLES_MIN and each[0].age_days >= _SPAN_DAYS_MIN]
-    if not trends:
-        return Forecast(Outlook.TOO_LITTLE_HISTORY, windows[0][0].age_days)
+    if len(recent) < _SAMPLES_MIN or recent[0].age_days < _SPAN_DAYS_MIN:
+        return Forecast(Outlook.TOO_LITTLE_HISTORY, recent[0].age_days)
+    trends, latest_weeks = [_trend(recent)], [point for point in recent if point.age_days <= _SPAN_DAYS_MIN]
+    if len(latest_weeks) >= _SAMPLES_MIN and latest_weeks[0].age_days >= _SPAN_DAYS_MIN - _DAYS_OFF_MAX:
+        trends.append(_trend(latest_weeks))
     trend = max(trends, key=lambda each: each.bytes_per_day)
     if trend.bytes_per_day <= 0:
         return Forecast(Outlook.NOT_GROWING, *trend)

@@ -62,6 +62,17 @@ async def attic(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
         yield node
 
 
+async def test_a_kept_listing_opens_no_deleted_file_and_ends_with_its_link(attic: Node, monkeypatch) -> None:
+    monkeypatch.setattr("ralnode_ui_web.shared_listings.KEPT_ENTRIES_MIN", 1)
+    link, visitor = await share(attic, "trips/rome"), stranger(attic)
+    first = await visitor.get(link)
+    await attic.api.tree.remove("trips/rome/a.txt")
+    assert (await visitor.get(link)).body == first.body
+    assert (await visitor.get(f"{link}/a.txt?download")).status == 404
+    await run(attic, "link_remove", {"link": link})
+    assert (await visitor.get(link)).status == 404
+
+
 async def test_a_file_is_shown_and_downloaded_in_ranges(attic: Node) -> None:
     link, visitor = await share(attic, "trips/rome/a.txt"), stranger(attic)
     page = await visitor.get(link)
