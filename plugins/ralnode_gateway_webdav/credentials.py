@@ -32,9 +32,9 @@ class Credentials:
         self._attempts = AttemptLimit()
         self._hash_key = secrets.token_bytes(32)
         self._results: dict[bytes, asyncio.Task[bool]] = {}
-        """Whether a password was right, by a keyed hash of it, the address, the name and the user's stored hash."""
+        """Whether each attempt succeeded. The key is an HMAC of the address, name, password and stored hash."""
         self._blocked_until: dict[tuple[str, str], float] = {}
-        """The time until which a name is refused from an address that has passed the limit. The right password is
+        """The time until which a name is refused from an address that exceeded the limit. The right password is
         refused too, because a remembered success would otherwise confirm guesses without limit.
         """
 

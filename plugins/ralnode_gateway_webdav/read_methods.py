@@ -130,7 +130,7 @@ class ReadMethods:
     async def _room(self, call: Call) -> Room | None:
         """Return the space to report: that of the pool, or for a user only the quota of a folder of their own.
 
-        Clients ask at the top of the drive, so that reports the quota of the user's writable folder, if there is only one.
+        Clients ask at the drive's root. If the user has exactly one writable folder, the root reports its quota.
         """
         if call.grant.has(Right.DIAGNOSTICS):
             return await self._node.tree.room()

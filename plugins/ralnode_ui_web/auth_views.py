@@ -62,7 +62,7 @@ class AuthViews(Views):
         return self._form(request, safe_path(request.query_params.get("next", "")))
 
     async def sign_in(self, request: Request) -> Response:
-        """Sign in a user. Without a name, or with that of a role, try the shared passwords instead."""
+        """Sign in a user. If the name is empty, "admin" or "viewer", try the shared passwords instead."""
         form, who = _form_and_visitor(request)
         name, password = (form.text("name") or form.text("role")).strip().lower(), form.text("password")
         where = safe_path(form.text("next"))

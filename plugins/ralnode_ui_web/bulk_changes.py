@@ -1,6 +1,6 @@
 """Deletes, moves or copies several entries of a folder, for `selection_views.py`.
 
-Each entry is one change of the tree. What can be foreseen is refused before the first change. If a later change fails,
+Each entry is one change of the tree. Predictable errors are raised before the first change. If a later change fails,
 the work stops there, and the outcome says which entries were done.
 """
 
@@ -99,7 +99,7 @@ class Transfer:
 
 
 async def _apply(names: Sequence[str], change: Callable[[str], Awaitable[None]], verb: str, where: str = "") -> Outcome:
-    """Change each entry in turn, until one fails. The error of the first entry is raised, since nothing was done."""
+    """Change each entry in turn, until one fails. If the first fails, raise its error, since nothing was done."""
     for count, name in enumerate(names):
         try:
             await change(name)

@@ -41,7 +41,7 @@ _T = TypeVar("_T")
 def _redacting(
     method: Callable[Concatenate[ConfinedTree, _P], Awaitable[_T]],
 ) -> Callable[Concatenate[ConfinedTree, _P], Awaitable[_T]]:
-    """Wrap a method so that its errors name no foreign file, as a suggestion for a mistyped name would."""
+    """Wrap a method to redact its errors. A suggestion for a mistyped name could reveal a file outside the grant."""
 
     async def redacting(tree: ConfinedTree, /, *arguments: _P.args, **keywords: _P.kwargs) -> _T:
         try:

@@ -1,7 +1,7 @@
 """Asks the visitor of a shared link for its password, and keeps the proof in a cookie.
 
 The cookie holds the node's ticket for the password, and browsers send it only for that link. So a visitor needs no
-session, and stays let in when the node restarts.
+session, and keeps access when the node restarts.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Reads the sorted listing that a `Query` asks for, as far as the visitor may see it.
 
-Nothing is cached here. The node caches listings, below the check of the visitor's rights.
+Nothing is cached here. The node caches listings, and the visitor's rights are checked before that cache is read.
 """
 
 from __future__ import annotations

@@ -36,7 +36,7 @@ class Controls:
 
 
 async def ask_controls(node: NodeApi, peer_id: str) -> Controls:
-    """Ask the node `peer_id`. Nothing is offered that it fails to confirm, as an older release does with a restart."""
+    """Ask the node `peer_id`. Offer only the actions that it confirms; an older release confirms no restart."""
 
     async def ask(command: str, action: str) -> Mapping[str, Any]:
         try:

@@ -30,7 +30,10 @@ from ralnode_ui_web.text_format import sentence
 
 NO_STORE: Final = {"Cache-Control": "no-store"}
 _URL_START: Final = re.compile(r'\s(?:href|src|action|formaction|poster|data-live|data-(?:[\w-]+-)?url)="(?=/(?![/>]))')
-"""The start of an attribute that holds a root-relative URL. Templates write URLs only so, and scripts read only these."""
+"""The start of an attribute that holds a root-relative URL.
+
+Templates must write every URL in this form, and scripts must take URLs only from these attributes.
+"""
 
 
 class ForbiddenError(RefusedError):

@@ -155,7 +155,7 @@ async def _transfer(request: Request, query: Query) -> Outcome:
     destination = await tree.resolve(joined(form.text("to"), form.text("name").strip().strip("/")).strip("/"))
     taken: set[str] = set()
     with suppress(NotFoundError):  # the transfer makes a missing folder
-        await tree.stat(destination)  # unlike a listing, this never takes a new name for a time or a CID
+        await tree.stat(destination)  # unlike a listing, stat never reads a new name as PATH@TIME or a CID
         async for _position, name in (await read_listing(request, Query(destination))).names():
             taken.add(normalize("NFC", name))
     transfer = Transfer(query.path, names, destination, form.text("do") == "copy", keep_both == "yes")

@@ -65,7 +65,7 @@ def _sentences(forecast: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _when(days_left: int, full_date: str) -> str:
-    """Word a date the more vaguely, the further away it is."""
+    """Describe a date in days, weeks or months. A more distant date gets a coarser unit."""
     day = date.fromisoformat(full_date)
     if days_left > 60:
         return f"in about {round(days_left / 30.4)} months, around {day:%B %Y}"

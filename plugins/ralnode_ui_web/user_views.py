@@ -67,7 +67,7 @@ class UserViews(Views):
 
 
 def new_password(form: Form) -> str:
-    """Return the password that a form has twice. Raises UsageError if the two differ."""
+    """Return the password that was typed into both fields. Raises UsageError if the two differ."""
     if form.text("password") != form.text("again"):
         raise UsageError("the passwords do not match. Nothing was changed")
     return form.text("password")

@@ -157,7 +157,10 @@ class Authenticator:
         return Grant(rights=frozenset({Right.METRICS} if self._has_open_metrics(visitor) else ()))
 
     def _has_open_metrics(self, visitor: Visitor) -> bool:
-        """Tell whether a visitor may read /metrics without a credential. They name folders, so users end that."""
+        """Tell whether a visitor may read /metrics without a credential.
+
+        Metrics name folders, so nobody may once the pool has had a user.
+        """
         return visitor.is_local and not self._node.access.requires_sign_in()
 
     def admins(self) -> dict[str, User]:

@@ -88,7 +88,7 @@ class _Header:
 async def write_zip(tops: AsyncIterable[Member], now_ms: int) -> AsyncIterator[bytes]:
     """Yield an archive of these members and everything below them. Members without a date get `now_ms`.
 
-    Raises RefusedError for a name that could be unpacked elsewhere, and passes on errors of reading. The archive then
+    Raises RefusedError for a name that could escape the target folder, and passes on read errors. The archive then
     lacks its central directory, so no program takes it for complete.
     """
     offset = count = 0

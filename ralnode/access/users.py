@@ -1,7 +1,8 @@
 """Adds, changes, removes and authenticates the pool's users. namespace/model/users.py stores them.
 
 A key or link that a user has made is valid only while the user's grant covers it, which every machine checks on each
-use. A change of rights also deletes such keys and links, so that they stay ended if the right is given back.
+use. A change of rights also deletes the keys and links that the grant no longer covers, so that restoring the right
+does not revive them.
 """
 
 from __future__ import annotations

@@ -108,7 +108,10 @@ class Grant:
         return tuple(sorted({"/".join(each.split("/")[:depth]) for each in self.folders_below(folder)}))
 
     def respell(self, path: str) -> str:
-        """Give the granted folders in a path the Unicode spelling that the grant has, since no other is visible."""
+        """Rewrite the granted folder in a path to the Unicode form that the grant uses, such as NFC or NFD.
+
+        The holder can see the folder only in that form.
+        """
         if path.isascii() or self.sees(path):
             return path
         names = path.split("/")
@@ -182,7 +185,7 @@ class Access(Protocol):
     """The pool's users and password-protected links, as far as this node has heard of them."""
 
     def users(self) -> Mapping[str, User]:
-        """Return the users by name. This is cheap, so ask for every request."""
+        """Return the users by name. This is cheap, so call it on every request."""
         ...
 
     def requires_sign_in(self) -> bool:
@@ -190,7 +193,7 @@ class Access(Protocol):
         ...
 
     async def authenticate(self, name: str, password: str) -> User | None:
-        """Return the user with this name, in any case, and this password, or else None.
+        """Return the user with this case-insensitive name and this password, or else None.
 
         This takes a third of a second, also for an unknown name. The caller must limit the attempts.
         """
@@ -205,5 +208,5 @@ class Access(Protocol):
         ...
 
     async def open_link(self, secret: str, path: str, /, ticket: str) -> Reading:
-        """Open a link as `NodeApi.open_link` does. Raises LockedLinkError if it needs another ticket."""
+        """Open a link as `NodeApi.open_link` does. Raises LockedLinkError if the ticket is missing or wrong."""
         ...

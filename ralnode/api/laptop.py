@@ -22,7 +22,7 @@ class LaptopReport:
     change_count: int = 0
     """The number of changes that it has made to the list of files."""
     has_unsent_changes: bool = False
-    """Whether no storing machine is known to have all of those changes."""
+    """True until some storing machine is known to have all `change_count` changes."""
 
     def describe(self, now_ms: int, *, is_home: bool) -> str:
         """Say when its files were last stored. `is_home` means that it is in contact with a storing machine."""

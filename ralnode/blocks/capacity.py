@@ -13,7 +13,7 @@ from ralnode.api.limits import CAPACITY_BYTES_MIN
 from ralnode.api.quantities import format_size
 
 LAPTOP_CAPACITY_BYTES: Final = 10 * 10**9
-"""The most that a laptop takes by default. The files that it has handed over stay as cache, and fill any capacity."""
+"""The largest default capacity of a laptop. Files that it has handed over stay cached, and would fill any capacity."""
 
 
 def room_bytes(usage: Usage) -> int | None:

@@ -155,7 +155,7 @@ class EngineState:
         return not has_left(info, self.membership.liveness(info.id))
 
     def may_have_last_copies(self, info: NodeInfo) -> bool:
-        """Tell whether a node may have blocks that no other has. A laptop may only if it has left with new files."""
+        """Tell whether a node may have blocks that no other has. A laptop qualifies only if it left with new files."""
         if info.laptop is None:
             return self.is_member(info)
         return bool(info.laptop.held_count) or self.content_set.number_of(info.id) > info.laptop.change_count

@@ -30,7 +30,7 @@ _BURST_FACTOR: Final = 3
 _HORIZON_DAYS: Final = 3 * 365
 """Three months of history say nothing about a date beyond this."""
 _FULL_PARTS: Final = 1000
-"""The pool is full when less than one of this many parts is free. The last bytes are never filled exactly."""
+"""The pool is full when at most 1/1000 of its capacity is free. The last bytes are never filled exactly."""
 
 
 class Outlook(StrEnum):
@@ -113,7 +113,7 @@ def _has_levelled_off(points: Sequence[_Point]) -> bool:
 
 
 def _trend(points: Sequence[_Point]) -> _Trend:
-    """Return the mean growth, without the stretch of the largest change if no other stretch comes near its speed."""
+    """Return the mean growth. Exclude the largest change as an outlier if it is much faster than all others."""
     steps = min(_BURST_STEPS_MAX, (len(points) - 1) // 3)
     stretches = [_change(first, last) for first, last in zip(points, points[steps:], strict=False)]
     largest = max(range(len(stretches)), key=lambda index: abs(stretches[index][1]))

@@ -120,7 +120,7 @@ class HistoryRecorder:
     def usage(self) -> UsageAnswer:
         """Return the recorded days and a forecast from the present free space, without IO.
 
-        Days after today are hidden but kept, since either they or today may be what a wrong clock has dated.
+        Days after today are hidden but kept, because the clock may have been wrong then, or may be wrong now.
         """
         sample, today = self._sample(), _date_of(self._clock())
         first, last = (today - timedelta(DAYS_MAX)).isoformat(), today.isoformat()

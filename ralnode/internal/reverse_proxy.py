@@ -102,7 +102,7 @@ class ProxyHeaders:
         await self._app({**scope, **forwarded}, receive, partial(_send_prefixed, send, prefix) if prefix else send)
 
     def _client(self, peer: str, headers: Headers) -> str:
-        """Return the nearest address in the chain of proxies that is not trusted. Its owner may have forged the rest."""
+        """Return the nearest untrusted address in the proxy chain. That sender may have forged earlier entries."""
         hops = _values(headers, "x-forwarded-for")
         if not hops:
             if "forwarded" in headers or "x-real-ip" in headers or self._is_trusted(peer):

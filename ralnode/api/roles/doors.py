@@ -27,7 +27,7 @@ class ProgramKey:
     folder: str = ""
     """The folder to which the key is confined; empty for the whole pool."""
     user: str = ""
-    """The name of the user who made the key and limits it, if any."""
+    """The name of the user who made the key, if any. The key cannot exceed that user's rights."""
 
     @property
     def grant(self) -> Grant:

@@ -82,7 +82,8 @@ class PoolTree(VersionedTree, Protocol):
     ) -> MovedAnswer:
         """Move a path, and report lost copies. With `into_folder`, a folder at `new` receives it, as with mv(1).
 
-        Settings move along. Without `may_shorten_keep`, a `keep` stays behind if a longer one is set at the new path.
+        Settings move with the path. If `may_shorten_keep` is false and the new path has a longer `keep`, the shorter
+        `keep` is not moved.
         """
         ...
 

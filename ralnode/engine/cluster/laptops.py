@@ -58,7 +58,10 @@ class LaptopReporter:
         )
 
     def update(self, now: Instant) -> LaptopReport | None:
-        """Return the report for the record. That is the published one if only a little time has passed since."""
+        """Return the report for the record.
+
+        At home, reuse the published report if only its times differ, and it is younger than `_REFRESH_MS`.
+        """
         published = self._state.me.laptop
         latest = self._latest = self.current(self._state.me.problems, now)
         if published is None or latest is None or self._state.membership.is_away():

@@ -1,7 +1,7 @@
 """`with_laptops` adjusts the status for laptops. `StatusBuilder` applies it before the problems change the health.
 
-A laptop's absence is a problem only if it has left with unstored files, or has lasted long. A laptop that is away knows
-nothing of the pool, so its own status says only that.
+A laptop's absence is a problem only if the laptop left with unstored files, or has been away for long. A laptop that is
+away knows nothing of the pool, so its own status gives no verdict on the pool.
 """
 
 from __future__ import annotations

@@ -56,7 +56,7 @@ class SharedLink:
 
     @property
     def grant(self) -> Grant:
-        """The most that the link allows. `find_through` narrows it to the files that were there at first."""
+        """The most that the link allows. `find_through` narrows it to the files that existed at its creation."""
         return Grant(read=(self.path,))
 
     @property

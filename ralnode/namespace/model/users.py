@@ -50,7 +50,7 @@ def users_in(table: Table) -> dict[str, User]:
 
 
 def require_user(users: Mapping[str, User], name: str) -> User:
-    """Return the user with this name, in any case. Raises NotFoundError if there is none."""
+    """Return the user with this name, ignoring case. Raises NotFoundError if there is none."""
     if name.lower() not in users:
         raise NotFoundError(f"there is no user {name[:80]!r}; see: ralnode user list")
     return users[name.lower()]
