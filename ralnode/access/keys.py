@@ -83,4 +83,4 @@ class ProgramKeys:
         """Revoke a key. Raise NotFoundError if there is none of this name, and RefusedError if this node may not change
         the namespace now.
         """
-        await self._namespace.change(partial(remove_key, name=name))
+        await self._namespace.remove(partial(remove_key, name=name))

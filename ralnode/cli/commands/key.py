@@ -86,7 +86,9 @@ def _format(answer: TokensAnswer, written: str = "") -> RenderableType:
     if answer.sign_in:
         lines = (line for each in answer.sign_in for line in (plain(f"{each.programs}:"), _fields(each), ""))
         return Group(*lines, plain(_ONE_ADDRESS), *(_protection(written) if written else ()))
-    return Text(clean(answer.secret)) if answer.secret else _format_list(answer.tokens)
+    return (
+        Text(clean(answer.secret)) if answer.secret else Group(_format_list(answer.tokens), *map(plain, answer.notes))
+    )
 
 
 def _protection(folder: str) -> tuple[Text, ...]:

@@ -6,7 +6,7 @@ import time
 from typing import Annotated
 
 import typer
-from rich.console import RenderableType
+from rich.console import Group, RenderableType
 
 from ralnode.api import UsageError
 from ralnode.api.quantities import parse_duration
@@ -90,7 +90,7 @@ def _format_list(answer: LinksAnswer) -> RenderableType:
 
 
 def _format_removed(answer: RemovedLinkAnswer) -> RenderableType:
-    return plain(f"Revoked the link to {answer.path}. A machine that is offline follows when it meets the others.")
+    return Group(plain(f"Revoked the link to {answer.path}."), *map(plain, answer.notes))
 
 
 def _format_time(unix_ms: int) -> str:

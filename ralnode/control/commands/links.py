@@ -13,6 +13,7 @@ from ralnode.api.access import Right
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.mutations import page_of
+from ralnode.control.commands.revocation import describe_unreached
 from ralnode.control.protocol.links import (
     AddLinkParams,
     LinkLine,
@@ -77,9 +78,10 @@ async def list_links(node: ControlAccess, params: ListLinksParams) -> LinksAnswe
 
 @command("link_remove", from_page=True)
 async def remove(node: ControlAccess, params: RemoveLinkParams) -> RemovedLinkAnswer:
-    link = await links_of(node).remove(params.link, _required_owner_id(node, params.user))
+    owner_id = _required_owner_id(node, params.user)
+    link = await links_of(node).remove(params.link, owner_id)
     node.log_event("info", f"the link {link.id} to {link.path} was revoked")
-    return RemovedLinkAnswer(link.id, link.path)
+    return RemovedLinkAnswer(link.id, link.path, () if owner_id else await describe_unreached(node))
 
 
 def _required_owner_id(node: ControlAccess, user_name: str) -> str:

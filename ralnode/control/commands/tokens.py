@@ -14,6 +14,7 @@ from ralnode.api.access import Right, User
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.mutations import NO_PAGE, page_of
+from ralnode.control.commands.revocation import describe_unreached
 from ralnode.control.protocol import parameters
 from ralnode.control.protocol.answers import SignInLines, TokenLine, TokensAnswer
 
@@ -26,7 +27,8 @@ async def token(node: ControlAccess, params: parameters.TokenParams) -> TokensAn
         return await _manage_own_keys(node, user, params)
     page = page_of(node)
     if params.action == "remove":
-        await _remove(node, page, params.name)
+        notes = await _remove(node, page, params.name)
+        return replace(await _answer(node, page), notes=notes)
     if params.action != "add":
         return await _answer(node, page)
     if all(each.name != params.name for each in (await _answer(node, page)).tokens):
@@ -70,13 +72,15 @@ async def _add(node: ControlAccess, page: ManagedUi | None, params: parameters.T
     return await _answer(node, page, key=key)
 
 
-async def _remove(node: ControlAccess, page: ManagedUi | None, name: str) -> None:
+async def _remove(node: ControlAccess, page: ManagedUi | None, name: str) -> tuple[str, ...]:
+    """Remove a key, and return sentences on the machines that may still accept it."""
     if name in node.program_keys.all():
         await node.program_keys.remove(name)
-    elif page is None:
+        return await describe_unreached(node)
+    if page is None:
         raise NotFoundError(f"there is no key {name[:80]!r}; see: ralnode key list")
-    else:
-        await _administer_page(page, "remove_token", parameters.TokenParams(name=name))
+    await _administer_page(page, "remove_token", parameters.TokenParams(name=name))
+    return ()
 
 
 async def _administer_page(page: ManagedUi | None, action: str, params: parameters.TokenParams) -> Any:

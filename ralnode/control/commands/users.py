@@ -14,6 +14,7 @@ from ralnode.api.access import Right, User
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.mutations import page_of
+from ralnode.control.commands.revocation import describe_unreached
 from ralnode.control.protocol import parameters
 from ralnode.control.protocol.users import (
     AddUserParams,
@@ -67,7 +68,7 @@ async def set_user(node: ControlAccess, params: SetUserParams) -> UserAnswer:
     user, ended = await node.users.change(params.name, params.password, change)
     node.log_event("info", f"the user {user.name} was changed")
     await _refresh_page(node)
-    notes = _consequences(node, ended)
+    notes = await _consequences(node, ended)
     if before.grant.has(Right.ADMIN) and not user.grant.has(Right.ADMIN):
         notes.append(_FORMER_ADMIN.format(name=user.name))
     readable = (each for each in params.revoke if user.grant.may_read(each.strip("/")))
@@ -80,7 +81,7 @@ async def remove(node: ControlAccess, params: RemoveUserParams) -> UserAnswer:
     user, ended = await node.users.remove(params.name)
     node.log_event("info", f"the user {user.name} was removed")
     await _refresh_page(node)
-    notes = ["No files were deleted.", *_consequences(node, ended)]
+    notes = ["No files were deleted.", *await _consequences(node, ended)]
     if user.grant.has(Right.ADMIN):
         notes.append(_FORMER_ADMIN.format(name=user.name))
     return UserAnswer(await _line_of(node, user), *ended, tuple(notes))
@@ -94,13 +95,11 @@ async def _refresh_page(node: ControlAccess) -> Mapping[str, Any]:
     return shown
 
 
-def _consequences(node: ControlAccess, ended: Ended) -> list[str]:
+async def _consequences(node: ControlAccess, ended: Ended) -> list[str]:
     """Return sentences on the keys and links that a change has ended, and on the machines that it has not reached."""
     counts = [f"{count} {noun}{'s' * (count > 1)}" for count, noun in zip(ended, ("key", "link"), strict=True) if count]
     notes = [f"This ended {' and '.join(counts)}."] if counts else []
-    if offline := sorted(each.name for each in node.engine.nodes() if each.id not in node.engine.live()):
-        notes.append(f"These machines are offline, and follow when they meet the others: {', '.join(offline)}.")
-    return notes
+    return [*notes, *await describe_unreached(node)]
 
 
 async def _line_of(node: ControlAccess, user: User) -> UserLine:

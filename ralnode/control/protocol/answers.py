@@ -279,3 +279,5 @@ class TokensAnswer:
     """The secret of the key that was just added."""
     sign_in: tuple[SignInLines, ...] = ()
     """The instructions for using the new key with each gateway."""
+    notes: tuple[str, ...] = ()
+    """Sentences on the machines that may still accept the removed key. Only an admin gets them."""

@@ -62,3 +62,5 @@ class LinksAnswer:
 class RemovedLinkAnswer:
     id: str
     path: str
+    notes: tuple[str, ...] = ()
+    """Sentences on the machines that may still accept the removed link. Only an admin gets them."""
