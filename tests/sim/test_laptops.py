@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from ralnode.api import Health
-from ralnode.api.problems import LEFT_OUT, LONG_AWAY, PEER_TOO_OLD, SCANNING, UNSTORED, WAITING, Problem
+from ralnode.api.problems import LEFT_OUT, LONG_AWAY, NAMES_DAMAGED, PEER_TOO_OLD, SCANNING, UNSTORED, WAITING, Problem
 from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.cluster.features import LAPTOPS, SUPPORTED
 from ralnode.engine.events import ProblemsChanged, ReplySync, SyncRequested
@@ -63,13 +63,30 @@ def test_leaving_and_returning_raise_no_alarm_and_make_no_plan(parts):
     c.partition(["laptop"])
     assert healths(c, 60) == {Health.HEALTHY}
     for name in ("n0", "laptop"):
-        assert laptop(c, name).laptop.stored_unix_ms == pytest.approx(left_ms, abs=15_000)
+        assert laptop(c, name).laptop.stored_unix_ms == pytest.approx(left_ms, abs=30_000)
     assert status(c, "laptop").sentence == "This laptop is away from its pool. Nothing waits to be stored."
     c.heal()
     assert healths(c, 60) == {Health.HEALTHY}
     assert not laptop(c).is_away
     assert status(c).plan_changes == changes
     assert {line.level for line in status(c).events} == {"info"}
+
+
+def test_a_file_written_as_the_lid_closes_is_later_than_the_time_last_stored(parts):
+    c = household(parts)
+    c.run(60)
+    written_ms = c["n0"].now.unix_ms
+    c.add_source("laptop", 5)
+    c.crash("laptop")
+    c.run(30)
+    assert laptop(c).laptop.stored_unix_ms < written_ms
+
+
+def test_a_laptop_with_an_incomplete_list_of_files_is_not_all_stored(parts):
+    c = household(parts)
+    c["laptop"].send_event(ProblemsChanged((Problem(NAMES_DAMAGED),)))
+    c.run(5)
+    assert not laptop(c).laptop.is_stored
 
 
 def test_an_idle_laptop_writes_no_records(parts):

@@ -12,11 +12,13 @@ from typing import Final
 
 from ralnode.api import Instant, Liveness
 from ralnode.api.laptop import LaptopReport
-from ralnode.api.problems import WATCH_KINDS
+from ralnode.api.problems import NAMES_DAMAGED, WATCH_KINDS
 from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.cluster.problem_records import Problems
 from ralnode.engine.state import EngineState
 
+_UNSTORED_KINDS: Final = (*WATCH_KINDS, NAMES_DAMAGED)
+"""The problems which mean that a laptop may have files that the pool lacks."""
 _REFRESH_MS: Final = 6 * 3_600_000
 """An idle laptop renews the times in its record this often. Every new record wakes the disks of all machines."""
 _START_SECONDS: Final = 5
@@ -46,7 +48,7 @@ class LaptopReporter:
         is_merged = any(state.peer_digests.get(node) == content_set.vector_digest for node in peers)
         has_unsent = not is_merged and (before.has_unsent_changes or change_count != before.change_count)
         held_count = before.held_count if state.indexer.is_checking else self._count_held()
-        is_pending = bool(has_unsent or held_count) or any(each.kind in WATCH_KINDS for each in problems)
+        is_pending = bool(has_unsent or held_count) or any(each.kind in _UNSTORED_KINDS for each in problems)
         is_stored = not is_pending and not self.is_starting(now)
         return LaptopReport(
             seen_unix_ms=now_ms if peers else before.seen_unix_ms,

@@ -16,6 +16,10 @@ from ralnode.api.problems import LONG_AWAY, SCANNING, UNSTORED, WAITING, WATCH_K
 
 AWAY_DAYS_MAX: Final = 14
 _DAY_MS: Final = 86_400_000
+_UNHEARD_MS: Final = 20_000
+"""A file may have been saved this long before a laptop was missed, without the pool hearing of it. A waiting file is
+reported after about five seconds, and gossip needs several more to suspect a member.
+"""
 
 
 def with_laptops(status: ClusterStatus, merged_counts: Mapping[str, int], alarm: str) -> ClusterStatus:
@@ -38,7 +42,8 @@ def _judge_absent(node: NodeStatus, report: LaptopReport, merged_count: int, sta
     if node.last_seen_seconds:  # this node saw it leave, which is more exact than the record of an idle laptop
         left_ms = max(report.seen_unix_ms, status.unix_ms - round(1000 * node.last_seen_seconds))
         was_stored = report.is_stored and merged_count == report.change_count
-        report = replace(report, seen_unix_ms=left_ms, stored_unix_ms=left_ms if was_stored else report.stored_unix_ms)
+        stored_ms = max(report.stored_unix_ms, left_ms - _UNHEARD_MS if was_stored else 0)
+        report = replace(report, seen_unix_ms=left_ms, stored_unix_ms=stored_ms)
     if node.liveness is Liveness.SUSPECT:
         return replace(node, laptop=report)
     return replace(node, laptop=report, problems=tuple(_problems_of_absent(node, report, merged_count, status)))
