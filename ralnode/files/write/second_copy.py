@@ -5,7 +5,8 @@ The limits keep the wait well below a second on a home network. Larger writes ar
 
 from __future__ import annotations
 
-from contextlib import AbstractAsyncContextManager, nullcontext
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Final
 
 import numpy as np
@@ -30,8 +31,18 @@ def with_second_copy(
     """Return the context in which to commit these DAGs. Its exit waits for a second machine if the write is small."""
     keys = _new_blocks(dags, inherited) if pusher.wants_second_copy(placement.copies) else None
     if keys is None:
-        return nullcontext()
+        return without_second_copy(pusher)
     return pusher.second_copy(lambda push: push.store_from_disk(keys, placement))
+
+
+@asynccontextmanager
+async def without_second_copy(pusher: Pusher) -> AsyncIterator[None]:
+    """Enclose a commit whose blocks are not pushed. A laptop still sends the names, so that the pool misses the files
+    if the lid closes at once.
+    """
+    yield
+    if pusher.engine.me.laptop:
+        await pusher.push_names_to_second_machine()
 
 
 def _new_blocks(dags: Dags, inherited: Keys) -> list[BlockKey] | None:

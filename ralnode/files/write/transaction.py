@@ -46,7 +46,7 @@ from ralnode.files.write.copy_check import CopyCheck
 from ralnode.files.write.destination import Destination, Destinations
 from ralnode.files.write.group_commit import GroupCommit, NeedsTransactionError
 from ralnode.files.write.packed_dags import PackedDags
-from ralnode.files.write.second_copy import with_second_copy
+from ralnode.files.write.second_copy import with_second_copy, without_second_copy
 from ralnode.files.write.sizes import WriteSize, most_charged_bytes
 from ralnode.files.write.spill import Spiller, leaves_among
 from ralnode.files.write.spool import Record, Spool
@@ -375,7 +375,8 @@ class WriteTransaction:
         """
         if self.destination.needs_all_copies or self.destination.has_sync:
             return await self._commit(await asyncio.to_thread(lambda: list(chain.from_iterable(pages))), files, change)
-        return await self._writes.committer.commit_kept(self.destination.path, pages, change, not_kept)
+        async with without_second_copy(self._writes.pusher):
+            return await self._writes.committer.commit_kept(self.destination.path, pages, change, not_kept)
 
     async def _commit(self, dags: Dags, files: Iterable[tuple[str, Content]], change: Callable[[WriteBatch], T]) -> T:
         writes, destination = self._writes, self.destination
