@@ -53,9 +53,9 @@ class KeyViews(Views):
 
     async def remove(self, request: Request) -> Response:
         name, who = request.state.form.text("name"), request.state.who
-        await node_of(request).command("token", {"action": "remove", "name": name})
+        removed = await node_of(request).command("token", {"action": "remove", "name": name})
         self._node.note("info", f"{who.name} removed the key {name}")
-        who.flash(f"The key {name} was removed.")
+        who.flash_revocation(f"The key {name} was removed.", removed.get("notes", ()))
         return go_to("/account/keys")
 
     async def _page(

@@ -70,7 +70,7 @@ class LinkManagementViews(Views):
         who = request.state.who
         removed = await node_of(request).command("link_remove", {"link": request.state.form.text("link")})
         self._node.note("info", f"{who.name} revoked the link {removed['id']}")
-        who.flash(f"The link to {removed['path']} was revoked.")
+        who.flash_revocation(f"The link to {removed['path']} was revoked.", removed.get("notes", ()))
         return go_to("/account/links")
 
     async def _page(self, request: Request, status: int = 200, **values: Any) -> Response:

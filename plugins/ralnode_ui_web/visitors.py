@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import ipaddress
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
@@ -95,6 +95,12 @@ class Visitor:
         """Queue a message for the visitor's next page. Without a session, the message is dropped."""
         if self.session is not None:
             self.session.flashes = [*self.session.flashes, text][-FLASHES_MAX:]
+
+    def flash_revocation(self, text: str, notes: Sequence[str]) -> None:
+        """Queue the report of a revocation. `notes` name the machines that it has not reached, which only admins see."""
+        if notes and not self.is_admin:
+            notes = ["A machine that cannot be reached now follows later."]
+        self.flash(" ".join([text, *notes]))
 
     def take_flashes(self) -> list[str]:
         """Return the queued messages and clear them."""

@@ -20,7 +20,7 @@ from ralnode.namespace.model.table import FILE
 from ralnode.namespace.store import NamespaceStore
 
 FILES = [f"album/{number}" for number in range(10)]
-KEY = GivenKey(*"x" * len(GivenKey._fields))
+KEY = GivenKey("x", "x", "x")
 OLD_START = "INSERT INTO writers VALUES(NULL, randomblob(36), 'a', 0, 0)"
 """What 636bb0d does before its first change."""
 Keep = Callable[[NamespaceStore], NamespaceStore]

@@ -88,7 +88,7 @@ async def test_the_page_of_ten_thousand_files_is_small(told: tuple[ScriptedNode,
     page = await client.page("/files")
     assert len(page.encode()) < 300_000
     assert "file-00199.bin" in page and "file-00200.bin" not in page
-    assert "1–200 of 2,000 and more" in page
+    assert "1–200 of 10,000" in page
 
 
 async def test_only_what_has_changed_since_the_page_was_made_is_sent(told: tuple[ScriptedNode, Client]) -> None:
