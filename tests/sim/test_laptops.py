@@ -87,6 +87,9 @@ def test_a_laptop_with_an_incomplete_list_of_files_is_not_all_stored(parts):
     c["laptop"].send_event(ProblemsChanged((Problem(NAMES_DAMAGED),)))
     c.run(5)
     assert not laptop(c).laptop.is_stored
+    c.crash("laptop")
+    c.run(30)
+    assert [each.kind for each in laptop(c).problems] == [NAMES_DAMAGED]
 
 
 def test_an_idle_laptop_writes_no_records(parts):

@@ -12,12 +12,12 @@ from typing import Final
 
 from ralnode.api import Instant, Liveness
 from ralnode.api.laptop import LaptopReport
-from ralnode.api.problems import NAMES_DAMAGED, WATCH_KINDS
+from ralnode.api.problems import NAMES_DAMAGED, NAMES_MISSING, WATCH_KINDS
 from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.cluster.problem_records import Problems
 from ralnode.engine.state import EngineState
 
-_UNSTORED_KINDS: Final = (*WATCH_KINDS, NAMES_DAMAGED)
+_UNSTORED_KINDS: Final = (*WATCH_KINDS, NAMES_DAMAGED, NAMES_MISSING)
 """The problems which mean that a laptop may have files that the pool lacks."""
 _REFRESH_MS: Final = 6 * 3_600_000
 """An idle laptop renews the times in its record this often. Every new record wakes the disks of all machines."""

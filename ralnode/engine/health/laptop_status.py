@@ -12,7 +12,16 @@ from typing import Final
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
 from ralnode.api.laptop import LaptopReport
-from ralnode.api.problems import LONG_AWAY, SCANNING, UNSTORED, WAITING, WATCH_KINDS, Problem
+from ralnode.api.problems import (
+    LONG_AWAY,
+    NAMES_DAMAGED,
+    NAMES_MISSING,
+    SCANNING,
+    UNSTORED,
+    WAITING,
+    WATCH_KINDS,
+    Problem,
+)
 
 AWAY_DAYS_MAX: Final = 14
 _DAY_MS: Final = 86_400_000
@@ -63,6 +72,8 @@ def _problems_of_absent(
     if count:
         yield Problem(UNSTORED, count)
     yield from (each for each in node.problems if each.kind in WATCH_KINDS and each.kind not in (SCANNING, WAITING))
+    # The lost part of a damaged list may have named files that only this laptop had.
+    yield from (each for each in node.problems if each.kind in (NAMES_DAMAGED, NAMES_MISSING))
     days = (status.unix_ms - (report.seen_unix_ms or node.started_unix_ms)) // _DAY_MS
     if days >= AWAY_DAYS_MAX:
         yield Problem(LONG_AWAY, days)

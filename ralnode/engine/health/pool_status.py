@@ -405,7 +405,8 @@ def has_left(info: NodeInfo, liveness: Liveness) -> bool:
 def _problems(node: NodeInputs) -> tuple[Problem, ...]:
     if has_left(node.info, node.liveness):
         return ()
-    return tuple(each for each in node.info.problems if node.liveness in LIVE or each.kind not in RUNNING_KINDS)
+    keeps_all = node.liveness in LIVE or node.info.laptop is not None  # laptop_status.py judges an absent laptop
+    return tuple(each for each in node.info.problems if keeps_all or each.kind not in RUNNING_KINDS)
 
 
 def shown_addresses(infos: Sequence[NodeInfo]) -> dict[NodeId, str]:
