@@ -27,6 +27,7 @@ from ralnode.api.damaged import DamagedPage
 from ralnode.api.tree_answers import FileAnswer, FolderAnswer, LogAnswer, TrashAnswer
 from ralnode.cli.arguments import split_line
 from ralnode.cli.assembly import COMPLETION_VARIABLE, build
+from ralnode.cli.grouped_help import PANELS
 from ralnode.core.config.schema import NodeOptions, UseOptions
 from ralnode.core.plugins.finder import Where
 from ralnode.core.plugins.host import load
@@ -110,7 +111,10 @@ def commands() -> Iterator[str]:
     os.environ.update(NO_PLUGINS | {COMPLETION_VARIABLE: "none"})  # loads every command, and only those built in
     whole: Any = typer.main.get_command(build(split_line([])))
     yield "# Commands"
-    yield " · ".join(f"[{name}](#ralnode-{name})" for name, _ in subcommands(whole))
+    links = [(each.rich_help_panel, f"[{name}](#ralnode-{name})") for name, each in subcommands(whole)]
+    yield table(
+        ("Job", "Commands"), ((job, " · ".join(link for panel, link in links if panel == job)) for job in PANELS)
+    )
     yield "These options go with every command:"
     yield parameters(whole)
     yield EXIT_CODES

@@ -7,11 +7,17 @@ from it.
 """
 
 from ralnode.cli.command_table import BuiltinCommand
-from ralnode.cliapi import NODE
+from ralnode.cliapi import ADVANCED
 
 BACKUP = BuiltinCommand(
-    "Back up this node's identity and settings.", "ralnode_backup.command:command", NODE, before="plugins"
+    "Back up this node's identity and settings, not your files.",
+    "ralnode_backup.command:command",
+    ADVANCED,
+    before="cid",
 )
 RESTORE = BuiltinCommand(
-    "Restore a node from its backup.", "ralnode_backup.restore_command:command", NODE, before="plugins"
+    "Restore a node from its backup. For files, see undelete.",
+    "ralnode_backup.restore_command:command",
+    ADVANCED,
+    before="cid",
 )

@@ -17,6 +17,7 @@ from rich.text import Text
 
 from ralnode.api import LocalError, UnavailableError, UsageError
 from ralnode.api.files import atomic_write
+from ralnode.api.paths import path_argument
 from ralnode.api.quantities import format_size
 from ralnode.cli.context import global_options, load_config, load_plugins, node_client
 from ralnode.cli.lazy import load
@@ -46,6 +47,7 @@ class BackedUp:
 
 def command(
     ctx: typer.Context,
+    mistaken_paths: Annotated[list[str] | None, typer.Argument(hidden=True, metavar="")] = None,
     output: Annotated[
         Path | None,
         typer.Option(
@@ -68,11 +70,19 @@ def command(
     """One small file with its identity, the pool's secret, the list of files and the configuration. Your files themselves are not
     in it: the other machines have copies. Keep it as safe as a password, or encrypt it: with it anyone can pose as this node.
 
+    To back up your files, see `ralnode watch` and `ralnode offsite`.
+
     \b
     Examples:
       ralnode backup
       ralnode backup --encrypt -o /mnt/usb/
     """
+    if mistaken_paths:
+        raise UsageError(
+            "backup saves this node's identity, not files, and takes its destination as --output. Nothing was written. "
+            f"To keep a folder stored in the pool: ralnode watch add {path_argument(mistaken_paths[0])}. "
+            "For a copy of all files outside the house: ralnode offsite"
+        )
     refuse_together(ctx, "--data", "--node")
     passphrase = read_passphrase(passphrase_file, ask=encrypt, twice=True)
     archive, was_running = _archive(ctx, data)
@@ -135,5 +145,6 @@ def _format(done: BackedUp) -> Text:
         text.append(
             "keep it as safe as a password: with it anyone can join your pool and pose as this node\n", "yellow"
         )
-    text.append("your files are not in it: the other machines have copies. To use it: ralnode restore FILE", "dim")
+    text.append("your files are not in it: the other machines have copies. To use it: ralnode restore FILE\n", "dim")
+    text.append("for a copy of your files outside the house: ralnode offsite", "dim")
     return text

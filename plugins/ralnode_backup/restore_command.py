@@ -7,7 +7,8 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
-from contextlib import nullcontext
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
 from dataclasses import asdict
 from datetime import datetime
 from pathlib import Path
@@ -18,6 +19,7 @@ from rich.text import Text
 
 from ralnode.api import LocalError, NotFoundError, RefusedError, UsageError
 from ralnode.api.limits import GIB
+from ralnode.api.paths import path_argument
 from ralnode.cli.context import global_options, load_config, load_plugins
 from ralnode.cli.lazy import load
 from ralnode.cli.output import show
@@ -69,13 +71,27 @@ def command(
 
 def _load_backup(file: Path, passphrase_file: Path | None) -> Contents:
     """Read, decrypt and unpack a backup. Prompt for the passphrase if one is needed and no file has it."""
-    raw = _read(file)
+    with _suggesting_undelete(file):
+        raw = _read(file)
     sealing = load("ralnode_backup.encryption")
     if sealing.is_sealed(raw):
         raw = sealing.unseal(raw, read_passphrase(passphrase_file, ask=True, twice=False))
     elif passphrase_file is not None:
         raise UsageError(f"{file} is not encrypted; if it is the right file, leave --passphrase-file out")
-    return unpack(raw)
+    with _suggesting_undelete(file):
+        return unpack(raw)
+
+
+@contextmanager
+def _suggesting_undelete(file: Path) -> Iterator[None]:
+    """Add a hint to an error, unless the file is named like a backup. People try `restore` to get their files back."""
+    try:
+        yield
+    except (NotFoundError, LocalError, UsageError) as error:
+        if file == Path("-") or file.name.endswith((".tar", ".sealed")):
+            raise
+        hint = f"This command restores a node. To bring back files: ralnode undelete {path_argument(str(file))}"
+        raise type(error)(f"{error}. {hint}") from error
 
 
 def _read(file: Path) -> bytes:

@@ -3,11 +3,11 @@
 `COMMAND` declares it without importing its code, which is in command.py.
 """
 
-from ralnode.cliapi import NODE, CommandPlugin
+from ralnode.cliapi import ADVANCED, CommandPlugin
 
 COMMAND = CommandPlugin(
     "Run a test pool here, kill a node, add one, drain one, and show that nothing is lost.",
     "ralnode_command_demo.command:command",
-    NODE,
+    ADVANCED,
     before="version",
 )

@@ -5,17 +5,17 @@ plugin's part of the node (node/). rclone/ is the fallback for older nodes, and 
 the two commands without importing their code.
 """
 
-from ralnode.cliapi import FILES, CommandPlugin
+from ralnode.cliapi import ACCESS, FILES, CommandPlugin
 
 COMMAND = CommandPlugin(
     "Show the pool as a folder of this machine.",
     "ralnode_command_mount.command:command",
     FILES,
-    before="export",
+    before="status",
 )
 SMB = CommandPlugin(
     "Share a folder of the pool over SMB, through Samba.",
     "ralnode_command_mount.smb.command:app",
-    FILES,
-    before="export",
+    ACCESS,
+    before="password",
 )

@@ -4,8 +4,8 @@ the checks, each of which has a module of its own.
 """
 
 from ralnode.cli.command_table import BuiltinCommand
-from ralnode.cliapi import NODE
+from ralnode.cliapi import SAFETY
 
 DOCTOR = BuiltinCommand(
-    "Check this machine for problems and suggest fixes.", "ralnode_doctor.command:command", NODE, before="version"
+    "Check this machine for problems and suggest fixes.", "ralnode_doctor.command:command", SAFETY, before="verify"
 )

@@ -11,7 +11,7 @@ The modules on the right run in the node, behind the routes of extension.py.
 from typing import Final
 
 from ralnode.cli.command_table import BuiltinCommand, OptionPlugin
-from ralnode.cliapi import FILES
+from ralnode.cliapi import ADVANCED
 
 SILENT_SECONDS: Final = 60.0
 """The time that a pull from IPFS nodes waits for a block.
@@ -22,13 +22,13 @@ Kubo repeats its search of the LAN every 30 s, and a search in the public DHT ta
 EXPORT = BuiltinCommand(
     "Export a file or folder, or everything, as a CAR file.",
     "ralnode_import.export_command:command",
-    FILES,
-    before="cid",
+    ADVANCED,
+    before="rebuild-index",
 )
 IMPORT = BuiltinCommand(
     "Add the contents of a CAR file, or everything that a Kubo has.",
     "ralnode_import.command:command",
-    FILES,
-    before="cid",
+    ADVANCED,
+    before="rebuild-index",
 )
 ADD_FROM = OptionPlugin("Fetch CIDs from IPFS gateways or nodes.", "ralnode_import.from_option:pull_from")

@@ -4,19 +4,22 @@ commands first plan a list of repeatable steps (plan.py), and then carry them ou
 """
 
 from ralnode.cli.command_table import BuiltinCommand
-from ralnode.cliapi import NODE
+from ralnode.cliapi import ADVANCED, NODE
 
 DISK = BuiltinCommand(
     "Add, list or remove the disks of this machine's service.",
     "ralnode_install.disk_command:app",
     NODE,
-    before="verify",
+    before="storage",
 )
 MOVE_DATA = BuiltinCommand(
-    "Move a stopped node to another data folder.", "ralnode_install.move_data_command:command", NODE, before="backup"
+    "Move a stopped node to another data folder.",
+    "ralnode_install.move_data_command:command",
+    ADVANCED,
+    before="plugins",
 )
 INSTALL = BuiltinCommand(
-    "Install this executable as a system service.", "ralnode_install.command:command", NODE, before="version"
+    "Install this executable as a system service.", "ralnode_install.command:command", NODE, before="run"
 )
 UNINSTALL = BuiltinCommand(
     "Undo `ralnode install`; your data is kept.", "ralnode_install.uninstall_command:command", NODE, before="version"

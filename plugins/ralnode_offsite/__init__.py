@@ -6,8 +6,8 @@ copy, and extension.py is the part that runs in every node.
 """
 
 from ralnode.cli.command_table import BuiltinCommand
-from ralnode.cliapi import CLUSTER
+from ralnode.cliapi import SAFETY
 
 OFFSITE = BuiltinCommand(
-    "Keep an encrypted copy of all files outside the house.", "ralnode_offsite.command:app", CLUSTER, before="forget"
+    "Keep an encrypted copy of all files outside the house.", "ralnode_offsite.command:app", SAFETY, before="doctor"
 )

@@ -4,11 +4,11 @@ plugin.py registers the service that runs in the node. `COMMAND` declares `ralno
 command.py.
 """
 
-from ralnode.cliapi import FILES, CommandPlugin
+from ralnode.cliapi import ADVANCED, CommandPlugin
 
 COMMAND = CommandPlugin(
     "Follow, write or import lists of files (sources.json).",
     "ralnode_service_lists.command:app",
-    FILES,
-    before="export",
+    ADVANCED,
+    before="rebuild-index",
 )

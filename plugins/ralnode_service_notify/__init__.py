@@ -3,6 +3,8 @@
 plugin.py registers the service that runs in the node. `COMMAND` declares `ralnode notify`, whose code is in command.py.
 """
 
-from ralnode.cliapi import CLUSTER, CommandPlugin
+from ralnode.cliapi import SAFETY, CommandPlugin
 
-COMMAND = CommandPlugin("Get a message when your files are not safe.", "ralnode_service_notify.command:app", CLUSTER)
+COMMAND = CommandPlugin(
+    "Get a message when your files are not safe.", "ralnode_service_notify.command:app", SAFETY, before="undelete"
+)

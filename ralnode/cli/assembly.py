@@ -19,6 +19,7 @@ from typer.core import TyperCommand
 
 from ralnode.cli.arguments import CommandLine, GlobalOptions
 from ralnode.cli.command_table import CORE_COMMANDS, FORMER_NAMES, RESERVED, BuiltinCommand
+from ralnode.cli.grouped_help import group_listing
 from ralnode.cli.lazy import load
 from ralnode.cliapi import CommandPlugin
 
@@ -29,7 +30,7 @@ PLUGIN_COMMANDS: Final = "ralnode.cli.plugin_commands"
 GLOBAL_OPTIONS_HINT: Final = (
     "All commands take --json, --node NAME, --socket PATH, --config FILE and --debug (see ralnode --help)."
 )
-EPILOG: Final = "To try it out: ralnode demo. To start for real: ralnode run, then ralnode add FILE."
+EPILOG: Final = "To try it out: ralnode demo. To start for real: sudo ralnode install --now."
 
 
 def build(line: CommandLine) -> typer.Typer:
@@ -47,19 +48,20 @@ def build(line: CommandLine) -> typer.Typer:
     if word and line.word not in RESERVED and load(PLUGIN_COMMANDS, "add_in_place_of_built_in")(app, word):
         return app
     commands: dict[str, CommandPlugin] = dict(CORE_COMMANDS)
-    if word and word not in commands:
+    if word and (word not in commands or word not in RESERVED):
         commands |= load(PLUGIN_COMMANDS, "find_builtin")(word)
     targets = {name: _load_target(name, each, line) for name, each in commands.items() if loads_all or name == word}
     listed, offered = list(commands), typer.Typer()
     if _needs_plugins(line, commands.get(word), targets.get(word)):
         for name, command in load(PLUGIN_COMMANDS, "find_commands")(offered).items():
-            if name in commands:
+            if name in targets:
                 continue
             target = _load_target(name, command, line) if loads_all or _is_invoked(name, line) else None
             if "." in name:
                 group = name.partition(".")[0]
                 _add_subcommand(commands.get(FORMER_NAMES.get(group, group)), targets.get(group), name, command, target)
             else:
+                listed = [each for each in listed if each != name]  # a plugin may keep the word of a newer core command
                 listed.insert(listed.index(command.before) if command.before in listed else len(listed), name)
                 commands[name], targets[name] = command, target
     theirs = {each.name for each in offered.registered_commands} | {each.name for each in offered.registered_groups}
@@ -71,6 +73,7 @@ def build(line: CommandLine) -> typer.Typer:
             _add_command(app, former, commands[name], targets[name], hidden=True)
     if loads_all or word == "leftovers":
         app.command("leftovers", hidden=True)(load("ralnode.compat.cli.commands", "leftovers"))
+    app.info.cls = group_listing(listed)
     app.registered_commands += offered.registered_commands
     app.registered_groups += offered.registered_groups
     return app
@@ -103,7 +106,7 @@ def _load_target(name: str, command: CommandPlugin, line: CommandLine) -> Any:
 
     A broken plugin fails its own command lines. For other lines, such as a completion, the result is None.
     """
-    if name in CORE_COMMANDS:
+    if command is CORE_COMMANDS.get(name):
         target = load(*command.target.split(":"))
     else:
         target = load(PLUGIN_COMMANDS, "load_target")(name, command, is_required=_is_invoked(name, line))

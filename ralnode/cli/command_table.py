@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from ralnode.cliapi import CLUSTER, FILES, NODE, CommandPlugin
+from ralnode.cliapi import ACCESS, ADVANCED, CLUSTER, FILES, NODE, SAFETY, CommandPlugin
 
 
 class BuiltinCommand(CommandPlugin):
@@ -39,37 +39,37 @@ CORE_COMMANDS: Final = dict([
     _declare("ls", "List the files in the pool, or the contents of a folder.", FILES),
     _declare("find", "Find files and folders by name, at any depth.", FILES),
     _declare("du", "Show which folders take the space, largest first.", FILES),
-    _declare("rm", "Remove files or folders from the pool.", FILES),
-    _declare("undelete", "Bring back deleted files and folders, or an older version.", FILES),
     _declare("mv", "Rename or move a file or folder. Nothing is copied.", FILES),
-    _declare("set", "Set the copies, history, quota and more of a file or folder.", FILES),
-    _declare("log", "List the versions of a file, or the latest changes in a folder.", FILES),
+    _declare("rm", "Remove files or folders from the pool.", FILES),
     _declare("show", "Show a file or folder in detail, and which machines have it.", FILES),
-    _declare("link", "Share a file or folder by a link, or list or revoke links.", FILES),
-    _declare("cid", "Print the CID of a local file or folder; no node needed.", FILES),
-    _declare("status", "Show whether your files are safe, and how each machine is doing.", CLUSTER),
-    _declare("nodes", "List the machines in the pool.", CLUSTER),
-    _declare("plan", "Show which blocks this machine should keep, and why.", CLUSTER, "ralnode.cli.commands.plan:app"),
-    _declare("forget", "Remove a machine that is gone for good.", CLUSTER),
-    _declare("share", "Say who may read files without a password.", CLUSTER),
+    _declare("status", "Show whether your files are safe, and how each machine is doing.", SAFETY),
+    _declare("undelete", "Bring back deleted files and folders, or an older version.", SAFETY),
+    _declare("log", "List the versions of a file, or the latest changes in a folder.", SAFETY),
+    _declare("set", "Set the copies, history, quota and more of a file or folder.", SAFETY),
+    _declare("verify", "Check every block on disk against its hash.", SAFETY),
+    _declare("user", "Add, list, change or remove the people who use the pool.", ACCESS),
+    _declare("link", "Share a file or folder by a link, or list or revoke links.", ACCESS),
+    _declare("key", "Create, list or remove keys for other programs.", ACCESS),
+    _declare("password", "Set a shared password for the status page.", ACCESS),
+    _declare("login-link", "Print a one-time sign-in link for the status page.", ACCESS),
+    _declare("share", "Say whether your network may read files by their CID.", ACCESS),
     _declare("invite", "Print the join code for adding another machine.", CLUSTER),
     _declare("join", "Join a pool with its join code.", CLUSTER, "ralnode.node.join_command:command"),
-    _declare("rotate", "Change the pool's secret after its join code has leaked.", CLUSTER),
+    _declare("nodes", "List the machines in the pool.", CLUSTER),
+    _declare("drain", "Copy everything off a machine before you retire it.", CLUSTER),
+    _declare("replace", "Let this machine take over from an old or dead one.", CLUSTER),
+    _declare("forget", "Remove a machine that is gone for good.", CLUSTER),
     _declare("run", "Run a node in the foreground.", NODE, "ralnode.node.run_command:command"),
     _declare("stop", "Stop a node.", NODE),
-    _declare("drain", "Copy everything off a machine before you retire it.", NODE),
-    _declare("replace", "Let this machine take over from an old or dead one.", NODE),
-    _declare("password", "Set the password for the status page.", NODE),
-    _declare("login-link", "Print a one-time sign-in link for the status page.", NODE),
-    _declare("user", "Add, list, change or remove the people who use the pool.", NODE),
-    _declare("key", "Create, list or remove keys for other programs.", NODE),
     _declare("capacity", "Show or change how much space this machine shares.", NODE),
     _declare("storage", "Show or change whether this machine keeps copies for the pool.", NODE),
     _declare("clock", "Show whether this machine's clock is trusted, or confirm it.", NODE),
-    _declare("verify", "Check every block on disk against its hash.", NODE),
-    _declare("rebuild-index", "Rebuild the block index; stop the node first.", NODE, "ralnode.node.rebuild_index_command:command"),
-    _declare("plugins", "List plugins, and why any were refused.", NODE),
-    _declare("version", "Print the versions of ralnode, Python and the main libraries.", NODE),
+    _declare("plan", "Show which blocks this machine should keep, and why.", ADVANCED, "ralnode.cli.commands.plan:app"),
+    _declare("rotate", "Change the pool's secret after its join code has leaked.", ADVANCED),
+    _declare("cid", "Print the CID of a local file or folder; no node needed.", ADVANCED),
+    _declare("rebuild-index", "Rebuild the block index; stop the node first.", ADVANCED, "ralnode.node.rebuild_index_command:command"),
+    _declare("plugins", "List plugins, and why any were refused.", ADVANCED),
+    _declare("version", "Print the versions of ralnode, Python and the main libraries.", ADVANCED),
 ])  # fmt: skip
 """The core's commands by their words, in the order of `ralnode --help`."""
 

@@ -28,14 +28,14 @@ def find_builtin(word: str) -> dict[str, CommandPlugin]:
     or if it is missing although another bundled plugin adds options to it, as `--from-kubo` to `import`. For one of the
     `NEWER_COMMANDS`, a third party's declaration is returned instead if there is one.
     """
+    may_be_theirs = word not in RESERVED and may_have_third_party_plugins(os.environ) and _is_newer(word)
+    if may_be_theirs and (theirs := _ask_plugins(typer.Typer()).cli_commands.get(word)):
+        return {word: theirs[1]}
     builtin = builtin_commands()
     if word not in builtin and any(name.startswith(f"{word}.") for name in builtin):
         raise load("ralnode.api.errors", "PluginError")(f"No such command {word!r}: the plugin {word} is missing")
     if "." in word or not (declare := builtin.get(word)):
         return {}
-    may_be_theirs = word not in RESERVED and may_have_third_party_plugins(os.environ) and _is_newer(word)
-    if may_be_theirs and (theirs := _ask_plugins(typer.Typer()).cli_commands.get(word)):
-        return {word: theirs[1]}
     with _loading(word):
         return {word: declare()}
 
@@ -135,7 +135,7 @@ def _find_third_party(offered: typer.Typer, taken: Collection[str]) -> dict[str,
     offered.registered_groups = [each for each in offered.registered_groups if may_keep(str(each.name))]
     registered: list[Any] = [*offered.registered_commands, *offered.registered_groups]
     for each in registered:
-        each.rich_help_panel = PLUGINS
+        each.rich_help_panel = each.rich_help_panel if isinstance(each.rich_help_panel, str) else PLUGINS
     for each in plugins.refused:
         warn(f"plugin {each.name} ({each.origin}) adds no commands: {each.reason}")
     declared = plugins.cli_commands.items()

@@ -13,6 +13,9 @@ COMMAND_GROUP: Final = "ralnode.commands"
 FILES: Final = "Files"
 CLUSTER: Final = "Pool"
 NODE: Final = "This machine"
+SAFETY: Final = "Keeping files safe"
+ACCESS: Final = "People and programs"
+ADVANCED: Final = "Rarely needed"
 PLUGINS: Final = "Added by plugins"
 
 
@@ -27,6 +30,6 @@ class CommandPlugin:
     target: str
     """`module:name` of a typer command function or a `typer.Typer`. Imported only when the command is used."""
     panel: str = PLUGINS
-    """The section of `ralnode --help`."""
+    """The section of `ralnode --help`: one of this module's constants, or a title of your own."""
     before: str = ""
     """The core command that it is listed before; by default it comes last."""

@@ -11,6 +11,7 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from ralnode.api import READERS_SENTENCES, READERS_SHORT, UsageError
+from ralnode.api.paths import path_argument
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
 from ralnode.cli.text import clean
@@ -24,6 +25,8 @@ def command(
     """With lan, every device on your network can read a file whose address (CID) it knows, with a browser or with IPFS tools. With
     members, only the machines of your pool can. This holds for all machines, also for those that are off now.
 
+    To share one file or folder, see `ralnode link`, `ralnode user` and `ralnode smb`.
+
     \b
     Examples:
       ralnode share
@@ -32,7 +35,8 @@ def command(
     """
     if readers is not None and readers not in READERS_SENTENCES:
         raise UsageError(
-            f"{readers!r} is neither lan nor members. Nothing was changed. Say `ralnode share lan` for every device on your network, or `ralnode share members`"
+            f"{readers!r} is neither lan nor members. Nothing was changed. To share a file or folder: "
+            f"ralnode link add {path_argument(readers)}. For an account or a network drive, see `ralnode user` and `ralnode smb`"
         )
     params = {} if readers is None else {"readers": readers}
     show(ctx, node_client(ctx).ask(ShareAnswer, "share", params), _format)

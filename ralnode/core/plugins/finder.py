@@ -28,8 +28,8 @@ OWN_DISTRIBUTION: Final = "ralnode"
 BUILT_IN: Final = "built in"
 _BUNDLED_PACKAGES: Final = {f"ralnode_{name}" for name in ("backup", "doctor", "import", "install", "offsite", "watch")}
 """The bundled packages whose names earlier releases left free, so that a drop-in may have the same name."""
-NEWER_COMMANDS: Final = frozenset({"smb"})
-"""The bundled commands that came after release 0.2.0. A third party could declare such a word there, and so keeps it."""
+NEWER_COMMANDS: Final = frozenset({"clock", "smb", "storage", "user"})
+"""The commands that came after release 0.2.0. A third party could declare such a word there, and so keeps it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,0 +1,43 @@
+"""Lists the commands of `ralnode --help` by job. typer does that only on a terminal, and in no chosen order."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import groupby
+from typing import Any, Final
+
+from typer.core import TyperGroup
+
+from ralnode.cliapi import ACCESS, ADVANCED, CLUSTER, FILES, NODE, PLUGINS, SAFETY
+
+PANELS: Final = (FILES, SAFETY, ACCESS, CLUSTER, NODE, ADVANCED)
+"""The sections of the help, in order. Any other section that a plugin names follows them."""
+
+
+def group_listing(words: Sequence[str]) -> type[TyperGroup]:
+    """Return the class of a command group that lists its commands by section, and within each in the order of `words`."""
+
+    class GroupedCommands(TyperGroup):
+        def list_commands(self, ctx: Any) -> list[str]:
+            def place(word: str) -> tuple[int, str, int]:
+                panel = _panel_of(self.commands[word])
+                return [*PANELS, panel].index(panel), panel, [*words, word].index(word)
+
+            return sorted(super().list_commands(ctx), key=place)
+
+        def format_commands(self, ctx: Any, formatter: Any) -> None:
+            shown = [word for word in self.list_commands(ctx) if not self.commands[word].hidden]
+            width = max(map(len, shown), default=0)
+            for panel, members in groupby(shown, lambda word: _panel_of(self.commands[word])):
+                with formatter.section(panel):
+                    formatter.write_dl([(word.ljust(width), _summary_of(self.commands[word])) for word in members])
+
+    return GroupedCommands
+
+
+def _panel_of(command: Any) -> str:
+    return command.rich_help_panel if isinstance(command.rich_help_panel, str) else PLUGINS
+
+
+def _summary_of(command: Any) -> str:
+    return " ".join((command.short_help or command.help or "").partition("\n\n")[0].split())
