@@ -46,7 +46,7 @@ def tables(written: str) -> Iterator[str]:
         fields = dataclasses.fields(offer.provider.options)
         table = f"[{offer.role}.{offer.provider.name}]\n"
         if offer.origin == "built in" and fields and table not in written:
-            yield f"\n# {offer.provider.summary}\n{table}"
+            yield f"\n# Plugin `{offer.provider.name}`: {offer.provider.summary}.\n{table}"
             meanings = docstrings(offer.provider.options)
             for field in fields:
                 for line in textwrap.wrap(meanings.get(field.name, ""), 116):

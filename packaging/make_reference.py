@@ -64,18 +64,33 @@ EXIT_CODES = """\
 SETTINGS_INTRO = """\
 # Settings
 
-A node reads one file: `--config`, else `RALNODE_CONFIG`, else the first of `~/.config/ralnode/ralnode.toml` and
-`/etc/ralnode/ralnode.toml`. Root tries the second one first. Variables override the file, and flags override both:
-`RALNODE_CAPACITY` sets `[node] capacity`, and `RALNODE_USE_PLANNER` sets `[use] planner`.
+This page lists every setting of `ralnode.toml`. Copies, history and quotas are [set for each folder](folders.md) instead.
+
+A node reads the file that `--config` names, or else the one in `RALNODE_CONFIG`. Without either, it looks for
+`~/.config/ralnode/ralnode.toml` and then `/etc/ralnode/ralnode.toml`; root looks in the opposite order. Environment
+variables override the file, and flags override both. For example, `RALNODE_CAPACITY` sets `[node] capacity`, and
+`RALNODE_USE_PLANNER` sets `[use] planner`.
 
 Restart the node after a change. `ralnode doctor` shows the values of `[node]` and `[use]`, and where each comes from.
-[Everyday jobs](everyday.md#writing-sizes-times-and-addresses) says how to
-write sizes and times; copies, history and quotas are [set for each folder](folders.md)."""
+
+## Sizes and times
+
+A setting for a size or a time has two spellings, and the tables below show only one of them. The long name ends in
+`_bytes` or `_seconds` and takes a plain number. The short name lacks that ending and takes
+[a value with a unit](everyday.md#writing-sizes-times-and-addresses).
+
+| With a unit | As a plain number |
+|---|---|
+| `delay = "10min"` | `delay_seconds = 600` |
+| `capacity = "500 GB"` | `capacity_bytes = 500_000_000_000` |
+
+`delay = 600` is refused, because it names no unit. `give_up_minutes` and `group_milliseconds` take only plain numbers."""
 
 API_INTRO = """\
 # JSON API
 
-Every command prints JSON with `--json`. For other machines, the [status page](page.md) serves the routes below.
+This page lists the routes that the [status page](page.md) serves to programs, and their answers. A script on a machine of
+the pool can also run commands with `--json`.
 
 <!-- recipe: api -->
 ```sh
@@ -94,8 +109,9 @@ or origin), 404, 409 (refused), 413 (too large), 421 (unknown host name), 429 (t
 ACTIONS_INTRO = """\
 ## Actions
 
-`node` is a name or an id, and a switch is `true`. To confirm, send the text that the table names as `typed`.
-`one_copy` accepts that some files stay on one machine only; without it such a change is refused."""
+The field `node` takes a node's name or id. To turn on a switch such as `now`, send `true`. Where an action is "confirmed
+by" a name, send that name in the field `typed`. A change that leaves some files on only one machine is refused unless you
+send `one_copy`."""
 
 
 def table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
@@ -174,14 +190,13 @@ def settings() -> Iterator[str]:
 
 
 def setting_rows(body: str, options: type) -> Iterator[tuple[str, str, str]]:
-    """Yield a row for each setting in a table of the configuration file, with its comment or else its docstring."""
+    """Yield a row for each setting in a table of the configuration file, described by the comment above it."""
     fields = {each.name: each for each in dataclasses.fields(options)}
-    meanings = make_docs.docstrings(options)
     for comment, key, value in re.findall(r"^((?:# .*\n)*)#(\w+) = (.*)$", body, re.MULTILINE):
         (name,) = {key, f"{key}_bytes", f"{key}_seconds"} & fields.keys()
         is_default = options is UseOptions or make_docs.default(fields[name]) not in (None, "", ())
         example = "" if is_default or value in ('""', "[]") else f" Example: `{value}`"
-        yield f"`{key}`", f"`{value}`" if is_default else "", (uncommented(comment) or meanings.get(name, "")) + example
+        yield f"`{key}`", f"`{value}`" if is_default else "", uncommented(comment) + example
 
 
 def uncommented(comment: str) -> str:
@@ -263,7 +278,7 @@ def metrics() -> str:
     lines = [
         "# Metrics",
         "",
-        "What `/metrics` of the status page exports for Prometheus (text format 0.0.4).",
+        "This page lists the metrics that the status page exports at `/metrics`, in Prometheus's text format 0.0.4.",
         "",
         SCRAPE,
     ]

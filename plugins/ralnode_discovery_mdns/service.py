@@ -29,9 +29,11 @@ ADDRESSES_MAX: Final = 8
 @dataclass(frozen=True, slots=True)
 class MdnsOptions:
     announce_seconds: float = 10.0
-    """python-zeroconf asks only in its first 14 s: a node whose link was down then is found by what others repeat."""
+    """The node repeats its announcement at this interval. Nodes search only in their first 14 seconds, so a node whose
+    network was down then depends on these repeats.
+    """
     lookup_seconds: float = 3.0
-    """The time allowed for looking up the rest of an incomplete announcement."""
+    """The node spends at most this long on looking up the rest of an incomplete announcement."""
 
     def __post_init__(self) -> None:
         if self.announce_seconds <= 0 or self.lookup_seconds <= 0:

@@ -21,11 +21,13 @@ ORIGIN: Final = "static"
 @dataclass(frozen=True, slots=True)
 class StaticOptions:
     peers: tuple[str, ...] = ()
-    """`host`, `host:port` or `[v6]:port` of other nodes' transport, beside `[node] known_peers`."""
+    """The node tries these addresses in addition to `[node] known_peers`. Write `host`, `host:port` or `[v6]:port`,
+    with the peer's transport port.
+    """
     interval_seconds: float = 30.0
-    """The interval at which the whole list is tried again, since a peer may have been switched on."""
+    """The node tries all addresses again at this interval, since a peer may have been switched on."""
     jitter_share: float = 0.2
-    """The interval varies by this share either way, so that nodes started together do not dial together."""
+    """The interval varies at random by this fraction, so that nodes that start together do not connect together."""
 
     def __post_init__(self) -> None:
         if self.interval_seconds <= 0 or not 0 <= self.jitter_share < 1:

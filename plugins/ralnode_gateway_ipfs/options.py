@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class IpfsOptions:
-    """The gateway's ports, limits and behaviour. Access is set elsewhere: by `ralnode quota` for the pool, and by
+    """The gateway's ports, limits and behaviour. Access is set elsewhere: by `ralnode share` for the pool, and by
     `[node] readers` for one machine.
     """
 

@@ -21,17 +21,18 @@ class Libp2pOptions:
     """
 
     port: int = 4002
-    """The TCP port (Kubo uses 4001). If it is taken, a free one is used and announced to peers."""
+    """The gateway listens at this TCP port; Kubo uses 4001. If the port is taken, the gateway announces a free one."""
     peers: tuple[str, ...] = ()
-    """Peer ids (12D3KooW…): if there are any, only these may connect."""
+    """Only the peers with these ids (12D3KooW…) may connect. An empty list sets no such limit."""
 
     dht: Literal["lan", "public"] = "lan"
-    """public: `ralnode add --from ipfs` also looks in the worldwide network."""
+    """With "lan", `ralnode add --from ipfs` searches only your network. With "public" it also searches worldwide."""
     bootstrap: tuple[str, ...] = ()
-    """Servers where searches in the public DHT begin, such as `ipfs bootstrap list` prints."""
+    """Searches in the public DHT begin at these servers. `ipfs bootstrap list` prints suitable addresses."""
     announce: tuple[str, ...] = ()
-    """Addresses at which this node can be reached from the internet (/ip4/…/tcp/…: a forwarded port). With any, everybody in the world can
-    read files whose CID they know, as long as `ralnode share` says lan, and finds them by the public DHT."""
+    """The internet reaches this node at these addresses (/ip4/…/tcp/…), such as a forwarded port. If you set one and
+    run `ralnode share lan`, everybody in the world can find and read the files whose CID they know.
+    """
 
     def __post_init__(self) -> None:
         if not 0 <= self.port <= 65_535:

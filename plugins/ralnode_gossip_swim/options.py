@@ -64,30 +64,43 @@ class SwimOptions:
     """The settings of the gossip protocol. Times are in seconds, and rates are per second."""
 
     probe_interval_seconds: float = 1.0
+    """The node pings one of its peers at this interval."""
     probe_timeout_seconds: float = 0.5
-    """A ping not answered for that long is tried through others."""
+    """If a peer does not answer a ping within this time, the node asks other peers to ping it."""
     indirect_checks: int = 3
+    """The node asks this many other peers to ping a silent peer."""
     nack_share: float = 0.8
-    """A helper says "not yet" after this share of the probe timeout, so that it arrives before the interval ends."""
+    """A node that pings on behalf of another reports "no answer yet" after this fraction of the probe timeout, so that
+    the report arrives before the probe interval ends.
+    """
     suspicion_multiplier: int = 4
-    """Minimum suspicion = this × max(1, log10 N) × probe interval; two fewer confirmations bring it down to that."""
+    """In a pool of N nodes, a silent node is suspected for at least this number × max(1, log10 N) probe intervals
+    before it counts as dead. That minimum applies once enough peers confirm the suspicion: this number minus two.
+    """
     suspicion_max_factor: int = 6
+    """A suspicion that no peer confirms lasts up to this many times the minimum."""
     awareness_max: int = 8
-    """Local health stretches probe interval and timeout up to this factor."""
+    """A node that finds itself slow lengthens its probe interval and timeout by up to this factor."""
     retransmit_multiplier: int = 4
-    """Each rumour goes out this × ceil(log10(N + 1)) times."""
+    """In a pool of N nodes, a node sends each update this number × ceil(log10(N + 1)) times."""
     gossip_interval_seconds: float = 0.2
+    """The node sends its pending updates at this interval."""
     gossip_nodes: int = 3
+    """The node sends each round of updates to this many random peers."""
     dead_kept_seconds: float = 24 * 3600.0
-    """The time for which a dead or departed node is remembered, so that a long partition heals."""
+    """The node remembers a dead or departed peer for this long, so that a long network partition can heal."""
     late_tick_seconds: float = 0.25
-    """A tick later than this means that this machine is slow: its deadlines move on and its local health worsens."""
+    """If a timer is late by more than this, the node considers itself slow and gives its peers more time to answer."""
     renew_pause_seconds: float = 30.0
-    """The pause between two changes of the boot number while another machine uses this node's key."""
+    """While another machine uses this node's key, the node waits this long between changes of its boot number."""
     packets_per_second_per_host: float = 500.0
+    """The node accepts this many packets a second from one address, and drops the rest."""
     packets_burst_per_host: float = 1000.0
+    """One address may send this many packets in a burst before that rate applies."""
     strangers_per_second: float = 500.0
-    """Packets of senders or boots not seen before, all hosts together: each costs a key derivation before it can be refused."""
+    """The node examines at most this many packets a second from all unknown or restarted senders together. Each such
+    packet costs a key derivation before it can be refused.
+    """
 
     def __post_init__(self) -> None:
         for field in fields(self):

@@ -28,9 +28,11 @@ class NotifyOptions:
     """`[service.notify]` in the configuration."""
 
     delay_seconds: float = 600.0
-    """The time for which a problem must last before it is reported. The default is longer than a reboot."""
+    """A problem is reported once it has lasted this long. The default, which you can also write as `delay = "10min"`,
+    is longer than a reboot.
+    """
     heartbeat_seconds: float = 300.0
-    """Between two calls of a heartbeat URL."""
+    """The node calls each heartbeat URL at this interval."""
 
     def __post_init__(self) -> None:
         if min(self.delay_seconds, self.heartbeat_seconds) < 1:

@@ -12,18 +12,20 @@ from ralnode.api.limits import GIB, MIB
 @dataclass(frozen=True, slots=True)
 class SqliteOptions:
     segment_bytes: int = GIB
-    """A segment is closed when the next record would make it longer. A small capacity makes it smaller."""
+    """A segment, which is one file of blocks, grows to at most this size. A small node uses smaller segments."""
     group_bytes: int = 64 * MIB
-    """Blocks made durable by one fsync and one commit, at most. As many more may be written meanwhile."""
+    """One fsync and one commit make at most this many bytes durable. As many again may be written meanwhile."""
     group_milliseconds: int = 0
-    """The time for which an idle writer lets the first block of a group wait for company, at most 50. While it is busy,
-    blocks gather anyway, so waiting only helps many tiny puts on a disk with a slow fsync.
+    """An idle store waits this long, at most 50, for more blocks before it commits the first one. Waiting helps only
+    with many tiny writes to a disk whose fsync is slow.
     """
     read_threads: int = 3
-    """The number of threads that read and hash blocks."""
+    """This many threads read and hash blocks."""
     verified_seconds: int = 600
-    """A block that was hashed so short a time ago, at reading or storing, is served without; 0 hashes every block at every
-    read. The scrub, files that are stored by reference and segments that another program has changed are hashed always."""
+    """After a block's hash was checked, the store serves the block for this long without checking it again. With 0 it
+    checks at every read. It always checks during a scrub, for files that are stored by reference, and for segments that
+    another program has changed.
+    """
 
     def __post_init__(self) -> None:
         if not 1 <= self.read_threads <= 64:

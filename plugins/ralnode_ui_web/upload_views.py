@@ -89,7 +89,7 @@ class UploadViews(Views):
 
         Needs Content-Length. Takes `copies`, `mtime_ms` and `replace=yes`; to resume, also the whole `size` and the
         body's `offset`. Answers 201 with `root`, `name`, `size_bytes`, `leaf_count` and `note`.
-        Setting `copies` and replacing a file need `admin`, or a key that was made before 0.3.0.
+        Setting `copies` and replacing a file need the scope `admin`.
         """
         length = request.headers.get("content-length", "")
         if not length.isdigit():

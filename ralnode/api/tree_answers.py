@@ -106,7 +106,7 @@ class FileAnswer:
     changed_unix_ms: int
     holders: tuple[HolderLine, ...]
     settings: PolicyAnswer | None = None
-    """The path's settings; None from a machine with an earlier release."""
+    """The path's settings; None if the machine does not report them."""
     warning: str = ""
     """A note, if the current version is incomplete, on the machines that it needs and the last whole version."""
 
@@ -217,4 +217,4 @@ class TrashAnswer:
     size_bytes: int
     """The size of the deleted files and old versions of the whole pool, without their copies."""
     folder_bytes: int | None = None
-    """The same for this folder alone; None from a machine with an earlier release."""
+    """The size of this folder's trash alone; None if the machine does not report it."""
