@@ -18,8 +18,9 @@ def command(
         str, typer.Argument(metavar="NAME[/PATH][@TIME]", help="A file or folder; with a time, its changes until then.")
     ],
 ) -> None:
-    """Deleted files and old versions are kept for 30 days, or as set with `ralnode set --keep`. Of the versions that a program
-    replaces on one day, those between the first and the latest are kept for a day at most.
+    """Deleted files and old versions are kept for 30 days, or as set with `ralnode set --keep`. Without that setting, if a
+    program rewrites a file through S3 or WebDAV, the versions between the first and the latest of each day are kept for
+    a day at most.
 
     \b
     Examples:
