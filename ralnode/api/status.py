@@ -71,8 +71,10 @@ class NodeStatus:
     """The node id, written as a libp2p peer id: 12D3KooW…"""
     name: str
     is_me: bool
+    """Whether this is the node that answered."""
     liveness: Liveness
     activity: str
+    """What the node is doing, such as `downloading` or `draining`."""
     capacity_bytes: int
     used_bytes: int
     zone: str
@@ -88,6 +90,7 @@ class NodeStatus:
     missing_count: int
     """The number of planned blocks that it still lacks."""
     missing_bytes: int
+    """The size of the planned blocks that it still lacks."""
     last_seen_seconds: float
     """The time since it was last heard of; 0 for this node."""
     repair_in_seconds: float | None
@@ -97,6 +100,7 @@ class NodeStatus:
     receive_bytes_per_second: float = 0.0
     send_bytes_per_second: float = 0.0
     draining: bool = False
+    """Whether it is handing its copies to the other nodes."""
     disk_total_bytes: int = 0
     """The size of its store's disk; 0 if it does not report that."""
     disk_free_bytes: int = 0
@@ -236,17 +240,21 @@ class ClusterStatus:
     group: str
     planner: str
     plan_digest: str
+    """A hash of this node's plan, which is equal on all nodes that agree."""
     plan_agreement: bool
     """Whether all live nodes with this planner report the same digest."""
     nodes: tuple[NodeStatus, ...]
     entries: tuple[EntryStatus, ...]
+    """The files and folders at the top of the pool."""
     deficit_bytes: int
     """Bytes to copy until every block has its copies, including those that no machine has room for."""
     storable_bytes: int
     """The further content that fits on the live nodes with the default number of copies, once the deficit is copied."""
     seconds_left: float | None
+    """The estimated time until the copying ends; None without an estimate."""
     events: tuple[EventLine, ...]
     unix_ms: int
+    """The time when this status was made."""
     version: str
     gateways: tuple[GatewayStatus, ...] = ()
     """The gateways of this node."""
@@ -257,6 +265,7 @@ class ClusterStatus:
     activities: tuple[Activity, ...] = ()
     """The long-running tasks of this node."""
     check: CheckStatus = CheckStatus()
+    """The state of this node's check of its stored blocks."""
     trash_bytes: int = 0
     """The size of the deleted files and old versions, without their copies."""
     awaited: tuple[str, ...] = ()

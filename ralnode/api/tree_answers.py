@@ -53,7 +53,9 @@ class ListingLine:
     cid: str
     size_bytes: int = 0
     kind: str = ""
+    """The type of the entry, such as `file`, `directory` or `symlink`."""
     target: str = ""
+    """The target of a symbolic link."""
     mtime_unix_ms: int = 0
     unreadable_count: int = 0
     """Files at or below it that cannot be read now."""
@@ -98,6 +100,7 @@ class FileAnswer:
     size_bytes: int
     file_count: int
     leaf_count: int
+    """The number of its data blocks."""
     root: str
     """CID of a file, or of a folder that came by its CID."""
     copies: int
@@ -105,6 +108,7 @@ class FileAnswer:
     """The health of its top-level name."""
     changed_unix_ms: int
     holders: tuple[HolderLine, ...]
+    """The nodes that have its blocks."""
     settings: PolicyAnswer | None = None
     """The path's settings; None if the machine does not report them."""
     warning: str = ""
@@ -167,6 +171,7 @@ class VersionLine:
 
     path: str
     born_unix_ms: int
+    """The time when this version was written."""
     ended_unix_ms: int
     """The time when it was replaced or deleted; 0 while it is live."""
     kept_until_unix_ms: int
@@ -177,6 +182,7 @@ class VersionLine:
     machine: str
     """The machine on which it was written; empty for a removal."""
     root: str
+    """The CID of its content."""
     other: str = ""
     """The path before or after a rename."""
     is_held: bool = False

@@ -62,6 +62,7 @@ class Forecast:
     one_off_bytes: int = 0
     """The size of an import that was left out of the growth. It is negative for a deletion."""
     days_left: int | None = None
+    """The number of days until the pool is full; None without such a forecast."""
     full_date: str | None = None
     """The day on which the room runs out at this growth, as YYYY-MM-DD."""
 
