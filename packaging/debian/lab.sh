@@ -1,0 +1,72 @@
+# Boots blank Debian 12 machines with a real systemd on a network of their own, and keeps them until it is terminated.
+# Usage: sh packaging/debian/lab.sh FOLDER NAME=ADDRESS...   (as root; exits with 77 and the reason where that cannot be)
+# Once it has printed "ready", `FOLDER/NAME COMMAND` runs a shell command there as the user `owner`, who may use sudo and has
+# the executable and the package from dist/ in their home. Each /24 is a site, and only WireGuard's port passes between sites.
+set -eu
+cd "$(dirname "$0")/../.."
+. packaging/debian/tree.sh
+if [ "$1" != inside ]; then
+    debian_tree bookworm
+    [ -x dist/ralnode ] || cannot "no executable: sh packaging/build makes one"
+    [ -c /dev/fuse ] && [ -c /dev/net/tun ] || cannot "the machines need /dev/fuse and /dev/net/tun"
+    if [ ! -e "$base-lab/.equipped" ]; then # the machines reach no mirror, so what they may install waits in apt's cache
+        rm -rf "$base-lab"
+        cp -a "$base" "$base-lab"
+        echo 'APT::Install-Recommends "false"; DPkg::Options { "--force-unsafe-io"; };' >"$base-lab/etc/apt/apt.conf.d/lab"
+        chroot "$base-lab" sh -ec 'export DEBIAN_FRONTEND=noninteractive; apt-get update
+            apt-get install -y sudo curl jq iputils-ping wireguard-go wireguard-tools smbclient rclone
+            apt-get install -y --download-only samba samba-vfs-modules fuse3 restic
+            useradd --create-home --shell /bin/bash owner
+            printf "Defaults !use_pty\nowner ALL=(ALL) NOPASSWD: ALL\n" >/etc/sudoers.d/owner
+            : >/etc/machine-id; : >/etc/resolv.conf; rm -f /var/lib/dbus/machine-id
+            touch /.equipped' </dev/null >/dev/null || cannot "the packages could not be fetched"
+    fi
+    exec unshare --mount --net --propagation private sh packaging/debian/lab.sh inside "$@"
+fi
+entrances=$2
+shift 2
+debian_tree bookworm
+base=$base-lab
+place=$(mktemp -d /var/tmp/ralnode-lab-XXXXXX)
+. packaging/debian/booted.sh
+trap leave EXIT
+trap 'exit 130' INT TERM
+
+ip link set lo up
+echo 1 >/proc/sys/net/ipv4/ip_forward # this script's own network namespace is the router between the sites
+ip rule add priority 1 iif lo lookup main
+ip rule add priority 2 ipproto udp dport 51820 lookup main
+ip rule add priority 3 blackhole
+
+connect() { # PID NAME ADDRESS
+    site=${3%.*}
+    if ! ip link show "$site" >/dev/null 2>&1; then
+        ip link add name "$site" type bridge mcast_snooping 0
+        ip addr add "$site.1/24" dev "$site"
+        ip link set "$site" up
+    fi
+    ip link add name "to-$2" type veth peer name wire netns "$1"
+    ip link set "to-$2" master "$site" up
+    plug "$1" wire "$3"
+    on "$1" ip route add default via "$site.1"
+}
+
+mkdir -p "$entrances"
+for machine in "$@"; do
+    name=${machine%=*}
+    boot "$name"
+    mount -o remount,size=2T "$place/$name" # only what is written takes memory
+    connect "$booted" "$name" "${machine#*=}"
+    printf '%s\n' localhost=127.0.0.1 "$@" | sed 's/\(.*\)=\(.*\)/\2 \1/' | into "$booted" /etc/hosts
+    on "$booted" sh -ec "chmod 644 /etc/hosts; mkdir /dev/net; mknod /dev/net/tun c 10 200
+        cd /home/owner; mv /root/trial ralnode; mv /root/ralnode.deb ${package##*/}; chown owner: ralnode*"
+    cat >"$entrances/$name" <<END
+#!/bin/sh
+exec nsenter -t $booted -m -u -i -n -p -C -r -w /usr/bin/setpriv --reuid owner --regid owner --init-groups \\
+    /usr/bin/env -i -C /home/owner HOME=/home/owner USER=owner LANG=C.UTF-8 TERM="\${TERM:-dumb}" \\
+    PATH=/usr/local/bin:/usr/bin:/bin bash -c "\$*"
+END
+    chmod +x "$entrances/$name"
+done
+echo ready
+wait
