@@ -44,6 +44,11 @@ def blocks(page, *languages):
     return [text for language, text in BLOCK.findall(page.read_text()) if language in languages]
 
 
+def prompted_lines(page):
+    """Return what is typed after the prompts of a page's transcripts, which may name a machine."""
+    return re.findall(r"^[a-z]*\$ (.*)", "".join(blocks(page, "console")).replace("\\\n", " "), re.MULTILINE)
+
+
 def anchors(page):
     """Return the ids that GitHub gives to the headings."""
     headings = re.findall(r"^#+ (.*)$", prose(page), re.MULTILINE)
@@ -60,7 +65,7 @@ def test_the_references_are_up_to_date(tmp_path):
 
 def test_the_readme_lists_every_page():
     listed = re.findall(r"^\| \[.*?\]\(ralnode/docs/(.*?)\)", prose(ROOT / "README.md"), re.MULTILINE)
-    assert sorted(listed) == sorted(page.name for page in DOCS.iterdir())
+    assert sorted(listed) == sorted(str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md"))
 
 
 @pytest.mark.needs_plugin("watch", "install", "import", "backup", "doctor", "offsite")
@@ -81,7 +86,7 @@ def test_links_and_anchors_resolve(page):
 
 def command_lines(page):
     """Yield the words of each `ralnode` command in a page's shell blocks and inline code."""
-    lines = [line for block in blocks(page, "sh", "console") for line in block.splitlines()]
+    lines = [line for block in blocks(page, "sh") for line in block.splitlines()] + prompted_lines(page)
     for line in lines + re.findall("`([^`]+)`", prose(page)):
         for found in re.findall(r"(?:^|sudo |[$&|] |\(|dist/|\./)ralnode ([a-z][^#|&)]*)", " ".join(line.split())):
             yield found.split()
@@ -103,8 +108,7 @@ def test_commands_and_their_options_exist(page, whole_command_line):
 def typed_arguments(page):
     """Yield the arguments of each `ralnode` command in a page's shell blocks, as a shell splits them."""
     lines = [line for block in blocks(page, "sh") for line in block.replace("\\\n", " ").splitlines()]
-    lines += [line[2:] for block in blocks(page, "console") for line in block.splitlines() if line.startswith("$ ")]
-    for line in lines:
+    for line in lines + prompted_lines(page):
         shell = shlex.shlex(line, posix=True, punctuation_chars=True)
         shell.whitespace_split = True
         for _, group in groupby(shell, lambda word: set(word) <= set("();<>|&")):
@@ -143,7 +147,7 @@ def test_a_wrong_command_line_does_not_parse(line, error, whole_command_line):
 
 
 @pytest.mark.parametrize(
-    "page", [ROOT / "README.md", *sorted({*DOCS.iterdir()} - {DOCS / "glossary.md"})], ids=lambda page: page.name
+    "page", [ROOT / "README.md", *sorted({*DOCS.rglob("*.md")} - {DOCS / "glossary.md"})], ids=lambda page: page.name
 )
 def test_the_manual_and_the_help_say_pool(page):
     """commands.md has every help text. Names of files and classes, as in `cluster.secret`, are no prose.
