@@ -35,7 +35,7 @@ prepare_environment() { # DIR EXTRAS [PIP_OPTION...]
     fi
 }
 
-is_frozen() { # whether dist/ralnode-dir was built after the last change
-    made=dist/ralnode-dir/_internal/share/build
+is_frozen() { # [FOLDER]: whether ralnode-dir in that folder, by default dist, was built after the last change
+    made=${1:-dist}/ralnode-dir/_internal/share/build
     [ -e "$made" ] && [ -z "$(find ralnode plugins systemd packaging pyproject.toml -type f -newer "$made" ! -name '*.pyc' | head -n 1)" ]
 }

@@ -1,41 +1,51 @@
 # -*- mode: python -*-
-# What goes into the executable, and why. RALNODE_WANT: `onefile` to try, `onedir`, the folder that services run, or both.
+# What goes into the executable, and why. packaging/build passes the form (`onefile`, `onedir` or `both`) and its work folder.
 import os
 import sys
 from pathlib import Path
 
-from PyInstaller.utils.hooks import collect_data_files, collect_entry_point, collect_submodules, copy_metadata
+from PyInstaller import isolated
+from PyInstaller.utils.hooks import collect_data_files, collect_entry_point, copy_metadata
 
 ROOT = os.path.dirname(SPECPATH)
 sys.path.insert(0, SPECPATH)
 from glibc_floor import checked_floor  # noqa: E402
-WANT = os.environ.get("RALNODE_WANT", "both")
+from notices import notices  # noqa: E402
+from page_size import check_alignment  # noqa: E402
+
+WANT, WORK = sys.argv[1], Path(ROOT, sys.argv[2])
+
+
+@isolated.decorate
+def submodules(packages, on_error="warn once"):
+    """List all modules of these packages in one child process. A process for each would take minutes under emulation."""
+    from PyInstaller.utils.hooks import collect_submodules
+
+    return [name for package in packages for name in collect_submodules(package, on_error=on_error)]
+
 
 # Built-in plugins are found through their entry points, which live in the distribution's metadata.
 datas, hidden = collect_entry_point("ralnode.plugins")
 datas += copy_metadata("ralnode")
 plugins = sorted(name for name in os.listdir(os.path.join(ROOT, "plugins")) if name.startswith("ralnode_"))
+hidden += submodules(["ralnode", *plugins])  # commands and plugins are imported by name
 for package in ["ralnode", *plugins]:
-    hidden += collect_submodules(package)  # commands and plugins are imported by name
     datas += collect_data_files(package)  # templates and styles of the status page
 
-# entry.py runs the thumbnail worker by its path. The wheel of pi-heif names the LGPL, but lacks its text.
+# entry.py runs the thumbnail worker by its path.
 datas += [(os.path.join(ROOT, "plugins", "ralnode_ui_web", "thumbnail_worker.py"), "ralnode_ui_web")]
-datas += copy_metadata("pillow") + copy_metadata("pi_heif")
-datas += [(str(text), "pi_heif.libs") for text in Path("/usr/share/common-licenses").glob("*GPL-3")]
 
 # multiformats reads its tables of codecs at run time.
 datas += collect_data_files("multiformats_config")
 
 # What `ralnode install` puts beside the program; packaging/build has made it.
-SHARE = os.path.join(ROOT, "build", "share")
+SHARE = os.path.join(WORK, "share")
 datas += [(os.path.join(SHARE, name), "share") for name in sorted(os.listdir(SHARE))]
 
 # What we promise to plugins whole: a drop-in may use any part of these.
-for library in ("starlette", "pluggy", "aiosqlite", "cbor2", "rich"):
-    hidden += collect_submodules(library)
+hidden += submodules(["starlette", "pluggy", "aiosqlite", "cbor2", "rich"])
 # uvicorn and anyio choose their parts by name.
-hidden += [name for name in collect_submodules("uvicorn") if not name.startswith(("uvicorn.supervisors", "uvicorn.workers"))]
+hidden += [name for name in submodules(["uvicorn"]) if not name.startswith(("uvicorn.supervisors", "uvicorn.workers"))]
 hidden += ["anyio._backends._asyncio"]
 
 # Nothing of ours needs these; they would come along through hooks of libraries that can use them.
@@ -43,6 +53,7 @@ EXCLUDED = [
     "tkinter", "setuptools", "pip", "pytest", "IPython", "PyInstaller",
     "nis",  # NIS of the nineties, gone from Python 3.13; brings libtirpc and Kerberos, 2 MB
     "readline",  # nothing here reads a terminal; libreadline is GPL
+    "_gdbm", "_dbm",  # libgdbm is GPL, and Berkeley DB has a similar licence; `dbm` falls back to its own format
     # Parts of NumPy that a planner does not need: code generators, tests, Fourier; and dice, since all must get the same plan.
     "numpy.f2py", "numpy.testing", "numpy._core.tests", "numpy._core._multiarray_tests", "numpy._core._umath_tests",
     "numpy._core._operand_flag_tests", "numpy._core._rational_tests", "numpy._core._struct_ufunc_tests", "numpy.fft",
@@ -56,15 +67,9 @@ NEVER = {
     "antigravity", "this", "idlelib", "lib2to3", "tkinter", "turtle", "turtledemo", "test", "ensurepip", "venv", "distutils",
     "msilib", "winreg", "winsound", "msvcrt", "nt", "_winapi", "__main__",
 }  # fmt: skip
-for module in sorted(sys.stdlib_module_names):
-    if module in NEVER or module in EXCLUDED or module.startswith("_"):
-        continue
-    hidden.append(module)
-    hidden += [
-        name
-        for name in collect_submodules(module, on_error="ignore")
-        if ".test" not in name and not name.endswith(".__main__")
-    ]
+standard = [name for name in sorted(sys.stdlib_module_names - NEVER - set(EXCLUDED)) if not name.startswith("_")]
+hidden += standard
+hidden += [name for name in submodules(standard, "ignore") if ".test" not in name and not name.endswith(".__main__")]
 
 # rich can colour 500 languages; 1.5 MB. Those that a configuration, a plugin or a traceback is written in stay.
 LANGUAGES = {"_mapping", "configs", "data", "python", "shell", "special"}
@@ -110,15 +115,28 @@ unstripped = [entry for entry in analysis.binaries if entry[0].startswith(("nump
 analysis.binaries = [entry for entry in analysis.binaries if entry not in unstripped]
 analysis.datas += [(name, path, "DATA") for name, path, _kind in unstripped]
 # The oldest glibc that this runs with; `ralnode --version` tells it.
-oldest = os.path.join(ROOT, "build", "glibc")
+oldest = os.path.join(WORK, "glibc")
 with open(oldest, "w", encoding="ascii") as paper:
     libraries = [Path(path) for _name, path, kind in [*analysis.binaries, *unstripped] if kind != "SYMLINK"]
     paper.write(checked_floor(libraries, os.confstr("CS_GNU_LIBC_VERSION")))
 analysis.datas.append(("share/glibc", oldest, "DATA"))
+
+# The licence notices cover every file that is not ours. A namespace package has no file, and a link's path is relative.
+OURS = (*(os.path.join(ROOT, folder, "") for folder in ("ralnode", "plugins", "packaging")), f"{WORK}/")
+bundled = [
+    Path(path)
+    for name, path, _kind in [*analysis.scripts, *analysis.pure, *analysis.binaries, *analysis.datas]
+    if path and os.path.isabs(path) and not path.startswith(OURS) and not name.startswith("ralnode-")
+]
+(WORK / "NOTICES.txt").write_text(notices(bundled), encoding="utf-8")
+analysis.datas.append(("share/NOTICES.txt", str(WORK / "NOTICES.txt"), "DATA"))
+
 archive = PYZ(analysis.pure)
 HOW = {"name": "ralnode", "strip": True, "upx": False}  # upx would break under MemoryDenyWriteExecute=
 if WANT != "onefile":
     executable = EXE(archive, analysis.scripts, [], exclude_binaries=True, **HOW)
     COLLECT(executable, analysis.binaries, analysis.datas, **{**HOW, "name": "ralnode-dir"})
+    check_alignment(Path(DISTPATH, "ralnode-dir").rglob("*"))  # after strip, which can move segments
 if WANT != "onedir":
     EXE(archive, analysis.scripts, analysis.binaries, analysis.datas, [], **HOW)
+    check_alignment([Path(DISTPATH, "ralnode"), *libraries])

@@ -58,6 +58,18 @@ def test_every_built_in_plugin_is_inside_and_loads(frozen: Frozen) -> None:
     assert "--insecure" in frozen.ok("add", "--help")
 
 
+def test_the_licence_notices_name_python_every_dependency_and_every_library(executable: Path) -> None:
+    notices = (executable.parent / "_internal/share/NOTICES.txt").read_text()
+    listed = {
+        line.split()[0].rstrip(":").lower().replace("_", "-")
+        for line in notices.partition("====")[0].splitlines()
+        if line
+    }
+    dependencies = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
+    libraries = {file.name.lower().replace("_", "-") for file in executable.parent.rglob("lib*.so*")}
+    assert {"python", "pyinstaller", *(each.partition(">")[0] for each in dependencies), *libraries} <= listed
+
+
 def test_the_cid_is_the_same_as_from_source(frozen: Frozen) -> None:
     line = ["cid", str(ROOT / "README.md"), "--json"]
     source = subprocess.run([sys.executable, "-m", "ralnode", *line], capture_output=True, text=True, check=True)

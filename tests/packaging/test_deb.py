@@ -104,11 +104,17 @@ def members() -> dict[str, tuple[str, str]]:
         "/usr/share/fish/vendor_completions.d/ralnode.fish", "/usr/share/doc/ralnode/install.md",
         "/lib/systemd/system/ralnode-offsite.service", "/lib/systemd/system/ralnode-offsite.timer",
         "/lib/systemd/system/ralnode-reader.socket", "/lib/systemd/system/ralnode-reader.service",
-        "/lib/systemd/system/ralnode-watch-upgrade.service",
+        "/lib/systemd/system/ralnode-watch-upgrade.service", "/usr/share/doc/ralnode/NOTICES.txt",
     ],
 )  # fmt: skip
 def test_the_package_has(path: str, members: dict[str, tuple[str, str]]) -> None:
     assert path in members
+
+
+@pytest.mark.slow
+def test_the_package_has_every_page_of_the_manual(members: dict[str, tuple[str, str]]) -> None:
+    docs = ROOT / "ralnode/docs"
+    assert {f"/usr/share/doc/ralnode/{page.relative_to(docs)}" for page in docs.rglob("*.md")} <= members.keys()
 
 
 @pytest.mark.slow
