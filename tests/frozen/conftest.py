@@ -92,6 +92,16 @@ def one_file() -> Path:
     return path
 
 
+@pytest.fixture(scope="session")
+def arm64_dist() -> Path:
+    """Return the folder of the emulated build. RALNODE_FROZEN_ARM64 names one that is used whatever its age."""
+    named = os.environ.get("RALNODE_FROZEN_ARM64")
+    path = Path(named or ROOT / "dist/arm64").resolve() / "ralnode"
+    if not named and (not path.exists() or path.stat().st_mtime < newest_source()):
+        pytest.skip("no emulated build that is newer than the sources: `sh packaging/build --arch arm64` makes one")
+    return path.parent
+
+
 @pytest.fixture
 def frozen(executable: Path, tmp_path: Path) -> Frozen:
     return Frozen(executable, tmp_path)

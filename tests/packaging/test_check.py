@@ -19,6 +19,7 @@ PROGRAMS = [
     *(f"packaging/{name}" for name in ("build", "deb", "deb-test", "systemd-test", "install")),
 ]
 TOOLS = """
+uname() { echo x86_64; }
 python_of() { echo python; }
 install_basic_tools() { packaging/install basic; }
 install_ci_tools() { packaging/install ci; }
@@ -60,7 +61,7 @@ def test_a_path_runs_all_its_tests(check):
 
 
 def test_ci_and_what_it_leaves_out_add_up_to_the_release_check(check):
-    parts = ["quick.xml", "slow.xml --tier slow", "--tier release", "3.12/", "3.13/", "systemd-test"]
+    parts = ["quick.xml", "slow.xml --tier slow", "--tier release", "3.12/", "3.13/", "systemd-test", "--arch arm64"]
     everything, ci, rest = (check(mode)[1] for mode in ("--release", "--all", "--release-only"))
     for part in parts:
         assert part in everything
