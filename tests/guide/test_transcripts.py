@@ -101,5 +101,5 @@ def test_files_are_saved_codes_are_copied_and_questions_are_answered(follow):
     ],
 )
 def test_other_output_or_another_exit_code_fails(follow, text):
-    with pytest.raises(AssertionError, match="exit code"):
+    with pytest.raises(AssertionError, match=r"exit code|- old\n\+ new"):
         follow(text)

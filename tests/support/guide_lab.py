@@ -32,6 +32,9 @@ MACHINES = {
 PATIENCE_SECONDS = 180
 """The longest wait is for a repair, which begins a minute after a machine has died."""
 
+SETTLING_SECONDS = 45
+"""How long a report may lag behind a change that has already been waited for."""
+
 ANSWERS = {r"(?i)password[^\n]*: ?\Z": "correct horse battery", r"(?i)\[y/n\]:? \Z": "y"}
 PLACEHOLDERS = {
     "TIME": r"^(\d{4}-\S+T\S+)$",
@@ -42,6 +45,10 @@ PLACEHOLDERS = {
 
 REPORT = re.compile(r"sudo ralnode (status|nodes|ls|log|show|plan|watch list|watch left-out|drain --state)\b")
 """These commands change nothing, so they may be repeated while the pool settles."""
+
+
+class StalePageError(AssertionError):
+    """A chapter's commands worked, but printed something else than it shows. Later chapters can still be followed."""
 
 
 class Lab:
@@ -57,21 +64,31 @@ class Lab:
         printed = [(step, self.take(step, is_recording=is_recording)) for step in read_steps(text)]
         if is_recording:
             page.write_text(record(text, printed))
+            return
+        differences = [
+            "\n".join([f"{step.machine}$ {step.command}", *difflib.ndiff(mask(step.output), mask(output))])
+            for step, output in printed
+            if step.output is not None and not matches(step.output, output)
+        ]
+        if differences:
+            raise StalePageError("\n".join(differences))
 
     def take(self, step: Step, *, is_recording: bool = False) -> str:
-        """Return what a step prints, or raise AssertionError if it does not go as the page says."""
+        """Return what a step prints, or raise AssertionError if it ends with another exit code than the page says."""
         print(f"{step.machine}$ {step.command}", flush=True)
         command = re.sub(r"\b[A-Z]+\b", lambda word: self._copied.get(word[0], word[0]), step.command)
         if step.output is None:
             command = f"{SCENES.read_text()}\n{command}"
-        deadline = time.monotonic() + (PATIENCE_SECONDS if step.is_wait or REPORT.match(command) else 0)
+        deadline = time.monotonic() + (
+            PATIENCE_SECONDS if step.is_wait else SETTLING_SECONDS if REPORT.match(command) else 0
+        )
         while True:
             code, output = run_in_terminal([str(self._entrances / step.machine), f"set -o pipefail; {command}"])
             if code == step.exit_code and (is_recording or step.output is None or matches(step.output, output)):
                 break
             if time.monotonic() >= deadline:
-                difference = "\n".join(difflib.ndiff(mask(step.output or ""), mask(output)))
-                raise AssertionError(f"{step.machine}$ {step.command}\nexit code {code}\n{difference}")
+                assert code == step.exit_code, f"{step.machine}$ {step.command}\n{output}exit code {code}"
+                break
             time.sleep(1)
         for word, pattern in PLACEHOLDERS.items():
             if found := re.search(pattern, output):
@@ -140,10 +157,17 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--record", action="store_true", help="write the output into the pages instead of comparing it")
     is_recording = parser.parse_args().record
+    stale = []
     with boot_lab() as lab:
         for chapter in chapters():
-            lab.follow(chapter, is_recording=is_recording)
-            print(f"ok    {chapter.name}")
+            try:
+                lab.follow(chapter, is_recording=is_recording)
+                print(f"ok    {chapter.name}")
+            except StalePageError as differences:
+                print(f"WRONG {chapter.name}\n{differences}")
+                stale.append(chapter.name)
+    if stale:
+        raise SystemExit(f"other output than in {', '.join(stale)}; if it is right, run {__file__} --record")
 
 
 if __name__ == "__main__":

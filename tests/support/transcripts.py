@@ -35,6 +35,8 @@ _VOLATILE = [
     (r"\bral1\w+|\b[0-9a-f]{10,16}\b|\b[a-z2-7]{32}\b", "<id>"),
     # A table has its columns of traffic, and their caption, only while data moves.
     (rf"{_SIZE}/s|[\w.]+ kb/s|Another machine's IN and OUT are its traffic with this one\.|  (?:IN|OUT)\b", ""),
+    # A new disk may or may not have met the pool by the time that `disk add` looks.
+    (r"already (?=done: put )", ""),
     # Which machine gets a block depends on the machines' random ids.
     (rf"[█▉▊▋▌▍▎▏·]{{10,}} +{_SIZE}|(?<= of \d\.0 TB) +{_SIZE}|(?<=all stored) +{_SIZE}", " <share>"),
     (rf"(?:{_SIZE} (?:are )?still to be copied\s*)+|(?<=checked )\d+ blocks \({_SIZE}\)", "<share> "),
