@@ -320,6 +320,8 @@ ACTIONS: Final[Mapping[str, Callable[[Actions, Form], Change]]] = {
 def _drained(answer: Mapping[str, Any]) -> str:
     if not answer["draining"]:
         return f"{answer['node']} stores new files again"
+    if answer["is_done"] and (in_use := ", ".join(answer.get("other_disks", ()))):
+        return f"everything on {answer['node']} is safe on other disks. Its machine is still needed for {in_use}"
     if answer["is_done"]:
         return f"everything on {answer['node']} is safe on other machines. You can switch it off"
     return f"{answer['node']} is being drained. Leave it on until this page says that you can switch it off"

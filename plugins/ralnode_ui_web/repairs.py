@@ -88,9 +88,13 @@ def _away(status: ClusterStatus) -> Iterator[Repair]:
 def _drained(status: ClusterStatus) -> Iterator[Repair]:
     for node in _up(status):
         if node.activity == DRAINED:
-            text = "Everything on it is safe on other machines."
+            title, text = f"You can switch off {node.name}", "Everything on it is safe on other machines."
+            staying = [each for each in status.nodes if not each.draining]
+            beside = [each.name for each in staying if node.host and each.host == node.host]
+            if 0 < len(beside) < len(staying):
+                title, text = f"{node.name} is drained", f"Its machine is still needed for {listed(beside)}."
             link = f"/actions/stop?node={quote(node.id)}"
-            yield Repair("info", f"You can switch off {node.name}", text, link, "Stop it", needs_admin=True)
+            yield Repair("info", title, text, link, "Stop it", needs_admin=True)
 
 
 def _room(status: ClusterStatus) -> Iterator[Repair]:

@@ -26,6 +26,7 @@ def command(
     yes: Yes = False,
 ) -> None:
     """It stays online meanwhile, and lets go of each block only once other machines have it. Then you can switch it off for good.
+    Each added disk is a node of its own, which you must drain too.
 
     \b
     Examples:
@@ -49,6 +50,9 @@ def _format(answer: DrainAnswer) -> Text:
     name = clean(answer.node)
     if not answer.draining:
         return Text(f"{name} is not being drained")
+    if answer.is_done and answer.other_disks:
+        in_use = clean(", ".join(answer.other_disks))
+        return Text(f"Everything on {name} is safe on other disks. Its machine is still needed for {in_use}")
     if answer.is_done:
         return Text(f"Everything on {name} is safe on other machines. You can switch it off")
     return Text(

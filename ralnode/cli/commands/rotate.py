@@ -38,7 +38,7 @@ def command(
 ) -> None:
     """The machines that you name switch to the new secret by themselves; without names you are asked about each. The old join
     code and old backups stop working. Machines that are offline now can join again later with the new code, and keep their
-    data.
+    data. Each added disk is a node of its own, such as attic-disk2, so name those too.
 
     \b
     Examples:

@@ -22,6 +22,7 @@ from ralnode.control.protocol import answers, parameters
 from ralnode.control.protocol.wire import decode_answer, encode
 from ralnode.dag import cid
 from ralnode.engine.blockmap.block_rows import COPY
+from ralnode.engine.cluster.hosts import disks_in_use_beside
 from ralnode.engine.placement.space_offer import shortfall_bytes
 from ralnode.engine.pool_view import PoolView
 
@@ -73,7 +74,8 @@ async def drain(node: ControlAccess, params: parameters.DrainParams) -> answers.
         await node.admin.accept_one_copy(False)
     draining = engine.me.draining if params.draining is None else params.draining
     left = (engine.table.count(COPY), engine.table.figures().copy_bytes) if draining else (0, 0)
-    return answers.DrainAnswer(engine.me.name, draining, *left, draining and engine.is_drained)
+    others = disks_in_use_beside([engine.me], (each for each in engine.nodes() if each.id != engine.me.id))
+    return answers.DrainAnswer(engine.me.name, draining, *left, draining and engine.is_drained, tuple(others))
 
 
 @command("storage")

@@ -173,6 +173,8 @@ class DrainAnswer:
     """Copies here that others do not have yet."""
     waiting_bytes: int
     is_done: bool
+    other_disks: tuple[str, ...] = ()
+    """The nodes that are still in use on the same machine, which must therefore stay on."""
 
 
 @dataclass(frozen=True, slots=True)

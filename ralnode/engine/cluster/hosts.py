@@ -59,6 +59,16 @@ class Machines:
 NO_SHARING: Final = Machines(())
 
 
+def disks_in_use_beside(drained: Iterable[NodeInfo], members: Iterable[NodeInfo]) -> list[str]:
+    """Return the names of the members that share a host with a drained node, and are not draining themselves.
+
+    If the pool has no other host, each node counts as a machine, and none is returned.
+    """
+    hosts, staying = {info.host for info in drained if info.host}, [info for info in members if not info.draining]
+    names = sorted(info.name for info in staying if info.host in hosts)
+    return names if len(names) < len(staying) else []
+
+
 def with_hosts(nodes: Iterable[PlanNode], infos: Collection[NodeInfo]) -> tuple[PlanNode, ...]:
     """Return the planner's nodes with their shared hosts filled in. `infos` are their records, in the same order.
 

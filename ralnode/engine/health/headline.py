@@ -36,7 +36,9 @@ class HeadlineInputs:
     leaving: Sequence[str] = ()
     """The machines that are still draining."""
     drained: Sequence[str] = ()
-    """The machines that have finished draining and can be switched off."""
+    """The machines that have finished draining."""
+    disks_beside_drained: Sequence[str] = ()
+    """The nodes that are still in use on the host of a drained node, which must therefore stay on."""
     offline: Sequence[str] = ()
     """All machines that are offline and may come back."""
     taking: Sequence[str] = ()
@@ -73,6 +75,9 @@ def sentence(inputs: HeadlineInputs, awaited: Sequence[str] = (), unanswered: Se
         return f"Moving files{_describe_route(inputs)}{_amount(inputs)} All of them keep their copies meanwhile."
     if health in (Health.REPAIRING, Health.UNCOPIED):
         return _copying(inputs, _named(concerned), max(entry.most_copies for entry in concerned))
+    if inputs.disks_beside_drained:
+        drained, in_use = listed(inputs.drained, "and"), listed(inputs.disks_beside_drained, "and")
+        return f"Everything on {drained} is safe on other disks. Its machine is still needed for {in_use}."
     if inputs.drained:
         others = "disks" if inputs.is_one_host else "machines"
         return f"Everything on {listed(inputs.drained, 'and')} is safe on other {others}. You can switch it off."

@@ -32,7 +32,7 @@ from ralnode.api.problems import RUNNING_KINDS, Problem
 from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.engine.blockmap.root_numbers import Numbers
-from ralnode.engine.cluster.hosts import Machines
+from ralnode.engine.cluster.hosts import Machines, disks_in_use_beside
 from ralnode.engine.cluster.membership import LIVE
 from ralnode.engine.health.headline import HeadlineInputs, listed, sentence
 from ralnode.engine.health.health_caveats import find_caveat
@@ -351,6 +351,9 @@ class HealthAssessor:
             repair_in_seconds=min(repairs, default=0.0),
             leaving=[info.name for info in leaving if info.activity != DRAINED],
             drained=[info.name for info in leaving if info.activity == DRAINED],
+            disks_beside_drained=disks_in_use_beside(
+                (info for info in leaving if info.activity == DRAINED), (node.info for node in staying)
+            ),
             taking=[node.info.name for node in staying if node.info.report.missing_bytes],
             full_disks=[node.info.name for node in staying if node.info.activity == DISK_FULL],
             offline=[info.name for info in gone],
