@@ -4,7 +4,8 @@
 . packaging/tools.sh
 SUITE=bookworm SUITE_PYTHON=3.11
 KEYRING=/usr/share/keyrings/debian-archive-keyring.gpg
-# The runtime root holds only the libraries that debian/control depends on, so a library that was not bundled is noticed.
+# A root is an unpacked Debian system. PyInstaller runs in the build root, and its result is tried in the runtime root.
+# The runtime root has only the libraries that debian/control depends on, which exposes any that was not bundled.
 RUNTIME_PACKAGES='libc6 libexpat1 libgcc-s1 libstdc++6 zlib1g'
 BUILD_PACKAGES="$RUNTIME_PACKAGES base-files bash binutils coreutils dash dpkg libc-bin libpython3.11 python3 python3-distutils"
 ROOT_DAYS_MAX=7 # The executable takes Python and OpenSSL from the root, and must get their security updates.
@@ -80,8 +81,8 @@ prepare_arm64_environment() { # .venv-arm64 gets the versions that .venv-build h
     [ "$(cat .venv-arm64/.made-from 2>/dev/null)" != "$wanted" ] || return 0
     echo "setting up .venv-arm64 (once) ..."
     in_build_root python3 -m venv --clear --without-pip .venv-arm64
-    # pip judges conditional dependencies by the Python that runs it, so that must have the version of the root's Python.
-    # shellcheck disable=SC2046 # one option for each glibc up to the floor
+    # pip evaluates environment markers for the Python that runs it, so use the same version as in the build root.
+    # shellcheck disable=SC2046 # one option for each glibc up to 2.35, the oldest that we support
     .venv-build/bin/python -m pip --python "$native_python" install --quiet --disable-pip-version-check \
         --root-user-action ignore --no-warn-conflicts --target ".venv-arm64/lib/python$SUITE_PYTHON/site-packages" \
         --only-binary :all: $(seq -f '--platform=manylinux_2_%g_aarch64' 35 -1 17) --platform manylinux2014_aarch64 \

@@ -38,7 +38,9 @@ LIBRARIES_BY_LICENCE = {
     "PSF-2.0": "libpython3",
     "Zlib": "libz",
 }
-"""A package's own texts cover all its source, often with tools under the GPL, so they do not tell a library's licence."""
+"""The bundled shared libraries, by licence. A package's licence files do not tell a library's licence, because they
+cover the package's whole source, which often includes tools under the GPL.
+"""
 
 PACKAGE_LICENCES = {
     "pyinstaller": "GPL-2.0-or-later WITH Bootloader-exception for the loader, Apache-2.0 for the run-time hooks",

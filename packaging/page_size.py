@@ -1,6 +1,6 @@
 """Checks that programs and libraries for arm64 can be loaded by a kernel with large pages.
 
-qemu-user has the 4 KiB pages of its host, so running a program under emulation does not show this.
+qemu-user has the 4 KiB pages of its host, so running a program under emulation does not reveal a misalignment.
 """
 
 from __future__ import annotations

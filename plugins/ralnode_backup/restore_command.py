@@ -84,7 +84,10 @@ def _load_backup(file: Path, passphrase_file: Path | None) -> Contents:
 
 @contextmanager
 def _suggesting_undelete(file: Path) -> Iterator[None]:
-    """Add a hint to an error, unless the file is named like a backup. People try `restore` to get their files back."""
+    """Suggest `undelete` in an error, because people try `restore` to get their files back.
+
+    Standard input and files that are named like a backup get no hint.
+    """
     try:
         yield
     except (NotFoundError, LocalError, UsageError) as error:

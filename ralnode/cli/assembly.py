@@ -61,7 +61,7 @@ def build(line: CommandLine) -> typer.Typer:
                 group = name.partition(".")[0]
                 _add_subcommand(commands.get(FORMER_NAMES.get(group, group)), targets.get(group), name, command, target)
             else:
-                listed = [each for each in listed if each != name]  # a plugin may keep the word of a newer core command
+                listed = [each for each in listed if each != name]  # a plugin may override a newer core command
                 listed.insert(listed.index(command.before) if command.before in listed else len(listed), name)
                 commands[name], targets[name] = command, target
     theirs = {each.name for each in offered.registered_commands} | {each.name for each in offered.registered_groups}

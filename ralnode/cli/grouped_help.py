@@ -1,4 +1,4 @@
-"""Lists the commands of `ralnode --help` by job. typer does that only on a terminal, and in no chosen order."""
+"""Lists the commands of `ralnode --help` in sections. typer groups them only on a terminal, in its own order."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ PANELS: Final = (FILES, SAFETY, ACCESS, CLUSTER, NODE, ADVANCED)
 
 
 def group_listing(words: Sequence[str]) -> type[TyperGroup]:
-    """Return the class of a command group that lists its commands by section, and within each in the order of `words`."""
+    """Return a group class that sorts its commands by section, and then by their position in `words`."""
 
     class GroupedCommands(TyperGroup):
         def list_commands(self, ctx: Any) -> list[str]:
