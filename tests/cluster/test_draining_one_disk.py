@@ -18,6 +18,7 @@ async def test_nothing_says_switch_it_off_while_another_disk_of_the_machine_is_i
     ):
         await until(lambda: know_each_other(attic, disk, nas))
         await add(nas, tmp_path / "film", 1000)
+        assert "attic-disk2" in (await attic.api.command("preview", {"action": "drain"}))["lines"][1]
         await attic.api.command("drain", {"draining": True})
         await until(lambda: "Everything on attic" in nas.status().sentence)
         sentence, answer = nas.status().sentence, await attic.api.command("drain", {})

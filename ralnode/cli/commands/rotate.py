@@ -54,7 +54,8 @@ def command(
     client = node_client(ctx)
     known = _nodes(client)
     online = [node for node in known if not node.is_me and node.liveness is Liveness.ALIVE]
-    named = nodes or [node.id for node in _select_nodes(online, excluded or [], everyone=everyone)]
+    own_host = next(node.host for node in known if node.is_me)
+    named = nodes or [node.id for node in _select_nodes(online, excluded or [], own_host, everyone=everyone)]
     answer = client.ask(RotatedAnswer, "rotate", {"nodes": named})
     late = _await_together(client, answer, next(node.started_unix_ms for node in known if node.is_me))
     show(ctx, answer, lambda found: _format(found, late))
@@ -64,15 +65,21 @@ def _nodes(client: NodeClient) -> Sequence[NodeStatus]:
     return client.ask(NodesAnswer, "nodes").nodes
 
 
-def _select_nodes(online: Sequence[NodeStatus], excluded: Sequence[str], *, everyone: bool) -> Sequence[NodeStatus]:
+def _select_nodes(
+    online: Sequence[NodeStatus], excluded: Sequence[str], own_host: str, *, everyone: bool
+) -> Sequence[NodeStatus]:
     """Return the online nodes that get the new secret, asking about each if no option decides. Raise UsageError for an
     unknown name in `excluded`, because after a typing mistake the machine to be shut out would stay a member.
+
+    Excluding a node of another machine also excludes that machine's other disks, which would give the secret away.
     """
     for word in excluded:
         if not any(word in (node.name, node.id) for node in online):
             raise UsageError(f"no other machine that is online is called {word!r}. Nothing was changed")
     if everyone or excluded:
-        return [node for node in online if node.name not in excluded and node.id not in excluded]
+        named = [node for node in online if node.name in excluded or node.id in excluded]
+        hosts = {node.host for node in named} - {"", own_host}
+        return [node for node in online if node not in named and node.host not in hosts]
     if not online:
         return []
     if not sys.stdin.isatty():
@@ -113,6 +120,7 @@ def _format(answer: RotatedAnswer, late: Sequence[str]) -> Text:
         lines.append(f"Still switching: {names(late)}. They have the new secret and will follow by themselves")
     if answer.left_out:
         lines.append(f"Shut out: {names(answer.left_out)}. To replace their copies at once: ralnode forget NAME")
+        lines.append("To let an added disk of one of your machines in again, repeat `sudo ralnode disk add` for it")
     if answer.offline:
         lines.append(f"Offline: {names(answer.offline)}. To let them join again, run there: ralnode join CODE --again")
     lines.append("Old backups contain the old secret: make new ones with ralnode backup")

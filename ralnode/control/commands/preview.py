@@ -15,6 +15,7 @@ from ralnode.control.commands.departure import describe_shortfall, why_not_drain
 from ralnode.control.commands.lookup import find_dead_node
 from ralnode.control.protocol import parameters
 from ralnode.control.protocol.answers import ChangePreview
+from ralnode.engine.cluster.hosts import disks_in_use_beside
 from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.query import totals
 
@@ -80,6 +81,11 @@ def _drain(engine: PoolView, *, one_copy: bool) -> ChangePreview:
         f"The other machines copy everything that {name} has. It stays online, and you can undo this.",
         f"Then you can switch {name} off without losing anything.",
     )
+    if others := disks_in_use_beside([engine.me], (each for each in engine.nodes() if each.id != engine.me.id)):
+        lines = (
+            f"The other disks copy everything that {name} has. It stays online, and you can undo this.",
+            f"Its machine is still needed afterwards, for {', '.join(others)}. To retire the machine, drain those too.",
+        )
     if reason := why_not_drainable(engine):
         return ChangePreview(name, lines, refusal=f"{reason[0].upper()}{reason[1:]}.")
     return _room(engine, lines, 0, one_copy=one_copy)
