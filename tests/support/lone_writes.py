@@ -26,6 +26,8 @@ class NoSettings:
 class NoPeers:
     """Stands in for the `Pusher` of a node whose transport makes no calls."""
 
+    engine = SimpleNamespace(me=SimpleNamespace(laptop=None))
+
     def wants_second_copy(self, _copies):
         return False
 
