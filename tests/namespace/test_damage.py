@@ -61,7 +61,7 @@ def pool(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pool]:
             names.change(lambda batch: batch.set_options("album", 3, 0, "a:/album"), START)
             for name in ("kept", "removed"):
                 names.change(
-                    lambda batch, name=name: add_key(batch, name, GivenKey(*"x" * len(GivenKey._fields))), START
+                    lambda batch, name=name: add_key(batch, name, GivenKey("x", "x", "x")), START
                 )
             put(current, "plan", "long/" + "/".join(["ä" * 100] * 5), *(f"docs/{n}" for n in range(4)), now=START + 1)
             meet(names, current, away)
