@@ -213,8 +213,9 @@ def test_a_sync_folder_answers_once_the_other_machine_has_the_change(home, name,
     (home.here / name / "new").rename(home.here / name / "file")
     with opened(home.here / name / "file") as file:
         write_synced(file, 7, b"edit")
-        assert home.there.node.ask("copies", path=f"{name}/file")["copies"] == 2
         assert contents(home.there / name) == {"file": patched(old, 7, b"edit")}
+        # A node counts 0 until it has listed the leaves of a new file. Its first real count must be complete.
+        assert wait_for(lambda: home.there.node.ask("copies", path=f"{name}/file")["copies"]) == 2
 
 
 @pytest.mark.needs_plugin("import")
