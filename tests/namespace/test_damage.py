@@ -60,9 +60,7 @@ def pool(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pool]:
             put(names, *(f"album/{number}.jpg" for number in range(32)), "old", "plan", now=START)
             names.change(lambda batch: batch.set_options("album", 3, 0, "a:/album"), START)
             for name in ("kept", "removed"):
-                names.change(
-                    lambda batch, name=name: add_key(batch, name, GivenKey("x", "x", "x")), START
-                )
+                names.change(lambda batch, name=name: add_key(batch, name, GivenKey("x", "x", "x")), START)
             put(current, "plan", "long/" + "/".join(["ä" * 100] * 5), *(f"docs/{n}" for n in range(4)), now=START + 1)
             meet(names, current, away)
             names.change(lambda batch: (batch.delete("old"), remove_key(batch, "removed")), START + 2)

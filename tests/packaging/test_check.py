@@ -67,14 +67,14 @@ def test_ci_and_what_it_leaves_out_add_up_to_the_release_check(check):
         assert part in everything
         assert (part in ci) != (part in rest), part
     assert "deb-test \n" in everything and "deb-test bookworm" in ci and "deb-test trixie" in rest
-    assert "3.14/" in everything and "3.14/" in ci
+    assert "3.14/" in everything and "3.14/" not in ci
     assert "install ci" in ci and "install release" not in ci
 
 
 @pytest.mark.parametrize(
     ("failing", "step"),
     [("mypy", "types"), ("packaging/build", "build"), ("quick.xml", "quick tests"), ("slow.xml", "slow tests"),
-     ("3.14.xml", "Python 3.14"), ("deb-test", "package")],
+     ("deb-test", "package")],
 )  # fmt: skip
 def test_a_failed_step_is_shown_and_fails_ci_after_the_other_steps(check, failing, step):
     done, calls = check("--all", failing=failing)
