@@ -66,7 +66,7 @@ class PoolView:
 
     @property
     def own_copy_count(self) -> int:
-        """What a local replica adds to a block's number of copies: 0 on a laptop, and otherwise 1."""
+        """The number of copies that a replica on this node counts for: 0 on a laptop, and otherwise 1."""
         return 0 if self.me.laptop else 1
 
     @property
