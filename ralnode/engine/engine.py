@@ -112,6 +112,7 @@ class Engine(PoolView):
             ev.PlanComputed: self._plan_computed,
             ev.UsageMeasured: self._replicator.usage_measured,
             ev.NodeChanged: self._record.node_changed,
+            ev.LanChanged: self._cluster.lan_changed,
             ev.ProblemsChanged: self._record.problems_changed,
             ev.NodeForgotten: self._cluster.node_forgotten,
             ev.ReadersChosen: self._cluster.readers_chosen,

@@ -329,10 +329,15 @@ class NodeChanged:
     replaces: NodeId | None = None
     """The old or dead node whose share this one takes over."""
     upload_bytes: int | None = None
-    lan_networks: tuple[str, ...] | None = None
-    """The subnets of this machine's LAN interfaces. They are not published."""
     is_laptop: bool | None = None
     """Whether this node keeps no copies for the pool. A change ends any draining."""
+
+
+@dataclass(frozen=True, slots=True)
+class LanChanged:
+    """This machine's LAN interfaces are now in these subnets."""
+
+    networks: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -404,6 +409,7 @@ Event: TypeAlias = (
     | PlanComputed
     | UsageMeasured
     | NodeChanged
+    | LanChanged
     | ProblemsChanged
     | NodeForgotten
     | ReadersChosen

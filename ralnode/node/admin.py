@@ -21,7 +21,15 @@ from ralnode.core import limits
 from ralnode.core.clock import clock
 from ralnode.core.config.addresses import reachable_port
 from ralnode.engine.cluster.features import LAPTOPS
-from ralnode.engine.events import FeatureActivated, NodeChanged, NodeForgotten, PeerHinted, ReadersChosen, TimeConfirmed
+from ralnode.engine.events import (
+    FeatureActivated,
+    LanChanged,
+    NodeChanged,
+    NodeForgotten,
+    PeerHinted,
+    ReadersChosen,
+    TimeConfirmed,
+)
 
 if TYPE_CHECKING:
     from ralnode.node.node import Node
@@ -202,7 +210,7 @@ class Admin:
         while True:
             if (current := await asyncio.to_thread(lan_networks)) != networks:
                 networks = current
-                await self._node.inbox.put(NodeChanged(lan_networks=networks))
+                await self._node.inbox.put(LanChanged(networks))
             await asyncio.sleep(every_seconds)
             if self._node.readers() != readers:
                 readers = self._node.readers()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
+from itertools import permutations
 from random import Random
 from typing import Any
 
@@ -20,6 +21,7 @@ from ralnode.api import (
     Member,
     MemberChanged,
     NodeInfo,
+    Peer,
     Plan,
     Source,
     Usage,
@@ -367,6 +369,25 @@ def test_a_stored_record_with_such_an_address_is_ignored_and_reported() -> None:
     assert driven.engine.node(ann.id) is None
     assert any("'nas..lan' is not a host name" in line.text for line in driven.engine.events)
     assert not driven.of(ev.SyncWith, driven.wait(60))
+
+
+@pytest.mark.parametrize("order", list(permutations(("subnets", "record", "mDNS"))), ids="-".join)
+@pytest.mark.parametrize("is_asked", [False, True])
+def test_the_lan_address_of_a_peer_met_through_a_vpn_is_tried_at_once(order, is_asked) -> None:
+    vpn, lan = Address("10.0.0.2", 10090), Address("192.168.1.2", 10090)
+    driven, ann = DrivenEngine(), Author("ann")
+    ann.node_records.put_node(NodeInfo(ann.id, "ann", 1000, addresses=(lan, vpn)), driven.now)
+    body = encode_sync(SyncBody({}, tuple(ann.node_records.delta({}, 1 << 20)), run=1))
+    request, answer = ev.SyncRequested(1, ann.id, vpn, body), ev.SyncAnswered(Peer(None, (vpn,)), ann.id, vpn, body)
+    events = {
+        "subnets": ev.LanChanged(("192.168.1.0/24",)),
+        "record": request if is_asked else answer,
+        "mDNS": ev.PeerHinted(lan, "mdns"),
+    }
+    meet_ann(driven)
+    for name in order:
+        driven.send_event(events[name])
+    assert [sync.peer for sync in driven.of(ev.SyncWith)].count(Peer(None, (lan,))) == 1
 
 
 def test_a_malformed_exchange_is_refused_and_changes_nothing() -> None:

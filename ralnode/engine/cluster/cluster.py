@@ -192,6 +192,7 @@ class Cluster:
                 answer = self._state.anti_entropy.answer(result.body, now)
         except PeerError as error:
             return [*effects, ev.ReplySync(event.request, b"", refusal=str(error))]
+        self._probe_lan_addresses(event.peer, now)
         return [*effects, ev.ReplySync(event.request, answer)]
 
     def sync_answered(self, event: ev.SyncAnswered, now: Instant) -> list[Effect]:
@@ -212,10 +213,22 @@ class Cluster:
                 effects += state.anti_entropy.push(result.body, event.asked, event.peer, now)
         except PeerError as error:
             state.log.add(now, "warning", f"{event.seen_at}: {error}")
-        for address in state.membership.answered(event.peer, event.asked, event.seen_at, now):
+        state.membership.answered(event.peer, event.asked, event.seen_at)
+        self._probe_lan_addresses(event.peer, now)
+        return effects
+
+    def lan_changed(self, event: ev.LanChanged, now: Instant) -> None:
+        self._state.membership.near.networks = event.networks
+        for peer in self._state.membership.live_others():
+            self._probe_lan_addresses(peer, now)
+
+    def _probe_lan_addresses(self, peer: NodeId, now: Instant) -> None:
+        """Try a peer's addresses in this machine's subnets, unless one is in use already or they were tried lately."""
+        state = self._state
+        info = state.node_records.node_info(peer)
+        for address in state.membership.near.due_probes(peer, info.addresses if info else (), now.seconds):
             if address not in state.me.addresses:
                 state.sync_scheduler.probe(address, now.seconds)
-        return effects
 
     def sync_failed(self, event: ev.SyncFailed, now: Instant) -> None:
         if event.have_request:

@@ -154,8 +154,6 @@ class LocalRecord:
             "capacity_bytes", "addresses", "page_url", "away_until_ms", "draining", "gateway_port",
             "replaces", "upload_bytes",
         )  # fmt: skip
-        if event.lan_networks is not None:
-            self._state.membership.near.networks = event.lan_networks
         if event.least_copies is not None:
             self._state.releaser.least_copies = event.least_copies
             self._state.wake_releaser(now)

@@ -42,15 +42,13 @@ class Membership:
             self._heard_at[member.id] = now.seconds
         return before.liveness if before else None
 
-    def answered(self, node: NodeId, asked: Peer, seen_at: Address, now: Instant) -> list[Address]:
-        """Note where a peer has answered an exchange. Return the addresses at which it may be nearer, to be tried."""
+    def answered(self, node: NodeId, asked: Peer, seen_at: Address) -> None:
+        """Note where a peer has answered an exchange."""
         before = self.near.confirmed.get(node)
         self.near.answered(node, asked, seen_at)
         if self.near.confirmed.get(node) != before:
             self._peers.pop(node, None)
             self._live_peers = None
-        info = self._node_records.node_info(node)
-        return self.near.due_probes(node, info.addresses if info else (), now.seconds)
 
     def all(self) -> list[Member]:
         return list(self._members.values())

@@ -105,7 +105,7 @@ class SyncScheduler:
     def probe(self, address: Address, now_seconds: float) -> None:
         """Begin one exchange at this address of a live peer, to learn whether the peer answers there."""
         self._probes.add(address)
-        self.hinted(address, now_seconds)
+        self._hints.hinted(address, now_seconds, at_once=True)
 
     def answered(self, asked: Peer, peer: NodeId, now_seconds: float) -> None:
         self._end_exchange(_key(asked))
