@@ -20,6 +20,7 @@ from ralnode.cli.text import clean
 from ralnode.internal.layout import Layout
 from ralnode_install.command import refuse_without_root
 from ralnode_install.plan import carry_out_and_print
+from ralnode_install.purge_guard import refuse_incomplete_drain
 from ralnode_install.uninstall_steps import check, kept_folders, purged_folders, uninstall_steps
 
 
@@ -49,6 +50,8 @@ def command(
         refuse_given(ctx, "--confirm", because="without --purge-data there is nothing to confirm")
     layout = Layout(root.absolute())
     check(layout)
+    if purge_data:
+        refuse_incomplete_drain(layout)
     if not dry_run:
         refuse_without_root("uninstalling", "uninstall")
         if purge_data:
