@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
 import socket
 from collections.abc import Generator, Iterable, Iterator, Mapping
 from contextlib import closing
@@ -21,6 +22,7 @@ from ralnode.cli.connection import Connection, Response
 from ralnode.cli.fd_passing import FdSender
 from ralnode.control.protocol.frames import Frame, FrameReader, Tag
 from ralnode.control.protocol.jsonable import from_jsonable
+from ralnode.control.protocol.socket_path import SYSTEM_SOCKET
 from ralnode.control.protocol.wire import decode_error, is_error
 
 T = TypeVar("T")
@@ -32,6 +34,9 @@ Ctrl-C.
 
 LINE_BYTES_MAX: Final = 64 << 20
 """The longest JSON line that is accepted. The status of 10,000 files on 50 nodes is about 10 MB."""
+
+_UNIT_FILES: Final = ("/etc/systemd/system/ralnode.service", "/lib/systemd/system/ralnode.service")
+"""The service's unit, as `ralnode install` and the Debian package install it."""
 
 
 class NodeClient:
@@ -128,7 +133,9 @@ class NodeClient:
             except OSError:
                 continue
         searched = " or ".join(map(str, self._sockets))
-        raise UnavailableError(f"no node is running here (looked at {searched}). Start one: ralnode run")
+        has_service = SYSTEM_SOCKET in self._sockets and any(map(os.path.exists, _UNIT_FILES))
+        advice = "Start the service: sudo systemctl start ralnode" if has_service else "Start one: ralnode run"
+        raise UnavailableError(f"no node is running here (looked at {searched}). {advice}")
 
     def _refuse_other_node(self) -> None:
         if self._node:

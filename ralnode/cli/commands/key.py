@@ -108,7 +108,7 @@ def _fields(lines: SignInLines) -> Table:
 
 def _format_list(tokens: tuple[TokenLine, ...]) -> Table | Text:
     if not tokens:
-        return Text("no keys yet; create one: ralnode key add NAME")
+        return Text("there are no keys; create one: ralnode key add NAME")
     table = grid("NAME", "PERMISSIONS", "FOLDER", "EXPIRES")
     for token in tokens:
         table.add_row(

@@ -116,6 +116,6 @@ def _named(role: str, name: str, offers: list[Offer], config: Config) -> Offer:
             return each
     origin = config.provenance.get(f"use.{role}", "[use]")
     raise PluginError(
-        f"[use] {role} = {name!r} ({origin}): there is no such {role}{suggest(name, [o.provider.name for o in offers])}. "
-        "See `ralnode plugins` for what was refused and why"
+        f"[use] {role} = {name!r} ({origin}): there is no such {role}{suggest(name, [o.provider.name for o in offers])} "
+        "(`ralnode plugins` shows what was refused and why)"
     )
