@@ -134,7 +134,7 @@ class NamespaceAccess:
         """Raise RefusedError if the pool has as many blocks as the memory of a node is meant for."""
         if len(self._engine.table) >= limits.POOL_BLOCKS_MAX:
             raise RefusedError(
-                f"a pool holds at most {limits.POOL_BLOCKS_MAX:,} blocks, and this one has {len(self._engine.table):,}. "
+                f"a pool holds at most {limits.POOL_BLOCKS_MAX:,} blocks, and this one is full. "
                 "Nothing was changed. Delete files for good (ralnode rm --now, ralnode rm --trash), or start a second pool"
             )
 
