@@ -63,6 +63,12 @@ def test_the_references_are_up_to_date(tmp_path):
         assert (DOCS / page.name).read_text() == page.read_text(), "run: .venv/bin/python packaging/make_reference.py"
 
 
+def test_every_row_of_the_api_reference_has_a_description():
+    rows = re.findall(r"^\| .*", prose(DOCS / "api.md"), re.MULTILINE)
+    assert rows
+    assert [row for row in rows if re.search(r"\| *\|$", row)] == [], "give each of these fields a docstring"
+
+
 def test_the_readme_lists_every_page():
     listed = re.findall(r"^\| \[.*?\]\(ralnode/docs/(.*?)\)", prose(ROOT / "README.md"), re.MULTILINE)
     assert sorted(listed) == sorted(str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md"))

@@ -18,6 +18,7 @@ class DamagedFile:
     path: str
     """The full path from the top of the pool."""
     size_bytes: int
+    """The size of the whole file, including the parts that can still be read."""
     machines: tuple[str, ...] = ()
     """The offline machines that have, or may have, the missing blocks. Empty if no known machine has them."""
     needs_all: bool = False
@@ -31,6 +32,7 @@ class DamagedFile:
     last_whole: str = ""
     """PATH@TIME of the latest earlier version that can be read, if there is one."""
     last_whole_unix_ms: int = 0
+    """The time when the version in `last_whole` was written; 0 if there is none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +44,7 @@ class DamagedPage:
     count: int
     """The number of damaged files on all pages."""
     files: tuple[DamagedFile, ...] = ()
+    """The damaged files on this page, sorted by path."""
     next: str = ""
     """The `start` of the following page; empty on the last."""
     is_exact: bool = True

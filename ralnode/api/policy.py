@@ -31,7 +31,9 @@ class Policy:
     """The settings in force at one path."""
 
     copies: int = 2
+    """The wanted number of copies of each file."""
     priority: int = 0
+    """When room is short, files with a higher number get their copies first. The default is 0."""
     keep_seconds: int = KEEP_SECONDS
     """The time for which deleted files and replaced versions are kept."""
     quota_bytes: int = 0

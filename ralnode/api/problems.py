@@ -103,7 +103,9 @@ class Problem:
     """
 
     kind: str
+    """A short label, such as `disk full` or `clock wrong`. Later releases and plugins may add others."""
     count: int = 1
+    """A number whose unit depends on `kind`, such as files, peers or days; 1 if there is nothing to count."""
     text: str = ""
     """An example or the cause. It is cut short, or empty, when the node's record has no room."""
     is_lower_bound: bool = False

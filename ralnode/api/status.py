@@ -60,7 +60,9 @@ class Activity:
     text: str
     """A description such as `Checking this node's files`."""
     done_count: int
+    """The number of steps that are finished, such as files checked."""
     total_count: int
+    """The number of steps known so far, including the finished ones."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,17 +72,25 @@ class NodeStatus:
     id: str
     """The node id, written as a libp2p peer id: 12D3KooW…"""
     name: str
+    """The name by which commands and the status page refer to the node."""
     is_me: bool
     """Whether this is the node that answered."""
     liveness: Liveness
+    """Whether it is online, as the reporting node sees it."""
     activity: str
     """What the node is doing, such as `downloading` or `draining`."""
     capacity_bytes: int
+    """The most space that its store may use."""
     used_bytes: int
+    """The space that its store uses for copies, cache and metadata."""
     zone: str
+    """Its location, such as `cellar`; empty if none is set. Copies are spread over zones."""
     version: str
+    """The release of ralnode that it runs."""
     address: str
+    """One address at which it listens for other nodes, as HOST:PORT; empty if it reports none."""
     page_url: str
+    """The address of its status page; empty if it reports none."""
     copy_bytes: int
     """The size of the copies that it keeps for the pool."""
     cache_bytes: int
@@ -98,17 +108,21 @@ class NodeStatus:
     or need be, copied.
     """
     receive_bytes_per_second: float = 0.0
+    """The smoothed rate at which the reporting node receives from it. With `is_me`, the sum over all peers."""
     send_bytes_per_second: float = 0.0
+    """The smoothed rate at which the reporting node sends to it. With `is_me`, the sum over all peers."""
     draining: bool = False
     """Whether it is handing its copies to the other nodes."""
     disk_total_bytes: int = 0
     """The size of its store's disk; 0 if it does not report that."""
     disk_free_bytes: int = 0
+    """The free space on its store's disk, less `disk_floor`. It is unknown if `disk_total_bytes` is 0."""
     started_unix_ms: int = 0
     """The time of its start, by its own clock; 0 if it does not report that."""
     away_until_ms: int = 0
     """The wall-clock time until which an announced absence starts no repair."""
     planner: str = ""
+    """The name and version of its planner, such as `rendezvous/1`."""
     read_only_reason: str = ""
     """The reason why the store refuses writes. It is set only for the reporting node."""
     planned_bytes: int = 0
@@ -150,14 +164,19 @@ class EntryStatus:
     """A name at the top of the pool: a file, or a folder with all that is in it."""
 
     name: str
+    """The name of a file or folder at the top of the pool."""
     size_bytes: int
+    """The size of the current content, without copies or old versions."""
     file_count: int
+    """The number of files in it at any depth; 1 for a file."""
     copies: int
     """The wanted number of copies."""
     health: Health
     """The health of the file in it that is worst off."""
     is_folder: bool
+    """Whether it is a folder, whose size and health cover all the files in it."""
     changed_unix_ms: int
+    """The time when a file at or below it was last written to the pool or deleted."""
     root: str = ""
     """CID of a single file, or of a folder that came by its CID."""
     other_copies: tuple[int, ...] = ()
@@ -182,7 +201,9 @@ class GatewayStatus:
     host: str
     """The address that it has bound: 0.0.0.0 or :: is all of this machine's. In a `ClusterStatus` it is one that clients can use."""
     port: int = 0
+    """The port for connections without TLS; 0 if it is closed."""
     tls_port: int = 0
+    """The port for connections with TLS; 0 if it is closed."""
     fingerprint: str = ""
     """SHA-256 of its TLS certificate, if the gateway reports it."""
 
@@ -194,7 +215,9 @@ class CheckStatus:
     state: str = "idle"
     """idle, running, paused, done, stopped or failed."""
     checked_count: int = 0
+    """The number of blocks that this check has read so far."""
     total_count: int = 0
+    """The number of blocks that this check has to read in all."""
     bad_count: int = 0
     """Damaged blocks found by this check or, when none runs, by the last one."""
     ended_unix_ms: int = 0
@@ -208,9 +231,11 @@ class EventLine:
     """One line of the event log."""
 
     unix_ms: int
+    """The time of the event, by the clock of the node that logged it."""
     level: str
     """info, warning or error."""
     text: str
+    """A description of the event for people to read."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -218,8 +243,11 @@ class PlanChange:
     """A plan that this node adopted, with its causes and the blocks that it brings here."""
 
     unix_ms: int
+    """The time when this node adopted the plan."""
     planner: str
+    """The planner that made the plan."""
     digest: str
+    """A hash of the plan in hexadecimal, as in the status's `plan_digest`."""
     reasons: tuple[str, ...]
     """A few causes, such as `node attic came` or `film was added`. The last one counts any further causes."""
     planned_count: int
@@ -227,6 +255,7 @@ class PlanChange:
     missing_count: int
     """The number of those blocks that it has yet to fetch."""
     missing_bytes: int
+    """The size of the planned blocks that this node lacked when it adopted the plan."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -236,14 +265,19 @@ class ClusterStatus:
     sentence: str
     """The headline: the status in one sentence."""
     health: Health
+    """The state of the whole pool, which `sentence` explains."""
     me: str
+    """The id of the node that answered."""
     group: str
+    """The name within which this node looks for others by mDNS."""
     planner: str
+    """The name and version of this node's planner, such as `rendezvous/1`."""
     plan_digest: str
     """A hash of this node's plan, which is equal on all nodes that agree."""
     plan_agreement: bool
     """Whether all live nodes with this planner report the same digest."""
     nodes: tuple[NodeStatus, ...]
+    """The nodes that this node knows, including itself and those that are offline."""
     entries: tuple[EntryStatus, ...]
     """The files and folders at the top of the pool."""
     deficit_bytes: int
@@ -253,9 +287,11 @@ class ClusterStatus:
     seconds_left: float | None
     """The estimated time until the copying ends; None without an estimate."""
     events: tuple[EventLine, ...]
+    """The recent lines of this node's event log, the newest last."""
     unix_ms: int
     """The time when this status was made."""
     version: str
+    """The release of ralnode that this node runs."""
     gateways: tuple[GatewayStatus, ...] = ()
     """The gateways of this node."""
     default_copies: int = 2

@@ -16,10 +16,13 @@ class QuotaUse:
     """A folder's quota, and how much of it is used."""
 
     folder: str
+    """The full path of the folder on which the quota is set."""
     quota_bytes: int
+    """The limit for `used_bytes`."""
     used_bytes: int
     """The size of the files, trash and names together. Copies and equal contents count once."""
     trash_bytes: int
+    """The part of `used_bytes` that only deleted files and old versions take up."""
     name_bytes: int = 0
     """The space charged for the names themselves, including former names."""
 
@@ -29,12 +32,15 @@ class PolicyAnswer:
     """The settings of a path, and what follows from them."""
 
     path: str
+    """The file or folder that was asked about; empty is the top."""
     policy: Policy
+    """The settings in force at the path, including inherited ones and defaults."""
     quotas: tuple[QuotaUse, ...] = ()
     """Every quota that limits the path, the nearest first."""
     below: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
     """The settings of files and folders inside it, by path."""
     warnings: tuple[str, ...] = ()
+    """A message for each setting that is not met, such as more copies than machines or an exceeded quota."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,16 +56,21 @@ class ListingLine:
     """An entry of a folder. `kind` is empty if it cannot be known without reading the entry's block."""
 
     path: str
+    """The path relative to the folder that was listed or searched."""
     cid: str
+    """The CID of its content. It is empty for an ordinary folder or a link, and some listings leave it out."""
     size_bytes: int = 0
+    """The size of its content; 0 for an ordinary folder, whose size is in `total_bytes`."""
     kind: str = ""
     """The type of the entry, such as `file`, `directory` or `symlink`."""
     target: str = ""
     """The target of a symbolic link."""
     mtime_unix_ms: int = 0
+    """Its modification time, or else the time when it was written to the pool; 0 if neither is known."""
     unreadable_count: int = 0
     """Files at or below it that cannot be read now."""
     file_count: int | None = None
+    """The number of files in a folder at any depth; None if they were not counted."""
     total_bytes: int | None = None
     """The size of the files in a folder at any depth; None if they were not counted."""
 
@@ -69,8 +80,11 @@ class FolderAnswer:
     """One page of a folder's listing. For a file it says only that the path is no folder."""
 
     path: str
+    """The folder that was listed or searched; empty is the top."""
     is_folder: bool
+    """Whether the path is a folder. If it is not, `entries` is empty."""
     entries: tuple[ListingLine, ...] = ()
+    """The files, folders and links on this page."""
     next: str = ""
     """The `start` of the next page; empty after the last."""
     is_fixed: bool = False
@@ -84,7 +98,9 @@ class HolderLine:
     """The parts of a file that one node has, estimated from a sample of its blocks."""
 
     node: str
+    """The node id, written as a libp2p peer id."""
     name: str
+    """The node's name, as the status shows it."""
     copies: str
     """One digit for each stretch of the file: the tenths of it that the node has as copies, where 9 means all."""
     there: str
@@ -96,17 +112,23 @@ class FileAnswer:
     """The details of one file or folder."""
 
     path: str
+    """The full path from the top of the pool."""
     is_folder: bool
+    """Whether the path is a folder, whose size and counts cover its files at any depth."""
     size_bytes: int
+    """The size of the current content, without copies or old versions."""
     file_count: int
+    """The number of files and links at or below the path. A folder that was added by its CID counts as one."""
     leaf_count: int
     """The number of its data blocks."""
     root: str
     """CID of a file, or of a folder that came by its CID."""
     copies: int
+    """The wanted number of copies."""
     health: str
     """The health of its top-level name."""
     changed_unix_ms: int
+    """The time when the newest current version at or below the path was written to the pool."""
     holders: tuple[HolderLine, ...]
     """The nodes that have its blocks."""
     settings: PolicyAnswer | None = None
@@ -170,6 +192,7 @@ class VersionLine:
     """One version in the history of a file or folder."""
 
     path: str
+    """The full path under which this version was written."""
     born_unix_ms: int
     """The time when this version was written."""
     ended_unix_ms: int
@@ -179,6 +202,7 @@ class VersionLine:
     what: str
     """One of added, changed, renamed or deleted."""
     size_bytes: int
+    """The full size of this version, including the blocks that it shares with others."""
     machine: str
     """The machine on which it was written; empty for a removal."""
     root: str
@@ -196,7 +220,9 @@ class LogAnswer:
     """The history of a path, newest first."""
 
     path: str
+    """The file or folder that was asked about, without `@TIME`."""
     versions: tuple[VersionLine, ...]
+    """The changes at or below the path, newest first. A deletion has a line of its own."""
     until_unix_ms: int = 0
     """The time given as `PATH@TIME`, after which changes are left out; 0 if none was given."""
 
@@ -206,11 +232,17 @@ class DeletedLine:
     """A deleted file or folder that can still be restored."""
 
     path: str
+    """The full path that the file or folder had."""
     is_folder: bool
+    """Whether this item stands for a whole deleted folder."""
     file_count: int
+    """The number of files in its latest deletion; 1 for a file."""
     size_bytes: int
+    """The size of the files in that deletion, without copies or earlier versions."""
     deleted_unix_ms: int
+    """The time of its latest deletion."""
     kept_until_unix_ms: int
+    """The time when it expires from the trash. For a folder, this is when the first of its files expires."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -220,6 +252,7 @@ class TrashAnswer:
     path: str
     """The folder that was asked about; empty is the top."""
     deleted: tuple[DeletedLine, ...]
+    """The deleted files at any depth, newest first. A folder that is gone entirely is one item."""
     size_bytes: int
     """The size of the deleted files and old versions of the whole pool, without their copies."""
     folder_bytes: int | None = None

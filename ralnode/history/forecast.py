@@ -55,6 +55,7 @@ class Forecast:
     """An estimate of when the pool will be full."""
 
     outlook: Outlook
+    """The kind of forecast. Only `filling` comes with `days_left` and `full_date`."""
     basis_days: int = 0
     """The length of the period that the estimate rests on."""
     growth_bytes_per_day: int = 0

@@ -34,6 +34,7 @@ class UsageAnswer:
     days: tuple[UsageDay, ...]
     """The days of the last two years, oldest first. Days on which this machine was off are missing."""
     forecast: Forecast
+    """An estimate of when the pool will be full."""
 
 
 class HistoryRecorder:
