@@ -1,26 +1,25 @@
 """Keeps `ralnode uninstall --purge-data` from erasing a machine whose drain is incomplete.
 
 A drain empties one node, but a purge erases every disk of the machine. An owner who has begun a drain wants to keep the
-files. If no running node is being drained, the owner's confirmation is enough for a purge.
+files. Only a running node can report a drain, so a machine whose nodes are all stopped is erased as confirmed.
 """
 
 from __future__ import annotations
 
 import shlex
-from pathlib import Path
 
 from ralnode.api import RalnodeError, RefusedError
 from ralnode.cli.client import NodeClient
-from ralnode.control.protocol.answers import DrainAnswer
+from ralnode.control.protocol.answers import DrainAnswer, NodesAnswer
 from ralnode.internal.layout import Layout
 
 
 def refuse_incomplete_drain(layout: Layout) -> None:
     """Raise RefusedError if a drain has begun on this machine, and any of its nodes may still hold needed copies."""
-    drains = {layout.unit_of(config): _ask_for_drain(layout.control_socket(config)) for config in layout.configs}
-    if not any(drain and drain.draining for drain in drains.values()):
+    clients = {layout.unit_of(config): NodeClient([layout.control_socket(config)]) for config in layout.configs}
+    if not any(map(_knows_of_local_drain, clients.values())):
         return
-    remedies = [_remedy(unit, drain) for unit, drain in drains.items() if not (drain and drain.is_done)]
+    remedies = [remedy for unit, client in clients.items() if (remedy := _find_remedy(unit, client))]
     if remedies:
         sentences = (
             "this machine is only partly drained, so it may have the last copy of a file. Nothing was changed",
@@ -30,17 +29,26 @@ def refuse_incomplete_drain(layout: Layout) -> None:
         raise RefusedError(". ".join(sentences))
 
 
-def _ask_for_drain(socket: Path) -> DrainAnswer | None:
-    """Return the state of a node's drain, or None if the node cannot be asked."""
+def _knows_of_local_drain(client: NodeClient) -> bool:
+    """Tell whether a node answers that it, or another node of its machine, has begun or finished a drain."""
     try:
-        return NodeClient([socket]).ask(DrainAnswer, "drain", {})
+        nodes = client.ask(NodesAnswer, "nodes").nodes
     except RalnodeError:
-        return None
+        return False
+    own_hosts = {node.host for node in nodes if node.is_me and node.host}
+    return any(node.draining for node in nodes if node.is_me or node.host in own_hosts)
 
 
-def _remedy(unit: str, drain: DrainAnswer | None) -> str:
-    if drain is None:
-        return f"{unit} does not answer. Start it: sudo systemctl start {unit}"
+def _find_remedy(unit: str, client: NodeClient) -> str:
+    """Say what the owner must do before this node can be erased, or return "" if it is drained."""
+    try:
+        drain = client.ask(DrainAnswer, "drain", {})
+    except RalnodeError:
+        restart = f"{unit} does not answer. Restart it: sudo systemctl restart {unit}"
+        disk = unit.partition("@")[2]
+        return f"{restart}. If its disk is dead: sudo ralnode disk remove {disk} --lost" if disk else restart
+    if drain.is_done:
+        return ""
     command = f"sudo ralnode drain --node {shlex.quote(drain.node)}"
     if drain.draining:
         return f"{drain.node} is still being drained. See its progress: {command} --state"

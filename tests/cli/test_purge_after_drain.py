@@ -23,7 +23,8 @@ def install(layout, name, node):
 
 def test_a_partly_drained_machine_is_not_purged(new_node, cli):
     nas = new_node("--name", "nas")
-    attic, disk = (new_node("--name", name, "--join", nas.ask("invite")["code"]) for name in ("attic", "attic-red"))
+    code, host = nas.ask("invite")["code"], {"RALNODE_HOST": "attic"}
+    attic, disk = (new_node("--name", name, "--join", code, env=host) for name in ("attic", "attic-red"))
     layout = Layout(nas.folder / "tree")
     folders = [install(layout, "ralnode", attic), install(layout, "red", disk)]
     purge = ("uninstall", "--purge-data", "--root", layout.root, "--confirm", platform.node())
@@ -38,11 +39,14 @@ def test_a_partly_drained_machine_is_not_purged(new_node, cli):
     for options in ((), ("--dry-run",)):
         refused = cli(*purge, *options)
         assert refused.code == 77 and "ralnode drain --node attic-red" in refused.err
-    disk.end()
-    assert "systemctl start ralnode@red" in cli(*purge).err
+    disk.wait_for(lambda: any(each["draining"] for each in disk.ask("nodes")["nodes"]))
+    for node, unit in ((attic, "ralnode"), (disk, "ralnode@red")):
+        node.end()
+        assert f"systemctl restart {unit}." in cli(*purge).err
+        node.start()
     assert all(folder.exists() for folder in folders)
 
-    disk.start()
     drain(disk)
+    drain(attic)
     cli.ok(*purge)
     assert not any(folder.exists() for folder in folders)
