@@ -28,7 +28,7 @@ def console() -> Console:
     return TextConsole(soft_wrap=not is_terminal, width=None if is_terminal else PIPED_COLUMNS)
 
 
-def print_wrapped(text: RenderableType) -> None:
+def print_keeping_words_whole(text: RenderableType) -> None:
     """Print to standard output. If a word is wider than the terminal, leave the wrapping to the terminal, so that a
     join code or a link can be copied in one piece.
     """

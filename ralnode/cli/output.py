@@ -37,7 +37,7 @@ def show_text(text: RenderableType) -> None:
         sys.stdout.write(clean_lines(text) + "\n")
         sys.stdout.flush()
     else:
-        load("ralnode.cli.console", "print_wrapped")(text)
+        load("ralnode.cli.console", "print_keeping_words_whole")(text)
 
 
 def show_json(answer: Any) -> None:

@@ -335,7 +335,7 @@ class NodeChanged:
 
 @dataclass(frozen=True, slots=True)
 class LanChanged:
-    """This machine's LAN interfaces are now in these subnets."""
+    """This machine's LAN interfaces are now in these subnets, such as 192.168.1.0/24. They are not published."""
 
     networks: tuple[str, ...]
 

@@ -33,9 +33,9 @@ def build_planners(plugins: PluginSet, config: Config, names: Sequence[str], see
         if name not in offers:
             why = [each.reason for each in plugins.refused if each.name.removeprefix("ralnode_") == name]
             refused = f" (a plugin of that name was refused: {why[0]})" if why else ""
-            raise NotFoundError(
-                f"there is no planner {name!r}{refused or suggest(name, offers)} (see: ralnode plugins)"
-            )
+            hint = refused or suggest(name, offers)
+            hint += "" if hint.endswith("?") else "."
+            raise NotFoundError(f"there is no planner {name!r}{hint} See: ralnode plugins")
     nowhere = Path("/nonexistent")
     identity = NodeIdentity(Ed25519PrivateKey.generate(), secrets.token_bytes(SECRET_BYTES), nowhere)
     settings = settings_of(config.node, nowhere, 0, ())

@@ -26,7 +26,7 @@ def test_a_code_or_link_that_is_wider_than_the_terminal_gets_no_line_break(monke
     ("has_unit", "socket", "advice"),
     [(True, "system", "sudo systemctl start ralnode"), (False, "system", "ralnode run"), (True, "own", "ralnode run")],
 )
-def test_a_stopped_service_is_started_with_systemctl(monkeypatch, tmp_path, has_unit, socket, advice):
+def test_the_advice_names_systemctl_only_for_an_installed_service(monkeypatch, tmp_path, has_unit, socket, advice):
     unit = tmp_path / "ralnode.service"
     if has_unit:
         unit.touch()

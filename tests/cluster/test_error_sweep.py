@@ -33,8 +33,9 @@ def check(sweep, cases):
     print(tally, *(tally.logs.values() if CASE else ()), sep="\n")
     if tally.complaints:
         pytest.fail(f"{tally}\nTo repeat one: RALNODE_SWEEP_CASE=NAME pytest -s {__file__} -k sample", pytrace=False)
-    # Background calls differ from run to run, so by chance a small sample may miss a larger share of them.
-    assert tally.struck.total() > (0.8 if len(cases) > 50 else 0.5) * len(cases), tally
+    # A background call may not recur, so its fault never strikes. By chance, a small sample may have many such calls.
+    is_small = len(cases) <= SAMPLE_COUNT + len(FAILED_ONCE)
+    assert tally.struck.total() > (0.5 if is_small else 0.8) * len(cases), tally
 
 
 @pytest.mark.needs_plugin("watch")

@@ -372,8 +372,8 @@ def test_a_stored_record_with_such_an_address_is_ignored_and_reported() -> None:
 
 
 @pytest.mark.parametrize("order", list(permutations(("subnets", "record", "mDNS"))), ids="-".join)
-@pytest.mark.parametrize("is_asked", [False, True])
-def test_the_lan_address_of_a_peer_met_through_a_vpn_is_tried_at_once(order, is_asked) -> None:
+@pytest.mark.parametrize("peer_calls_first", [False, True])
+def test_the_lan_address_of_a_peer_met_through_a_vpn_is_tried_at_once(order, peer_calls_first) -> None:
     vpn, lan = Address("10.0.0.2", 10090), Address("192.168.1.2", 10090)
     driven, ann = DrivenEngine(), Author("ann")
     ann.node_records.put_node(NodeInfo(ann.id, "ann", 1000, addresses=(lan, vpn)), driven.now)
@@ -381,7 +381,7 @@ def test_the_lan_address_of_a_peer_met_through_a_vpn_is_tried_at_once(order, is_
     request, answer = ev.SyncRequested(1, ann.id, vpn, body), ev.SyncAnswered(Peer(None, (vpn,)), ann.id, vpn, body)
     events = {
         "subnets": ev.LanChanged(("192.168.1.0/24",)),
-        "record": request if is_asked else answer,
+        "record": request if peer_calls_first else answer,
         "mDNS": ev.PeerHinted(lan, "mdns"),
     }
     meet_ann(driven)

@@ -115,7 +115,7 @@ def test_copies_take_the_lan_although_the_nodes_met_through_a_vpn(make_pool: Cal
         pool[number].arguments = ("run", "--peer", f"10.8.0.{3 - number}")
     pool.start()
     pool.await_whole(SECONDS)
-    for number in (1, 2):  # tests/engine/test_engine.py shows that they dial without delay
+    for number in (1, 2):  # until the LAN connection is made, blocks rightly take the VPN
         connections = partial(pool.shell, number, f"ss -Htn state established dst 10.77.0.{3 - number}:10090")
         pool[number].wait_for(connections, SECONDS, "a connection on the LAN")
     pool.add_file(24 * MIB)

@@ -32,13 +32,14 @@ class AddressHints:
 
     def hinted(self, address: Address, now_seconds: float, *, at_once: bool = False) -> None:
         """Note an address. A new or failing address is due at once. Any other is due at most every ten seconds, unless
-        `at_once` is set.
+        `at_once` is set. This node's own address is never due.
         """
         if address not in self._at and len(self._at) >= _HINTS_MAX:
             oldest = next(iter(self._at))
             del self._at[oldest]
             self._failures.pop(oldest, None)
-        if address in self._failures or (at_once and self._at.get(address, _NEVER) < _NEVER):
+        is_scheduled = self._at.get(address, _NEVER) < _NEVER
+        if address in self._failures or (at_once and is_scheduled):
             self._at[address] = min(now_seconds, self._at[address])
         self._at.setdefault(address, now_seconds)
         self._rearm()

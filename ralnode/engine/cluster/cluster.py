@@ -223,7 +223,7 @@ class Cluster:
             self._probe_lan_addresses(peer, now)
 
     def _probe_lan_addresses(self, peer: NodeId, now: Instant) -> None:
-        """Try a peer's addresses in this machine's subnets, unless one is in use already or they were tried lately."""
+        """Try the LAN addresses of a peer that would be better than the one in use, unless they were tried lately."""
         state = self._state
         info = state.node_records.node_info(peer)
         for address in state.membership.near.due_probes(peer, info.addresses if info else (), now.seconds):

@@ -131,10 +131,12 @@ class NamespaceAccess:
             self._check_block_count()
 
     def _check_block_count(self) -> None:
-        """Raise RefusedError if the pool has as many blocks as the memory of a node is meant for."""
+        """Raise RefusedError if the pool has as many blocks as the memory of a node is meant for. The message omits
+        the pool's own count, because users with rights to only some folders read it too.
+        """
         if len(self._engine.table) >= limits.POOL_BLOCKS_MAX:
             raise RefusedError(
-                f"a pool holds at most {limits.POOL_BLOCKS_MAX:,} blocks, and this one is full. "
+                f"a pool holds at most {limits.POOL_BLOCKS_MAX:,} blocks, and this one has reached that limit. "
                 "Nothing was changed. Delete files for good (ralnode rm --now, ralnode rm --trash), or start a second pool"
             )
 

@@ -195,7 +195,7 @@ async def test_past_the_limit_of_blocks_writes_are_refused_until_files_have_gone
     monkeypatch.setattr(limits, "POOL_BLOCKS_MAX", COUNT * BLOCKS)
     async with home.node("a") as a:
         await assert_whole(a, state)
-        with pytest.raises(RefusedError, match=r"at most 160 blocks\D*$"):
+        with pytest.raises(RefusedError, match=r"at most 160 blocks\D*$"):  # and no other figure
             await add(a, tmp_path / "note", 10)
         await a.tree.remove("album/000", for_good=True)
         await until(lambda: len(a.engine.table) < COUNT * BLOCKS and not a.engine.is_freeing)
