@@ -28,6 +28,8 @@ CONFIG = """\
 [node]
 repair_grace = "{grace}"
 repair_grace_last_copy = "{grace}"
+# A node that has just joined may push every second copy to the survivor, whose cache would then save all files.
+second_copy_wait = "0s"
 [use]
 discovery = ["static"]
 gateway = []

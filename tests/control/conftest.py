@@ -474,6 +474,12 @@ class ControlNode:
     async def share(self, readers: Readers) -> None:
         self.handle(ev.ReadersChosen(readers))
 
+    async def require_feature(self, feature: str, _purpose: str) -> None:
+        self.handle(ev.FeatureActivated(feature))
+
+    async def set_laptop(self, is_laptop: bool, *, one_copy: bool) -> None:
+        self.handle(ev.NodeChanged(is_laptop=is_laptop))
+
     async def confirm_time(self) -> None:
         self.handle(ev.TimeConfirmed())
 
@@ -503,6 +509,11 @@ class ControlNode:
 
     async def stop_soon(self, away_seconds: float | None) -> None:
         self.stops.append(away_seconds)
+
+    restart_soon = stop_soon
+
+    def restart_refusal(self) -> str:
+        return ""
 
     async def fill(self) -> None:
         """Two sources: ten own leaves of one, the other by reference."""

@@ -287,7 +287,7 @@ def test_l3_blocks_that_move_for_no_reason_are_noticed(four: Cluster) -> None:
 
 def test_l4_a_node_that_gives_nothing_back_is_noticed(four: Cluster) -> None:
     for node in four.up():
-        node.engine._state.releaser.begin = lambda *args: []  # type: ignore[method-assign]
+        node.engine._state.releaser.begin = lambda *args, **options: []  # type: ignore[method-assign]
     four["n1"].drain()
     with broken("L4"):
         four.settle()
