@@ -78,6 +78,7 @@ from ralnode.files.tree.node_tree import NodeTree
 from ralnode.files.tree.policies import PathPolicies
 from ralnode.files.write.destination import Destinations
 from ralnode.files.write.transaction import WritePath
+from ralnode.history.recorder import HistoryRecorder
 from ralnode.internal.extension_loader import Extensions
 from ralnode.namespace.model.pool_settings import read_settings, write_settings
 from ralnode.namespace.model.rows import Content, Kind
@@ -371,6 +372,7 @@ class ControlNode:
         )  # fmt: skip
         self.tree = NodeTree(self.namespace, AsyncMock(), self.writes, browser, self.policies, lambda: self.now)
         self.users = Users(self.engine, self.namespace, self.tree, AsyncMock())
+        self.history = HistoryRecorder(self.storage, self.engine, self.engine.events, lambda: self.now, self.log_event)
         self.ingest = Ingest(self.writes)
         self.config = Config(NodeOptions(name=name, group="lab", copies=2), UseOptions())
         self.data = SimpleNamespace(path=Path("/nowhere"))
