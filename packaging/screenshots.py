@@ -58,6 +58,7 @@ SCRIPT_PAINTS_PHOTO = """(number) => {
 CONFIG = """\
 [node]
 name = "{name}"
+host = "{name}"
 zone = "{zone}"
 group = "home"
 data_dir = "{data}"
@@ -160,7 +161,7 @@ def sit_for(house: House, folder: Path) -> None:
                 "x": 0,
                 "y": 0,
                 "width": options["viewport"]["width"],
-                "height": bottom["y"] + bottom["height"] + 16,
+                "height": bottom["y"] + bottom["height"] + 10,
             }
             view.screenshot(path=folder / f"{name}.png", clip=clip, full_page=True)
             place.close()
@@ -176,7 +177,7 @@ def sit_for(house: House, folder: Path) -> None:
             "phone",
             "files",
             3,
-            "#list + form + .buttons",
+            "#list",
             viewport=phone,
             is_mobile=True,
             has_touch=True,
