@@ -39,7 +39,7 @@ from ralnode.engine.placement.space_offer import shortfall_bytes
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.commit import Committer
 from ralnode.files.write.destination import Destination
-from ralnode.files.write.spill import Spill, Spiller
+from ralnode.files.write.spill import Spill, Spiller, leaves_among
 from ralnode.files.write.trash import Trash, bytes_to_free, planned_host_count
 from ralnode.files.write.unfinished import UploadEvictor
 from ralnode.namespace.model.rows import is_within
@@ -105,8 +105,8 @@ class Admission:
         self.interrupted: dict[str, InterruptedWrite] = {}
         """The interrupted writes by path. Their blocks are discarded as soon as anything needs the space."""
         self._queue: list[object] = []
-        """The groups that wait for space. They are served in order of arrival, because leaves can spill only after the
-        leaves before them.
+        """The groups that wait for space. They are served in order of arrival, because a write cannot go on until its
+        oldest group is stored.
         """
         self._queue_moved = asyncio.Event()
         self._refused: dict[str, float] = {}
@@ -359,7 +359,11 @@ class Admission:
 
         A full store may refuse despite a reservation, because the namespace and the index grow without one. The group
         is then retried with a larger margin.
+
+        The group's leaves may spill to peers as soon as it is stored, since other groups of the same write may be waiting
+        for that space.
         """
+        leaves = leaves_among(blocks)
         for margin_bytes in _MARGINS_BYTES:
             reservation = await self._reserve(request, blocks, margin_bytes)
             if not margin_bytes:
@@ -367,6 +371,7 @@ class Admission:
             request.storing_count += 1
             try:
                 await put(reservation)
+                request.spill.add(leaves)
                 break
             except StorageFullError:
                 if not blocks or margin_bytes == _MARGINS_BYTES[-1]:  # the writer empties them once they are written

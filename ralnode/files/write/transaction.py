@@ -230,8 +230,8 @@ class WriteTransaction:
         self._track(cids.short_keys([block.key for block in blocks]))
         if self._options.spool is not None and len(self._keys) >= _SPOOLED_KEYS:
             await self._spool_keys(self._options.spool)
-        leaves = leaves_among(blocks) if self._reservation is None else []
-        self._put_bytes += sum(leaf.stored_bytes for leaf in leaves)
+        if self._reservation is None:
+            self._put_bytes += sum(leaf.stored_bytes for leaf in leaves_among(blocks))
         if not self._is_sized:
             self._request.most_charged_bytes = most_charged_bytes(self._put_bytes)
         if 0 < self._limit_bytes < self._put_bytes:
@@ -241,7 +241,6 @@ class WriteTransaction:
 
         def stored() -> None:
             self._staged_bytes += size_bytes
-            self._spill.add(leaves)
             if then is not None:
                 then()
 

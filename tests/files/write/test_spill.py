@@ -1,0 +1,58 @@
+"""A write that is larger than its node passes its stored blocks on to peers, however its blocks are grouped."""
+
+import asyncio
+import os
+
+import pytest
+from home_nodes import Home, know_each_other
+from waits import until
+
+from ralnode.api.limits import MIB
+from ralnode.dag.build import make_leaf
+from ralnode.dag.profile import V1_2025
+from ralnode.namespace.write.add_rules import AddTarget
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+async def small_node(tmp_path, monkeypatch):
+    """Yield a node with room for about 14 MiB, whose two peers have plenty."""
+    monkeypatch.setattr("ralnode.engine.engine._SETTLING_SECONDS", 0.5)
+    monkeypatch.setattr("ralnode.files.write.admission.ROOM_SECONDS", 0.1)
+    home = Home(tmp_path)
+    async with home.node("small", "20 MB") as small, home.node("ann") as ann, home.node("bob") as bob:
+        await until(lambda: know_each_other(small, ann, bob) and len(small.engine.active_plan.holders) == 3)
+        yield small
+
+
+def random_blocks(count):
+    return [make_leaf(V1_2025, os.urandom(MIB))[1] for _ in range(count)]
+
+
+async def test_one_put_may_hold_more_blocks_than_the_node_has_room_for(small_node):
+    blocks = random_blocks(20)
+    async with asyncio.timeout(60), await small_node.writes.begin(AddTarget("film")) as transaction:
+        await transaction.put(blocks)
+    assert await transaction.get_many([block.key for block in blocks]) == [block.data for block in blocks]
+
+
+async def test_stored_blocks_can_spill_while_earlier_blocks_still_wait_for_room(small_node, monkeypatch):
+    blocks, has_room = random_blocks(4), asyncio.Event()
+    with_room = small_node.writes.admission.with_room
+
+    async def delay_first_group(request, group, put):
+        if group[0] is blocks[0]:
+            await has_room.wait()
+        await with_room(request, group, put)
+
+    monkeypatch.setattr(small_node.writes.admission, "with_room", delay_first_group)
+    async with await small_node.writes.begin(AddTarget("film")) as transaction:
+        try:
+            for block in blocks:
+                await transaction.put([block])
+            await until(small_node.writes.spiller.has_blocks, 30)
+            await small_node.writes.spiller.publish_all(is_urgent=True)
+            assert transaction.is_spilling
+        finally:
+            has_room.set()
