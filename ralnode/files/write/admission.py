@@ -105,8 +105,8 @@ class Admission:
         self.interrupted: dict[str, InterruptedWrite] = {}
         """The interrupted writes by path. Their blocks are discarded as soon as anything needs the space."""
         self._queue: list[object] = []
-        """The groups that wait for space. They are served in order of arrival, because a write cannot go on until its
-        oldest group is stored.
+        """The groups that wait for space. They are served in order of arrival, so that later groups cannot take
+        all the space that is freed.
         """
         self._queue_moved = asyncio.Event()
         self._refused: dict[str, float] = {}
@@ -360,10 +360,10 @@ class Admission:
         A full store may refuse despite a reservation, because the namespace and the index grow without one. The group
         is then retried with a larger margin.
 
-        The group's leaves may spill to peers as soon as it is stored, since other groups of the same write may be waiting
-        for that space.
+        Once the group is durable, its leaves are queued for spilling. Other groups of the same write may be waiting for
+        the space that those leaves take.
         """
-        leaves = leaves_among(blocks)
+        leaves = leaves_among(blocks)  # `put` empties the list of blocks
         for margin_bytes in _MARGINS_BYTES:
             reservation = await self._reserve(request, blocks, margin_bytes)
             if not margin_bytes:
@@ -398,12 +398,27 @@ class Admission:
         size_bytes = _stored_bytes(blocks) + margin_bytes
         if self.interrupted and not await self.fits_here(size_bytes + _HEADROOM_BYTES):
             await self.drop_interrupted()
-        is_roomy = not request.spill.is_active
-        is_roomy = is_roomy and (not self._has_peers() or await self.fits_here(size_bytes + _HEADROOM_BYTES))
-        if is_roomy and (reservation := await self.try_reserve(size_bytes)) is not None:
+        reservation = None if request.spill.is_active else await self._try_reserve_with_headroom(size_bytes)
+        if reservation is not None:
             return reservation
         async with self._turn(request):
             return await self._wait_for_room(request, blocks, margin_bytes)
+
+    async def _try_reserve_with_headroom(self, size_bytes: int) -> Reservation | None:
+        """Reserve space if `_HEADROOM_BYTES` stay free beside it. A node without peers needs no headroom.
+
+        The headroom is checked while the reservation is held, so that concurrent groups cannot use it up together.
+        """
+        reservation = await self.try_reserve(size_bytes)
+        if reservation is None or not self._has_peers():
+            return reservation
+        has_headroom = False
+        try:
+            has_headroom = await self.fits_here(_HEADROOM_BYTES)
+        finally:
+            if not has_headroom:
+                await asyncio.shield(reservation.release())
+        return reservation if has_headroom else None
 
     def withdraw(self, request: SpaceRequest) -> None:
         """Stop looking for room for a write that has failed."""

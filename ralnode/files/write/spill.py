@@ -63,7 +63,7 @@ class Spill:
     is_active: bool = False
     """Whether the write is storing blocks and short of room here."""
     leaves: list[Leaf] = field(default_factory=list)
-    """The leaves that are durable, and not in a part yet."""
+    """The leaves that are durable, and not in a part yet. Admission adds them in no particular order."""
     leaf_bytes: int = 0
     new_sizes: dict[int, int] = field(default_factory=dict)
     """The bytes that the stored blocks add to the pool, by short key, until they are in a part."""

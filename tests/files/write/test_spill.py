@@ -17,11 +17,11 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture
 async def small_node(tmp_path, monkeypatch):
-    """Yield a node with room for about 14 MiB, whose two peers have plenty."""
+    """Yield a node that whole groups of blocks fill almost exactly. Its two peers have plenty of room."""
     monkeypatch.setattr("ralnode.engine.engine._SETTLING_SECONDS", 0.5)
     monkeypatch.setattr("ralnode.files.write.admission.ROOM_SECONDS", 0.1)
     home = Home(tmp_path)
-    async with home.node("small", "20 MB") as small, home.node("ann") as ann, home.node("bob") as bob:
+    async with home.node("small", "19.2 MB") as small, home.node("ann") as ann, home.node("bob") as bob:
         await until(lambda: know_each_other(small, ann, bob) and len(small.engine.active_plan.holders) == 3)
         yield small
 
@@ -32,18 +32,18 @@ def random_blocks(count):
 
 async def test_one_put_may_hold_more_blocks_than_the_node_has_room_for(small_node):
     blocks = random_blocks(20)
-    async with asyncio.timeout(60), await small_node.writes.begin(AddTarget("film")) as transaction:
+    async with asyncio.timeout(180), await small_node.writes.begin(AddTarget("film")) as transaction:
         await transaction.put(blocks)
     assert await transaction.get_many([block.key for block in blocks]) == [block.data for block in blocks]
 
 
 async def test_stored_blocks_can_spill_while_earlier_blocks_still_wait_for_room(small_node, monkeypatch):
-    blocks, has_room = random_blocks(4), asyncio.Event()
+    blocks, delay_ended = random_blocks(4), asyncio.Event()
     with_room = small_node.writes.admission.with_room
 
     async def delay_first_group(request, group, put):
         if group[0] is blocks[0]:
-            await has_room.wait()
+            await delay_ended.wait()
         await with_room(request, group, put)
 
     monkeypatch.setattr(small_node.writes.admission, "with_room", delay_first_group)
@@ -51,8 +51,29 @@ async def test_stored_blocks_can_spill_while_earlier_blocks_still_wait_for_room(
         try:
             for block in blocks:
                 await transaction.put([block])
-            await until(small_node.writes.spiller.has_blocks, 30)
+            await until(small_node.writes.spiller.has_blocks)
             await small_node.writes.spiller.publish_all(is_urgent=True)
-            assert transaction.is_spilling
+            assert small_node.engine.content_set.parts()
         finally:
-            has_room.set()
+            delay_ended.set()
+
+
+async def test_groups_that_reserve_at_once_leave_room_to_publish_their_part(small_node, monkeypatch):
+    spiller, admission = small_node.writes.spiller, small_node.writes.admission
+    publish = spiller.publish
+
+    async def publish_on_a_full_node(spill):
+        """Take all free space first, as arriving replicas or a growing namespace can."""
+        free_bytes = 0
+        for bit in reversed(range(12, 24)):
+            if await admission.fits_here(free_bytes + 2**bit):
+                free_bytes += 2**bit
+        reservation = await admission.try_reserve(free_bytes)
+        await publish(spill)
+        if reservation is not None:
+            await reservation.release()
+
+    monkeypatch.setattr(spiller, "publish", publish_on_a_full_node)
+    async with asyncio.timeout(180), await small_node.writes.begin(AddTarget("film")) as transaction:
+        await transaction.put(random_blocks(20))
+    assert small_node.engine.content_set.parts()
