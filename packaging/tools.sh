@@ -7,8 +7,8 @@ HELIA='node@22 helia@7.1.15 @helia/http@4.0.7 @helia/unixfs multiformats'
 # The build and the quick tests need these.
 BASIC_PACKAGES='acl binutils ca-certificates gcc git iproute2 libc6-dev'
 CI_PACKAGES='
-    btrfs-progs chromium curl debootstrap e2fsprogs exfat-fuse exfatprogs fuse3 jq libfaketime litmus mergerfs ntfs-3g rclone
-    restic rsync systemd unzip xfsprogs
+    btrfs-progs chromium curl debootstrap default-jdk-headless e2fsprogs exfat-fuse exfatprogs fuse3 jq libfaketime libheif1
+    litmus mergerfs ntfs-3g rclone restic rsync systemd unzip xfsprogs
 '
 RELEASE_PACKAGES='lintian samba samba-vfs-modules smbclient syncthing'
 export HOME="${HOME:-$(getent passwd "$(id -u)" | cut -d: -f6)}"
