@@ -20,6 +20,8 @@ from ralnode.identity.join_code import JoinCode
 ROOT = Path(__file__).parents[2]
 FORMAT_1, FORMAT_2, V0_2 = RELEASES = ("5bd0c8b", "636bb0d", "cbab1f56")
 """The first two were both called 0.1.0, and differ in their data format. The third is 0.2.0."""
+V0_3 = "6f10d071"
+"""Release 0.3.0."""
 
 
 def release(commit):
@@ -82,7 +84,7 @@ class Machine(SpawnedNode):
         self.config.write_text(f"{text}[gateway.s3]\nport = {self.s3_port}\n")
 
     def environment(self):
-        knows_hosts = self.program in (CURRENT, SOURCE) or V0_2 in str(self.program[0])
+        knows_hosts = not any(commit in str(self.program[0]) for commit in (FORMAT_1, FORMAT_2))
         host = {"RALNODE_HOST": self.host} if knows_hosts else {}
         return {"HOME": str(self.folder), "PATH": os.environ["PATH"], **host}
 
