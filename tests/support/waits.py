@@ -1,7 +1,6 @@
-"""Helpers for tests that start servers: wait for a condition, and choose a port that no server uses yet.
+"""Helpers for tests that start servers: wait for a condition or a settled pool, and choose a port that is free.
 
-Synchronous tests call `wait_for` and asynchronous tests await `until`. The time limits are generous because the tests
-must pass on a very busy machine; a wait ends as soon as its condition holds.
+Synchronous tests call `wait_for` and asynchronous tests await `until`. A wait ends as soon as its condition holds.
 """
 
 import asyncio
@@ -10,11 +9,17 @@ import itertools
 import random
 import socket
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
 from ralnode.api import RalnodeError
+
+LIMIT_SECONDS = 120
+"""The limit of every wait for success, including time-outs of sockets, threads and processes. It only turns a hang into
+a failure, so it is long enough for a very busy machine."""
+NEVER_SECONDS = 3600
+"""The value for a time-out of the product that must not expire during a test. It outlasts every wait."""
 
 _PORTS = itertools.cycle(random.SystemRandom().sample(range(12_000, 20_000), 8_000))
 """The ports that `free_port` tries. The order is random so that parallel test processes rarely try the same port."""
@@ -22,7 +27,7 @@ _PORTS = itertools.cycle(random.SystemRandom().sample(range(12_000, 20_000), 8_0
 
 def wait_for(
     condition: Callable[[], Any],
-    seconds: float = 120,
+    seconds: float = LIMIT_SECONDS,
     what: str = "",
     *,
     explain: Callable[[], str] = str,
@@ -46,7 +51,7 @@ def wait_for(
 
 
 async def until(
-    condition: Callable[[], Any], seconds: float = 40, *, equals: Any = ..., pause_seconds: float = 0.05
+    condition: Callable[[], Any], seconds: float = LIMIT_SECONDS, *, equals: Any = ..., pause_seconds: float = 0.05
 ) -> Any:
     """Let the event loop run until `condition` has a true result, and return that. Raise TimeoutError after `seconds`.
 
@@ -60,6 +65,62 @@ async def until(
             if found if equals is ... else found == equals:
                 return found
             await asyncio.sleep(pause_seconds)
+
+
+def wait_until_settled(nodes: Sequence[Any], seconds: float = LIMIT_SECONDS, *, entry_count: int | None = None) -> None:
+    """Wait until the pool has settled (see `is_settled`). Call it before comparing two readings of a running pool.
+
+    `nodes` are the `SpawnedNode`s of all members that run. A failure shows what each of them says.
+    """
+
+    def read_status(node: Any) -> Any:
+        with suppress(RalnodeError):
+            return node.client.command("status")
+        return None
+
+    def explain() -> str:
+        return "".join(f"\n{node.name}: {_summarize(read_status(node))}\n{node.log_tail(4)}" for node in nodes)
+
+    def has_settled() -> bool:
+        statuses = [read_status(node) for node in nodes]
+        return all(statuses) and is_settled(statuses, entry_count)
+
+    wait_for(has_settled, seconds, "the pool to settle", explain=explain)
+
+
+def is_settled(statuses: Sequence[Mapping[str, Any]], entry_count: int | None = None) -> bool:
+    """Tell whether the nodes with these statuses count exactly each other as live, have the same plan, and see every
+    file with all its copies. With `entry_count`, each must also list so many top-level names.
+
+    They must also know the same run of each node. Just after a restart, a peer may still judge by the report of the
+    previous run, and goes back to "checking" when the new run's first record arrives.
+    """
+    running = {status["me"] for status in statuses}
+    views = set()
+    for status in statuses:
+        live = {node["id"]: node["started_unix_ms"] for node in _live_nodes(status)}
+        has_plan = status["plan_digest"] and status["plan_agreement"]
+        has_copies = status["health"] in ("healthy", "full") and entry_count in (None, len(status["entries"]))
+        if live.keys() != running or not has_plan or not has_copies:
+            return False
+        views.add((status["plan_digest"], frozenset(live.items())))
+    return len(views) == 1
+
+
+def live_names(status: Mapping[str, Any]) -> set[str]:
+    """Return the names of the nodes that this status counts as live, including the node that answered."""
+    return {node["name"] for node in _live_nodes(status)}
+
+
+def _live_nodes(status: Mapping[str, Any]) -> list[Any]:
+    return [node for node in status["nodes"] if node["liveness"] in ("alive", "suspect")]
+
+
+def _summarize(status: Mapping[str, Any] | None) -> str:
+    if status is None:
+        return "does not answer"
+    live = ", ".join(sorted(live_names(status)))
+    return f"{live}; {len(status['entries'])} names; plan {status['plan_digest'][:8]}; {status['sentence']}"
 
 
 def free_port() -> int:
