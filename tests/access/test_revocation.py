@@ -3,7 +3,7 @@
 import pytest
 from home_nodes import Home, know_each_other
 from household import household
-from waits import until
+from waits import NEVER_SECONDS, until
 
 from ralnode.api import PeerError, StorageFullError
 from ralnode.control.commands import revocation
@@ -50,7 +50,7 @@ async def test_a_machine_that_is_online_but_takes_no_changes_is_named(tmp_path, 
         first, second = await grant_access(attic, "guest"), await grant_access(attic, "teen")
         await attic.key("phone", "read", folder="own", user="teen")
         own_link = await attic.link("own", user="teen")
-        monkeypatch.setattr(revocation, "CONFIRM_SECONDS", 60)
+        monkeypatch.setattr(revocation, "CONFIRM_SECONDS", NEVER_SECONDS)
         for command, params in first:
             assert "desk" not in str(await attic.run(command, **params))
         assert list(desk.node.users.all()) == ["teen"]

@@ -5,6 +5,7 @@ import socket
 
 import pytest
 import uvloop
+from waits import LIMIT_SECONDS
 
 from ralnode.api.sockets import accept
 
@@ -20,7 +21,9 @@ def test_a_cancelled_accept_loses_no_connection(new_loop, turns: int) -> None:
                 await asyncio.sleep(0)
             task.cancel()
             await asyncio.wait([task])
-            connection, address = await asyncio.wait_for(accept(listener), 5) if task.cancelled() else task.result()
+            connection, address = (
+                await asyncio.wait_for(accept(listener), LIMIT_SECONDS) if task.cancelled() else task.result()
+            )
             connection.close()
             assert address == client.getsockname()
 

@@ -5,7 +5,7 @@ import os
 
 import pytest
 from home_nodes import Home, know_each_other
-from waits import until
+from waits import NEVER_SECONDS, until
 
 from ralnode.api import Held, NotFoundError, PeerError
 from ralnode.blocks import peer_reads
@@ -31,8 +31,8 @@ async def store_remotely(writer, reader, size_bytes):
 
 
 async def test_a_small_block_comes_in_one_call_and_a_failed_call_loses_nothing(tmp_path, monkeypatch):
-    monkeypatch.setattr(peer_reads, "_TIMEOUT_SECONDS", 30)
-    monkeypatch.setattr(shuttle, "OVERDUE_CHECK_SECONDS", 30)
+    monkeypatch.setattr(peer_reads, "_TIMEOUT_SECONDS", NEVER_SECONDS)
+    monkeypatch.setattr(shuttle, "OVERDUE_CHECK_SECONDS", NEVER_SECONDS)
     home = Home(tmp_path)
     async with home.node("writer", **{"node.copies": "1"}) as writer, home.node("reader") as reader:
         await until(lambda: know_each_other(writer, reader) and len(reader.engine.active_plan.holders) == 2)
@@ -48,7 +48,7 @@ async def test_a_small_block_comes_in_one_call_and_a_failed_call_loses_nothing(t
         writer.peer_calls.handlers[Method.READ_BLOCK] = lambda _peer, key: asked.append(key) or answer
         monkeypatch.setattr(peer_reads, "_TIMEOUT_SECONDS", 0.05)
         assert await reader.finder.get_file(key) == content, "the call is not answered"
-        monkeypatch.setattr(peer_reads, "_TIMEOUT_SECONDS", 30)
+        monkeypatch.setattr(peer_reads, "_TIMEOUT_SECONDS", NEVER_SECONDS)
         answer.set_result(bytes(len(content)))
         assert await reader.finder.get_file(key) == content, "the call brings wrong bytes"
         assert await reader.finder.get_file(large_key) == large_content

@@ -9,6 +9,7 @@ import numpy as np
 import pytest
 from described import describe
 from named_files import Machine
+from waits import LIMIT_SECONDS
 
 from ralnode.api import (
     Address,
@@ -273,7 +274,7 @@ async def test_another_holder_is_asked_in_parallel_to_a_suspended_one(cluster: C
     for node in (ANN, BOB):
         cluster.transport.held[node] = dict(cluster.blocks)
     cluster.transport.suspended[BOB] = asyncio.Event()
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(LIMIT_SECONDS):
         assert await cluster.read("stuff/film.bin") == FILM
         assert await cluster.read(cids.to_text(cluster.leaves[0])) == cluster.blocks[cluster.leaves[0]]
     assert cluster.transport.waiting_count == 0, "no request is left behind"
@@ -349,7 +350,7 @@ async def test_a_read_ends_when_the_only_holder_is_declared_dead(cluster: Cluste
             return bool(await super().wait())
 
     cluster.transport.suspended[BOB] = Gone()
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(LIMIT_SECONDS):
         with pytest.raises(UnavailableError):
             await cluster.read("stuff/film.bin")
     assert cluster.transport.waiting_count == 0
@@ -431,7 +432,7 @@ async def test_a_small_file_does_not_wait_for_the_silent_holder_of_one_that_is_r
     )
     cluster.transport.suspended[BOB] = asyncio.Event()
     first, second = (asyncio.ensure_future(anext(cluster.reader.content(key, 0, 1024))) for key in (good, stuck))
-    assert await asyncio.wait_for(first, 10) == cluster.blocks[good]
+    assert await asyncio.wait_for(first, LIMIT_SECONDS) == cluster.blocks[good]
     assert not second.done()
     cluster.transport.suspended[BOB].set()
     assert await second == cluster.blocks[stuck]

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, cast
 
 import pytest
+from waits import LIMIT_SECONDS
 
 from ralnode.api import Block, BlockKey, Reservation, Storage, StorageError
 from ralnode.blocks.writer import GroupWriter, MemoryBudget
@@ -106,7 +107,7 @@ async def test_a_writer_does_not_wait_for_what_others_gather() -> None:
     store, stored, budget = SlowStore(syncs=True), StoredBlocks(), MemoryBudget(GROUP_BYTES)
     async with writer_to(store, stored, budget) as idle, writer_to(store, stored, budget) as busy:
         await idle.add(blocks(3))
-        await asyncio.wait_for(busy.add(blocks(40, 100)), 10)
+        await asyncio.wait_for(busy.add(blocks(40, 100)), LIMIT_SECONDS)
         await busy.finish()
         assert len(stored.keys) == 40
     assert budget.held_bytes == 0

@@ -111,7 +111,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
             demo.start(CAPACITIES)
             demo.seed()
             made = Cluster(demo)
-            wait_for(made.is_well, 120, "four nodes with two copies", tolerated=())
+            wait_for(made.is_well, what="four nodes with two copies", tolerated=())
             yield made
     finally:
         for each, handler in handlers.items():

@@ -45,7 +45,7 @@ def proxy() -> Iterator[ProxiedNode]:
 def secret(proxy: ProxiedNode) -> str:
     """The secret of the key `laptop`, which has filled a folder that is named like the page's prefix."""
     secret = proxy.node.ask("token", action="add", name="laptop", scopes=["write"])["secret"]
-    wait_for(lambda: proxy.ask("OPTIONS", "/dav/").status == 200, 30, "the drive")
+    wait_for(lambda: proxy.ask("OPTIONS", "/dav/").status == 200, what="the drive")
     key = sign_in("laptop", secret)
     assert proxy.ask("MKCOL", "/dav/nas", None, key).status == 201
     for name in (ODD, "page.html", "drawing.svg", "film.mp4", "deleted.txt"):
@@ -140,7 +140,7 @@ def test_wrong_passwords_shut_out_only_their_sender_whatever_address_it_claims(p
     tries = range(3 * LINK_MISSES_PER_MINUTE)
     assert any(try_password(proxy, "wrong", "127.0.0.3", f"192.0.2.{each}").status == 429 for each in tries)
     assert try_password(proxy, PASSWORD, "127.0.0.4").status == 303
-    events = wait_for(lambda: "127.0.0.4" in (text := str(proxy.node.ask("status")["events"])) and text, 30, "events")
+    events = wait_for(lambda: "127.0.0.4" in (text := str(proxy.node.ask("status")["events"])) and text, what="events")
     assert "from 127.0.0.3" in events and "192.0.2." not in events
 
 
@@ -194,7 +194,7 @@ def test_s3_signatures_hold_at_a_port_of_its_own(proxy, secret) -> None:
         verify=str(proxy.certificate), config=Config(retries={"max_attempts": 0}, proxies={}),
     )  # fmt: skip
     with closing(s3):
-        wait_for(s3.list_buckets, 30, "S3", tolerated=(ClientError,))
+        wait_for(s3.list_buckets, what="S3", tolerated=(ClientError,))
         s3.create_bucket(Bucket="backup")
         s3.put_object(Bucket="backup", Key=ODD, Body=LARGE, Metadata={"made_by.tool": "test"})
         found = s3.get_object(Bucket="backup", Key=ODD)

@@ -70,7 +70,7 @@ def retry(check: Callable[[], None]) -> None:
             return False
         return True
 
-    wait_for(passes, 40, explain=lambda: str(errors[-1]))
+    wait_for(passes, explain=lambda: str(errors[-1]))
 
 
 def entry_names(cluster: Any) -> list[str]:
@@ -117,7 +117,7 @@ def test_every_part_is_there_without_scripts(chromium: Any, cluster: Any, signed
     navigate(page.get_by_role("link", name="Machines"))
     assert page.locator("h2").all_inner_texts() == ["Your machines", "Who can read your files"]
     wait_for(
-        lambda: page.reload() and page.locator("h1").inner_text() == cluster.status()["sentence"], 40, "the headline"
+        lambda: page.reload() and page.locator("h1").inner_text() == cluster.status()["sentence"], what="the headline"
     )
     navigate(page.get_by_role("link", name="Files", exact=True))
     page.fill("#q", "LETTERS")
@@ -309,7 +309,7 @@ def test_another_nodes_capacity_is_changed_from_here(page: Any, cluster: Any) ->
     machine.locator("input[name=capacity]").fill("140 MB")
     navigate(machine.get_by_role("button", name="Change"))
     confirm(page)
-    wait_for(lambda: cluster.demo.nodes[2].client.command("capacity")["capacity_bytes"] == 140_000_000, 40)
+    wait_for(lambda: cluster.demo.nodes[2].client.command("capacity")["capacity_bytes"] == 140_000_000)
 
 
 def test_another_node_is_drained_to_its_end_and_taken_back(page: Any) -> None:
@@ -334,11 +334,11 @@ def test_a_deleted_file_comes_back_and_then_goes_for_good(page: Any, cluster: An
     navigate(page.get_by_role("link", name="Delete", exact=True))
     confirm(page)
     page.locator(".flash", has_text="Deleted letters.tar. It is in the trash.").wait_for()
-    wait_for(lambda: "letters.tar" not in entry_names(cluster), 40)
+    wait_for(lambda: "letters.tar" not in entry_names(cluster))
     page.goto(f"{cluster.address}/trash")
     navigate(page.locator(".file", has_text="letters.tar").get_by_role("button", name="Bring back"))
     page.locator(".flash", has_text="Brought back letters.tar.").wait_for()
-    wait_for(lambda: "letters.tar" in entry_names(cluster), 40)
+    wait_for(lambda: "letters.tar" in entry_names(cluster))
     page.goto(f"{cluster.address}/actions/remove?path=letters.tar&now=yes")
     confirm(page, "letters.tar")
     page.goto(f"{cluster.address}/trash")

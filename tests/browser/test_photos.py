@@ -78,7 +78,7 @@ def test_photos_are_selected_copied_shared_and_downloaded(
     visitor = watch.follow(chromium.new_context(**options)).new_page()
     visitor.goto(f"{cluster.address}/s/{link}")
     assert names(visitor) == chosen
-    wait_for(lambda: visitor.locator(".thumb").first.evaluate("image => image.naturalWidth") == 560, 40)
+    wait_for(lambda: visitor.locator(".thumb").first.evaluate("image => image.naturalWidth") == 560)
     visitor.get_by_label("Select DSC11.jpg").check()
     assert visitor.evaluate("document.documentElement.scrollWidth") <= width
     assert download_selection(visitor) == ["DSC11.jpg"]

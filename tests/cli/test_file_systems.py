@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 from file_systems import Disks, fill, used_bytes
+from waits import LIMIT_SECONDS
 
 from ralnode.api.ballast import BALLAST_FILES
 from ralnode.api.limits import MIB
@@ -65,7 +66,7 @@ def pin(node: Any, place: Path) -> tuple[int, str]:
     port = int(re.findall(r"pinning service at port (\d+)", node.log.read_text())[-1])
     headers = {"Authorization": f"Bearer {(place / 'data/pinning.token').read_text().strip()}"}
     body = json.dumps({"cid": "QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn"})
-    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=60)) as connection:
+    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=LIMIT_SECONDS)) as connection:
         connection.request("POST", "/pins", body, headers)
         answer = connection.getresponse()
         return answer.status, answer.read().decode()

@@ -16,14 +16,13 @@ from urllib.parse import urlsplit
 
 import pytest
 from spawned_node import SpawnedNode
-from waits import wait_for
+from waits import LIMIT_SECONDS, wait_for
 
 if TYPE_CHECKING:
     from cli_process import Cli
 else:
     Cli = Any
 
-SECONDS_MAX = 120
 COLOURS = re.compile(r"\x1b\[[0-9;]*m")
 CONFIG = """[node]
 name = "{name}"
@@ -60,7 +59,7 @@ class Terminal(SpawnedNode):
                     raise AssertionError(f"it ended: {self.text}") from error
             return re.search(pattern, self.text)
 
-        return wait_for(search, SECONDS_MAX, pattern, explain=lambda: self.text, pause_seconds=0)
+        return wait_for(search, LIMIT_SECONDS, pattern, explain=lambda: self.text, pause_seconds=0)
 
     @property
     def text(self) -> str:
@@ -127,7 +126,7 @@ def test_the_watched_folder_is_remembered_until_it_is_to_be_forgotten(cli: Cli, 
 def test_nothing_secret_is_printed_where_no_terminal_is(cli: Cli, machines: list[Path]) -> None:
     node = SpawnedNode(cli.program, machines[0], "run", env={"RALNODE_CONFIG": str(machines[0] / "ralnode.toml")})
     try:
-        node.launch().wait_for(lambda: "ralnode invite prints the code" in node.read_log(), SECONDS_MAX)
+        node.launch().wait_for(lambda: "ralnode invite prints the code" in node.read_log(), LIMIT_SECONDS)
     finally:
         node.end()
     assert "code=" not in node.read_log() and "ral1" not in node.read_log()
@@ -135,7 +134,7 @@ def test_nothing_secret_is_printed_where_no_terminal_is(cli: Cli, machines: list
 
 def _get(url: str) -> int:
     parts = urlsplit(url)
-    connection = http.client.HTTPConnection(parts.hostname or "", parts.port, timeout=30)
+    connection = http.client.HTTPConnection(parts.hostname or "", parts.port, timeout=LIMIT_SECONDS)
     connection.request("GET", f"{parts.path}?{parts.query}")
     status = connection.getresponse().status
     connection.close()

@@ -60,5 +60,5 @@ def test_a_gateway_whose_port_is_taken_says_so_and_opens_when_it_is_free(
         assert "Browsers cannot read from attic now" in node.cli.ok("share", "lan").out
         told = " ".join(node.cli.ok("status").out.split())
         assert "not with a browser" in told and "Every device" not in told
-    node.wait_for(lambda: node.ask("status")["gateways"][0]["port"] == port, 20)
+    node.wait_for(lambda: node.ask("status")["gateways"][0]["port"] == port)
     assert f"\nThe address for browsers: http://127.0.0.1:{port}/ipfs/CID\n" in node.cli.ok("share").out

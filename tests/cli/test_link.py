@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 import pytest
+from waits import LIMIT_SECONDS
 
 if TYPE_CHECKING:
     from cli_process import CliNode
@@ -18,7 +19,7 @@ pytestmark = pytest.mark.slow
 
 def download(url: str) -> tuple[int, bytes]:
     parts = urlsplit(url)
-    connection = http.client.HTTPConnection(parts.netloc, timeout=30)
+    connection = http.client.HTTPConnection(parts.netloc, timeout=LIMIT_SECONDS)
     try:
         connection.request("GET", f"{parts.path}?download")
         answer = connection.getresponse()

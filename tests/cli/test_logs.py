@@ -14,11 +14,11 @@ from pathlib import Path
 
 import pytest
 from spawned_node import LOOPBACK, SpawnedNode
+from waits import LIMIT_SECONDS
 
 from ralnode.identity.join_code import JoinCode
 
 OPTIONS = [*LOOPBACK, "--capacity", "50MB"]
-SECONDS = 100
 
 pytestmark = pytest.mark.slow
 
@@ -30,7 +30,7 @@ def log_of(cli, data: Path, read_end: int, write_end: int) -> list[str]:
     arguments = ["run", "--data", data, "--log-level", "debug", *OPTIONS, "--peer", "127.0.0.1:1"]
     node = SpawnedNode(cli.program, cli.home, *arguments, env=cli.environment()).launch(stderr=write_end)
     os.close(write_end)
-    node.wait_for(lambda: "status page: " in node.new_log(), SECONDS)
+    node.wait_for(lambda: "status page: " in node.new_log(), LIMIT_SECONDS)
     node.terminate()
     pieces = []
     while True:

@@ -8,6 +8,7 @@ import urllib.request
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
+from waits import LIMIT_SECONDS
 
 from ralnode.node.metrics.table import SPECS
 
@@ -20,7 +21,7 @@ pytestmark = pytest.mark.slow
 @pytest.fixture
 def page(node) -> str:
     url = next(each["page_url"] for each in node.ask("nodes")["nodes"])
-    with urllib.request.urlopen(url + "metrics", timeout=20) as answer:
+    with urllib.request.urlopen(url + "metrics", timeout=LIMIT_SECONDS) as answer:
         assert answer.headers["Content-Type"].startswith("text/plain; version=0.0.4")
         return answer.read().decode()
 

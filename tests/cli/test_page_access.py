@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 import pytest
+from waits import LIMIT_SECONDS
 
 if TYPE_CHECKING:
     from cli_process import Cli, CliNode
@@ -24,7 +25,7 @@ def here(node: CliNode) -> Cli:
 
 def ask(url: str, path: str, token: str = "") -> int:
     parts = urlsplit(url)
-    connection = http.client.HTTPConnection(parts.hostname or "", parts.port, timeout=30)
+    connection = http.client.HTTPConnection(parts.hostname or "", parts.port, timeout=LIMIT_SECONDS)
     connection.request("GET", path, headers={"Authorization": f"Bearer {token}"} if token else {})
     status = connection.getresponse().status
     connection.close()

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from waits import LIMIT_SECONDS
 
 if TYPE_CHECKING:
     from cli_process import Cli
@@ -48,7 +49,7 @@ def test_without_its_disk_the_node_does_not_start_and_makes_nothing(cli: Cli, tm
     environment = {**cli.environment(), "PROGRAM": program, "ARGUMENTS": " ".join(arguments)}
     done = subprocess.run(
         ["unshare", "--map-root-user", "--mount", "sh", "-c", SCRIPT],
-        cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=100, check=False,
+        cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=LIMIT_SECONDS, check=False,
     )  # fmt: skip
     second = (tmp_path / "second").read_text() if (tmp_path / "second").exists() else ""
     assert done.returncode == 0, (done, (tmp_path / "first").read_text(), second)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from fake_time import clock_in, needs_faketime
-from waits import free_port
+from waits import LIMIT_SECONDS, free_port
 
 if TYPE_CHECKING:
     from cli_process import CliNode
@@ -59,7 +59,7 @@ def test_a_node_on_a_copied_disk_ends_and_says_what_to_do(new_node: Callable[...
     copy = replace(original.cli, socket=original.folder / "c", env={}).start(
         "run", "--data", copied, "--listen", "127.0.0.1", "--port", "0", "--gossip-port", "0", "--page-port", "0"
     )
-    out, err = copy.communicate(timeout=100)
+    out, err = copy.communicate(timeout=LIMIT_SECONDS)
     assert copy.returncode == 78, "systemd does not start it again"
     assert "already runs as this same node" in err + out
     assert "keep its old folder" in err + out

@@ -11,8 +11,7 @@ from pathlib import Path
 import pytest
 from lan import Lan, LanUnavailableError
 from lan_nodes import LanNodes, Recipe
-
-START_SECONDS = 120
+from waits import LIMIT_SECONDS
 
 
 @pytest.fixture(scope="session")
@@ -38,5 +37,5 @@ def four(started: LanNodes) -> LanNodes:
     for node in started.all:
         started.lan.mend(node.number)
     started.start()
-    started.await_whole(START_SECONDS)
+    started.await_whole(LIMIT_SECONDS)
     return started

@@ -77,7 +77,7 @@ def try_requests(node):
 
 
 def test_a_node_whose_disk_dies_while_it_is_idle_names_that_and_goes_on_answering(node):
-    wait_for(lambda: all(is_locked for *_, is_locked in wal_indexes(node.process.pid)), 30)
+    wait_for(lambda: all(is_locked for *_, is_locked in wal_indexes(node.process.pid)))
     assert len(wal_indexes(node.process.pid)) == 3
     cut_to_nothing(node.data)
     evict_wal_indexes(node.process.pid)

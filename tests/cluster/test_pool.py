@@ -21,7 +21,7 @@ from typing import Any
 
 import pytest
 from spawned_node import SpawnedNode
-from waits import free_port, wait_for
+from waits import LIMIT_SECONDS, free_port, wait_for
 
 from ralnode.api import RalnodeError
 from ralnode.control.protocol.frames import Tag
@@ -31,7 +31,6 @@ FILE_BYTES = 5_000_000
 MB = 1_000_000
 CAPACITIES = {"small": 40 * MB, "ann": 70 * MB, "bob": 70 * MB, "cat": 70 * MB}
 PAIR = ("ann", "bob")
-SECONDS_MAX = 90.0
 RUN = """
 import sys
 from ralnode.engine import engine
@@ -81,7 +80,7 @@ class Machine(SpawnedNode):
         """By `ralnode add`; the file itself goes afterwards."""
         (self.folder / name).write_bytes(data)
         add = self.invocation("add", self.folder / name, *options)
-        done = subprocess.run(**add, capture_output=True, text=True, timeout=SECONDS_MAX, check=False)
+        done = subprocess.run(**add, capture_output=True, text=True, timeout=LIMIT_SECONDS, check=False)
         assert done.returncode == 0, f"{done.stderr}\n{self.describe()}"
         (self.folder / name).unlink()
 
@@ -93,7 +92,7 @@ class Machine(SpawnedNode):
             return None
 
     def until(self, reached: Callable[[], bool], what: str) -> None:
-        wait_for(reached, SECONDS_MAX, f"{what} on {self.name}", explain=self.describe)
+        wait_for(reached, LIMIT_SECONDS, f"{what} on {self.name}", explain=self.describe)
 
     def describe(self) -> str:
         status = self.ask("status") or {}

@@ -65,7 +65,7 @@ def test_the_gateways_of_all_machines_follow_and_strangers_are_never_served(two:
     assert run(1, "ip", "route", "add", STRANGER, "via", home) == 0
     assert connect(home) == connect(home, port=TLS) == connect(STRANGER) == REFUSED
     two[2].client.command("share", {"readers": "lan"})
-    wait_for(lambda: connect(home) == connect(home, port=TLS) == HEARD, 15, "the other machine's gateway to open")
+    wait_for(lambda: connect(home) == connect(home, port=TLS) == HEARD, what="the other machine's gateway to open")
     assert connect(STRANGER) == connect(STRANGER, port=TLS) == CLOSED
     two[1].client.command("share", {"readers": "members"})
-    wait_for(lambda: connect(home) == connect(home, to=2) == REFUSED, 15, "both gateways to close")
+    wait_for(lambda: connect(home) == connect(home, to=2) == REFUSED, what="both gateways to close")

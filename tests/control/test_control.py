@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import pytest
 from memory_dags import file_of
 from unix_http import UnixConnection
-from waits import until
+from waits import LIMIT_SECONDS, until
 
 from ralnode.api import (
     Block,
@@ -271,7 +271,7 @@ async def test_reading_stops_when_the_reader_leaves(client: NodeClient, shelf: d
         frames.close()
 
     await off_loop(read_listing)
-    await until(lambda: film.ended_at is not None, 30, pause_seconds=0.01)
+    await until(lambda: film.ended_at is not None, pause_seconds=0.01)
     assert film.ended_at < 100 * MIB
 
 
@@ -362,7 +362,7 @@ async def test_an_upload_that_breaks_off_publishes_nothing_and_goes_on_later(
         "files": [[str(top), size, top.stat().st_mtime_ns]],
         "stamps": [["", top.stat().st_ino, top.stat().st_ctime_ns, 0]],
     }
-    async with asyncio.timeout(30):  # the server may still be making durable what had come
+    async with asyncio.timeout(LIMIT_SECONDS):  # the server may still be making durable what had come
         while not (offset := (await off_loop(lambda: client.post("/v1/add-offsets", {}, files)))["offsets"][0]):
             await asyncio.sleep(0.02)
     assert 0 < offset < size

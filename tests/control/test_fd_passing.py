@@ -14,7 +14,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import pytest
-from waits import until
+from waits import LIMIT_SECONDS, until
 
 from ralnode.api import LocalError, UsageError
 from ralnode.cli.client import NodeClient
@@ -86,7 +86,7 @@ async def control_socket(node: ControlNode, client: NodeClient, short_folder: Pa
     node.storage.capacity_bytes = 10**9
     before = open_count()
     yield short_folder / "node.sock"
-    await until(lambda: open_count() <= before, 5, pause_seconds=0.01)
+    await until(lambda: open_count() <= before, pause_seconds=0.01)
 
 
 def open_count() -> int:
@@ -127,7 +127,7 @@ async def test_an_upload_goes_on_with_a_lent_file(
         "files": [[str(top), found.content_bytes, top.stat().st_mtime_ns]],
         "stamps": [["", top.stat().st_ino, top.stat().st_ctime_ns, 0]],
     }
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(LIMIT_SECONDS):
         while not (offset := (await off_loop(lambda: client.post("/v1/add-offsets", {}, files)))["offsets"][0]):
             await asyncio.sleep(0.02)
     result, _ = await off_loop(lambda: send_lent(client, top, offset))
@@ -272,7 +272,7 @@ async def test_what_was_lent_is_closed_when_the_client_hangs_up(
     top.write_bytes(b"x")
     with client.lender() as lender, opened(top) as descriptor:
         token = bytes.fromhex(await off_loop(lambda: lender.lend(descriptor)))
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(LIMIT_SECONDS):
         while True:
             with pytest.raises((UsageError, LocalError)) as refusal:  # LocalError: it has not noticed yet
                 await off_loop(lambda: send(client, one_file(9, token, 0), UploadTotals(9, 0, 1)))
@@ -306,9 +306,7 @@ async def test_hanging_up_ends_the_add(
         loop = asyncio.get_running_loop()
         await off_loop(lambda: interrupted(client.upload("/v1/add", params, body), loop))
     hung_up.set()
-    await until(
-        lambda: not any("run_asgi" in str(task.get_coro()) for task in asyncio.all_tasks()), 10, pause_seconds=0.01
-    )
+    await until(lambda: not any("run_asgi" in str(task.get_coro()) for task in asyncio.all_tasks()), pause_seconds=0.01)
     assert "x" not in node.engine.content_set.entries
 
 
@@ -327,7 +325,7 @@ async def test_whoever_speaks_another_language_is_hung_up_on(control_socket: Pat
 
     def send_token(token: bytes, count: int) -> bytes:
         with closing(socket.socket(socket.AF_UNIX)) as connection, opened(tmp_path / "f") as descriptor:
-            connection.settimeout(5)
+            connection.settimeout(LIMIT_SECONDS)
             connection.connect(path)
             socket.send_fds(connection, [token], [descriptor] * count)
             return connection.recv(1)

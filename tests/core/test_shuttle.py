@@ -3,7 +3,7 @@
 import asyncio
 import threading
 
-from waits import until
+from waits import LIMIT_SECONDS, NEVER_SECONDS, until
 
 from ralnode.api import StorageError
 from ralnode.core import shuttle as module
@@ -17,7 +17,7 @@ def ask(shuttle, item) -> asyncio.Future:
 
 
 async def test_items_that_come_together_share_trips_and_a_failure_ends_only_its_trip(monkeypatch) -> None:
-    monkeypatch.setattr(module, "OVERDUE_CHECK_SECONDS", 60)
+    monkeypatch.setattr(module, "OVERDUE_CHECK_SECONDS", NEVER_SECONDS)
     sizes = []
 
     def serve(items):
@@ -36,11 +36,11 @@ async def test_items_that_come_together_share_trips_and_a_failure_ends_only_its_
 async def test_a_stuck_trip_keeps_nobody_waiting_and_the_shuttle_works_again_after_it(monkeypatch) -> None:
     monkeypatch.setattr(module, "OVERDUE_CHECK_SECONDS", 0.01)
     disk = threading.Event()
-    shuttle = Shuttle("test", lambda items: disk.wait(60) and items)
+    shuttle = Shuttle("test", lambda items: disk.wait(LIMIT_SECONDS) and items)
     assert await asyncio.gather(*(ask(shuttle, item) for item in range(40))) == [None] * 40
-    monkeypatch.setattr(module, "OVERDUE_CHECK_SECONDS", 60)
+    monkeypatch.setattr(module, "OVERDUE_CHECK_SECONDS", NEVER_SECONDS)
     assert await ask(shuttle, 41) is None
     disk.set()
-    await until(lambda: not shuttle._is_overdue, 20, pause_seconds=0.005)
+    await until(lambda: not shuttle._is_overdue, pause_seconds=0.005)
     assert await ask(shuttle, 42) == 42
     shuttle.close()

@@ -13,10 +13,9 @@ from typing import Any
 
 import pytest
 from spawned_node import LOOPBACK, SpawnedNode, end_all
-from waits import wait_for
+from waits import LIMIT_SECONDS, wait_for
 
 ROOT = Path(__file__).parents[2]
-SECONDS_MAX = 50
 NO_PLAN_YET = 69
 BUILT = ROOT / "dist/ralnode-dir/ralnode"
 ONE_FILE = ROOT / "dist/ralnode"
@@ -36,7 +35,7 @@ class Frozen:
     def run(self, *arguments: str | Path) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
             [self.executable, *self.options, *map(str, arguments)], env=self.environment(), cwd=self.home, text=True,
-            stdin=subprocess.DEVNULL, capture_output=True, timeout=SECONDS_MAX, check=False,
+            stdin=subprocess.DEVNULL, capture_output=True, timeout=LIMIT_SECONDS, check=False,
         )  # fmt: skip
 
     def ok(self, *arguments: str | Path) -> str:
@@ -46,7 +45,7 @@ class Frozen:
 
     def plan(self) -> Any:
         """The node's first plan comes a second after its first file."""
-        wait_for(lambda: self.run("--json", "plan").returncode != NO_PLAN_YET, SECONDS_MAX, "the first plan")
+        wait_for(lambda: self.run("--json", "plan").returncode != NO_PLAN_YET, LIMIT_SECONDS, "the first plan")
         return self.json("plan")
 
     def json(self, *arguments: str | Path) -> Any:

@@ -94,5 +94,5 @@ def test_what_a_list_names_comes_from_whoever_has_it(home: Home) -> None:
     cid = home.add_to_kubo("films", 10)
     (home.folder / "list.json").write_text(json.dumps({"Name": "films", "Cid": cid, "Size": 4_000_000}))
     home.ralnode("sources", "follow", home.folder / "list.json", "--to", "all")
-    wait_for(lambda: home.node[1].client.command("lists")["lists"][0]["here_count"], 60, "the films")
+    wait_for(lambda: home.node[1].client.command("lists")["lists"][0]["here_count"], what="the films")
     assert home.is_here("all/films", "films")

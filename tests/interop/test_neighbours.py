@@ -60,7 +60,7 @@ class Home:
     def watch(self, number: int, networks: list[str]) -> None:
         argv = [sys.executable, lan_sniffer.__file__, str(self.leaks), *networks]
         self.lan.spawn(number, argv, {}, self.folder / "sniffer.log")
-        wait_for(self.leaks.exists, 20, "the sniffer")
+        wait_for(self.leaks.exists, what="the sniffer")
 
     def ralnode(self, number: int, *arguments: str | Path) -> str:
         out = self.folder / "out"
@@ -126,7 +126,7 @@ def test_after_a_restart_of_either_side_they_are_connected_again(home: Home) -> 
 
 def test_after_a_pulled_cable_they_are_connected_again(home: Home) -> None:
     home.lan.link(KUBO, up=False)
-    wait_for(lambda: not home.kubo.peers(), 100, "Kubo to notice")
+    wait_for(lambda: not home.kubo.peers(), what="Kubo to notice")
     home.lan.link(KUBO, up=True)
     home.seconds_until_connected(time.monotonic(), RECONNECTED_SECONDS)
 
@@ -147,7 +147,7 @@ def test_helia_reads_with_nothing_configured(home: Home) -> None:
 
 def test_whoever_shares_with_members_alone_is_not_found(home: Home, make_stranger: Callable[[], Any]) -> None:
     home.ralnode(1, "share", "members")
-    wait_for(lambda: not home.kubo.peers(), 20, "the nodes to close")
+    wait_for(lambda: not home.kubo.peers(), what="the nodes to close")
     stranger = make_stranger()
     time.sleep(5)  # they would be connected after one
     assert {peer.split("/")[2] for peer in stranger.peers()} <= {home.lan.address(KUBO)}

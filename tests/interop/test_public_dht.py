@@ -66,8 +66,8 @@ def test_a_kubo_that_has_never_met_us_finds_a_file_and_we_find_its(tmp_path: Pat
         ralnode("add", ours)
         cid = json.loads(ralnode("ls", "--json"))["entries"][0]["root"]
         reader = kubos[-1]
-        wait_for(lambda: reader("routing", "findprovs", "-n", "1", cid).strip(), 100, "the file to be provided")
-        wait_for(lambda: not any(map(is_dialled_by_us, kubos)), 30, "us to leave the DHT's servers")
+        wait_for(lambda: reader("routing", "findprovs", "-n", "1", cid).strip(), what="the file to be provided")
+        wait_for(lambda: not any(map(is_dialled_by_us, kubos)), what="us to leave the DHT's servers")
         assert reader("cat", cid) == ours.read_bytes()
 
         theirs = tmp_path / "theirs"

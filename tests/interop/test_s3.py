@@ -122,7 +122,7 @@ def test_boto3_with_large_files_and_many_keys(home: GatewayPool, tmp_path: Path,
     s3, other = [client(home, (home.urls if scheme == "http" else home.tls_urls)[at], tmp_path) for at in (0, 1)]
     s3.create_bucket(Bucket="b")
     s3.upload_fileobj(io.BytesIO(data), "b", "large", Config=TransferConfig(multipart_chunksize=8 * 1024 * 1024))
-    wait_for(lambda: _size(other, "b", "large") == len(data), 30, "the other machine to know it", tolerated=())
+    wait_for(lambda: _size(other, "b", "large") == len(data), what="the other machine to know it", tolerated=())
     target = io.BytesIO()
     other.download_fileobj("b", "large", target)
     assert target.getvalue() == data
@@ -151,11 +151,12 @@ def test_what_two_programs_write_to_machines_that_are_parted_is_all_there_afterw
                 os.kill(pid, signal.SIGCONT)
         wait_for(
             lambda: all(s3.list_objects_v2(Bucket="b")["KeyCount"] == 4 for s3 in clients),
-            90,
-            "all names on both",
+            what="all names on both",
             tolerated=(),
         )
-        wait_for(lambda: all(home.status(at)["health"] == "healthy" for at in range(2)), 90, "all copies", tolerated=())
+        wait_for(
+            lambda: all(home.status(at)["health"] == "healthy" for at in range(2)), what="all copies", tolerated=()
+        )
         for s3 in clients:
             keys = [each["Key"] for each in s3.list_objects_v2(Bucket="b")["Contents"]]
             assert {key.partition(",")[0]: s3.get_object(Bucket="b", Key=key)["Body"].read() for key in keys} == {

@@ -19,7 +19,7 @@ from urllib.parse import urlsplit
 import pytest
 from interop_pool import SingleNode
 from interop_tools import run, tool
-from waits import wait_for
+from waits import LIMIT_SECONDS, wait_for
 
 FILES = 2_000
 MIB = 1 << 20
@@ -43,7 +43,7 @@ def key(node: SingleNode, name: str) -> dict[str, Any]:
     assert "need one address" in " ".join(lines)
     address = urlsplit(told["Address"])
     # The drive opens with the first key.
-    wait_for(lambda: is_open(address.hostname, address.port), 10, "the drive", tolerated=())
+    wait_for(lambda: is_open(address.hostname, address.port), what="the drive", tolerated=())
     return told
 
 
@@ -100,11 +100,11 @@ def mounted(node: SingleNode, folder: Path, cache: Path) -> Iterator[subprocess.
     command = [sys.executable, "-m", "ralnode", "--socket", str(node.socket), "mount", str(folder)]
     process = subprocess.Popen(command, env={**os.environ, "XDG_CACHE_HOME": str(cache)})
     try:
-        wait_for(lambda: os.path.ismount(folder), 30, "the mount", tolerated=())
+        wait_for(lambda: os.path.ismount(folder), what="the mount", tolerated=())
         yield process
     finally:
         process.send_signal(signal.SIGTERM)
-        assert process.wait(60) == 0
+        assert process.wait(LIMIT_SECONDS) == 0
         assert not os.path.ismount(folder)
 
 

@@ -40,7 +40,7 @@ class Machines:
         arguments = ["run", "--data", str(home / "data"), "--capacity", "100MB", "--join", code, *options]
         node = SpawnedLanNode(self.lan, number, SOURCE, home, *arguments)
         node.env = self.environment(number)
-        node.launch().wait_for(lambda: "is running" in node.read_log(), 40, "the node to be ready")
+        node.launch().wait_for(lambda: "is running" in node.read_log(), what="the node to be ready")
 
     def doctor(self, number: int, **environment: str) -> dict[str, Any]:
         out = self.folder / f"doctor{len(list(self.folder.iterdir()))}"

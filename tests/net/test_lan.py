@@ -65,7 +65,7 @@ class Echoes:
         for port in range(1, count + 1):
             log = folder / f"echo{port}"
             lan.spawn(port, [sys.executable, "-c", ECHO], {}, log)
-            wait_for(lambda log=log: log.exists() and "ready" in log.read_text(), 30, "the echo server")
+            wait_for(lambda log=log: log.exists() and "ready" in log.read_text(), what="the echo server")
 
     def ask(self, source, target, count=20, wait=3.0):
         """(how many of `count` round trips succeeded, their median seconds)."""
@@ -90,7 +90,7 @@ def test_pulled_cable_silences_one_machine_and_healing_brings_it_back(echoes):
     assert echoes.ask(1, 3, 5, 0.1)[0] == 0
     assert echoes.ask(1, 2, 5)[0] == 5
     echoes.lan.heal()
-    wait_for(lambda: echoes.ask(1, 3, 5, 0.5)[0] == 5, 30, "the address to be looked up again")
+    wait_for(lambda: echoes.ask(1, 3, 5, 0.5)[0] == 5, what="the address to be looked up again")
 
 
 def test_cut_hits_the_pair_only(echoes):
@@ -133,7 +133,7 @@ def test_streams_arrive_whole(make_lan, tmp_path):
     lan = make_lan(2)
     out = tmp_path / "served"
     server = lan.spawn(1, [sys.executable, "-c", COPY, "serve"], {}, out)
-    wait_for(lambda: "ready" in out.read_text(), 30, "the server")
+    wait_for(lambda: "ready" in out.read_text(), what="the server")
     client = lan.spawn(2, [sys.executable, "-c", COPY, lan.address(1)], {}, tmp_path / "client")
     assert (lan.wait(client), lan.wait(server)) == (0, 0)
     expected = subprocess.run(["sha256sum"], input=bytes(range(256)) * 40_000, capture_output=True).stdout[:64]
@@ -206,7 +206,7 @@ def test_nothing_is_left_when_the_owner_is_killed(make_lan, tmp_path):
     argv = [sys.executable, "-c", OWNER, marker, str(folder)]
     with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=SUPPORT) as owner:
         assert owner.stdout.readline() == b"up\n"
-        wait_for(lambda: len(processes_with(marker)) == 3, 10, "the programs to run")
+        wait_for(lambda: len(processes_with(marker)) == 3, what="the programs to run")
         owner.kill()
-    wait_for(lambda: not processes_with(marker), 5, "the programs to be gone")
-    wait_for(lambda: not folder.exists(), 5, "the folder to be gone")
+    wait_for(lambda: not processes_with(marker), what="the programs to be gone")
+    wait_for(lambda: not folder.exists(), what="the folder to be gone")

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 import pytest
+from waits import LIMIT_SECONDS
 
 from ralnode.api import Address, Instant, SendDatagram
 from ralnode.core.loop.core_loop import CoreLoop
@@ -116,7 +117,7 @@ async def test_the_timer_comes_as_a_tick_when_it_is_due() -> None:
     engine.wake_at = began = loop.time() + 0.03
     made = shell(engine, Inbox(), [])
     running = asyncio.create_task(made.run())
-    await asyncio.wait_for(engine.ticks.wait(), 5)
+    await asyncio.wait_for(engine.ticks.wait(), LIMIT_SECONDS)
     assert loop.time() >= began - 0.002
     assert engine.batches == [[ev.Ticked()]]
     assert made.change_count == 0, "idle chatter is no change for a page"

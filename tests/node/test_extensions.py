@@ -69,7 +69,7 @@ def home_without_extensions(tmp_path, monkeypatch):
 
 
 async def assert_status_names(node, plugin):
-    await until(lambda: f"the plugin {plugin} is missing" in node.status().nodes[0].warning, 30, pause_seconds=0.01)
+    await until(lambda: f"the plugin {plugin} is missing" in node.status().nodes[0].warning, pause_seconds=0.01)
     assert node.status().health is Health.AT_RISK
 
 

@@ -21,7 +21,7 @@ from typing import Any
 
 import pytest
 import yaml
-from waits import wait_for
+from waits import LIMIT_SECONDS, wait_for
 
 from ralnode.core.config.effective import load as load_config
 
@@ -166,7 +166,7 @@ class Container:
             f"--setuid={user}",
             f"--setgid={group}",
         ]
-        return subprocess.run([*enter, *words], env=self._environment, capture_output=True, timeout=60)
+        return subprocess.run([*enter, *words], env=self._environment, capture_output=True, timeout=LIMIT_SECONDS)
 
 
 @pytest.fixture

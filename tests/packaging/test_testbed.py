@@ -17,7 +17,7 @@ import pytest
 from lan import Lan, LanUnavailableError
 from lan_console import CommandError, Console, command_names, describe_peers
 from lan_nodes import LanNodes, Recipe
-from waits import wait_for
+from waits import LIMIT_SECONDS, wait_for
 
 ROOT = Path(__file__).parents[2]
 TESTBED = ROOT / "packaging/testbed"
@@ -127,14 +127,14 @@ def test_the_page_is_reached_from_outside_and_a_killed_testbed_leaves_nothing(pe
         bed.stdin.write("open attic\n")
         bed.stdin.flush()
         address = next(line for line in bed.stdout if line.startswith("http"))
-        with urllib.request.urlopen(address.strip(), timeout=20) as page:
+        with urllib.request.urlopen(address.strip(), timeout=LIMIT_SECONDS) as page:
             assert page.status == 200
             assert b"ralnode" in page.read()
         (folder,) = left_in(place)
         assert len(processes_of(folder)) >= 2, "the node and the way to its page"
         os.kill(bed.pid, signal.SIGKILL)
-    wait_for(lambda: not processes_of(folder), 10, "the processes to be gone")
-    wait_for(lambda: not folder.exists(), 10, "the folder to be gone")
+    wait_for(lambda: not processes_of(folder), what="the processes to be gone")
+    wait_for(lambda: not folder.exists(), what="the folder to be gone")
 
 
 def processes_of(folder: Path) -> list[str]:
@@ -165,8 +165,8 @@ def test_interrupt_and_end_of_input_end_everything(permitted: None, place: str, 
             bed.stdin.close()
         else:
             os.killpg(bed.pid, ending)
-        assert bed.wait(20) in (0, 128)
-    wait_for(lambda: not processes_of(folder), 10, "the processes to be gone")
+        assert bed.wait(LIMIT_SECONDS) in (0, 128)
+    wait_for(lambda: not processes_of(folder), what="the processes to be gone")
     assert left_in(place) == []
 
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from described import describe
-from waits import until
+from waits import LIMIT_SECONDS, until
 
 from ralnode.api import (
     Address,
@@ -156,12 +156,12 @@ class Bench:
 
     async def idle(self) -> None:
         """Until every task has ended."""
-        await until(lambda: not len(self.tasks), 30, pause_seconds=0.001)
+        await until(lambda: not len(self.tasks), pause_seconds=0.001)
 
     async def until(self, kind: type[Event]) -> list[Event]:
         """Events up to and with the first of this kind."""
         found: list[Event] = []
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(LIMIT_SECONDS):
             while not any(isinstance(event, kind) for event in found):
                 found += await self.inbox.take(5.0)
         return found

@@ -12,6 +12,8 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+from waits import LIMIT_SECONDS
+
 from ralnode.api import Source
 from ralnode.control.commands.mutations import join_code
 from ralnode.core.config.effective import load as load_config
@@ -63,7 +65,7 @@ class Home:
 
         node = self.create(name, capacity, **flags)
         task = asyncio.create_task(node.run(on_open))
-        await asyncio.wait([task, opened], timeout=100, return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait([task, opened], timeout=LIMIT_SECONDS, return_when=asyncio.FIRST_COMPLETED)
         if task.done():
             task.result()
         opened.result()
@@ -72,7 +74,7 @@ class Home:
             yield node
         finally:
             node.request_stop()
-            await asyncio.wait_for(task, 30)
+            await asyncio.wait_for(task, LIMIT_SECONDS)
 
 
 async def whole(node: Node, path: str) -> bytes:

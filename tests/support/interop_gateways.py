@@ -72,8 +72,7 @@ class GatewayPool:
         try:
             wait_for(
                 lambda: all(self.live_count(at) == len(self.nodes) for at in range(len(self.nodes))),
-                60,
-                "all machines",
+                what="all machines",
                 tolerated=(),
             )
         except AssertionError:
@@ -81,7 +80,7 @@ class GatewayPool:
             raise AssertionError("\n".join(node.log_tail() for node in self.nodes)) from None
         asked = {"action": "add", "name": "all", "scopes": ["write"]}
         self.secret = str(self.nodes[0].client.command("token", asked)["secret"])
-        wait_for(lambda: all(map(is_open, self.urls + self.webdav_urls)), 20, "the gateways to open", tolerated=())
+        wait_for(lambda: all(map(is_open, self.urls + self.webdav_urls)), what="the gateways to open", tolerated=())
         return self
 
     def __exit__(

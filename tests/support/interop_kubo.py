@@ -69,7 +69,7 @@ class Kubo:
                 [self._program, "daemon"], env=self._environment(), stdin=subprocess.DEVNULL, stdout=log, stderr=log
             )
         try:
-            wait_for(lambda: "Daemon is ready" in self.log(), 60, "the daemon", tolerated=())
+            wait_for(lambda: "Daemon is ready" in self.log(), what="the daemon", tolerated=())
         except AssertionError as error:
             raise AssertionError(f"{error}:\n{self.log()[-3000:]}") from None
         return self

@@ -128,7 +128,7 @@ class LanNode(SpawnedLanNode):
             path = self.folder / "page"
             argv = [sys.executable, lan_relay.__file__, str(path), str(PAGE_PORT)]
             self.lan.spawn(self.number, argv, {}, self.log)
-            wait_for(path.exists, 15, f"the way to the page of {self.name}")
+            wait_for(path.exists, what=f"the way to the page of {self.name}")
             self._page = lan_relay.Outside(path)
         return f"http://127.0.0.1:{self._page.port}/"
 

@@ -12,6 +12,8 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Final, TypeAlias
 
+from waits import LIMIT_SECONDS
+
 PIECE_BYTES: Final = 64 << 10
 Streams: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
@@ -24,7 +26,7 @@ class Outside:
         self._ready = threading.Event()
         self.port = 0
         threading.Thread(target=lambda: asyncio.run(self._serve()), daemon=True, name=f"relay {path.name}").start()
-        self._ready.wait(10)
+        self._ready.wait(LIMIT_SECONDS)
 
     async def _serve(self) -> None:
         carry = carrier(lambda: asyncio.open_unix_connection(self._path))

@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 
 import pytest
-from waits import wait_for
+from waits import LIMIT_SECONDS, wait_for
 
 from ralnode.control.protocol.jsonable import to_jsonable
 
@@ -89,7 +89,7 @@ class RawMount:
     def __init__(self, node):
         node.client.post("/v1/mount", {}, {})
         self.socket = socket.socket(socket.AF_UNIX)
-        self.socket.settimeout(120)
+        self.socket.settimeout(LIMIT_SECONDS)
         self.socket.connect(f"{node.socket}.fs")
 
     def __enter__(self):

@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from waits import wait_for
+from waits import LIMIT_SECONDS, wait_for
 
 needs_fuse = pytest.mark.skipif(
     not (shutil.which("fusermount3") and os.access("/dev/fuse", os.W_OK)),
@@ -46,13 +46,13 @@ class Mount:
             assert self.process.poll() is None, self.read_log()
             return self.read_log().count("Press Ctrl-C") > count
 
-        wait_for(is_ready, 120, "the mount", explain=self.read_log, tolerated=())
+        wait_for(is_ready, what="the mount", explain=self.read_log, tolerated=())
         return self
 
     def stop(self):
         """Unmount as Ctrl-C does, and return the exit code."""
         self.process.terminate()
-        return self.process.wait(120)
+        return self.process.wait(LIMIT_SECONDS)
 
     def kill(self):
         if self.process is not None:

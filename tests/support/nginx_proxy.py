@@ -15,7 +15,7 @@ from interop_recipes import recipe
 from interop_tools import tool
 from page_client import Answer
 from spawned_node import CURRENT, Ports, SpawnedNode
-from waits import free_port, wait_for
+from waits import LIMIT_SECONDS, free_port, wait_for
 
 _NODE = """
 [node]
@@ -66,7 +66,7 @@ class ProxiedNode:
             try:
                 self.node.start()
                 assert nginx.poll() is None, "nginx has not started"
-                wait_for(lambda: self.ask("GET", "/nas/readyz").status == 200, 60, "nginx", tolerated=(OSError,))
+                wait_for(lambda: self.ask("GET", "/nas/readyz").status == 200, what="nginx", tolerated=(OSError,))
                 yield
             finally:
                 nginx.kill()
@@ -82,7 +82,7 @@ class ProxiedNode:
     ) -> Answer:  # fmt: skip
         """Send a request to nginx from the address `source`. A live stream is read up to its first heartbeat after data."""
         connection = http.client.HTTPSConnection(
-            "127.0.0.1", self._port, timeout=60, source_address=(source, 0), context=self._tls
+            "127.0.0.1", self._port, timeout=LIMIT_SECONDS, source_address=(source, 0), context=self._tls
         )
         with closing(connection):
             connection.request(method, path, body, dict(headers or {}))

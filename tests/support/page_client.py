@@ -14,6 +14,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from page_status import ScriptedNode, ScriptedTree, status
+from waits import LIMIT_SECONDS
 
 from ralnode.api import (
     ClusterStatus,
@@ -90,7 +91,7 @@ class Client:
             sent.setdefault("Cookie", "; ".join(f"{name}={value}" for name, value in self.cookies.items()))
         if self._token:
             sent.setdefault("Authorization", f"Bearer {self._token}")
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=30)
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=LIMIT_SECONDS)
         try:
             connection.request(method, path, body, headers=sent)
             answer = connection.getresponse()

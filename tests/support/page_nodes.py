@@ -17,7 +17,6 @@ from ralnode.api import NO_FACTS, Facts
 from ralnode.control.commands.registry import run
 from ralnode.node.node import Node
 
-SECONDS_MAX = 100
 """The time limit for one step on a very busy machine. A step usually takes one second."""
 
 

@@ -14,6 +14,7 @@ from typing import Any
 
 from no_users import NoUsers
 from usage_days import days_of, usage_answer
+from waits import LIMIT_SECONDS
 
 from ralnode.api import (
     ClusterStatus,
@@ -191,12 +192,12 @@ class ServedPage:
 
     def __enter__(self) -> ServedPage:
         self._thread.start()
-        assert self._ready.wait(20), "the page did not start"
+        assert self._ready.wait(LIMIT_SECONDS), "the page did not start"
         return self
 
     def __exit__(self, *_error: object) -> None:
         self._loop.call_soon_threadsafe(self._end.set)
-        self._thread.join(20)
+        self._thread.join(LIMIT_SECONDS)
 
     def _serve(self) -> None:
         try:

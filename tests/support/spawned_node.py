@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Self
 
-from waits import free_port, wait_for
+from waits import LIMIT_SECONDS, free_port, wait_for
 
 from ralnode.api import RalnodeError
 from ralnode.cli.client import NodeClient
@@ -28,7 +28,6 @@ LOOPBACK = ("--listen", "127.0.0.1", "--port", "0", "--gossip-port", "0", "--pag
 
 _USER_SETTINGS = ("RALNODE_", "XNODE_", "XDG_", "JOURNAL_", "STATE_DIRECTORY")
 _CRASH_SIGNALS = (signal.SIGABRT, signal.SIGSEGV, signal.SIGBUS)
-_STOP_SECONDS_MAX = 60
 
 
 @dataclass(frozen=True)
@@ -89,7 +88,7 @@ class SpawnedNode:
 
     def start(self) -> Self:
         """Start the process, and wait until the node is ready."""
-        self.launch().wait_for(self.is_ready, 120, "the node to start")
+        self.launch().wait_for(self.is_ready, what="the node to start")
         return self
 
     def is_ready(self) -> bool:
@@ -107,7 +106,12 @@ class SpawnedNode:
         return self.client.command(command, params)
 
     def wait_for(
-        self, condition: Callable[[], Any], seconds: float = 100, what: str = "", *, pause_seconds: float = 0.05
+        self,
+        condition: Callable[[], Any],
+        seconds: float = LIMIT_SECONDS,
+        what: str = "",
+        *,
+        pause_seconds: float = 0.05,
     ) -> Any:
         """Wait as `waits.wait_for` does, but fail as soon as the node has ended. A failure shows the node's log."""
 
@@ -126,7 +130,7 @@ class SpawnedNode:
     def wait(self) -> int:
         """Wait for the node to end, and return its exit code. A crash fails the test and shows the node's log."""
         try:
-            code: int = self.process.wait(_STOP_SECONDS_MAX)
+            code: int = self.process.wait(LIMIT_SECONDS)
         finally:
             self.kill()
         assert -code not in _CRASH_SIGNALS, f"the node crashed with {signal.Signals(-code).name}:\n{self.read_log()}"

@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 from xml.etree import ElementTree
 
 from memory_node import MemoryNode
+from waits import LIMIT_SECONDS
 
 from ralnode.api import ProgramKey
 from ralnode_gateway_webdav.options import WebdavOptions
@@ -62,7 +63,7 @@ class Drive:
 
     def _ask(self, method: str, path: str, body: Any, headers: dict[str, str]) -> Answer:
         if self._connection is None:
-            self._connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=30)
+            self._connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=LIMIT_SECONDS)
         self._connection.request(method, path, body.encode() if isinstance(body, str) else body, headers)
         answer = self._connection.getresponse()
         return Answer(answer.status, {name.lower(): value for name, value in answer.getheaders()}, answer.read())
@@ -75,7 +76,7 @@ class Drive:
 def request(method: str, url: str, body: bytes | None, user: str, password: str) -> tuple[int, bytes]:
     """To any drive."""
     parts = urlsplit(url)
-    connection = http.client.HTTPConnection(parts.netloc, timeout=30)
+    connection = http.client.HTTPConnection(parts.netloc, timeout=LIMIT_SECONDS)
     with closing(connection):
         connection.request(method, parts.path, body, sign_in(user, password))
         answer = connection.getresponse()

@@ -8,7 +8,7 @@ import pytest
 from release_data import unpack
 from release_data_0_2 import CAMERA, DOCS, MODES, ask_s3, await_s3
 from releases import V0_2, Pool, write_tree
-from waits import wait_for
+from waits import LIMIT_SECONDS, wait_for
 
 from ralnode.api import RalnodeError
 
@@ -52,10 +52,10 @@ def test_a_key_has_the_rights_that_it_had(upgraded, key, method, target, status)
 def test_a_link_still_opens_its_file_and_a_revoked_one_does_not(upgraded):
     machine, recorded = upgraded
     page, browser = f"http://127.0.0.1:{machine.ports.page}", build_opener(ProxyHandler({}))
-    with browser.open(page + recorded["link"] + "?download", timeout=60) as answer:
+    with browser.open(page + recorded["link"] + "?download", timeout=LIMIT_SECONDS) as answer:
         assert answer.read() == DOCS["tax/2026.pdf"]
     with pytest.raises(HTTPError, match="404") as refusal:
-        browser.open(page + recorded["revoked_link"], timeout=60)
+        browser.open(page + recorded["revoked_link"], timeout=LIMIT_SECONDS)
     refusal.value.close()
 
 

@@ -23,7 +23,7 @@ def test_problems_reach_a_new_machine_through_an_old_one():
         assert b"could not be added" in old.run("--node", "laptop", "status")
         laptop.stop()
         attic.start()
-        wait_for(lambda: any(node["problems"] for node in attic.status()["nodes"] if node["name"] == "laptop"), 30)
+        wait_for(lambda: any(node["problems"] for node in attic.status()["nodes"] if node["name"] == "laptop"))
         with pytest.raises(RalnodeError) as refusal:
             attic.client.for_node("old").command("left_out")
         assert "older ralnode" in explain_failure(refusal.value)

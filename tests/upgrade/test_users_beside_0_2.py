@@ -5,7 +5,7 @@ import urllib.request
 
 import pytest
 from releases import V0_2, release
-from waits import wait_for
+from waits import LIMIT_SECONDS, wait_for
 
 pytestmark = pytest.mark.slow
 PASSWORD = b"a long password\n"
@@ -38,6 +38,6 @@ def test_restrictions_wait_for_the_upgrade_and_stay_closed_after_a_downgrade(poo
     cellar.start(old)
     for url in urls:
         with pytest.raises(urllib.error.HTTPError, match="404") as refusal:
-            urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=60)
+            urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=LIMIT_SECONDS)
         refusal.value.close()
     assert b"No files were deleted" in attic.run("user", "remove", "teen")

@@ -8,6 +8,7 @@ import pytest
 from home_nodes import Home, whole
 from name_tables import content
 from page_client import Client, signed_in
+from waits import LIMIT_SECONDS
 
 from ralnode.api import UnavailableError, UsageError
 from ralnode.cli.client import NodeClient
@@ -127,7 +128,7 @@ async def test_a_shorter_keep_asks_only_if_trash_would_go(attic, cli):
 
 
 async def until_gone(node, path):
-    async with asyncio.timeout(40):
+    async with asyncio.timeout(LIMIT_SECONDS):
         while path in await trashed(node):
             await asyncio.sleep(0.05)
             await node.trash.expire()

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 import typer
+from waits import LIMIT_SECONDS
 
 from ralnode.api import PluginError
 from ralnode.core.config.effective import Config
@@ -387,5 +388,7 @@ def test_a_plugin_that_ends_the_interpreter_at_import_does_not_end_the_command(d
         "from pathlib import Path\nfrom ralnode.core.plugins.host import load\nfrom ralnode.core.plugins.finder import Where\n"
         f"print(load(Where({{}}, (Path({str(drop_in)!r}),)), builtin=False).refused[0].name)"
     )
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=30, check=False)
+    done = subprocess.run(
+        [sys.executable, "-c", code], capture_output=True, text=True, timeout=LIMIT_SECONDS, check=False
+    )
     assert (done.returncode, done.stdout.strip()) == (0, "t_exits"), done.stderr

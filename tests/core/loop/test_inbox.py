@@ -2,6 +2,8 @@
 
 import asyncio
 
+from waits import LIMIT_SECONDS
+
 from ralnode.api import Address
 from ralnode.core.limits import BATCH_EVENTS_MAX
 from ralnode.core.loop.inbox import Inbox
@@ -47,7 +49,7 @@ async def test_a_waiting_loop_is_woken_by_the_first_event() -> None:
     taking = asyncio.create_task(inbox.take(60.0))
     await asyncio.sleep(0)
     inbox.offer(event(1))
-    assert await asyncio.wait_for(taking, 30) == [event(1)]
+    assert await asyncio.wait_for(taking, LIMIT_SECONDS) == [event(1)]
 
 
 async def test_it_wakes_without_an_event_when_the_time_has_come() -> None:

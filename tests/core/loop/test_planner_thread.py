@@ -8,6 +8,7 @@ from typing import Any
 
 import numpy as np
 import pytest
+from waits import LIMIT_SECONDS
 
 from ralnode.api import Blocks, Demand, Plan, PlanNode, View
 from ralnode.core.loop.planner_thread import PlannerThread
@@ -98,7 +99,7 @@ async def test_a_slow_planner_is_reported_and_its_plan_taken(bench: Any) -> None
 
 async def test_a_planner_that_hangs_is_given_up_and_not_called_again_meanwhile(bench: Any) -> None:
     go = threading.Event()
-    slow = planning(bench, lambda view: go.wait(20) and PLAN, seconds_max=0.02)
+    slow = planning(bench, lambda view: go.wait(LIMIT_SECONDS) and PLAN, seconds_max=0.02)
     slow.begin(ComputePlan(1, VIEW, TASK))
     assert (await bench.until(PlanComputed))[0].reason.startswith("no plan within")
     slow.begin(ComputePlan(2, VIEW, TASK))
@@ -106,7 +107,7 @@ async def test_a_planner_that_hangs_is_given_up_and_not_called_again_meanwhile(b
     go.set()
     while slow._thread is not None and slow._thread.is_alive():
         time.sleep(0.001)
-    slow.seconds_max = 20  # on a busy machine, even a planner that returns at once takes longer than 20 ms
+    slow.seconds_max = LIMIT_SECONDS  # on a busy machine, even a planner that returns at once takes longer than 20 ms
     slow.begin(ComputePlan(3, VIEW, TASK))
     assert is_taken((await bench.until(PlanComputed))[0])
 

@@ -80,7 +80,7 @@ async def test_a_disk_that_takes_nothing_is_a_state_and_is_tried_again(
     bench.saver.save(SaveState({b"b": b"2"}))
     for _ in range(5):
         storage.go.release()
-    await until(lambda: storage.load_state(b""), 30, equals={b"a": b"1", b"b": b"2"}, pause_seconds=0.005)
+    await until(lambda: storage.load_state(b""), equals={b"a": b"1", b"b": b"2"}, pause_seconds=0.005)
     assert len([text for text in bench.logged if "cannot be saved" in text]) == 1
     assert bench.logged[-1] == "state can be saved again"
 

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from waits import LIMIT_SECONDS
 
 from ralnode.api import StorageError
 from ralnode.core.process.sd_notify import Notifier
@@ -75,7 +76,7 @@ async def test_systemd_is_asked_to_extend_its_timeout_while_the_node_opens(
     listener, environ = systemd
     asking = asyncio.create_task(Notifier(environ).extend_start_timeout(0.01))
     received: list[str] = []
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(LIMIT_SECONDS):
         while len(received) < 2:
             await asyncio.sleep(0.005)
             received += listener.received()
@@ -87,7 +88,7 @@ async def test_systemd_is_asked_to_extend_its_timeout_while_the_node_opens(
 async def test_without_a_watchdog_there_is_no_ping(text: str) -> None:
     notifier = Notifier({"WATCHDOG_USEC": text})
     assert notifier.watchdog_seconds is None
-    await asyncio.wait_for(notifier.watch(never, never), 1)
+    await asyncio.wait_for(notifier.watch(never, never), LIMIT_SECONDS)
 
 
 async def never() -> None:
@@ -109,7 +110,7 @@ async def test_the_watchdog_is_pinged_while_the_store_answers(systemd: tuple[Sys
 
     task = asyncio.create_task(notifier.watch(answers, answers))
     received: list[str] = []
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(LIMIT_SECONDS):
         while received.count("WATCHDOG=1") < 3:
             await asyncio.sleep(0.005)
             received += listener.received()
@@ -125,7 +126,7 @@ async def test_no_ping_is_sent_while_the_store_does_not_answer(
 
     task = asyncio.create_task(notifier.watch(never if kind == "hangs" else fails, fails))
     received: list[str] = []
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(LIMIT_SECONDS):
         while "STATUS=the block store does not answer" not in received:
             await asyncio.sleep(0.005)
             received += listener.received()
@@ -140,7 +141,7 @@ async def test_the_ping_ends_when_a_write_never_comes_back(systemd: tuple[System
     notifier = Notifier({**environ, "WATCHDOG_USEC": "20000"})
     task = asyncio.create_task(notifier.watch(answers, never))
     received: list[str] = []
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(LIMIT_SECONDS):
         while "STATUS=the block store does not write" not in received:
             await asyncio.sleep(0.005)
             received += listener.received()
@@ -155,7 +156,7 @@ async def test_a_store_that_refuses_to_write_is_alive(systemd: tuple[Systemd, di
     listener, environ = systemd
     task = asyncio.create_task(Notifier({**environ, "WATCHDOG_USEC": "20000"}).watch(answers, fails))
     received: list[str] = []
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(LIMIT_SECONDS):
         while received.count("WATCHDOG=1") < 20:
             await asyncio.sleep(0.005)
             received += listener.received()

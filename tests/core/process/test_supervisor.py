@@ -4,6 +4,7 @@ import asyncio
 import logging
 
 import pytest
+from waits import LIMIT_SECONDS
 
 from ralnode.api import LocalError, PeerError
 from ralnode.core.loop.tasks import Tasks
@@ -45,7 +46,7 @@ async def supervise(service: Flaky, *, started: bool) -> ServiceState:
     task = asyncio.create_task(
         SupervisedService(service, service.start, state, LOG, delays_seconds=(0.0, 0.0, 0.0)).run()
     )
-    await asyncio.wait_for(service.runs.wait(), 5)
+    await asyncio.wait_for(service.runs.wait(), LIMIT_SECONDS)
     task.cancel()
     await asyncio.wait([task])
     return state

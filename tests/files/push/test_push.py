@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 from home_nodes import Home, add, know_each_other, whole
-from waits import until
+from waits import LIMIT_SECONDS, NEVER_SECONDS, until
 
 from ralnode.api import ChangedError, Condition, Held, LocalError
 from ralnode.api.limits import KIB, MIB
@@ -29,8 +29,8 @@ PATIENT = {"node.second_copy_wait_seconds": "30"}
 
 @pytest.fixture(autouse=True)
 def patient_calls(monkeypatch):
-    monkeypatch.setattr(recipients, "_CALL_SECONDS", 30)
-    monkeypatch.setattr(pusher, "_HEDGE_SECONDS", 30)
+    monkeypatch.setattr(recipients, "_CALL_SECONDS", NEVER_SECONDS)
+    monkeypatch.setattr(pusher, "_HEDGE_SECONDS", NEVER_SECONDS)
     monkeypatch.setattr(leases, "SWEEP_SECONDS", 0.05)
 
 
@@ -193,7 +193,7 @@ async def test_the_deadline_of_a_call_allows_for_the_other_calls_on_its_link():
 
 @pytest.mark.usefixtures("no_fetches")
 async def test_the_first_write_after_a_restart_waits_to_meet_a_peer(tmp_path, monkeypatch):
-    monkeypatch.setattr(pusher, "_DISCOVERY_SECONDS", 60)
+    monkeypatch.setattr(pusher, "_DISCOVERY_SECONDS", NEVER_SECONDS)
     home = Home(tmp_path)
     async with home.node("peer") as peer:
         async with home.node("writer") as writer:
@@ -214,7 +214,7 @@ async def test_sync_does_not_wait_for_a_machine_whose_failed_disk_takes_no_names
     async def fail(*_):
         raise LocalError("the disk has failed")
 
-    monkeypatch.setattr("ralnode.files.write.sync._TIMEOUT_SECONDS", 20)
+    monkeypatch.setattr("ralnode.files.write.sync._TIMEOUT_SECONDS", LIMIT_SECONDS)
     async with pool(tmp_path, {}, {}, {}) as (writer, healthy, failed):
         await make_folder(writer, "safe", {"sync": True})
         monkeypatch.setattr(failed.namespace_db, "merge", fail)

@@ -87,7 +87,7 @@ async def lose(node, *paths):
 
 
 async def found_damaged(node, *roots):
-    await until(lambda: all(map(node.engine.damage(clock()).__contains__, roots)), 20)
+    await until(lambda: all(map(node.engine.damage(clock()).__contains__, roots)))
 
 
 async def damaged(node, path=""):

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from named_files import START, Machine, MakeMachine
+from waits import LIMIT_SECONDS
 
 from ralnode.api import Instant, LocalError, PeerError, RefusedError, UsageError
 from ralnode.engine.events import NamesChanged
@@ -134,7 +135,7 @@ async def test_changes_go_on_while_a_delta_is_written(attic: Machine, monkeypatc
     may_end, write_delta = threading.Event(), attic.names.write_delta
 
     def slow(*arguments: Any) -> None:
-        assert may_end.wait(10)
+        assert may_end.wait(LIMIT_SECONDS)
         write_delta(*arguments)
 
     monkeypatch.setattr(attic.names, "write_delta", slow)

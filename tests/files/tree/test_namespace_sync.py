@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from named_files import Machine, MakeMachine, file
-from waits import until
+from waits import LIMIT_SECONDS, until
 
 from ralnode.api import Address, NodeId, Peer, PeerError
 from ralnode.core.loop.inbox import Inbox
@@ -46,7 +46,7 @@ class Side:
     async def pull(self) -> str:
         """Pull from the other side, and return the reason for a failure."""
         self.namespace_sync.begin(PullNames(PEER))
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(LIMIT_SECONDS):
             (event,) = await self.inbox.take(10.0)
         assert isinstance(event, NamesPulled)
         return event.reason
@@ -205,7 +205,7 @@ async def test_a_pull_that_breaks_off_leaves_nothing(sides: tuple[Side, Side], m
 
     one.wire.answer = answer
     assert await one.pull() == "cut" and await one.machine.paths() == []
-    await until(lambda: not open_spools(tmp_path), 20, pause_seconds=0.01)
+    await until(lambda: not open_spools(tmp_path), pause_seconds=0.01)
 
 
 async def test_a_full_disk_still_sends_its_names(sides: tuple[Side, Side], monkeypatch) -> None:
@@ -227,7 +227,7 @@ async def test_a_delta_may_take_longer_than_a_request(sides: tuple[Side, Side], 
     await two.machine.put("film")
     may_end, write_delta = threading.Event(), two.machine.names.write_delta
     monkeypatch.setattr(
-        two.machine.names, "write_delta", lambda *arguments: may_end.wait(20) and write_delta(*arguments)
+        two.machine.names, "write_delta", lambda *arguments: may_end.wait(LIMIT_SECONDS) and write_delta(*arguments)
     )
     monkeypatch.setattr(module, "_ANSWER_SECONDS", 0.001)
     of_636bb0d = asyncio.create_task(two.namespace_sync.answer(b"o" * 32, dagcbor.encode([1, 4, b"", 0, 0])))

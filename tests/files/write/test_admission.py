@@ -5,7 +5,7 @@ import os
 
 import pytest
 from home_nodes import Home, add, know_each_other, whole
-from waits import until
+from waits import LIMIT_SECONDS, until
 
 from ralnode.api import Content, RefusedError, StorageFullError, UnavailableError
 
@@ -134,7 +134,7 @@ async def test_a_disk_that_another_program_has_filled_refuses_at_once_and_is_nam
             patch.setattr(ann.store._dir, "free_bytes", lambda: (0, 10**12))
             await ann.store.measure()
             with pytest.raises(StorageFullError, match=r"The disk of ann is full.*make room on that disk"):
-                await asyncio.wait_for(put(ann, "film", 5, **options), 40)
+                await asyncio.wait_for(put(ann, "film", 5, **options), LIMIT_SECONDS)
         await ann.store.measure()
         await put(ann, "film", 5, **options)
 

@@ -18,7 +18,7 @@ from home_nodes import Home
 from mounts import needs_fuse
 from releases import Pool
 from removed_plugins import ABSENT
-from waits import free_port, until, wait_for
+from waits import LIMIT_SECONDS, free_port, until, wait_for
 
 from ralnode.api import RalnodeError, StorageFullError, UnavailableError
 from ralnode.cli.client import NodeClient
@@ -77,10 +77,10 @@ class SharedPool:
             await self.stop.wait()
 
     def run(self, work):
-        return asyncio.run_coroutine_threadsafe(work, self.loop).result(60)
+        return asyncio.run_coroutine_threadsafe(work, self.loop).result(LIMIT_SECONDS)
 
     def until(self, condition):
-        self.run(until(lambda: all(map(condition, self.nodes)), 30))
+        self.run(until(lambda: all(map(condition, self.nodes))))
 
 
 @pytest.fixture(scope="module")
@@ -125,7 +125,7 @@ class Case:
 
     def await_copies(self):
         ask = self.pool.doors.client.command
-        return wait_for(lambda: (found := ask("copies", {"path": self.path}))["is_complete"] and found, 30)
+        return wait_for(lambda: (found := ask("copies", {"path": self.path}))["is_complete"] and found)
 
     def make_trash(self, *sizes):
         for number, size_bytes in enumerate(sizes):
@@ -145,7 +145,7 @@ class Case:
         assert len(self.pool.run(self.node.tree.versions(self.path))) == 1
         self.pool.run(self.node.writes.admission.drop_interrupted())
         free_bytes = self.node.storage.usage().room_bytes - self.node.engine.content_set.trash_bytes - MB
-        wait_for(lambda: self.pool.run(self.node.writes.admission.fits_here(free_bytes)), 20)
+        wait_for(lambda: self.pool.run(self.node.writes.admission.fits_here(free_bytes)))
 
 
 @pytest.fixture(params=CASES.values())
@@ -274,7 +274,7 @@ def test_a_kill_in_the_middle_of_writes_loses_nothing_and_publishes_no_half():
         new = {entrance: os.urandom(10 * MB) for entrance in paths}
         for entrance, path in paths.items():
             doors.write(entrance, path, path.encode())
-        all_halfway = threading.Barrier(len(paths), machine.kill, timeout=60)
+        all_halfway = threading.Barrier(len(paths), machine.kill, timeout=LIMIT_SECONDS)
 
         def halfway():
             all_halfway.wait()

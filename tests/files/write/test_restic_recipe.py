@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from interop_gateways import is_open
 from releases import ROOT, Pool, write_tree
-from waits import wait_for
+from waits import LIMIT_SECONDS, wait_for
 
 from ralnode.dag import cid
 from ralnode.dag.build import leaf_cid
@@ -69,7 +69,7 @@ def test_backups_and_prunes_fit_the_advised_quota_and_cost_no_other_history(
                     nas.run(*arguments)
                 else:
                     done = subprocess.run(
-                        [program, *arguments], env=environ, capture_output=True, text=True, timeout=120
+                        [program, *arguments], env=environ, capture_output=True, text=True, timeout=LIMIT_SECONDS
                     )
                     assert (done.returncode, done.stderr) == (0, ""), line
 

@@ -124,5 +124,5 @@ async def test_in_a_pool_an_idle_upload_gives_way_to_a_write_and_to_its_copies(t
         let_an_hour_pass(ann)
         node = {"ann": ann, "bob": bob}[writer]
         await node.tree.put("b/x", await upload(node, "b/x", 20))
-        await until(lambda: all(each.engine.table.figures().copy_bytes >= 20 * MIB for each in (ann, bob)), 90)
+        await until(lambda: all(each.engine.table.figures().copy_bytes >= 20 * MIB for each in (ann, bob)))
         assert ann.tree.was_discarded(abandoned[0])

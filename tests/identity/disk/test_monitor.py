@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from home_nodes import Home, add, whole
-from waits import until
+from waits import LIMIT_SECONDS, until
 
 from ralnode.api import LocalError
 from ralnode.api.problems import DISK_GONE, FILE_FAILING
@@ -175,7 +175,7 @@ async def test_reads_of_a_table_that_hangs_fail_unless_only_a_write_hangs(home, 
             assert len(await whole(a, "letter")) == 1000
             for read in (lambda: a.namespace_db.read(lambda _: answers.wait()), lambda: whole(a, "letter")):
                 with pytest.raises(LocalError, match="does not answer"):
-                    await asyncio.wait_for(read(), 20)
+                    await asyncio.wait_for(read(), LIMIT_SECONDS)
         finally:
             answers.set()
         await writing

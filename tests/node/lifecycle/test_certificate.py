@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 import pytest
 from certificates import make_certificate
 from home_nodes import Home
-from waits import until
+from waits import LIMIT_SECONDS, until
 
 from ralnode.api import ConfigError
 from ralnode.control.commands.registry import Origin, dispatch, run
@@ -119,7 +119,9 @@ async def test_links_have_a_name_that_the_certificate_covers(tmp_path, monkeypat
         trusting.verify_flags &= ~ssl.VERIFY_X509_STRICT
 
         def status_for(host):
-            with closing(HTTPSConnection("127.0.0.1", link.port, context=trusting, timeout=60)) as connection:
+            with closing(
+                HTTPSConnection("127.0.0.1", link.port, context=trusting, timeout=LIMIT_SECONDS)
+            ) as connection:
                 connection.request("GET", link.path, headers={"Host": host})
                 return connection.getresponse().status
 

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 from home_nodes import Home, add, know_each_other, whole
 from tables import drop
-from waits import until
+from waits import LIMIT_SECONDS, until
 
 from ralnode.api import (
     BadNameError,
@@ -150,7 +150,7 @@ async def test_a_small_file_that_is_read_again_needs_no_store(node: Node) -> Non
 
 async def test_the_md5_is_that_of_all_content_when_the_disk_is_quicker(node: Node) -> None:
     film, go_on = Random(1).randbytes(2 * MIB), threading.Event()
-    node.staging._md5_thread.run(lambda: go_on.wait(60))
+    node.staging._md5_thread.run(lambda: go_on.wait(LIMIT_SECONDS))
     staging = asyncio.create_task(node.api.tree.stage(pieces(film)))
     await until(lambda: node.storage.usage().block_count == 3)
     go_on.set()
@@ -257,7 +257,7 @@ async def test_a_file_keeps_its_blocks_when_its_upload_is_cancelled_while_the_na
 
     def slowly(*arguments: Any, **options: Any) -> Any:
         begun.set()
-        go_on.wait(60)
+        go_on.wait(LIMIT_SECONDS)
         return put(*arguments, **options)
 
     parts = [await node.api.tree.stage(pieces(Random(number).randbytes(1_500_000))) for number in range(2)]
@@ -369,7 +369,7 @@ async def test_an_upload_may_be_larger_than_this_machine(tmp_path: Path) -> None
 async def test_parts_that_fill_the_pool_are_refused_and_a_restart_frees_their_room(tmp_path: Path) -> None:
     home = Home(tmp_path / "home")
     async with home.node("ann", "50 MiB") as ann:
-        async with home.node("bob", "50 MiB") as bob, asyncio.timeout(60):
+        async with home.node("bob", "50 MiB") as bob, asyncio.timeout(LIMIT_SECONDS):
             await until(lambda: know_each_other(ann, bob) and bob.writes.admission.shortfall_bytes(0, 0) == 0)
             with pytest.raises(StorageFullError):
                 for number in range(11):

@@ -14,11 +14,10 @@ from typing import Any
 
 import pytest
 from spawned_node import SOURCE, SpawnedNode
-from waits import wait_for
+from waits import LIMIT_SECONDS, wait_for
 
 FAKES = Path(__file__).with_name("ralnode_t_fakes.py")
 USE = '[use]\ndiscovery = ["fake"]\ngateway = ["fake"]\nui = ["fake"]\n'
-START_SECONDS = 100
 STOP_SECONDS = 8.0
 SLACK_SECONDS = 20.0
 """Two cores may be busy with other tests."""
@@ -73,7 +72,7 @@ class Lab:
         def explain() -> str:
             return f"only {messages[-5:]}; {self.close()}"
 
-        wait_for(has_arrived, START_SECONDS, message, explain=explain, pause_seconds=0)
+        wait_for(has_arrived, LIMIT_SECONDS, message, explain=explain, pause_seconds=0)
         return messages
 
     def pending_messages(self) -> list[str]:
@@ -101,7 +100,7 @@ def lab(tmp_path: Path) -> Iterator[Lab]:
     made.close()
 
 
-def end(process: subprocess.Popen[str], seconds: float = START_SECONDS) -> tuple[int, str]:
+def end(process: subprocess.Popen[str], seconds: float = LIMIT_SECONDS) -> tuple[int, str]:
     output, _ = process.communicate(timeout=seconds)
     return process.returncode, output
 
@@ -156,7 +155,7 @@ def test_further_signals_are_harmless(lab: Lab) -> None:
 def test_a_stop_while_the_node_starts_ends_the_start(lab: Lab) -> None:
     lab.config = {"transport.fake": {"hang": "start"}}
     process = lab.start()
-    wait_for((lab.data / "node.json").exists, START_SECONDS, pause_seconds=0.01)
+    wait_for((lab.data / "node.json").exists, LIMIT_SECONDS, pause_seconds=0.01)
     code, output, seconds = stop(process)
     assert (code, TOO_SLOW in output) == (0, False), output
     assert seconds < STOP_SECONDS + SLACK_SECONDS

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from home_nodes import Home, add, know_each_other, whole
-from waits import until
+from waits import LIMIT_SECONDS, until
 
 from ralnode.api import Health
 from ralnode.api.problems import NAMES_MISSING
@@ -36,7 +36,7 @@ async def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Home:
 @pytest.fixture
 def may_check(monkeypatch: pytest.MonkeyPatch) -> Iterator[threading.Event]:
     event, check_all = threading.Event(), database.check_all
-    monkeypatch.setattr(database, "check_all", lambda connection: event.wait(100) and check_all(connection))
+    monkeypatch.setattr(database, "check_all", lambda connection: event.wait(LIMIT_SECONDS) and check_all(connection))
     yield event
     event.set()
 

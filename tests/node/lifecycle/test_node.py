@@ -11,7 +11,7 @@ from typing import cast
 
 import pytest
 from home_nodes import Home
-from waits import until
+from waits import LIMIT_SECONDS, until
 
 from ralnode.api import (
     ConfigError,
@@ -86,13 +86,13 @@ async def test_a_failure_while_opening_ends_the_start_and_closes_what_was_open(
     lab: Lab, capsys: pytest.CaptureFixture[str], text: str, kind: type[RalnodeError], message: str
 ) -> None:
     with pytest.raises(kind) as caught:
-        await asyncio.wait_for(lab.node(text).run(), 20)
+        await asyncio.wait_for(lab.node(text).run(), LIMIT_SECONDS)
     assert message in str(caught.value)
     said = capsys.readouterr().out
     assert said.count("storage closes") == ("at start" in message or "cannot start" in message)
     assert said.count("transport starts") == said.count("transport stops") or "transport fails" in message
     with pytest.raises(kind):  # the data directory is free again
-        await asyncio.wait_for(lab.node(text).run(), 20)
+        await asyncio.wait_for(lab.node(text).run(), LIMIT_SECONDS)
 
 
 RUNNING: list[tuple[str, type[RalnodeError], str]] = [
@@ -107,7 +107,7 @@ async def test_an_essential_part_that_fails_ends_the_node(
     lab: Lab, capsys: pytest.CaptureFixture[str], text: str, kind: type[RalnodeError], message: str
 ) -> None:
     with pytest.raises(kind, match=message):
-        await asyncio.wait_for(lab.node(text).run(), 20)
+        await asyncio.wait_for(lab.node(text).run(), LIMIT_SECONDS)
     assert capsys.readouterr().out.endswith("transport stops\nstorage closes\n")
 
 

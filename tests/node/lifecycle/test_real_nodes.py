@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from home_nodes import Home, add, know_each_other, states, whole
-from waits import until
+from waits import LIMIT_SECONDS, until
 
 from ralnode.api import Health, Liveness, RefusedError, Source
 from ralnode.control.commands.registry import dispatch
@@ -111,7 +111,7 @@ async def test_a_drained_machine_ends_empty_and_leaves_the_cluster_when_it_stops
                 lambda: all("film" in node.engine.content_set.entries and are_healthy(node) for node in (a, b, c))
             )
             assert not (await a.api.command("drain", {"draining": True}))["is_done"]
-            async with asyncio.timeout(60):
+            async with asyncio.timeout(LIMIT_SECONDS):
                 while not (await a.api.command("drain", {}))["is_done"]:
                     await asyncio.sleep(0.05)
             assert states(a, film) <= {CACHED, ABSENT}

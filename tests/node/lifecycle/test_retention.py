@@ -49,8 +49,8 @@ async def test_trash_older_than_a_week_gives_way_to_a_repair(tmp_path, monkeypat
             for number in range(6):
                 await add(b, tmp_path / f"old{number}", 5_000_000)
                 await b.api.command("rm", {"path": f"old{number}"})
-            await until(lambda: len(a.engine.content_set) == 7 and is_healthy(a, b, c), 90)
-        await until(lambda: len(a.engine.active_plan.holders) == 2 and is_healthy(a, b), 90)
+            await until(lambda: len(a.engine.content_set) == 7 and is_healthy(a, b, c))
+        await until(lambda: len(a.engine.active_plan.holders) == 2 and is_healthy(a, b))
         kept = {source.name for source in a.engine.content_set.all()}
         assert {"film", "old5"} <= kept
         assert "old0" not in kept

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from waits import LIMIT_SECONDS
 
 from ralnode.testing.content import content
 from ralnode_backup.encryption import is_sealed
@@ -45,7 +46,7 @@ def test_a_lost_node_comes_back_under_its_own_identity_with_its_blocks(pair, tmp
     cellar.cli.ok("add", tmp_path / "file1")
     (tmp_path / "gone").write_bytes(b"removed after the backup")
     attic.cli.ok("add", tmp_path / "gone")
-    attic.wait_for(lambda: whole(attic, 3) and whole(cellar, 3), 100)
+    attic.wait_for(lambda: whole(attic, 3) and whole(cellar, 3))
     before = me(attic)
     made = attic.cli.ok("backup", "-o", tmp_path / "attic.tar", "--json").json
     assert (made["node"], made["file_count"], made["was_running"]) == (before["id"], 3, True)
@@ -53,17 +54,17 @@ def test_a_lost_node_comes_back_under_its_own_identity_with_its_blocks(pair, tmp
 
     attic.cli.ok("add", tmp_path / "file2")
     attic.cli.ok("rm", "gone")
-    attic.wait_for(lambda: whole(attic, 3) and whole(cellar, 3), 100)
+    attic.wait_for(lambda: whole(attic, 3) and whole(cellar, 3))
     assert attic.process is not None
     attic.process.kill()
-    attic.process.wait(60)
+    attic.process.wait(LIMIT_SECONDS)
     shutil.rmtree(attic.folder / "data")
 
     done = attic.cli.ok("restore", tmp_path / "attic.tar", "--data", attic.folder / "data", "--json").json
     assert (done["node"], done["moved_to"]) == (before["id"], "")
     assert attic.cli("restore", tmp_path / "attic.tar", "--data", attic.folder / "data").code == 77
     attic.start()
-    attic.wait_for(lambda: whole(attic, 3) and whole(cellar, 3), 100)
+    attic.wait_for(lambda: whole(attic, 3) and whole(cellar, 3))
     now = me(attic)
     assert (now["id"], now["name"], now["capacity_bytes"]) == (before["id"], "attic", before["capacity_bytes"])
     assert now["copy_bytes"] > 0, "its blocks came back"

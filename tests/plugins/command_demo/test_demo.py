@@ -29,7 +29,7 @@ def place(cli: Cli) -> Iterator[Path]:
     folder = Path(tempfile.mkdtemp(prefix="ral-demo-test-", dir="/tmp"))
     yield folder
     # A node whose demo was interrupted while it started it may still be ending.
-    wait_for(lambda: not processes(folder), 100, "the nodes to end", explain=lambda: str(processes(folder)))
+    wait_for(lambda: not processes(folder), what="the nodes to end", explain=lambda: str(processes(folder)))
     assert list(folder.iterdir()) == []
     folder.rmdir()
 
@@ -48,7 +48,7 @@ def processes(folder: Path) -> dict[int, str]:
 
 
 def wait_for_nodes(demo: subprocess.Popen[str], folder: Path) -> dict[int, str]:
-    wait_for(lambda: demo.poll() is not None or len(processes(folder)) >= 3, 120, "three nodes", pause_seconds=0.05)
+    wait_for(lambda: demo.poll() is not None or len(processes(folder)) >= 3, what="three nodes", pause_seconds=0.05)
     assert demo.poll() is None
     return processes(folder)
 
@@ -97,7 +97,7 @@ def test_the_nodes_end_even_when_the_demo_is_killed(cli: Cli, place: Path) -> No
     nodes = wait_for_nodes(demo, place)
     demo.kill()
     demo.communicate()
-    wait_for(lambda: not processes(place), 100, f"the end of {nodes}")
+    wait_for(lambda: not processes(place), what=f"the end of {nodes}")
     subprocess.run(["rm", "-r", *place.iterdir()], check=True)
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
-from waits import until
+from waits import LIMIT_SECONDS, until
 from webdav_drive import SECRET, Drive
 
 from ralnode.api import Item, UnavailableError
@@ -92,7 +92,7 @@ async def test_what_was_not_stored_before_a_crash_is_stored_at_the_next_mount(
     await asyncio.to_thread(write)
     assert not await is_stored()
     await asyncio.to_thread(start, mount, drive)
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(LIMIT_SECONDS):
         while not await is_stored() or mount.unsaved():
             await asyncio.sleep(0.1)
     await asyncio.to_thread(mount.stop)
@@ -129,7 +129,7 @@ async def test_what_the_pool_refuses_is_named_and_goes_to_no_other_folder(
     name = "no" + "\u202e" * 30  # too long once it is escaped
     await asyncio.to_thread(start, mount, drive)
     await asyncio.to_thread((folder / name).write_bytes, b"hello")
-    async with asyncio.timeout(40):
+    async with asyncio.timeout(LIMIT_SECONDS):
         while not (failures := mount.new_failures()):
             await asyncio.sleep(0.1)
     await asyncio.to_thread(mount.stop)
@@ -160,7 +160,7 @@ def append(path: Path) -> None:
 
 
 async def stored_after(later: bytes, mount: PoolMount, drive: Drive) -> bytes:
-    async with asyncio.timeout(60):
+    async with asyncio.timeout(LIMIT_SECONDS):
         while (stored := (await drive.ask("GET", "/a")).body) == later or mount.unsaved():
             await asyncio.sleep(0.1)
     await asyncio.to_thread(mount.stop)
@@ -211,7 +211,7 @@ async def test_a_change_to_a_file_that_cannot_be_read_is_named(
     mount: PoolMount, drive: Drive, folder: Path, listed_once: None, no_old_versions: None
 ) -> None:
     await asyncio.to_thread(append, await list_then_replace(mount, drive, folder, b"new, and much longer"))
-    async with asyncio.timeout(60):
+    async with asyncio.timeout(LIMIT_SECONDS):
         while not (failures := mount.new_failures()):
             await asyncio.sleep(0.1)
     await asyncio.to_thread(mount.stop)
@@ -226,7 +226,7 @@ async def test_a_replaced_file_is_read_whole_and_appended_to_once_it_is_listed_a
 ) -> None:
     monkeypatch.setattr(rclone, "_FLAGS", (*rclone._FLAGS, "--dir-cache-time=1s"))
     path = await list_then_replace(mount, drive, folder, later)
-    await until(lambda: asyncio.to_thread(os.path.getsize, path), 60, equals=len(later), pause_seconds=0.1)
+    await until(lambda: asyncio.to_thread(os.path.getsize, path), equals=len(later), pause_seconds=0.1)
     assert await asyncio.to_thread(read, path) == later
     await asyncio.to_thread(append, path)
     assert await stored_after(later, mount, drive) == later + b"+"
@@ -296,7 +296,7 @@ async def test_a_mount_has_time_to_take_up_the_files_that_the_last_one_has_left(
     leave_unsaved(mount.cache, [str(number) for number in range(60)])
     monkeypatch.setattr(rclone, "START_SECONDS_MAX", 0)
     await asyncio.to_thread(start, mount, drive)
-    async with asyncio.timeout(60):
+    async with asyncio.timeout(LIMIT_SECONDS):
         while len(await drive.node.tree.list("")) < 60:
             await asyncio.sleep(0.1)
     await asyncio.to_thread(mount.stop)

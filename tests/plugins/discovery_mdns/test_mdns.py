@@ -169,12 +169,12 @@ async def test_two_on_one_machine_find_each_other_and_close_cleanly(loopback):
         *(node.start(found.setdefault(number, []).append, 10090 + number) for number, node in enumerate(nodes))
     )
     services = [asyncio.create_task(node.wait()) for node in nodes]
-    await until(lambda: all(len({hint.address.port for hint in found[number]}) == 2 for number in range(3)), 30)
+    await until(lambda: all(len({hint.address.port for hint in found[number]}) == 2 for number in range(3)))
     assert {hint.address for hint in found[0]} == {Address("127.0.0.1", 10091), Address("127.0.0.1", 10092)}
     assert found[3] == []
     await nodes[1].stop()
     services[1].cancel()
-    await until(lambda: len(nodes[0]._known) != 2, 30)
+    await until(lambda: len(nodes[0]._known) != 2)
     for service in services:
         service.cancel()
     await asyncio.wait(services)
@@ -200,6 +200,6 @@ async def test_it_can_be_started_again_after_a_stop(loopback):
         await discovery.start(heard.append, 10091)
         await discovery.stop()
     await asyncio.gather(discovery.start(heard.append, 10091), other.start(lambda hint: None, 10092))
-    await until(lambda: heard, 30)
+    await until(lambda: heard)
     await discovery.stop()
     await other.stop()

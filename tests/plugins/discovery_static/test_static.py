@@ -7,6 +7,7 @@ import dataclasses
 import random
 
 import pytest
+from waits import LIMIT_SECONDS
 
 from ralnode.api import Address, Hint
 from ralnode.testing.fake_identity import FakeIdentity
@@ -30,7 +31,7 @@ async def reports_of(discovery, count):
             enough.set()
 
     await discovery.start(report, 10090)
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(LIMIT_SECONDS):
         await enough.wait()
     await discovery.stop()
     return heard

@@ -11,6 +11,7 @@ from pathlib import Path
 from types import ModuleType
 
 import pytest
+from waits import LIMIT_SECONDS
 
 from ralnode.api import Address, ClusterStatus, Health, Liveness, NodeStatus
 from ralnode.api.checks import Finding, Level
@@ -23,7 +24,6 @@ from ralnode_doctor import announcements, clock, disk, peers, ports, problems, s
 from ralnode_doctor.finding import Diagnosis, Target, bad, ok, warning
 
 OK, WARNING, BAD = Level.OK, Level.WARNING, Level.BAD
-PATIENCE = 5.0
 ME = NodeStatus("me", "me", True, Liveness.ALIVE, "", 9, 3, "", "", "", "", 0, 0, 0, 0, 0, 0.0, None)
 STATUS = ClusterStatus("", Health.HEALTHY, "me", "g", "p", "", True, (ME,), (), 0, 0, None, (), 0, "1")
 
@@ -172,7 +172,7 @@ def listening(answer: Callable[[socket.socket], None]) -> Iterator[Address]:
         thread.start()
         yield Address("127.0.0.1", server.getsockname()[1])
         server.shutdown(socket.SHUT_RDWR)
-        thread.join(PATIENCE)
+        thread.join(LIMIT_SECONDS)
 
 
 def member(folder: Path, secret: bytes) -> NodeIdentity:
@@ -184,7 +184,7 @@ def as_node(identity: NodeIdentity) -> Callable[[socket.socket], None]:
     tls = identity.server_tls()
 
     def answer(connected: socket.socket) -> None:
-        connected.settimeout(PATIENCE)
+        connected.settimeout(LIMIT_SECONDS)
         with tls.wrap_socket(connected, server_side=True) as secured:
             secured.recv(1)
 
@@ -194,12 +194,12 @@ def as_node(identity: NodeIdentity) -> Callable[[socket.socket], None]:
 def test_a_member_is_distinguished_from_a_node_with_another_secret(tmp_path: Path) -> None:
     mine, other = member(tmp_path / "a", bytes(32)), member(tmp_path / "b", bytes(32))
     with listening(as_node(other)) as address:
-        assert peers.dial(address, mine, None, PATIENCE).level is OK
-        assert peers.dial(address, mine, {cid.peer_id(other.id)}, PATIENCE).level is OK
-        unheard = peers.dial(address, mine, set(), PATIENCE)
+        assert peers.dial(address, mine, None, LIMIT_SECONDS).level is OK
+        assert peers.dial(address, mine, {cid.peer_id(other.id)}, LIMIT_SECONDS).level is OK
+        unheard = peers.dial(address, mine, set(), LIMIT_SECONDS)
         assert unheard.level is BAD and "let UDP through" in unheard.remedy
     with listening(as_node(member(tmp_path / "c", bytes(31) + b"x"))) as address:
-        found = peers.dial(address, mine, None, PATIENCE)
+        found = peers.dial(address, mine, None, LIMIT_SECONDS)
         assert found.level is BAD and "another secret" in found.found
 
 
@@ -210,7 +210,7 @@ def test_what_is_no_node_what_refuses_and_what_is_silent_are_distinguished(tmp_p
         connected.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n")
         connected.close()
 
-    def assert_reports(address: Address, words: str, seconds: float = PATIENCE) -> None:
+    def assert_reports(address: Address, words: str, seconds: float = LIMIT_SECONDS) -> None:
         found = peers.dial(address, mine, None, seconds)
         assert found.level is WARNING and words in found.found
 

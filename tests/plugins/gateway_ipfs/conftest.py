@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from memory_node import MemoryNode
+from waits import LIMIT_SECONDS
 
 from ralnode.dag import cid as cids
 from ralnode.dag.car import CarReader
@@ -45,7 +46,7 @@ class Client:
         return await asyncio.to_thread(self._ask, target, method, {k.replace("_", "-"): v for k, v in headers.items()})
 
     def _ask(self, target: str, method: str, headers: dict[str, str]) -> Answer:
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=30)
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=LIMIT_SECONDS)
         try:
             connection.request(method, target, headers=headers)
             return Answer(connection.getresponse())

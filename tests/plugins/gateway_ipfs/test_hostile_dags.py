@@ -4,6 +4,7 @@ import asyncio
 import time
 
 import pytest
+from waits import LIMIT_SECONDS
 
 from ralnode.api.limits import READ_DEPTH_MAX
 from ralnode.dag import cid as cids
@@ -107,7 +108,7 @@ async def test_an_endless_file_ends_when_its_reader_has_gone(client, node) -> No
     await reader.readuntil(b"\r\n\r\n")
     assert await reader.readexactly(1000) == b"x" * 1000
     writer.transport.abort()
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(LIMIT_SECONDS):
         seen = -1
         while seen != node.asked_elsewhere:
             seen = node.asked_elsewhere

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 from certificates import make_certificate
+from waits import LIMIT_SECONDS, NEVER_SECONDS
 
 from ralnode.api.lan import own_addresses
 from ralnode.dag import cid as cids
@@ -58,12 +59,12 @@ async def answer(host: str, port: int, request: bytes = REQUEST) -> bytes:
 
 async def moved(gateway: IpfsGateway, host: str, *, with_tls: bool = False) -> None:
     """Wait until it listens there. The port for TLS opens after the plain one."""
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(LIMIT_SECONDS):
         while not (now := gateway.listening()).port or now.host != host or (with_tls and not now.tls_port):
             await asyncio.sleep(0.01)
 
 
-async def test_it_opens_to_the_lan_and_closes_while_it_runs(running, node, outer) -> None:
+async def test_it_opens_to_the_lan_and_closes_while_it_runs(running, node, outer, monkeypatch) -> None:
     port = running.listening().port
     assert await answer("127.0.0.1", port) == b"HTTP/1.1 200"
     assert await answer(outer, port) == b""
@@ -71,10 +72,12 @@ async def test_it_opens_to_the_lan_and_closes_while_it_runs(running, node, outer
     await moved(running, "0.0.0.0", with_tls=True)
     assert running.listening().port == port
     assert await answer(outer, port) == b"HTTP/1.1 200"
+    monkeypatch.setattr("ralnode.api.serve.HEAD_SECONDS_MAX", NEVER_SECONDS)
+    monkeypatch.setattr("ralnode.api.lanserver.HANDSHAKE_SECONDS", NEVER_SECONDS)
     idle, writer = await asyncio.open_connection(outer, port)
     silent, other = await asyncio.open_connection(outer, running.listening().tls_port)
     node.shares_with = "members"
-    async with asyncio.timeout(4):
+    async with asyncio.timeout(LIMIT_SECONDS):
         with contextlib.suppress(ConnectionError):
             assert await idle.read() == b""
         with contextlib.suppress(ConnectionError):

@@ -65,9 +65,9 @@ async def test_a_node_serves_over_http_what_only_others_hold(tmp_path: Path) -> 
     async with AsyncExitStack() as stack:
         a = await start(stack, tmp_path / "a", "100 MB")
         b = await start(stack, tmp_path / "b", "10 MB", join_code(a), port)
-        await until(lambda: len(a.engine.live()) == 2 == len(b.engine.live()), 100)
+        await until(lambda: len(a.engine.live()) == 2 == len(b.engine.live()))
         key = await add(a, tmp_path / "film")
-        await until(lambda: key in b.engine.table, 100)
+        await until(lambda: key in b.engine.table)
         root = cids.to_text(key)
         url = f"http://127.0.0.1:{port}"
         assert await get(f"{url}/ipfs/{root}") == data
@@ -87,7 +87,7 @@ async def test_a_node_serves_over_http_what_only_others_hold(tmp_path: Path) -> 
         assert records[1]["Addrs"] == [], "it has no gateway"
         assert records[0]["Addrs"] == [f"/ip4/127.0.0.1/tcp/{port}/http"]
         assert b.storage.usage().used_bytes < SIZE_BYTES // 2
-        await until(lambda: a.engine.node(b.engine.me.id).gateway_port == port, 100)
+        await until(lambda: a.engine.node(b.engine.me.id).gateway_port == port)
 
 
 async def test_every_holder_is_announced_with_the_address_of_its_gateway(tmp_path: Path) -> None:
@@ -107,11 +107,11 @@ async def test_every_holder_is_announced_with_the_address_of_its_gateway(tmp_pat
 
         wanted = {cids.peer_id(node.engine.me.id): shown(node) for node in (a, b, c)}
         assert list(map(len, wanted.values())) == [1, 1, 0]
-        await until(named, 100, equals=wanted)
+        await until(named, equals=wanted)
         await a.namespace.change(lambda batch: batch.erase("film"))
         target = f"http://127.0.0.1:{port}/ipfs/{cids.to_text(root)}?format=raw"
         # until its blocks have gone everywhere
-        await until(lambda: status_of(target), 100, equals=404)
+        await until(lambda: status_of(target), equals=404)
 
 
 async def test_the_cid_of_a_folder_works_on_every_node_and_when_it_was_evicted(tmp_path: Path) -> None:
@@ -120,9 +120,9 @@ async def test_the_cid_of_a_folder_works_on_every_node_and_when_it_was_evicted(t
     async with AsyncExitStack() as stack:
         a = await start(stack, tmp_path / "a", "100 MB")
         b = await start(stack, tmp_path / "b", "100 MB", join_code(a), port := free_port())
-        await until(lambda: len(a.engine.live()) == 2 == len(b.engine.live()), 100)
+        await until(lambda: len(a.engine.live()) == 2 == len(b.engine.live()))
         await add(a, tmp_path / "photos")
-        await until(lambda: "photos" in b.engine.content_set.entries, 100)
+        await until(lambda: "photos" in b.engine.content_set.entries)
         text = (await a.api.command("cid", {"path": "photos"}))["cid"]
         url, root = f"http://127.0.0.1:{port}", cids.parse(text)
         blocks = [root, *(link.cid for link in pb.decode(await a.storage.get(root) or b"").links)]
@@ -145,12 +145,12 @@ async def test_a_folder_that_came_by_its_cid_becomes_files_when_somebody_writes_
     async with AsyncExitStack() as stack:
         a = await start(stack, tmp_path / "a", "100 MB", port=(port := free_port()))
         b = await start(stack, tmp_path / "b", "100 MB", join_code(a))
-        await until(lambda: len(a.engine.live()) == 2 == len(b.engine.live()), 100)
+        await until(lambda: len(a.engine.live()) == 2 == len(b.engine.live()))
         await add(a, tmp_path / "photos")
         text = (await a.api.command("cid", {"path": "photos"}))["cid"]
         for name in ("one", "two", "three"):
             await a.api.pull([f"http://127.0.0.1:{port}"], cids.parse(text), f"came/{name}")
-        await until(lambda: a.engine.content_set.vector_digest == b.engine.content_set.vector_digest, 100)
+        await until(lambda: a.engine.content_set.vector_digest == b.engine.content_set.vector_digest)
 
         async def names(path: str) -> list[str]:
             return [listed.name async for listed in (await b.api.open(path)).entries()]

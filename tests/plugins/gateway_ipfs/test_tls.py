@@ -12,7 +12,7 @@ from urllib.request import urlopen
 
 import pytest
 from certificates import make_certificate
-from waits import until
+from waits import LIMIT_SECONDS, until
 
 from ralnode.api import lanserver
 from ralnode.dag import cid as cids
@@ -43,7 +43,7 @@ async def read(gateway: IpfsGateway, certificate: Path) -> bytes:
     context = ssl.create_default_context(cafile=certificate)
     context.check_hostname = False
     url = f"https://127.0.0.1:{gateway.listening().tls_port}{TARGET}"
-    return await asyncio.to_thread(lambda: urlopen(url, context=context, timeout=30).read())
+    return await asyncio.to_thread(lambda: urlopen(url, context=context, timeout=LIMIT_SECONDS).read())
 
 
 async def test_the_same_is_served_over_tls_and_a_new_certificate_counts_at_once(gateway, node, files, caplog) -> None:
@@ -56,7 +56,7 @@ async def test_the_same_is_served_over_tls_and_a_new_certificate_counts_at_once(
     for new, old in zip(renewed, files, strict=True):
         shutil.copy(new, old)
         os.utime(old, ns=(1, 1))
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(LIMIT_SECONDS):
         while True:
             try:
                 assert await read(gateway, renewed[0]) == LEAF

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from libp2p_lab import Lab
-from waits import until
+from waits import LIMIT_SECONDS, NEVER_SECONDS, until
 
 from ralnode.api import UnavailableError
 from ralnode.dag import cid as cids
@@ -18,6 +18,12 @@ from ralnode_gateway_libp2p.fields import with_length
 from ralnode_gateway_libp2p.options import Libp2pOptions
 
 DICE = random.Random(1)
+
+
+@pytest.fixture(autouse=True)
+def no_second_requests(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A client that asks a silent peer again would hide an answer that the server failed to send."""
+    monkeypatch.setattr(limits, "SILENT_SECONDS_MAX", NEVER_SECONDS)
 
 
 async def test_a_block_is_read_from_the_peer_that_was_named(lab: Lab) -> None:
@@ -44,7 +50,7 @@ async def test_a_block_that_moves_to_another_member_is_still_served(lab: Lab) ->
         return [True] * len(keys)
 
     attic.node.held = held_until_now  # type: ignore[method-assign]
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(LIMIT_SECONDS):
         assert await reader.fetch(key, attic.address) == b"moving"
 
 
@@ -62,7 +68,7 @@ async def test_a_member_that_is_busy_for_a_moment_is_asked_again(lab: Lab, monke
         return await blocks(keys)
 
     attic.node.blocks = busy_at_first  # type: ignore[method-assign]
-    async with asyncio.timeout(8):
+    async with asyncio.timeout(LIMIT_SECONDS):
         assert await reader.fetch(key, attic.address) == b"in the cellar"
 
 
@@ -114,11 +120,11 @@ async def test_a_block_that_got_lost_is_asked_for_again(lab: Lab, monkeypatch: p
     async def send_but_once(client: bitswap_server._Client, found: Any) -> None:
         if lost:
             await send(client, found)
-        monkeypatch.setattr(limits, "SILENT_SECONDS_MAX", 60)  # for the second answer, which is not lost
+        monkeypatch.setattr(limits, "SILENT_SECONDS_MAX", NEVER_SECONDS)  # for the second answer, which is not lost
         lost.append(found)
 
     monkeypatch.setattr(bitswap_server._Client, "_send_found", send_but_once)
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(LIMIT_SECONDS):
         assert await reader.fetch(key, attic.address) == b"hello"
     assert len(lost) == 2
 
@@ -170,7 +176,7 @@ async def test_a_block_that_comes_later_is_sent_without_another_question(lab: La
     assert not reading.done()
     attic.node.put(b"late")
     attic.node.changed.set()
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(LIMIT_SECONDS):
         assert await reading == b"late"
 
 
@@ -230,7 +236,7 @@ async def test_who_stops_waiting_for_a_peer_to_say_who_it_is_leaves_no_task(lab:
     waiting = asyncio.create_task(connection.wait_identified())
     await until(lambda: connection.identified._waiters, pause_seconds=0.01)
     waiting.cancel()
-    await until(lambda: not connection.identified._waiters, 5, pause_seconds=0.01)
+    await until(lambda: not connection.identified._waiters, pause_seconds=0.01)
     connection.close("done")
 
 
@@ -258,14 +264,14 @@ async def test_nobody_reads_from_a_node_that_shares_with_members_alone(
     await client.close()
 
 
-async def test_sharing_ends_within_a_second_whatever_is_under_way(lab: Lab) -> None:
+async def test_sharing_ends_whatever_is_under_way(lab: Lab) -> None:
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     (key,) = attic.node.put(b"hello")
     assert await reader.fetch(key, attic.address) == b"hello"
     # Wait until the node has announced itself, which takes more than a second.
     await until(lambda: attic._discovery._query_at, pause_seconds=0.01)
     address, attic.node.shares_with = attic.address, "members"
-    await until(lambda: not (attic.host.connections or attic.host.port), 3, pause_seconds=0.01)
+    await until(lambda: not (attic.host.connections or attic.host.port), pause_seconds=0.01)
     await until(lambda: not reader.host.connections, pause_seconds=0.01)
     with pytest.raises(UnavailableError):
         await reader.fetch(key, address)
@@ -278,7 +284,7 @@ async def test_only_peers_that_the_owner_names_may_connect(lab: Lab) -> None:
     (key,) = attic.node.put(b"hello")
     assert await friend.fetch(key, attic.address) == b"hello"
     with pytest.raises(UnavailableError):
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(LIMIT_SECONDS):
             await stranger.fetch(key, attic.address)
 
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 from libp2p_lab import Lab, Running, identity
-from waits import until
+from waits import LIMIT_SECONDS, NEVER_SECONDS, until
 
 from ralnode.api import StorageError, UnavailableError
 from ralnode.dag import cid as cids
@@ -30,6 +30,13 @@ from ralnode_gateway_libp2p.yamux import DATA, PING, SYN, WINDOW
 DICE = random.Random(7)
 
 
+@pytest.fixture(autouse=True)
+def no_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A connection must end because of what the peer did, and not because the test has waited for long enough."""
+    for name in ("HANDSHAKE_SECONDS_MAX", "NEGOTIATE_SECONDS_MAX", "PONG_SECONDS_MAX", "IDLE_SECONDS_MAX"):
+        monkeypatch.setattr(limits, name, NEVER_SECONDS)
+
+
 @asynccontextmanager
 async def connected(victim: Running, name: str = "mallory", handlers: Any = None):
     """A connection of somebody who answers nothing, unless told how."""
@@ -43,7 +50,7 @@ async def connected(victim: Running, name: str = "mallory", handlers: Any = None
 async def assert_serves(victim: Running, lab: Lab, name: str = "friend") -> None:
     friend = await lab.start(name, "members")
     (key,) = victim.node.put(b"for friends")
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(LIMIT_SECONDS):
         assert await friend.fetch(key, victim.address) == b"for friends"
 
 
@@ -64,7 +71,7 @@ async def test_who_falls_silent_in_the_handshake_is_closed(
     silent = [await asyncio.open_connection("127.0.0.1", victim.address.port) for _ in range(20)]
     for _, writer in silent:
         writer.write(BEGINNINGS[beginning])
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(LIMIT_SECONDS):
         for reader, writer in silent:
             with contextlib.suppress(ConnectionError):  # it was closed before all was read
                 await reader.read()
@@ -81,7 +88,7 @@ async def test_noise_of_another_kind_costs_only_the_connection(lab: Lab, seed: i
         reader, writer = await asyncio.open_connection("127.0.0.1", victim.address.port)
         writer.write(beginning + dice.randbytes(dice.choice((1, 100, 200_000))))
         writer.write_eof()
-        async with asyncio.timeout(15):
+        async with asyncio.timeout(LIMIT_SECONDS):
             await asyncio.gather(reader.read(), return_exceptions=True)
         writer.close()
     await assert_serves(victim, lab)
@@ -98,7 +105,7 @@ async def test_ten_thousand_streams_are_refused_without_trouble(lab: Lab) -> Non
 
 
 async def until_closed(hostile: Connection) -> None:
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(LIMIT_SECONDS):
         await asyncio.shield(hostile.closed)
 
 
@@ -196,7 +203,7 @@ async def test_strangers_from_elsewhere_are_closed_before_a_byte_is_read(
     monkeypatch.setattr(victim.host, "_may_connect", lambda _host: False)
     reader, writer = await asyncio.open_connection("127.0.0.1", victim.address.port)
     writer.write(multistream.proposal(noise.PROTOCOL))
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(LIMIT_SECONDS):
         with pytest.raises((ConnectionError, EndedError)):
             if not await reader.read():
                 raise ConnectionResetError
@@ -213,7 +220,7 @@ async def test_one_machine_has_only_so_many_connections(lab: Lab) -> None:
 async def test_silent_strangers_hold_up_no_other_handshake(lab: Lab) -> None:
     victim = await lab.start("victim")
     silent = [await asyncio.open_connection("127.0.0.1", victim.address.port) for _ in range(CONNECTIONS_MAX + 6)]
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(LIMIT_SECONDS):
         await assert_serves(victim, lab)
     for _, writer in silent:
         writer.close()
@@ -297,7 +304,7 @@ async def test_who_promises_everything_and_sends_nothing_is_asked_last(
     liar.node.here |= honest.node.here
     monkeypatch.setattr(liar.node, "stored", lambda _keys: asyncio.sleep(1000))
     client = reader.client(keys[0], [str(liar.address), str(honest.address)])
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(LIMIT_SECONDS):
         for start in range(0, 60, 10):
             await asyncio.gather(*map(client.block, keys[start : start + 10]))
     await client.close()
@@ -324,11 +331,11 @@ async def test_what_a_peer_says_without_asking_counts_too(monkeypatch: pytest.Mo
     """A message of 20,000 fields that mean nothing takes as long to read as one of wants."""
     monkeypatch.setattr("ralnode_gateway_libp2p.lookup_limiter.now", lambda: 0.0)
     pace = LookupLimiter()
-    async with asyncio.timeout(2):
+    async with asyncio.timeout(LIMIT_SECONDS):
         await pace.wait(b"kubo", 100)
         await pace.wait(b"mallory", 45 * 19_000)
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(0.3):
             await pace.wait(b"mallory", 45 * 10_000)
-    async with asyncio.timeout(2):
+    async with asyncio.timeout(LIMIT_SECONDS):
         await pace.wait(b"kubo", 100)

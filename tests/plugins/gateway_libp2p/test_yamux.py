@@ -9,6 +9,7 @@ import sys
 from collections.abc import Callable
 
 import pytest
+from waits import LIMIT_SECONDS
 
 from ralnode_gateway_libp2p.fields import WireError
 from ralnode_gateway_libp2p.inbox import EndedError
@@ -87,7 +88,7 @@ async def test_all_bytes_arrive_in_order_however_the_wire_cuts_them(seed: int) -
             await stream.exactly(1)
         stream.close()
 
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(LIMIT_SECONDS):
         await asyncio.gather(*(ask(dice.randbytes(dice.choice((0, 5, 3000, 900_000)))) for _ in range(12)))
         while answerer.streams or dialer.streams:
             await asyncio.sleep(0)

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from memory_node import MemoryNode
-from waits import until
+from waits import LIMIT_SECONDS, until
 
 from ralnode_gateway_pinning import worker
 from ralnode_gateway_pinning.options import PinningOptions
@@ -38,7 +38,9 @@ class Service:
         return await asyncio.to_thread(self._ask, method, target, sent, given)
 
     def _ask(self, method: str, target: str, body: bytes | None, headers: dict[str, str]) -> tuple[int, Any]:
-        connection = http.client.HTTPConnection("127.0.0.1", int(self.gateway.url.rsplit(":", 1)[1]), timeout=30)
+        connection = http.client.HTTPConnection(
+            "127.0.0.1", int(self.gateway.url.rsplit(":", 1)[1]), timeout=LIMIT_SECONDS
+        )
         try:
             connection.request(method, target, body, headers)
             answer = connection.getresponse()
@@ -51,7 +53,7 @@ class Service:
         """Everything that comes back until the other side closes."""
         reader, writer = await asyncio.open_connection("127.0.0.1", int(self.gateway.url.rsplit(":", 1)[1]))
         writer.write(data)
-        answer = await asyncio.wait_for(reader.read(), 10)
+        answer = await asyncio.wait_for(reader.read(), LIMIT_SECONDS)
         writer.close()
         return answer
 
@@ -66,7 +68,7 @@ class Service:
             _, pin = await self.ask("GET", f"/pins/{request_id}")
             return pin if pin["status"] == state else None
 
-        return await until(find, 30, pause_seconds=0.01)
+        return await until(find, pause_seconds=0.01)
 
 
 @pytest.fixture

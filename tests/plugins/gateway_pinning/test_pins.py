@@ -5,6 +5,7 @@ import sqlite3
 from urllib.parse import quote, urlencode
 
 import pytest
+from waits import NEVER_SECONDS
 
 from ralnode.api import ConfigError, StorageFullError, UnavailableError, serve
 from ralnode.dag import cid as cids
@@ -218,6 +219,7 @@ class TestRefusals:
         start = b"POST /pins HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer " + service.token.encode()
         assert await service.raw(b"GET /pins HTTP/1.1\r\nHost: x") == b""
         assert await service.raw(b"") == b""
+        monkeypatch.setattr(serve, "HEAD_SECONDS_MAX", NEVER_SECONDS)
         assert (await service.raw(start + b"\r\nX: " + b"x" * 20_000)).startswith(b"HTTP/1.1 431")
         slow = await service.raw(start + b"\r\nContent-Length: 100\r\nConnection: close\r\n\r\n{")
         assert slow.startswith(b"HTTP/1.1 400") and b"the body took more than" in slow

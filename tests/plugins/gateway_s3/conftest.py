@@ -16,6 +16,7 @@ from botocore.config import Config
 from certificates import make_certificate
 from memory_node import MemoryNode
 from starlette.responses import Response
+from waits import NEVER_SECONDS
 
 from ralnode.api import Item, ProgramKey
 from ralnode.blocks.small_blocks import SMALL_BYTES_MAX
@@ -83,7 +84,9 @@ def node(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Ite
 
     if getattr(request, "param", "") == "short":
         made.tree = ShortTree()
-        monkeypatch.setattr(shuttle, "OVERDUE_CHECK_SECONDS", 60)  # for a test that brings the tree of a real node
+        monkeypatch.setattr(
+            shuttle, "OVERDUE_CHECK_SECONDS", NEVER_SECONDS
+        )  # for a test that brings the tree of a real node
         monkeypatch.setattr(Objects, "get", watched_get)
     yield made
     assert not missed

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
+from waits import LIMIT_SECONDS
 
 from ralnode_gateway_s3.signature import UNSIGNED, Claim, Signed, Signer, canonical_request
 
@@ -41,7 +42,7 @@ async def wire(gateway, node) -> Any:
             for piece in pieces:
                 writer.write(piece)
                 await writer.drain()
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(LIMIT_SECONDS):
             top = await reader.readuntil(b"\r\n\r\n")
             if top.startswith(b"HTTP/1.1 100"):
                 top = await reader.readuntil(b"\r\n\r\n")
@@ -124,7 +125,7 @@ async def test_a_part_without_its_upload_does_not_replace_the_file(wire) -> None
 async def test_a_key_that_is_removed_during_an_upload_writes_nothing(gateway, node, wire) -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", gateway.ports.port)
     writer.write(head("PUT", "/b/k", content_length="3", expect="100-continue"))
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(LIMIT_SECONDS):
         assert b" 100 " in await reader.readuntil(b"\r\n\r\n")  # it has signed in
         node.keys = {}
         writer.write(b"new")

@@ -15,7 +15,7 @@ async def test_it_is_open_while_there_is_a_key(gateway, node) -> None:
     assert gateway.url == f"http://127.0.0.1:{port}"
     for given, expected in (({}, 0), (keys, port)):
         node.keys = given
-        await until(lambda: gateway.ports.port, 10, equals=expected, pause_seconds=0.01)
+        await until(lambda: gateway.ports.port, equals=expected, pause_seconds=0.01)
     running.cancel()
 
 

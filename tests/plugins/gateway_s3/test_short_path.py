@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 
 import pytest
 from home_nodes import Home
-from waits import until
+from waits import LIMIT_SECONDS, NEVER_SECONDS, until
 
 from ralnode.blocks.reader import RecentFiles
 from ralnode.core import shuttle
@@ -45,7 +45,7 @@ async def exchange(gateway, *requests: bytes) -> bytes:
     """Send requests in one piece, and return all responses without their dates. The last must close the connection."""
     reader, writer = await asyncio.open_connection("127.0.0.1", gateway.ports.port)
     writer.write(b"".join(requests))
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(LIMIT_SECONDS):
         received = await reader.read()
     writer.close()
     return re.sub(rb"\r\ndate: [^\r]*", b"", received)
@@ -61,7 +61,7 @@ async def put(tree, path: str, content: bytes) -> None:
 @pytest.fixture
 async def attic(node, tmp_path, monkeypatch):
     """A node with the file `b/k`, and without its cache of recent files."""
-    monkeypatch.setattr(shuttle, "OVERDUE_CHECK_SECONDS", 60)
+    monkeypatch.setattr(shuttle, "OVERDUE_CHECK_SECONDS", NEVER_SECONDS)
     monkeypatch.setattr(RecentFiles, "put", lambda *_: None)
     async with Home(tmp_path / "home").node("attic", "60 MB") as made:
         node.tree = made.api.tree
@@ -103,7 +103,7 @@ async def test_a_stuck_read_leaves_its_request_and_later_ones_to_the_ordinary_pa
 
     def stuck_read(*arguments):
         if threading.current_thread().name == "small files":
-            goes_on.wait(60)
+            goes_on.wait(LIMIT_SECONDS)
         return read(*arguments)
 
     monkeypatch.setattr(disk, "read", stuck_read)
@@ -113,7 +113,7 @@ async def test_a_stuck_read_leaves_its_request_and_later_ones_to_the_ordinary_pa
         assert gateway.app.short_answer_count == 0
     finally:
         goes_on.set()
-    monkeypatch.setattr(shuttle, "OVERDUE_CHECK_SECONDS", 60)
-    await until(lambda: not attic.tree.small_files._shuttle._is_overdue, 20, pause_seconds=0.005)
+    monkeypatch.setattr(shuttle, "OVERDUE_CHECK_SECONDS", NEVER_SECONDS)
+    await until(lambda: not attic.tree.small_files._shuttle._is_overdue, pause_seconds=0.005)
     assert (await exchange(gateway, get(*LAST))).endswith(CONTENT)
     assert gateway.app.short_answer_count == 1

@@ -8,6 +8,7 @@ from random import Random
 from xml.etree import ElementTree
 
 import pytest
+from waits import LIMIT_SECONDS
 from webdav_drive import Drive, sign_in
 
 from ralnode.api import NotFoundError, UnavailableError
@@ -135,7 +136,7 @@ async def put_slowly(drive: Drive, meanwhile: Callable[[], Awaitable[object]], h
     sign = sign_in("ann")["authorization"]
     head = f"PUT /a HTTP/1.1\r\nhost: x\r\nauthorization: {sign}\r\ncontent-length: 4\r\nexpect: 100-continue\r\n{header}\r\n\r\n"
     writer.write(head.encode())
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(LIMIT_SECONDS):
         assert b" 100 " in await reader.readuntil(b"\r\n\r\n")
         await meanwhile()
         writer.write(b"mine")

@@ -5,7 +5,7 @@ import socket
 from pathlib import Path
 
 import pytest
-from waits import until
+from waits import LIMIT_SECONDS, until
 from webdav_drive import Drive, sign_in
 
 from ralnode.api import ConfigError
@@ -57,7 +57,7 @@ async def test_it_listens_while_there_is_a_key(drive: Drive) -> None:
     port, keys = drive.port, dict(drive.node.keys)
     waiting = asyncio.create_task(drive.gateway.wait())
     drive.node.keys.clear()
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(LIMIT_SECONDS):
         await until(lambda: not drive.gateway.url)
         with pytest.raises(ConnectionRefusedError):
             await asyncio.to_thread(socket.create_connection, ("127.0.0.1", port))

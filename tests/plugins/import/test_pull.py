@@ -9,6 +9,7 @@ from contextlib import closing
 
 import pytest
 from certificates import make_certificate
+from waits import LIMIT_SECONDS
 
 from ralnode.api import (
     BadBlockError,
@@ -68,7 +69,7 @@ class TestWhole:
             if origin.at_once > 1:
                 overlapping.set()
             if key != film.root:
-                overlapping.wait(5)
+                overlapping.wait(LIMIT_SECONDS)
             return data
 
         origin.twist = wait_for_another_request
@@ -152,12 +153,12 @@ class TestResume:
         def twist(key: bytes, data: bytes) -> bytes:
             if key == leaves[20]:
                 loop.call_soon_threadsafe(reached.set)
-                go_on.wait(30)
+                go_on.wait(LIMIT_SECONDS)
             return data
 
         origin.twist = twist
         task = asyncio.create_task(store.pull(origin.url, film.root))
-        await asyncio.wait_for(reached.wait(), 20)
+        await asyncio.wait_for(reached.wait(), LIMIT_SECONDS)
         began = time.monotonic()
         task.cancel()
         with pytest.raises(asyncio.CancelledError):
@@ -301,7 +302,7 @@ class TestTrouble:
 
         def twist(key: bytes, data: bytes) -> bytes:
             if key == list(film.blocks)[10]:
-                asyncio.run_coroutine_threadsafe(store.storage.reserve(60_000), loop).result(20)
+                asyncio.run_coroutine_threadsafe(store.storage.reserve(60_000), loop).result(LIMIT_SECONDS)
             return data
 
         origin.twist = twist
@@ -362,7 +363,7 @@ class TestTrouble:
         def before(handler, _path) -> bool:
             handler.close_connection = True
             if len(origin.headers) <= count:
-                together.wait(60)
+                together.wait(LIMIT_SECONDS)
             return False
 
         origin.before = before

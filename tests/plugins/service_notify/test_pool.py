@@ -6,7 +6,7 @@ from http.client import HTTPConnection
 
 import pytest
 from releases import FORMAT_2, Pool, release
-from waits import wait_for
+from waits import LIMIT_SECONDS, wait_for
 
 pytestmark = pytest.mark.slow
 DELAY_SECONDS = 6
@@ -29,7 +29,7 @@ def warning(machine):
 
 
 def signs_in(machine, password):
-    connection = HTTPConnection("127.0.0.1", machine.ports.page, timeout=60)
+    connection = HTTPConnection("127.0.0.1", machine.ports.page, timeout=LIMIT_SECONDS)
     headers = {"Origin": f"http://127.0.0.1:{machine.ports.page}", "Content-Type": "application/x-www-form-urlencoded"}
     connection.request("POST", "/sign-in", urllib.parse.urlencode({"password": password}), headers)
     status = connection.getresponse().status

@@ -6,7 +6,7 @@ from contextlib import suppress
 import pytest
 from home_nodes import Home, know_each_other
 from inboxes import Inbox, Smtp
-from waits import until
+from waits import LIMIT_SECONDS, until
 
 from ralnode.api import Facts, LocalError, RalnodeError, UsageError
 from ralnode.control.commands.registry import run
@@ -23,7 +23,7 @@ def home(tmp_path):
 
 
 async def agree(nodes, owner, wanted):
-    async with asyncio.timeout(60):
+    async with asyncio.timeout(LIMIT_SECONDS):
         while [await node.api.pool_settings(owner) for node in nodes] != [wanted] * len(nodes):
             await asyncio.sleep(0.05)
 
@@ -79,7 +79,7 @@ async def test_a_mail_that_one_recipient_refuses_is_not_repeated_to_the_other(ho
                 url = f"smtp+plain://{mails.where}?to=a@x.test&to=nobody@x.test"
                 added = await run(attic, "notify_add", {"url": url})
             ledger = attic.services.running("notify")._ledger
-            await until(lambda: ledger.reported(added["id"]), 60)
+            await until(lambda: ledger.reported(added["id"]))
             assert "refused mail to nobody@x.test" in ledger.failure(added["id"])
     assert [each.message["subject"] for each in mails.got] == ["ralnode: desk is offline"]
 
@@ -94,12 +94,12 @@ async def test_a_slow_mail_keeps_its_claim_and_a_retry_keeps_its_message_id(home
                 await until(lambda: know_each_other(attic, desk))
                 added = await run(attic, "notify_add", {"url": f"smtp+plain://{mails.where}?to=a@x.test"})
             ledger, claims = attic.services.running("notify")._ledger, set()
-            await until(lambda: claims.add(ledger.claim(added["id"])) or len(claims - {""}) > 2, 60)
+            await until(lambda: claims.add(ledger.claim(added["id"])) or len(claims - {""}) > 2)
             assert len(mails.got) <= 1
             mails.may_answer.set()
-            await until(lambda: ledger.failure(added["id"]), 60)
+            await until(lambda: ledger.failure(added["id"]))
             mails.status = 200
-            await until(lambda: ledger.reported(added["id"]), 60)
+            await until(lambda: ledger.reported(added["id"]))
     assert len(mails.got) > 1 and len({each.message["message-id"] for each in mails.got}) == 1
 
 
@@ -113,8 +113,8 @@ async def test_a_node_that_cannot_write_sends_once_and_only_if_no_other_can(home
                 await until(lambda: know_each_other(attic, cellar, desk))
                 added = await run(attic, "notify_add", {"url": f"http://{inbox.where}/"})
                 monkeypatch.setattr(attic.namespace_db, "change", refuse)
-            await until(lambda: attic.services.running("notify")._ledger.reported(added["id"]), 60)
-        await until(lambda: len(inbox.got) > 1, 60)
+            await until(lambda: attic.services.running("notify")._ledger.reported(added["id"]))
+        await until(lambda: len(inbox.got) > 1)
         await asyncio.sleep(4)  # in which a repeated message would come
     sent = [(each.json["machine"], each.json["title"]) for each in inbox.got]
     assert sent == [("cellar", "ralnode: desk is offline"), ("attic", "ralnode: cellar is offline")]

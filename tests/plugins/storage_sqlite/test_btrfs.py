@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from file_systems import Disks, used_bytes
+from waits import LIMIT_SECONDS
 
 from ralnode.api import Block, StorageFullError
 from ralnode.api.limits import GIB, MIB
@@ -36,7 +37,7 @@ def blocks_of(count: int, size_bytes: int = MIB) -> list[Block]:
 
 
 async def until_df_shows(store, place: Path, bytes_max: int) -> None:
-    async with asyncio.timeout(60):
+    async with asyncio.timeout(LIMIT_SECONDS):
         while max((await store.measure()).used_bytes, await asyncio.to_thread(used_bytes, place)) > bytes_max:
             await asyncio.sleep(0.1)
 

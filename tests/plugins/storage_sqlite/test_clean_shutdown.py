@@ -6,6 +6,7 @@ import threading
 from contextlib import closing
 
 import pytest
+from waits import LIMIT_SECONDS
 
 from ralnode.api import Held, StorageError
 from ralnode.dag import cid
@@ -36,7 +37,9 @@ def forget_a_block(folder):
 
 async def test_reads_are_served_before_the_check_and_claims_and_changes_wait(folder, open_store, monkeypatch):
     may_check, is_consistent = threading.Event(), clean_shutdown.is_consistent
-    monkeypatch.setattr(clean_shutdown, "is_consistent", lambda index: may_check.wait(60) and is_consistent(index))
+    monkeypatch.setattr(
+        clean_shutdown, "is_consistent", lambda index: may_check.wait(LIMIT_SECONDS) and is_consistent(index)
+    )
     store = await open_store()
     try:
         calls = store.held([BLOCKS[0].key]), store.copies(), store.delete([BLOCKS[2].key])

@@ -26,7 +26,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from waits import wait_for
+from waits import LIMIT_SECONDS, wait_for
 
 from ralnode.api import Held
 from ralnode.testing.storage_model import Model
@@ -121,7 +121,7 @@ class Victims:
     def close(self) -> None:
         assert self.process.stdin is not None
         self.process.stdin.close()
-        self.process.wait(timeout=30)
+        self.process.wait(timeout=LIMIT_SECONDS)
         assert self.process.stdout is not None
         self.process.stdout.close()
 
@@ -206,8 +206,7 @@ class Machine:
         subprocess.run(["umount", self.folder], check=True, capture_output=True)
         wait_for(
             lambda: not subprocess.run(["losetup", "-j", self._image], check=True, capture_output=True).stdout,
-            10,
-            "the loop device to go",
+            what="the loop device to go",
             pause_seconds=0.01,
         )
 

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from waits import LIMIT_SECONDS
 
 from ralnode.api import FileSlice, Held, StorageError, StorageFullError
 from ralnode.testing.store_under_test import keys_of, make_block, make_blocks, write_file
@@ -42,7 +43,7 @@ class PausedDisk(Disk):
         if self.holds == call:
             self.holds = ""
             self.reached.set()
-            assert self.go_on.wait(10)
+            assert self.go_on.wait(LIMIT_SECONDS)
 
     def open_to_read(self, path: Path | bytes) -> int:
         self._pause("open")
@@ -159,7 +160,7 @@ async def test_a_full_disk_refuses_the_next_put_and_spares_the_one_that_is_synce
 ) -> None:
     gate = threading.Event()
     sync = faulty_disk.sync
-    faulty_disk.sync = lambda descriptor: (gate.wait(10), sync(descriptor))
+    faulty_disk.sync = lambda descriptor: (gate.wait(LIMIT_SECONDS), sync(descriptor))
     store = await open_store(disk=faulty_disk, segment_bytes=100_000)
     first, *more = make_blocks(4, 60_000)
     written = asyncio.Event()

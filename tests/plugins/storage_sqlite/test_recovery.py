@@ -25,7 +25,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import pytest
-from waits import until
+from waits import LIMIT_SECONDS, until
 
 from ralnode.api import Block, Context, Held, RalnodeError, Settings, StorageError, StorageFullError
 from ralnode.dag import cid
@@ -315,7 +315,7 @@ class SlowDisk(Disk):
     def unlink(self, path: Path) -> None:
         super().unlink(path)
         self.has_removed.set()
-        assert self.may_go_on.wait(30)
+        assert self.may_go_on.wait(LIMIT_SECONDS)
 
 
 async def test_a_crash_while_an_empty_segment_goes_costs_no_reading_of_all_blocks(

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from waits import until
+from waits import LIMIT_SECONDS, until
 
 from ralnode.api import Block, FileSlice, Held, StorageError
 from ralnode.dag import cid
@@ -159,7 +159,7 @@ class Watched(Disk):
 
     def read(self, descriptor: int, length: int, offset: int) -> bytes:
         self.order.append(threading.current_thread().name.partition("_")[0])
-        assert self.go_on.wait(10)
+        assert self.go_on.wait(LIMIT_SECONDS)
         self.order.append("done")
         return super().read(descriptor, length, offset)
 

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from waits import LIMIT_SECONDS
 
 from ralnode.api import Block
 from ralnode.testing.store_under_test import keys_of, make_block, make_blocks, write_file
@@ -118,7 +119,7 @@ class SlowToOpen(Disk):
 
     def open_to_read(self, path: Path | bytes) -> int:
         self.reached.set()
-        assert self._go_on.wait(10)
+        assert self._go_on.wait(LIMIT_SECONDS)
         return super().open_to_read(path)
 
 

@@ -8,6 +8,7 @@ import ssl
 from pathlib import Path
 
 import pytest
+from waits import LIMIT_SECONDS
 
 from ralnode.api import Context, Identity, Transport
 from ralnode.dag import cid as cids
@@ -56,7 +57,7 @@ class Client:
 
     def _ask(self, target: str, method: str, headers: dict[str, str]) -> Answer:
         tls: ssl.SSLContext = self._us.identity.client_tls()
-        connection = http.client.HTTPSConnection(*self._them.address, context=tls, timeout=30)
+        connection = http.client.HTTPSConnection(*self._them.address, context=tls, timeout=LIMIT_SECONDS)
         try:
             connection.request(method, target, headers=headers)
             return Answer(connection.getresponse())

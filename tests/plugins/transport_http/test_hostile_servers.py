@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
+from waits import LIMIT_SECONDS
 
 from ralnode.api import Address, Context, Identity, Peer, PeerError, RalnodeError, Transport, UnavailableError, limits
 from ralnode.dag import car
@@ -168,7 +169,7 @@ class TestSilentServers(TransportUnderTest):
 
         server = await asyncio.start_server(serve, "127.0.0.1", 0, ssl=tls)
         peer = Peer(None, (Address("127.0.0.1", server.sockets[0].getsockname()[1]),))
-        async with asyncio.timeout(30), server:
+        async with asyncio.timeout(LIMIT_SECONDS), server:
             with pytest.raises((UnavailableError, PeerError)) as caught:
                 if ask == "sync":
                     await us.transport.sync(peer, b"x")
@@ -217,7 +218,7 @@ class TestEndlessServers(TransportUnderTest):
 
         server = await asyncio.start_server(serve, "127.0.0.1", 0, ssl=identity.server_tls())
         peer = Peer(identity.id, (Address("127.0.0.1", server.sockets[0].getsockname()[1]),))
-        async with asyncio.timeout(30), server:
+        async with asyncio.timeout(LIMIT_SECONDS), server:
             with pytest.raises(UnavailableError, match="no whole block"):
                 await collect(us.transport.fetch_blocks(peer, KEYS))
             await until(lambda: not streams)
@@ -234,6 +235,6 @@ class TestEndlessServers(TransportUnderTest):
 
         server = await asyncio.start_server(serve, "127.0.0.1", 0, ssl=identity.server_tls())
         peer = Peer(identity.id, (Address("127.0.0.1", server.sockets[0].getsockname()[1]),))
-        async with asyncio.timeout(30), server:
+        async with asyncio.timeout(LIMIT_SECONDS), server:
             with pytest.raises(UnavailableError, match="no whole answer"):
                 await us.transport.sync(peer, b"x")

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from page_client import Client, Web
+from waits import LIMIT_SECONDS
 
 from ralnode.api import serve
 from ralnode_ui_web.bounds import BODY_BYTES_MAX, FIELDS_MAX
@@ -174,7 +175,7 @@ async def _raw(port: int, data: bytes) -> bytes:
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     writer.write(data)
     try:
-        return await asyncio.wait_for(reader.read(), 20)
+        return await asyncio.wait_for(reader.read(), LIMIT_SECONDS)
     finally:
         writer.close()
 

@@ -15,8 +15,9 @@ from urllib.parse import urlsplit
 
 import pytest
 from page_client import Answer, Client
-from page_nodes import SECONDS_MAX, href, page_of, put, running, share
+from page_nodes import href, page_of, put, running, share
 from starlette.requests import Request
+from waits import LIMIT_SECONDS
 
 from ralnode.access.shared_links import SharedLinks
 from ralnode.api import Facts, NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError
@@ -235,7 +236,7 @@ async def test_bad_requests_make_no_link(attic: Node) -> None:
 
 async def test_a_link_made_on_one_page_works_and_ends_on_the_other(attic: Node, tmp_path: Path) -> None:
     async def becomes(status: int) -> None:
-        async with asyncio.timeout(SECONDS_MAX):
+        async with asyncio.timeout(LIMIT_SECONDS):
             while (await stranger(cellar).get(link)).status != status:
                 await asyncio.sleep(0.2)
 

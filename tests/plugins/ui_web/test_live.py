@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from page_status import ScriptedNode, page_of, status
+from waits import LIMIT_SECONDS
 
 from ralnode.api import ClusterStatus, EventLine, Liveness
 from ralnode_ui_web.bounds import STREAMS_PER_VISITOR_MAX
@@ -55,7 +56,7 @@ class Client:
 async def until(reader: asyncio.StreamReader, text: str) -> str:
     """What was sent up to the end of the event that has this text."""
     sent = ""
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(LIMIT_SECONDS):
         while not re.search(re.escape(text) + r".*?\n\n", sent, re.DOTALL):
             piece = await reader.read(1 << 16)
             assert piece, f"the stream ended before {text!r}"
@@ -161,7 +162,7 @@ async def test_viewers_are_bounded(tmp_path: Path) -> None:
     for each in held:
         await until(each, "retry:")
     refused = await client.stream(page)
-    assert "503" in (await asyncio.wait_for(refused.readline(), 10)).decode()
+    assert "503" in (await asyncio.wait_for(refused.readline(), LIMIT_SECONDS)).decode()
     await client.close()
     await ui.stop()
 

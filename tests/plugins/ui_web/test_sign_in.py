@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 from certificates import make_certificate
 from page_client import Client, Web, signed_in
+from waits import LIMIT_SECONDS, NEVER_SECONDS
 
 from ralnode.access import passwords
 from ralnode.api import ConfigError, NotFoundError, RefusedError, UsageError
@@ -361,14 +362,15 @@ async def test_guessed_links_do_not_fill_the_event_log(web: Web) -> None:
     assert len([note for note in web.node.notes if "one-time link" in note]) <= 3
 
 
-async def test_one_address_cannot_take_all_connections(web: Web) -> None:
+async def test_one_address_cannot_take_all_connections(web: Web, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ralnode.api.serve.HEAD_SECONDS_MAX", NEVER_SECONDS)
     open_ones = [
         await asyncio.open_connection("127.0.0.1", web.port, local_addr=("127.0.0.2", 0))
         for _ in range(CONNECTIONS_PER_CLIENT_MAX)
     ]
     reader, writer = await asyncio.open_connection("127.0.0.1", web.port, local_addr=("127.0.0.2", 0))
     with contextlib.suppress(ConnectionResetError):
-        assert await asyncio.wait_for(reader.read(), 5) == b""
+        assert await asyncio.wait_for(reader.read(), LIMIT_SECONDS) == b""
     assert (await web.client().get("/healthz")).status == 200
     for _reader, each in [*open_ones, (reader, writer)]:
         each.close()

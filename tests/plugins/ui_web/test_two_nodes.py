@@ -15,8 +15,8 @@ from urllib.parse import urlencode
 import pytest
 from markupsafe import escape
 from page_client import Client
-from page_nodes import SECONDS_MAX, page_of, running
-from waits import until
+from page_nodes import page_of, running
+from waits import LIMIT_SECONDS, until
 
 from ralnode.api import Content, Facts
 from ralnode.control.commands.mutations import join_code
@@ -30,7 +30,7 @@ DATA = random.Random(7).randbytes(14_000_000)
 async def quiet(measure: Callable[[], int]) -> None:
     """Until it has grown and then not changed for a while."""
     before, unchanged = measure(), 0
-    async with asyncio.timeout(SECONDS_MAX):
+    async with asyncio.timeout(LIMIT_SECONDS):
         while unchanged < 15:
             await asyncio.sleep(0.1)
             now = measure()
@@ -54,7 +54,7 @@ async def pair(tmp_path: Path) -> AsyncIterator[tuple[Node, Node, Client]]:
         running(tmp_path, "attic") as attic,
         running(tmp_path, "cellar", join_code(attic)) as cellar,
     ):
-        await until(lambda: len(attic.engine.live()) == 2 == len(cellar.engine.live()), SECONDS_MAX)
+        await until(lambda: len(attic.engine.live()) == 2 == len(cellar.engine.live()), LIMIT_SECONDS)
         yield attic, cellar, await page_of(attic)
 
 
@@ -78,20 +78,20 @@ async def test_a_file_goes_in_at_one_page_and_comes_out_at_the_other(
     attic, cellar, client = pair
     added = await send(client, "name=film.mp4&mtime_ms=1700000000000", DATA)
     assert added.status == 201, added.text
-    await until(lambda: [entry.name for entry in cellar.status().entries] == ["film.mp4"], SECONDS_MAX)
+    await until(lambda: [entry.name for entry in cellar.status().entries] == ["film.mp4"], LIMIT_SECONDS)
     other = await page_of(cellar)
     whole = await other.get("/content/film.mp4")
     assert whole.body == DATA and "film.mp4" in whole.headers["content-disposition"]
     part = await other.get("/content/film.mp4", Range="bytes=3000000-3000999")
     assert (part.status, part.body) == (206, DATA[3_000_000:3_001_000])
-    await until(lambda: attic.status().health.value == "healthy", SECONDS_MAX)
+    await until(lambda: attic.status().health.value == "healthy", LIMIT_SECONDS)
     why = await other.get("/api/v1/why/film.mp4?index=0")
     assert set(why.json["holders"]) == {"attic", "cellar"} and why.json["lines"]
     await press(other, "remove", path="film.mp4")
-    await until(lambda: not attic.status().entries, SECONDS_MAX)
+    await until(lambda: not attic.status().entries, LIMIT_SECONDS)
     assert "film.mp4" in (await client.get("/trash")).text
     await press(client, "remove", path="film.mp4", now="yes", _typed="film.mp4")
-    await until(lambda: attic.storage.usage().block_count == 0 == cellar.storage.usage().block_count, SECONDS_MAX)
+    await until(lambda: attic.storage.usage().block_count == 0 == cellar.storage.usage().block_count, LIMIT_SECONDS)
 
 
 async def test_a_file_in_a_folder_is_seen_changed_renamed_deleted_and_brought_back(tmp_path: Path) -> None:
@@ -277,11 +277,11 @@ async def test_a_long_upload_that_broke_off_goes_on_where_it_was_noted_last(tmp_
         await writer.drain()
         await quiet(lambda: attic.storage.usage().used_bytes)
         writer.close()
-        async with asyncio.timeout(SECONDS_MAX):
+        async with asyncio.timeout(LIMIT_SECONDS):
             while not (offset := (await client.get(f"/actions/upload?{query}")).json["offset"]):
                 await asyncio.sleep(0.1)
         assert offset == 64 << 20 and len(attic.status().entries) == 1
-        await until(lambda: not attic.writes.open, SECONDS_MAX)
+        await until(lambda: not attic.writes.open, LIMIT_SECONDS)
         # It fits only in the room of the interrupted one, which is not given up for a question.
         assert (await client.get("/actions/upload?name=other&size=180000000")).json["refusal"] == ""
         assert (await client.get(f"/actions/upload?{query}")).json["offset"] == offset
@@ -303,7 +303,7 @@ async def test_an_upload_may_be_larger_than_the_machine_of_the_page(
             lambda: (
                 desk.status().storable_bytes > len(data) and not desk.writes.admission.shortfall_bytes(len(data), 2)
             ),
-            SECONDS_MAX,
+            LIMIT_SECONDS,
         )
         client = await page_of(desk)
         assert (await client.get(f"/actions/upload?name=film&size={len(data)}")).json["refusal"] == ""
@@ -318,7 +318,7 @@ async def test_the_other_node_is_resized_drained_and_taken_back(
     attic, cellar, client = pair
     there = peer_id(cellar)
     await send(client, "name=film", DATA)
-    await until(lambda: attic.status().health.value == "healthy" == cellar.status().health.value, SECONDS_MAX)
+    await until(lambda: attic.status().health.value == "healthy" == cellar.status().health.value, LIMIT_SECONDS)
 
     await press(client, "capacity", node=there, capacity="70 MB")
     assert cellar.storage.usage().capacity_bytes == 70_000_000
@@ -330,22 +330,24 @@ async def test_the_other_node_is_resized_drained_and_taken_back(
     asked = await client.post("/actions/drain", {"node": there})
     assert "would be on one machine only" in asked.text and 'name="one_copy"' in asked.text
     await press(client, "drain", node=there, one_copy="yes")
-    await until(lambda: next(n.draining for n in attic.status().nodes if n.name == "cellar"), SECONDS_MAX)
-    await until(lambda: any(each.title == "You can switch off cellar" for each in repairs(attic.status())), SECONDS_MAX)
+    await until(lambda: next(n.draining for n in attic.status().nodes if n.name == "cellar"), LIMIT_SECONDS)
+    await until(
+        lambda: any(each.title == "You can switch off cellar" for each in repairs(attic.status())), LIMIT_SECONDS
+    )
     assert (await (await page_of(cellar)).get("/content/film")).body == DATA  # it serves on
     await press(client, "undrain", node=there)
-    await until(lambda: attic.status().health.value == "healthy" and not cellar.engine.me.draining, SECONDS_MAX)
+    await until(lambda: attic.status().health.value == "healthy" and not cellar.engine.me.draining, LIMIT_SECONDS)
 
 
 async def test_the_other_node_is_checked_and_stopped(pair: tuple[Node, Node, Client]) -> None:
     attic, cellar, client = pair
     there = peer_id(cellar)
     await press(client, "scrub", node=there, do="start")
-    await until(lambda: cellar.verify_job.state.state == "done", SECONDS_MAX)
+    await until(lambda: cellar.verify_job.state.state == "done", LIMIT_SECONDS)
     assert cellar.verify_job.state.bad_count == 0
 
     await press(client, "stop", node=there, _typed="cellar")
-    await until(lambda: len(attic.engine.live()) == 1, SECONDS_MAX)
+    await until(lambda: len(attic.engine.live()) == 1, LIMIT_SECONDS)
     gone = await client.post("/actions/stop", {"node": there})
     assert gone.status == 503 and "is offline" in gone.text
     assert any("admin at 127.0.0.1: cellar is stopping" in line.text for line in attic.engine.events)
@@ -355,9 +357,9 @@ async def test_draining_outlives_a_restart(tmp_path: Path) -> None:
     async with running(tmp_path, "attic") as attic:
         code = join_code(attic)
         async with running(tmp_path, "cellar", code) as cellar:
-            await until(lambda: len(cellar.engine.live()) == 2, SECONDS_MAX)
+            await until(lambda: len(cellar.engine.live()) == 2, LIMIT_SECONDS)
             await cellar.admin.set_draining(True)
-            await until(lambda: cellar.engine.me.draining, SECONDS_MAX)
+            await until(lambda: cellar.engine.me.draining, LIMIT_SECONDS)
         async with running(tmp_path, "cellar", code) as cellar:
             assert cellar.engine.me.draining
 

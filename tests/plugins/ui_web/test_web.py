@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 from page_status import ScriptedNode, entry, node, status
+from waits import LIMIT_SECONDS
 
 from ralnode.api import ClusterStatus, Context, EventLine, Health, Liveness, LocalError, Metric, Settings
 from ralnode.testing.fake_identity import FakeIdentity
@@ -53,7 +54,7 @@ class Browser:
         return await asyncio.to_thread(self._get, path, method, host)
 
     def _get(self, path: str, method: str, host: str) -> tuple[int, dict[str, str], str]:
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=30)
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=LIMIT_SECONDS)
         connection.request(method, path, headers={"Host": host})
         answer = connection.getresponse()
         body = answer.read().decode()

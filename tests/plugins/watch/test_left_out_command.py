@@ -30,7 +30,7 @@ def test_what_is_left_out_shows_on_every_machine(new_node: Callable[..., CliNode
     attic = new_node("--name", "attic", "--join", laptop.ask("invite")["code"], *options, env=env)
 
     def hear(words: str) -> str:
-        attic.wait_for(lambda: words in attic.ask("status")["sentence"], 40)
+        attic.wait_for(lambda: words in attic.ask("status")["sentence"])
         return attic.ask("status")["health"]
 
     assert hear("On laptop, 1,101 watched items are not stored.") == "at risk"

@@ -31,9 +31,7 @@ def folders(machine):
 
 
 def settled(machine):
-    wait_for(
-        lambda: all(each["state"] == "up to date" for each in folders(machine).values()), 20, explain=machine.read_log
-    )
+    wait_for(lambda: all(each["state"] == "up to date" for each in folders(machine).values()), explain=machine.read_log)
     return folders(machine)
 
 
@@ -52,7 +50,7 @@ def test_a_folder_is_added_changed_moved_and_removed(machine):
     machine.client.command("rm", {"path": "Pictures/a"})
     new = shutil.move(old, machine.folder / os.fsdecode(b"Fot\xf6s"))
     assert machine.json("watch", "move", old, new)["id"] == added["id"]
-    wait_for(lambda: "1 watched item is not stored" in machine.status()["sentence"], 30, explain=machine.read_log)
+    wait_for(lambda: "1 watched item is not stored" in machine.status()["sentence"], explain=machine.read_log)
     assert b"/a: it was removed from the pool" in machine.run("watch", "left-out")
     write_tree(new, {".later": b"l", "b": b"b"})
     ask(machine, "add", new, clear_excludes=True, hidden=False)
@@ -62,10 +60,10 @@ def test_a_folder_is_added_changed_moved_and_removed(machine):
     settled(machine)
     assert b"hidden files" in machine.run("watch", "list")
     away = new.rename(machine.folder / "away")
-    wait_for(lambda: "missing" in machine.status()["sentence"], 20, explain=machine.read_log)
+    wait_for(lambda: "missing" in machine.status()["sentence"], explain=machine.read_log)
     assert b"missing" in machine.run("watch", "list") and machine.client.command("left_out")
     away.rename(new)
-    wait_for(lambda: machine.attempt("watch", "remove", new).returncode == 0, 30)
+    wait_for(lambda: machine.attempt("watch", "remove", new).returncode == 0)
     shutil.rmtree(new)
     machine.kill()
     assert set(folders(machine.start())) == {""}
@@ -77,7 +75,7 @@ def test_bad_requests_change_nothing(machine):
     (machine.folder / "link").symlink_to(photos)
     machine.start().add("file", b"f")
     assert ask(machine, "add", photos)["id"] == ask(machine, "add", machine.folder / "link")["id"]
-    wait_for(lambda: ask(machine, "unlink", photos) == {"uncopied_count": 0}, 20)
+    wait_for(lambda: ask(machine, "unlink", photos) == {"uncopied_count": 0})
     before = (machine.data / "watched.json").read_bytes()
     for action, path, params, why in [
         ("add", photos / "2026", {}, "is part of"),
@@ -119,7 +117,7 @@ def test_another_user_of_the_socket_can_neither_add_nor_redirect_a_folder(machin
     link.symlink_to(write_tree(machine.folder / "private", {"a": b"a"}))
     os.lchown(link, 1001, -1)
     link.rename(mine)
-    wait_for(lambda: "another user" in folders(machine)["mine"]["problem"], 20)
+    wait_for(lambda: "another user" in folders(machine)["mine"]["problem"])
     assert machine.names() == []
 
 
@@ -184,9 +182,7 @@ def test_a_key_that_was_stored_by_mistake_can_be_left_out_again_and_removed(mach
     assert settled(machine)["docs"]["excluded_count"] == 1
     for name in ("tls.key", "b"):
         machine.client.command("rm", {"path": f"docs/{name}", "now": True})
-    wait_for(
-        lambda: b"/b: it was removed from the pool" in machine.run("watch", "left-out"), 30, explain=machine.read_log
-    )
+    wait_for(lambda: b"/b: it was removed from the pool" in machine.run("watch", "left-out"), explain=machine.read_log)
     assert b"/tls.key: it is a private key" in machine.run("watch", "left-out")
     assert machine.read("docs") == {"a": b"a"}
 
@@ -200,7 +196,7 @@ def test_only_a_watch_add_that_changes_nothing_stores_removed_files_again(machin
     for name in "abc":
         machine.run("rm", "--now", "--yes", f"home/{name}")
     said = machine.run("watch", "add", home, "--exclude", "/a")
-    wait_for(lambda: folders(machine)["home"]["state"] in ("incomplete", "up to date"), 20)
+    wait_for(lambda: folders(machine)["home"]["state"] in ("incomplete", "up to date"))
     assert machine.read("home") == {"d": b"d"}
     assert b"still left out: 2 files" in said
     for flag in ("--no-hidden", "--private-keys"):
