@@ -16,7 +16,6 @@ import inspect
 import os
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import ClassVar
@@ -28,6 +27,7 @@ from ralnode.api.measures import copies_of, kept_bytes, planned, shares_of
 from ralnode.api.planning import my_room_bytes
 from ralnode.compat.api.plugins import adapt
 from ralnode.compat.testing.planner_contract import check_source_plans
+from ralnode.testing._cpu_time import cpu_seconds, measure_slowness
 from ralnode.testing.planner_probe import described, fingerprint
 from ralnode.testing.planner_views import all_views, ample_view, large_view, node_id
 
@@ -46,6 +46,7 @@ class PlannerContract:
     """
 
     seconds_max: ClassVar[float] = 5.0
+    """The CPU time allowed for planning a million blocks. A slow machine is allowed proportionally more."""
 
     def build(self) -> Planner:
         raise NotImplementedError("return a new planner")
@@ -113,10 +114,12 @@ class PlannerContract:
             assert (owned == (plan.mine > 0)).all(), f"{name}: owners and mine differ"
 
     def test_a_million_blocks_are_planned_in_time(self) -> None:
-        began = time.monotonic()
-        self.build().plan(large_view())
-        took = time.monotonic() - began
-        assert took <= self.seconds_max, f"{took:.1f} s for a million blocks on six nodes, at most {self.seconds_max} s"
+        view = large_view()
+        began = cpu_seconds()
+        self.build().plan(view)
+        took = cpu_seconds() - began
+        allowed = self.seconds_max * measure_slowness()
+        assert took <= allowed, f"{took:.1f} CPU seconds for a million blocks on six nodes, at most {allowed:.1f}"
 
     def test_explanations_are_lines(self) -> None:
         planner = self._planner()

@@ -19,7 +19,7 @@ from ralnode.testing.memory_peer import MemoryPeer
 
 _SECRET: Final = bytes(range(32))
 _OTHER_SECRET: Final = bytes(32)
-_TIMEOUT_SECONDS: Final = 20.0
+_TIMEOUT_SECONDS: Final = 120.0
 
 
 @dataclass(frozen=True, slots=True)

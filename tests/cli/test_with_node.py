@@ -13,7 +13,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from waits import LIMIT_SECONDS
+from waits import LIMIT_SECONDS, wait_until_settled
 
 from ralnode.api import ClusterStatus
 from ralnode.api.filenames import escape_name
@@ -325,12 +325,10 @@ def test_a_sources_json_that_does_not_fit_its_files_is_reported(here: Cli) -> No
     assert result.code == 64 and "line 1" in result.err
 
 
-def test_the_status_for_people_and_for_programs_is_one(here: Cli) -> None:
-    for _attempt in range(10):  # the headline may change between two commands, while the node works on earlier adds
-        status = from_jsonable(ClusterStatus, here.ok("status", "--json").json)
-        shown = here.ok("status").out
-        if status.sentence in shown:
-            break
+def test_the_status_for_people_and_for_programs_is_one(node: CliNode, here: Cli) -> None:
+    wait_until_settled([node])  # the headline changes while the node works on earlier adds
+    status = from_jsonable(ClusterStatus, here.ok("status", "--json").json)
+    shown = here.ok("status").out
     assert status.sentence in shown
     assert "attic" in shown and status.nodes[0].page_url in shown
     assert "attic" in here.ok("nodes").out

@@ -11,7 +11,6 @@ from pathlib import Path
 import pytest
 from lan import Lan, LanUnavailableError
 from lan_nodes import LanNodes, Recipe
-from waits import LIMIT_SECONDS
 
 
 @pytest.fixture(scope="session")
@@ -37,5 +36,5 @@ def four(started: LanNodes) -> LanNodes:
     for node in started.all:
         started.lan.mend(node.number)
     started.start()
-    started.await_whole(LIMIT_SECONDS)
+    started.await_whole()
     return started

@@ -21,7 +21,7 @@ from typing import Any
 
 import pytest
 from spawned_node import SpawnedNode
-from waits import LIMIT_SECONDS, free_port, wait_for
+from waits import LIMIT_SECONDS, free_port, wait_for, wait_until_settled
 
 from ralnode.api import RalnodeError
 from ralnode.control.protocol.frames import Tag
@@ -114,22 +114,11 @@ def running(names: Iterable[str]) -> Iterator[list[Machine]]:
             machines[0].start()
             for machine in machines[1:]:
                 machine.join(machines[0].ask("invite")["code"])
-            await_whole(machines)
+            wait_until_settled(machines)
             yield machines
         finally:
             for machine in machines:
                 machine.kill()
-
-
-def await_whole(machines: list[Machine]) -> None:
-    """Until all see each other, and every file with all its copies."""
-
-    def is_whole(status: Any) -> bool:
-        alive = [node for node in status["nodes"] if node["liveness"] == "alive"] if status else []
-        return len(alive) == len(machines) and status["health"] in ("healthy", "full")
-
-    for machine in machines:
-        machine.until(lambda machine=machine: is_whole(machine.ask("status")), "a healthy pool")  # type: ignore[misc]
 
 
 def test_no_byte_is_lost_whoever_is_killed_while_copies_move() -> None:
@@ -143,7 +132,7 @@ def move_and_kill(pool: list[Machine]) -> None:
         name = f"film-{number}"
         files[name] = Random(name).randbytes(FILE_BYTES)
         small.add(name, files[name])
-    await_whole(pool)
+    wait_until_settled(pool)
     for number in range(ROUNDS):
         mover, victim = rng.choice(pool), rng.choice(pool)
         if number % 2:
@@ -157,7 +146,7 @@ def move_and_kill(pool: list[Machine]) -> None:
         victim.start()
         mover.until(lambda: bool(mover.ask("drain", draining=False)), "the end of draining")  # noqa: B023
         mover.until(lambda: bool(mover.ask("capacity", capacity_bytes=CAPACITIES[mover.name])), "its capacity")  # noqa: B023
-        await_whole(pool)
+        wait_until_settled(pool)
         reader = rng.choice(pool)
         for name, data in files.items():
             assert reader.read(name) == data, f"round {number}: {name} as {reader.name} reads it"
@@ -179,7 +168,7 @@ def test_what_two_machines_write_while_they_are_parted_is_all_there_afterwards()
             written |= write(second, number, rng, names)
             first.resume()
             first.until(lambda: known(first, names) == known(second, names), "the same names on both")  # noqa: B023
-            await_whole(pair)
+            wait_until_settled(pair)
             entries, versions = known(first, names)
             names |= {name for name, *_ in entries}
             for machine in pair:

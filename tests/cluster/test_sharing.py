@@ -47,7 +47,7 @@ def two(recipe: Recipe) -> Iterator[LanNodes]:
         tls = f'[gateway.ipfs]\ntls_certificate = "{certificate}"\ntls_key = "{key}"\n'
         nodes = LanNodes(lan, 2, folder, replace(recipe, program=program, more=tls))
         nodes.start()
-        nodes.await_whole(100)
+        nodes.await_whole()
         yield nodes
 
 

@@ -33,7 +33,7 @@ class Home:
         self.kubo = StockKubo(lan, KUBO, tool("ipfs"), folder / "kubo")
         self.node.start()
         self.kubo.start()
-        self.node.await_whole(60)
+        self.node.await_whole()
 
     def ralnode(self, *arguments: str | Path) -> str:
         out = self.folder / "out"

@@ -50,7 +50,7 @@ def test_a_kubo_that_has_never_met_us_finds_a_file_and_we_find_its(tmp_path: Pat
         recipe = Recipe(gateways=("libp2p",), more=MORE.format(server=kubos[0].id))
         nodes = LanNodes(lan, 1, tmp_path, recipe)
         nodes.start()
-        nodes.await_whole(60)
+        nodes.await_whole()
 
         def ralnode(*arguments: str | Path) -> str:
             out = tmp_path / "out"

@@ -46,7 +46,7 @@ class Pool(LanNodes):
         file = self.folder / "film"
         file.write_bytes(os.urandom(size_bytes))
         self.shell(1, 'ralnode add "$@"', str(file), *options)
-        self.await_whole(LIMIT_SECONDS, 1)
+        self.await_whole(entry_count=1)
         return file
 
     def addresses(self, number: int) -> list[str]:
@@ -64,7 +64,7 @@ def test_nodes_meet_and_serve_on_a_lan_with_only_ipv6_and_let_in_nobody_else(mak
     for number in (1, 2):
         pool.add_ipv6(number, "2001:db8:1", keeps_ipv4=False)
     pool.start()
-    pool.await_whole(LIMIT_SECONDS)
+    pool.await_whole()
     pool.add_file(MIB)
     assert pool.addresses(2) == ["[2001:db8:1::1]:10090", "[2001:db8:1::2]:10090"]
     assert "http://[2001:db8:1::1]:9070" in pool.shell(1, "ralnode key add backup --scope write")
@@ -97,7 +97,7 @@ def test_a_node_on_both_families_works_with_any_other(make_pool: Callable[..., P
     if other in ("::", "0.0.0.0"):
         pool[2].arguments = ("run", "--listen", other)
     pool.start()
-    pool.await_whole(LIMIT_SECONDS)
+    pool.await_whole()
     pool.add_file(MIB)
     assert not any("is offline" in node.read_log() for node in pool.all)
     if other != "without IPv4":
@@ -114,7 +114,7 @@ def test_copies_take_the_lan_although_the_nodes_met_through_a_vpn(make_pool: Cal
         )
         pool[number].arguments = ("run", "--peer", f"10.8.0.{3 - number}")
     pool.start()
-    pool.await_whole(LIMIT_SECONDS)
+    pool.await_whole()
     for number in (1, 2):  # until the LAN connection is made, blocks rightly take the VPN
         connections = partial(pool.shell, number, f"ss -Htn state established dst 10.77.0.{3 - number}:10090")
         pool[number].wait_for(connections, LIMIT_SECONDS, "a connection on the LAN")
@@ -131,11 +131,11 @@ def test_a_read_takes_nothing_from_another_zone_that_the_own_zone_has(make_pool:
     for node, zone in zip(pool.all, ("home", "home", "parents"), strict=True):
         node.env["RALNODE_ZONE"] = zone
     pool.start(1, 3)
-    pool.await_whole(LIMIT_SECONDS)
+    pool.await_whole()
     file = pool.add_file(24 * MIB)
     pool[2].arguments = ("run", "--capacity", "10MB")
     pool.start(2)
-    pool.await_whole(LIMIT_SECONDS, 1)
+    pool.await_whole(entry_count=1)
 
     def sent_bytes() -> int:
         return int(json.loads(pool.shell(3, "ip -s -j link show eth0"))[0]["stats64"]["tx"]["bytes"])

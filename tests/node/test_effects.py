@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 import pytest
-from waits import LIMIT_SECONDS
+from waits import LIMIT_SECONDS, until
 
 from ralnode.api import Address, Instant, SendDatagram
 from ralnode.core.loop.core_loop import CoreLoop
@@ -105,7 +105,7 @@ async def test_events_of_one_moment_are_one_batch() -> None:
         inbox.offer(event)
     made = shell(engine, inbox, carried)
     running = asyncio.create_task(made.run())
-    await asyncio.sleep(0.01)
+    await until(lambda: made.change_count, pause_seconds=0.001)
     assert engine.batches == [events]
     assert carried == [datagram("3")]
     assert made.change_count == 1
@@ -132,10 +132,12 @@ async def test_a_timer_that_stands_still_does_not_take_a_whole_core() -> None:
 
     engine = Stuck()
     engine.wake_at = 0.0
+    loop = asyncio.get_running_loop()
+    began = loop.time()
     running = asyncio.create_task(shell(engine, Inbox(), []).run())
-    await asyncio.sleep(0.1)
+    await until(lambda: len(engine.batches) > 5, pause_seconds=0.1)
     running.cancel()
-    assert 5 < len(engine.batches) < 60
+    assert len(engine.batches) < 600 * (loop.time() - began), "the loop spins"
 
 
 async def test_a_fault_of_the_engine_ends_the_loop() -> None:

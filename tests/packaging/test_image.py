@@ -27,9 +27,6 @@ from ralnode.core.config.effective import load as load_config
 
 ROOT = Path(__file__).parents[2]
 BUILT = sorted((ROOT / "dist").glob("ralnode-*.tar"), key=lambda path: path.stat().st_mtime)
-START_SECONDS_MAX = 120
-STOP_SECONDS_MAX = 10
-"""Docker kills after this long."""
 
 
 @dataclass(frozen=True)
@@ -204,11 +201,11 @@ def test_a_node_in_the_image_stores_a_file_and_stops_when_docker_says(
         return node if node and container.run(node, *health).returncode == 0 else None
 
     time.sleep(1)  # until the child has entered its namespaces
-    node = wait_for(find_healthy_node, START_SECONDS_MAX, "the health check", pause_seconds=1)
+    node = wait_for(find_healthy_node, what="the health check", pause_seconds=1)
     photo = os.urandom(3_000_000)
     (container.root / "tmp/photo.jpg").write_bytes(photo)
     added = container.run(node, "ralnode", "add", "/tmp/photo.jpg")
     assert added.returncode == 0, added
     assert container.run(node, "ralnode", "cat", "photo.jpg").stdout == photo
     os.kill(int(node), signal.SIGTERM)
-    assert running.wait(STOP_SECONDS_MAX) == 0
+    assert running.wait(LIMIT_SECONDS) == 0

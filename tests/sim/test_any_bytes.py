@@ -187,7 +187,7 @@ values = st.recursive(
 bodies = st.binary(max_size=200) | values.map(cbor2.dumps) | st.lists(values).map(lambda v: cbor2.dumps([1, 1, *v]))
 
 
-@settings(suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None)
+@settings(suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow], deadline=None)
 @given(bodies)
 def test_any_bytes_are_refused(talk: tuple[Cluster, list[Event]], body: bytes) -> None:
     c, _ = talk

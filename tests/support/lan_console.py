@@ -12,7 +12,8 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from lan_nodes import LanNode, LanNodes, live_names
+from lan_nodes import LanNode, LanNodes
+from waits import live_names
 
 WAIT_SECONDS_MAX: Final = 3600.0
 SETTLE_SECONDS: Final = 60.0

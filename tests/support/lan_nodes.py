@@ -6,7 +6,7 @@ import os
 import secrets
 import shlex
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, Self
@@ -14,7 +14,7 @@ from typing import Any, Final, Self
 import lan_relay
 from lan import Lan
 from spawned_node import SOURCE, SpawnedNode
-from waits import wait_for
+from waits import LIMIT_SECONDS, wait_for, wait_until_settled
 
 from ralnode.api import RalnodeError
 
@@ -158,53 +158,9 @@ class LanNodes:
             if not self[number].is_running:
                 self[number].launch()
 
-    def await_whole(self, seconds_max: float, entry_count: int | None = None) -> None:
-        """Until all that run know each other, agree on the plan, and see every block with all its copies (of so many
-        sources). Raises AssertionError that says what each of them sees."""
-
-        def explain() -> str:
-            statuses = "\n".join(f"  {node.name}: {_summarize(node.status())}" for node in self.running)
-            logs = "\n".join(node.log_tail(4) for node in self.running)
-            return f"What the nodes see:\n{statuses}\n{logs}"
-
-        wait_for(lambda: self.is_whole(entry_count), seconds_max, "the cluster to be whole", explain=explain)
-
-    def is_whole(self, entry_count: int | None = None) -> bool:
-        """At this moment."""
-        running = self.running
-        names = {node.name for node in running}
-        statuses = [node.status() for node in running]
-        return all(status is not None and _is_whole(status, names, entry_count) for status in statuses) and (
-            len({(status["plan_digest"], _starts(status, names)) for status in statuses if status}) == 1
-        )
-
-
-def _starts(status: Mapping[str, Any], names: set[str]) -> frozenset[tuple[str, int]]:
-    """Tell which run of each node the status is about. Just after a restart, a peer may still judge by the report of
-    the previous run, and goes back to "checking" when the new run's first record arrives."""
-    return frozenset((node["name"], node["started_unix_ms"]) for node in status["nodes"] if node["name"] in names)
-
-
-def live_names(status: Mapping[str, Any]) -> set[str]:
-    """Whom the node believes alive, itself among them."""
-    return {node["name"] for node in status["nodes"] if node["liveness"] in ("alive", "suspect")}
-
-
-def _is_whole(status: Mapping[str, Any], names: set[str], entry_count: int | None) -> bool:
-    return (
-        live_names(status) == names
-        and bool(status["plan_digest"])
-        and status["plan_agreement"]
-        and status["health"] in ("healthy", "full")
-        and entry_count in (None, len(status["entries"]))
-    )
-
-
-def _summarize(status: Mapping[str, Any] | None) -> str:
-    if status is None:
-        return "does not answer"
-    entries = len(status["entries"])
-    return f"{', '.join(sorted(live_names(status)))}; {entries} files and folders; plan {status['plan_digest'][:8]}; {status['sentence']}"
+    def await_whole(self, seconds_max: float = LIMIT_SECONDS, entry_count: int | None = None) -> None:
+        """Wait until the nodes that run have settled. With `entry_count`, each must list so many top-level names."""
+        wait_until_settled(self.running, seconds_max, entry_count=entry_count)
 
 
 def _write_launcher(folder: Path, program: Sequence[str]) -> None:

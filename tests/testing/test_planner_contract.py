@@ -2,6 +2,7 @@
 
 import itertools
 import os
+import time
 from collections.abc import Callable
 from dataclasses import replace
 
@@ -140,6 +141,21 @@ class SlowSuite(PlannerContract):
 def test_taking_too_long_is_found() -> None:
     with pytest.raises(AssertionError, match="million blocks"):
         SlowSuite().test_a_million_blocks_are_planned_in_time()
+
+
+def test_time_in_which_other_processes_have_the_processor_does_not_count() -> None:
+    class Preempted(Honest):
+        def plan(self, view: View) -> Plan:
+            time.sleep(0.2)
+            return Plan(np.zeros(0, np.uint8))
+
+    class Suite(PlannerContract):
+        seconds_max = 0.1
+
+        def build(self) -> Honest:
+            return Preempted()
+
+    Suite().test_a_million_blocks_are_planned_in_time()
 
 
 class BrokenElsewhere(PlannerContract):

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from described import leaves_of, root_of
+from privileges import as_plain_user
 
 from ralnode.api import Held, LocalError, NotFoundError, StorageFullError, UsageError
 from ralnode.api.limits import KIB, MIB
@@ -204,12 +205,15 @@ async def test_pipe_in_a_folder_is_refused_and_named(bench, tmp_path: Path) -> N
         await bench.ingest.add_path(tmp_path / "t", AddOptions())
 
 
-@pytest.mark.skipif(os.geteuid() == 0, reason="root may read everything")
 async def test_file_that_may_not_be_read_is_named(bench, tmp_path: Path) -> None:
-    write_tree(tmp_path / "t", {"x": b"x", "secret": b"y"})
-    (tmp_path / "t" / "secret").chmod(0)
-    with pytest.raises(LocalError, match="secret"):
-        await bench.ingest.add_path(tmp_path / "t", AddOptions())
+    files = {"x": b"x", "secret": b"y"}
+    write_tree(tmp_path / "t", files)
+    await bench.ingest.add_path(tmp_path / "t", AddOptions())  # imports what an add needs
+    with as_plain_user() as folder:
+        write_tree(folder / "t", files)
+        (folder / "t" / "secret").chmod(0)
+        with pytest.raises(LocalError, match=r"secret.*Permission denied"):
+            await bench.ingest.add_path(folder / "t", AddOptions())
 
 
 async def test_folders_too_deep_are_refused(bench, tmp_path: Path) -> None:

@@ -58,7 +58,7 @@ class Troubled:
                     if not self.options.stubborn:
                         raise
         if self.options.block == where:
-            time.sleep(60)
+            time.sleep(3600)
 
     def fail_at(self, where: str) -> None:
         if self.options.fail == where and self.left > 0:
@@ -185,7 +185,7 @@ class Planner:
         if self.options.fail == "plan":
             raise ERRORS[self.options.error]("planner fails")
         if self.options.hang == "plan":
-            time.sleep(60)
+            time.sleep(3600)
         return Plan(np.zeros(len(view.blocks), np.uint8))
 
 

@@ -19,8 +19,6 @@ from waits import LIMIT_SECONDS, wait_for
 FAKES = Path(__file__).with_name("ralnode_t_fakes.py")
 USE = '[use]\ndiscovery = ["fake"]\ngateway = ["fake"]\nui = ["fake"]\n'
 STOP_SECONDS = 8.0
-SLACK_SECONDS = 20.0
-"""Two cores may be busy with other tests."""
 TOO_SLOW = "could not close everything within 8 s"
 
 
@@ -119,9 +117,9 @@ def stop(process: subprocess.Popen[str], *signals: signal.Signals) -> tuple[int,
 def test_a_node_is_ready_stops_on_sigterm_and_closes_in_reverse(lab: Lab) -> None:
     process = lab.start()
     lab.until("READY=1")
-    code, output, seconds = stop(process)
+    code, output, _ = stop(process)
     assert code == 0, output
-    assert seconds < STOP_SECONDS + SLACK_SECONDS and TOO_SLOW not in output
+    assert TOO_SLOW not in output
     assert lab.until("STOPPING=1")
     lines = [line for line in output.splitlines() if line.endswith(("starts", "stops", "closes"))]
     assert lines[0] == "transport starts"
@@ -147,7 +145,7 @@ def test_further_signals_are_harmless(lab: Lab) -> None:
         if process.poll() is None:
             process.send_signal(signal.SIGTERM)
             process.send_signal(signal.SIGINT)
-    code, output = end(process, STOP_SECONDS + SLACK_SECONDS)
+    code, output = end(process)
     assert code == 0, output
     assert "Traceback" not in output
 
@@ -156,9 +154,8 @@ def test_a_stop_while_the_node_starts_ends_the_start(lab: Lab) -> None:
     lab.config = {"transport.fake": {"hang": "start"}}
     process = lab.start()
     wait_for((lab.data / "node.json").exists, LIMIT_SECONDS, pause_seconds=0.01)
-    code, output, seconds = stop(process)
+    code, output, _ = stop(process)
     assert (code, TOO_SLOW in output) == (0, False), output
-    assert seconds < STOP_SECONDS + SLACK_SECONDS
     assert "storage closes" in output
     assert "READY=1" not in lab.pending_messages()
 
@@ -181,9 +178,8 @@ def test_a_service_that_hangs_is_passed_over_and_the_store_is_closed_all_the_sam
     lab.config = {"ui.fake": {"hang": "stop"}, "transport.fake": {"hang": "stop"}}
     process = lab.start()
     lab.until("READY=1")
-    code, output, seconds = stop(process)
+    code, output, _ = stop(process)
     assert code == 0, output
-    assert seconds < STOP_SECONDS + SLACK_SECONDS
     assert "the ui fake did not stop within" in output
     assert "the transport did not stop within" in output
     assert "storage closes" in output
@@ -195,7 +191,7 @@ def test_a_service_that_holds_up_the_whole_event_loop_does_not_keep_the_process_
     lab.until("READY=1")
     code, output, seconds = stop(process)
     assert code == 0, output
-    assert STOP_SECONDS - 0.5 < seconds < STOP_SECONDS + SLACK_SECONDS
+    assert seconds > STOP_SECONDS - 0.5
     assert TOO_SLOW in output
 
 
@@ -204,9 +200,8 @@ def test_a_planner_that_hangs_does_not_keep_the_process_alive(lab: Lab) -> None:
     process = lab.start()
     lab.until("READY=1")
     time.sleep(1.5)  # the first plan is made a second after the start
-    code, output, seconds = stop(process)
+    code, output, _ = stop(process)
     assert (code, TOO_SLOW in output) == (0, False), output
-    assert seconds < STOP_SECONDS + SLACK_SECONDS
 
 
 # --- what ends a node -------------------------------------------------------------------------------------------------

@@ -5,16 +5,17 @@ An upgrade is one transaction; killed, it would begin anew at each start, for ev
 
 from __future__ import annotations
 
-import asyncio
 import socket
 import sqlite3
 import time
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 from home_nodes import Home
+from waits import until
 
 from ralnode.api import migrations
 from ralnode.core.process import sd_notify
@@ -28,7 +29,10 @@ pytestmark = pytest.mark.slow
 
 
 class Manager:
-    """Keeps systemd's clock of a start: when it would have killed the node."""
+    """Tells whether systemd would have killed the node during an upgrade of its store.
+
+    Its clock is the CPU time of the upgrade, so that a stall of the machine is not mistaken for a silent node.
+    """
 
     def __init__(self, address: Path) -> None:
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
@@ -37,42 +41,37 @@ class Manager:
         self.messages: list[str] = []
         self.killed = False
 
-    async def watch(self) -> None:
-        """Until READY, or until the time is over."""
-        deadline = time.monotonic() + START_SECONDS + 3  # what comes before the store is opened: plugins are loaded
-        loop = asyncio.get_running_loop()
-        while "READY=1" not in self.messages and not self.killed:
-            try:
-                async with asyncio.timeout(deadline - time.monotonic()):
-                    message = (await loop.sock_recv(self._socket, 4096)).decode()
-            except TimeoutError:
-                self.killed = True
-                return
-            self.messages.append(message)
-            if message.startswith("STATUS=upgrading") and "so far" not in message:
-                deadline = time.monotonic() + START_SECONDS
-            if message.startswith("EXTEND_TIMEOUT_USEC="):
-                deadline = max(deadline, time.monotonic() + int(message.partition("=")[2]) / 1e6)
+    def receive(self) -> list[str]:
+        """Return the messages that have arrived since the last call."""
+        known_count = len(self.messages)
+        with suppress(BlockingIOError):
+            while True:
+                self.messages.append(self._socket.recv(4096).decode())
+        return self.messages[known_count:]
+
+    def upgrade_slowly(self, connection: sqlite3.Connection) -> None:
+        """Let SQLite work without the interpreter's lock, as a real upgrade does, and watch the deadline meanwhile."""
+        self.receive()
+        begin = time.thread_time()
+        deadline = begin + START_SECONDS
+        while time.thread_time() - begin < UPGRADE_SECONDS:
+            connection.execute(
+                "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 100000) SELECT count(*) FROM n"
+            ).fetchall()
+            self.killed |= time.thread_time() > deadline
+            for message in self.receive():
+                if message.startswith("EXTEND_TIMEOUT_USEC="):
+                    deadline = max(deadline, time.thread_time() + int(message.partition("=")[2]) / 1e6)
 
     def close(self) -> None:
         self._socket.close()
 
 
-def slowly(connection: sqlite3.Connection) -> None:
-    """As a real upgrade does: SQLite works, and lets go of the interpreter."""
-    begin = time.monotonic()
-    while time.monotonic() - begin < UPGRADE_SECONDS:
-        connection.execute(
-            "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 100000) SELECT count(*) FROM n"
-        ).fetchall()
-
-
 async def start(tmp_path: Path, manager: Manager) -> None:
     home = Home(tmp_path)
     home.node_environ["NOTIFY_SOCKET"] = str(tmp_path / "notify")
-    watching = asyncio.create_task(manager.watch())
     async with home.node("attic"):
-        await watching
+        await until(lambda: "READY=1" in manager.receive())
 
 
 @pytest.fixture
@@ -80,9 +79,8 @@ async def manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
     """With a store that a later start has to upgrade."""
     made = Manager(tmp_path / "notify")
     await start(tmp_path, made)
-    assert "READY=1" in made.messages
     made.messages.clear()
-    steps = {schema.SCHEMA_VERSION: migrations.Migration(slowly)}
+    steps = {schema.SCHEMA_VERSION: migrations.Migration(made.upgrade_slowly)}
     monkeypatch.setattr(schema, "SCHEMA", replace(schema.SCHEMA, version=schema.SCHEMA_VERSION + 1, migrations=steps))
     yield made
     made.close()

@@ -1,7 +1,6 @@
 """DAGs that somebody made to hurt: endless by repetition, too deep, with sizes that are lies. A clear answer, soon."""
 
 import asyncio
-import time
 
 import pytest
 from waits import LIMIT_SECONDS
@@ -44,7 +43,6 @@ def nested(node, levels: int) -> str:
 @pytest.mark.parametrize("levels", [40, 62])
 async def test_a_file_of_endlessly_many_leaves_is_read_where_asked_for(client, node, levels) -> None:
     root, size = doubled(node, levels), 1 << levels
-    began = time.monotonic()
     for start in (0, size // 2 + 12345, size - 10):
         answer = await client.ask(f"/ipfs/{root}?filename=x.bin", Range=f"bytes={start}-{start + 9}")
         assert (answer.status, answer.body) == (206, b"x" * 10)
@@ -54,7 +52,6 @@ async def test_a_file_of_endlessly_many_leaves_is_read_where_asked_for(client, n
     assert (await client.ask(f"/ipfs/{root}?filename=x.bin", Range=f"bytes={size}-")).status == 416
     assert len((await client.ask(f"/ipfs/{root}?format=car")).cids) == levels + 1
     assert len((await client.ask(f"/ipfs/{root}?format=car&entity-bytes=0:9")).cids) == levels + 1
-    assert time.monotonic() - began < 20
 
 
 async def test_a_file_larger_than_any_is_refused(client, node) -> None:

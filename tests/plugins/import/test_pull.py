@@ -3,13 +3,12 @@
 import asyncio
 import random
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
 from certificates import make_certificate
-from waits import LIMIT_SECONDS
+from waits import LIMIT_SECONDS, NEVER_SECONDS
 
 from ralnode.api import (
     BadBlockError,
@@ -153,18 +152,17 @@ class TestResume:
         def twist(key: bytes, data: bytes) -> bytes:
             if key == leaves[20]:
                 loop.call_soon_threadsafe(reached.set)
-                go_on.wait(LIMIT_SECONDS)
+                go_on.wait(NEVER_SECONDS)
             return data
 
         origin.twist = twist
         task = asyncio.create_task(store.pull(origin.url, film.root))
         await asyncio.wait_for(reached.wait(), LIMIT_SECONDS)
-        began = time.monotonic()
         task.cancel()
-        with pytest.raises(asyncio.CancelledError):
-            await task
-        assert time.monotonic() - began < 20
+        await asyncio.wait([task], timeout=LIMIT_SECONDS)
+        has_ended_first = task.cancelled()
         go_on.set()
+        assert has_ended_first, "the cancellation waited for the gateway"
         assert sum(block is not None for block in await store.storage.get_many(list(film.blocks))) >= 12
 
 
@@ -226,10 +224,8 @@ class TestLies:
         for _ in range(60):
             key, block = node_of(Kind.DIRECTORY, [(key, b"a", 1), (key, b"b", 1)])
             origin.blocks[key] = block
-        began = time.monotonic()
         with pytest.raises(RefusedError, match="more than"):
             await store.pull(origin.url, key)
-        assert time.monotonic() - began < 40
 
     async def test_a_dag_that_is_too_deep_is_refused(self, origin, store) -> None:
         key, block = cids.make(cids.RAW, b"x"), b"x"

@@ -15,6 +15,7 @@ import pytest
 from waits import LIMIT_SECONDS
 
 from ralnode.api import FileSlice, Held, StorageError, StorageFullError
+from ralnode.testing._cpu_time import measure_slowness
 from ralnode.testing.store_under_test import keys_of, make_block, make_blocks, write_file
 from ralnode_storage_sqlite.changes import DeleteBlocks, LinkFile, PutBlocks
 from ralnode_storage_sqlite.disk import Disk
@@ -198,25 +199,19 @@ async def test_closing_finishes_what_was_submitted(open_store: Open) -> None:
 
 
 async def longest_stall(work: Awaitable[Any]) -> float:
-    """Seconds that the event loop was away at most while `work` ran."""
+    """Return the most CPU seconds that the event loop's thread spent on one turn while `work` ran."""
     worst, task = 0.0, asyncio.ensure_future(work)
     while not task.done():
-        start = time.perf_counter()
+        start = time.thread_time()
         await asyncio.sleep(0.001)
-        worst = max(worst, time.perf_counter() - start - 0.001)
+        worst = max(worst, time.thread_time() - start)
     await task
     return worst
 
 
 @pytest.mark.parametrize("what", ["put", "get", "held", "delete", "verify"])
 async def test_the_event_loop_is_never_away_for_long(open_store: Open, tmp_path: Path, what: str) -> None:
-    """The bar is 50 ms; a loaded test machine is given some more, and may be busy elsewhere once or twice, not each time."""
-    stalls = []
-    while not stalls or stalls[-1] > 0.15:
-        store = await open_store(tmp_path / f"store-{len(stalls)}")
-        stalls.append(await stall_of(what, store))
-        await store.close()
-        assert len(stalls) < 5, stalls
+    assert await stall_of(what, await open_store(tmp_path / "store")) < 0.15 * measure_slowness()
 
 
 async def stall_of(what: str, store: SqliteStorage) -> float:

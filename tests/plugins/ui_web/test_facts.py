@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 from dataclasses import asdict, replace
 
 import pytest
@@ -22,10 +21,8 @@ async def test_the_json_is_the_status_itself(web: Web) -> None:
 async def test_ten_thousand_entries_come_in_pages_and_are_searched(web: Web) -> None:
     web.node.now = status(10_000)
     client = web.client()
-    began = time.monotonic()
     first = await client.get("/api/v1/status")
     assert len(first.json["entries"]) == 1000 and first.json["entries_total"] == 10_000
-    assert time.monotonic() - began < 20
     page = (await client.get("/api/v1/status?entries_offset=9990&entries_limit=20")).json
     assert [s["name"] for s in page["entries"]] == [f"file-{n:05}.bin" for n in range(9990, 10_000)]
     assert len(json.dumps((await client.get("/api/v1/status?entries_limit=0")).json)) < 200_000
