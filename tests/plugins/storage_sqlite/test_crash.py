@@ -8,13 +8,11 @@ And a power cut: what was not synced is gone with it. An ext4 on a loop device (
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import os
 import random
 import select
 import shutil
 import signal
-import struct
 import subprocess
 import sys
 import time
@@ -26,15 +24,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from waits import LIMIT_SECONDS, wait_for
+from power_cut import PoweredDisk, powered_disk
+from waits import LIMIT_SECONDS
 
 from ralnode.api import Held
 from ralnode.testing.storage_model import Model
 
 ROUNDS = int(os.environ.get("RALNODE_CRASH_ROUNDS", "100"))
 POWER_ROUNDS = int(os.environ.get("RALNODE_POWER_ROUNDS", "3"))
-FS_IOC_SHUTDOWN = 0x8004587D
-NO_LOG_FLUSH = struct.pack("I", 2)
 SEED = int(os.environ.get("RALNODE_CRASH_SEED", "1"))
 ROUNDS_PER_STORE = 10
 KILL_SECONDS_MAX = 0.15
@@ -184,60 +181,22 @@ async def test_no_acknowledged_change_is_missing_after_kill_9(tmp_path: Path, vi
 # --- power cut
 
 
-class Machine:
-    """A disk that can lose its power."""
-
-    def __init__(self, image: Path, folder: Path) -> None:
-        self._image = image
-        self.folder = folder
-
-    def plug_in(self) -> None:
-        subprocess.run(["mount", "-o", "loop", self._image, self.folder], check=True, capture_output=True)
-
-    def cut_power(self) -> None:
-        descriptor = os.open(self.folder, os.O_RDONLY)
-        try:
-            fcntl.ioctl(descriptor, FS_IOC_SHUTDOWN, NO_LOG_FLUSH)
-        finally:
-            os.close(descriptor)
-
-    def unplug(self) -> None:
-        """Returns once the kernel has let go of the image too: mounted before that, it gets the loop device that is going."""
-        subprocess.run(["umount", self.folder], check=True, capture_output=True)
-        wait_for(
-            lambda: not subprocess.run(["losetup", "-j", self._image], check=True, capture_output=True).stdout,
-            what="the loop device to go",
-            pause_seconds=0.01,
-        )
-
-
 @pytest.fixture
-def machine(tmp_path: Path) -> Iterator[Machine]:
-    image, folder = tmp_path / "image", tmp_path / "disk"
-    folder.mkdir()
-    with image.open("wb") as file:
-        file.truncate(256 << 20)
-    these = Machine(image, folder)
-    try:
-        subprocess.run(["mkfs.ext4", "-q", "-F", image], check=True, capture_output=True)
-        these.plug_in()
-    except (OSError, subprocess.CalledProcessError) as error:
-        pytest.skip(f"needs root, mkfs.ext4 and a loop device: {error}")
-    yield these
-    these.unplug()
+def disk(tmp_path: Path) -> Iterator[PoweredDisk]:
+    with powered_disk(tmp_path) as made:
+        yield made
 
 
 @pytest.mark.timeout(600 + 5 * POWER_ROUNDS)
-async def test_no_acknowledged_change_is_missing_after_a_power_cut(machine: Machine, victims: Victims) -> None:
+async def test_no_acknowledged_change_is_missing_after_a_power_cut(disk: PoweredDisk, victims: Victims) -> None:
     truth = Truth()
     for number in range(POWER_ROUNDS):
         seconds = random.Random(SEED + number).uniform(0.05, 0.4)
         truth.saved.clear()
         truth.begun.clear()
-        for line in victims.run_and_kill(machine.folder / "store", SEED + number, seconds, cut=machine.cut_power):
+        for line in victims.run_and_kill(disk.folder / "store", SEED + number, seconds, cut=disk.cut_power):
             assert not line.startswith("lost"), line
             truth.read(line)
-        machine.unplug()
-        machine.plug_in()
-        await check(machine.folder / "store", truth, lambda what, n=number: f"round {n}: {what}")
+        disk.restore_power()
+        await check(disk.folder / "store", truth, lambda what, n=number: f"round {n}: {what}")
     assert truth.acknowledged_count > POWER_ROUNDS
