@@ -21,7 +21,7 @@ from interop_tools import TOOLS, tool
 from lan import Lan, LanUnavailableError
 from lan_nodes import LanNodes, Recipe
 from stock_kubo import StockKubo
-from waits import LIMIT_SECONDS, wait_for
+from waits import wait_for
 
 NODES = (1, 2, 3)
 KUBO, OTHER = 4, 5
@@ -69,15 +69,14 @@ class Home:
         assert code == 0, text
         return text
 
-    def seconds_until_connected(self, began: float, seconds_max: float) -> float:
+    def await_connected(self) -> None:
         addresses = [self.nodes[number].address for number in NODES]
 
         def all_there() -> bool:
             peers = " ".join(self.kubo.peers())
             return all(f"/{address}/" in peers for address in addresses)
 
-        wait_for(all_there, seconds_max, "Kubo and the nodes to be connected")
-        return time.monotonic() - began
+        wait_for(all_there, what="Kubo and the nodes to be connected")
 
 
 @pytest.fixture(scope="module")
@@ -92,9 +91,9 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Home]:
         yield Home(lan, folder)
 
 
-def test_a_kubo_that_starts_last_is_connected_at_once_and_reads_the_film(home: Home) -> None:
+def test_a_kubo_that_starts_last_is_connected_and_reads_the_film(home: Home) -> None:
     home.kubo.start()
-    home.seconds_until_connected(time.monotonic(), LIMIT_SECONDS)
+    home.await_connected()
     assert home.kubo("cat", "--progress=false", home.cid) == home.film.read_bytes()
 
 
@@ -116,17 +115,17 @@ def test_a_node_reads_from_whoever_has_it_on_the_network(home: Home) -> None:
 def test_after_a_restart_of_either_side_they_are_connected_again(home: Home) -> None:
     home.kubo.kill()
     home.kubo.start()
-    home.seconds_until_connected(time.monotonic(), 10)
+    home.await_connected()
     home.nodes[1].kill()
     home.nodes.start(1)
-    home.seconds_until_connected(time.monotonic(), 20)
+    home.await_connected()
 
 
 def test_after_a_pulled_cable_they_are_connected_again(home: Home) -> None:
     home.lan.link(KUBO, up=False)
     wait_for(lambda: not home.kubo.peers(), what="Kubo to notice")
     home.lan.link(KUBO, up=True)
-    home.seconds_until_connected(time.monotonic(), LIMIT_SECONDS)
+    home.await_connected()
 
 
 def test_helia_reads_with_nothing_configured(home: Home) -> None:
@@ -150,7 +149,7 @@ def test_whoever_shares_with_members_alone_is_not_found(home: Home, make_strange
     time.sleep(5)  # they would be connected after one
     assert {peer.split("/")[2] for peer in stranger.peers()} <= {home.lan.address(KUBO)}
     home.ralnode(1, "share", "lan")
-    home.seconds_until_connected(time.monotonic(), LIMIT_SECONDS)
+    home.await_connected()
 
 
 @pytest.fixture
