@@ -1,0 +1,65 @@
+"""A move changes two folders, so every entrance needs the right to write in both. A copy only reads its source."""
+
+import pytest
+from home_nodes import whole
+from household import PASSWORD
+
+pytestmark = pytest.mark.slow
+
+
+async def by_webdav(house, browser, verb, old, folder):
+    new = f"/{folder}/{old.rpartition('/')[2]}"
+    return (await house.webdav("teen", PASSWORD, verb.upper(), f"/{old}", Destination=new)).status
+
+
+async def by_selection(house, browser, verb, old, folder):
+    parent, _, name = old.rpartition("/")
+    return (await browser.post(f"/files/{parent}", {"do": verb, "item": name, "to": folder})).status
+
+
+async def by_form(house, browser, verb, old, folder):
+    return (await browser.post(f"/actions/{verb}", {"path": old, "new": folder, "confirmed": "yes"})).status
+
+
+async def by_api(house, browser, verb, old, folder):
+    return (await browser.send(f"/api/v1/actions/{verb}", {"path": old, "new": folder}, Origin=browser.origin)).status
+
+
+async def names_in(house, folder):
+    return {each.name for each in await house.tree.list(folder)}
+
+
+@pytest.fixture
+async def browser(house):
+    """The browser of a user who may read `shared` and write in `own`."""
+    for path in ("shared/file", "shared/folder/inner", "own/mine", "own/box/other"):
+        await house.put(path)
+    return await house.add_user("teen", read=["shared"], write=["own"])
+
+
+async def test_no_entrance_moves_out_of_or_into_a_folder_that_may_only_be_read(house, browser):
+    for entrance in (by_webdav, by_selection, by_form, by_api):
+        for old, folder in (("shared/file", "own"), ("shared/folder", "own"), ("own/mine", "shared")):
+            assert await entrance(house, browser, "move", old, folder) == 403, (entrance, old)
+            assert await names_in(house, "shared") == {"file", "folder"}
+            assert await names_in(house, "own") == {"mine", "box"}
+        assert await entrance(house, browser, "move", "own/mine", "own/box") < 400, entrance
+        await house.tree.move("own/box/mine", "own/mine")
+
+
+async def test_a_copy_leaves_a_folder_that_may_only_be_read_but_does_not_enter_it(house, browser):
+    for entrance, old in ((by_webdav, "shared/file"), (by_selection, "shared/folder")):
+        assert await entrance(house, browser, "copy", old, "own") < 400, entrance
+        assert await entrance(house, browser, "copy", "own/mine", "shared") == 403, entrance
+    assert await names_in(house, "shared") == {"file", "folder"}
+    assert await whole(house.node, "own/file") == await whole(house.node, "own/folder/inner") == b"text"
+
+
+async def test_s3_moves_by_copying_and_deleting_and_so_needs_the_right_to_write_for_both(house, browser):
+    reader = await house.key("tv", "read", user="teen", folder="shared")
+    writer = await house.key("phone", "write", user="teen", folder="own")
+    for name, secret in (("teen.tv", reader), ("teen.phone", writer)):
+        assert (await house.s3(name, secret, "PUT", "/own/file", **{"x-amz-copy-source": "/shared/file"})).status == 403
+        assert (await house.s3(name, secret, "DELETE", "/shared/file")).status == 403
+    assert await names_in(house, "shared") == {"file", "folder"}
+    assert await names_in(house, "own") == {"mine", "box"}

@@ -1,0 +1,96 @@
+"""The power fails under a whole node, just after it has answered. Its blocks, names and keys must all be on the disk."""
+
+import os
+import tempfile
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from entrances import USABLE_ENTRANCES, Entrances
+from power_cut import powered_disk
+from spawned_node import CURRENT, SpawnedNode
+from waits import free_port
+
+from ralnode.api import NotFoundError
+
+CONFIG = """\
+[node]
+name = "attic"
+data_dir = "{data}"
+capacity = "200 MB"
+listen_host = "127.0.0.1"
+transport_port = 0
+gossip_port = 0
+page_port = {page}
+[use]
+discovery = ["static"]
+gateway = ["webdav", "s3"]
+[gateway.webdav]
+port = {webdav}
+[gateway.s3]
+port = {s3}
+"""
+ENTRANCES = [each for each in USABLE_ENTRANCES if each != "watcher"]
+"""The watcher acknowledges nothing, and would store its file again after the restart."""
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def disk(tmp_path):
+    with powered_disk(tmp_path, 2 << 30) as made:
+        yield made
+
+
+@pytest.fixture
+def ports():
+    return {name: free_port() for name in ("page", "webdav", "s3")}
+
+
+@pytest.fixture
+def node(disk, ports):
+    with tempfile.TemporaryDirectory(prefix="ral-", dir="/tmp") as folder:
+        made = SpawnedNode(CURRENT, Path(folder), "run")
+        made.configure(CONFIG.format(data=disk.folder / "data", **ports))
+        try:
+            yield made.start()
+        finally:
+            made.kill()
+
+
+def test_every_acknowledged_change_outlasts_a_power_cut(disk, node, ports):
+    with closing(Entrances(node.client, ports, node.folder)) as entrances:
+        files = {}
+
+        def write(entrance, path, size_bytes):
+            files[path] = os.urandom(size_bytes)
+            entrances.write(entrance, path, files[path])
+
+        def cut_power_and_compare():
+            disk.cut_power()
+            node.kill()
+            entrances.close()
+            disk.restore_power()
+            node.start()
+            assert [each["name"] for each in node.ask("status")["entries"]] == ["home"], node.new_log()
+            entrances.await_open()
+            assert [path for path, data in files.items() if entrances.read(path) != data] == []
+
+        for entrance in ENTRANCES:
+            write(entrance, f"home/large-{entrance}", 1_300_000)
+            write(entrance, f"home/small-{entrance}", 1000)
+        cut_power_and_compare()
+
+        write("webdav", "home/small-webdav", 2000)
+        node.ask("mv", old="home/large-cli", new="home/moved")
+        files["home/moved"] = files.pop("home/large-cli")
+        node.ask("rm", path="home/small-cli")
+        removed = files.pop("home/small-cli")
+        write("s3", "home/last", 1000)
+        cut_power_and_compare()
+
+        for path in ("home/large-cli", "home/small-cli"):
+            with pytest.raises(NotFoundError):
+                node.ask("cid", path=path)
+        node.ask("undelete", path="home/small-cli")
+        assert entrances.read("home/small-cli") == removed
