@@ -120,7 +120,7 @@ async def test_a_block_that_got_lost_is_asked_for_again(lab: Lab, monkeypatch: p
     async def send_but_once(client: bitswap_server._Client, found: Any) -> None:
         if lost:
             await send(client, found)
-        monkeypatch.setattr(limits, "SILENT_SECONDS_MAX", NEVER_SECONDS)  # for the second answer, which is not lost
+        monkeypatch.setattr(limits, "SILENT_SECONDS_MAX", 60)  # for the second answer, which is not lost
         lost.append(found)
 
     monkeypatch.setattr(bitswap_server._Client, "_send_found", send_but_once)

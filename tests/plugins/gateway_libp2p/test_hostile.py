@@ -33,7 +33,7 @@ DICE = random.Random(7)
 @pytest.fixture(autouse=True)
 def no_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
     """A connection must end because of what the peer did, and not because the test has waited for long enough."""
-    for name in ("HANDSHAKE_SECONDS_MAX", "NEGOTIATE_SECONDS_MAX", "PONG_SECONDS_MAX", "IDLE_SECONDS_MAX"):
+    for name in ("HANDSHAKE_SECONDS_MAX", "NEGOTIATE_SECONDS_MAX", "IDLE_SECONDS_MAX"):
         monkeypatch.setattr(limits, name, NEVER_SECONDS)
 
 
