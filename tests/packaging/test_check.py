@@ -10,7 +10,7 @@ import pytest
 ROOT = Path(__file__).parents[2]
 STAND_IN = """#!/bin/sh
 [ "${1:-}" != --version ] || exec echo 'Python 3.11.7'
-echo "$0 $*" >>calls
+echo "$0 $*${RALNODE_SYSTEMD_PART:-}" >>calls
 case "$0 $*" in *$FAILING*) echo "the stand-in fails" && exit "$CODE" ;; esac
 """
 PROGRAMS = [
@@ -61,12 +61,14 @@ def test_a_path_runs_all_its_tests(check):
 
 
 def test_ci_and_what_it_leaves_out_add_up_to_the_release_check(check):
-    parts = ["quick.xml", "slow.xml --tier slow", "--tier release", "3.12/", "3.13/", "systemd-test", "--arch arm64"]
+    parts = ["quick.xml", "slow.xml --tier slow", "--tier release", "3.12/", "3.13/", "--arch arm64"]
     everything, ci, rest = (check(mode)[1] for mode in ("--release", "--all", "--release-only"))
     for part in parts:
         assert part in everything
         assert (part in ci) != (part in rest), part
     assert "deb-test \n" in everything and "deb-test bookworm" in ci and "deb-test trixie" in rest
+    assert "systemd-test readme\n" in ci and "systemd-test \n" not in ci
+    assert "systemd-test \n" in everything and "systemd-test \n" in rest
     assert "3.14/" in everything and "3.14/" not in ci
     assert "install ci" in ci and "install release" not in ci
 
@@ -74,7 +76,7 @@ def test_ci_and_what_it_leaves_out_add_up_to_the_release_check(check):
 @pytest.mark.parametrize(
     ("failing", "step"),
     [("mypy", "types"), ("packaging/build", "build"), ("quick.xml", "quick tests"), ("slow.xml", "slow tests"),
-     ("deb-test", "package")],
+     ("deb-test", "package"), ("systemd-test", "readme")],
 )  # fmt: skip
 def test_a_failed_step_is_shown_and_fails_ci_after_the_other_steps(check, failing, step):
     done, calls = check("--all", failing=failing)
