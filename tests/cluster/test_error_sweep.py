@@ -23,7 +23,11 @@ ONLY = os.environ.get("RALNODE_SWEEP_ONLY", "")
 SEED = int(os.environ.get("RALNODE_SWEEP_SEED", "0"))
 WORKER_COUNT = int(os.environ.get("RALNODE_SWEEP_WORKERS", "6"))
 SAMPLE_COUNT = 14
-FAILED_ONCE = ("put/write:names.db-wal:2/ENOSPC/disk", "read/fstat:segments/N.car:1/EIO/once")
+FAILED_ONCE = (
+    "put/write:names.db-wal:2/ENOSPC/disk",
+    "read/fstat:segments/N.car:1/EIO/once",
+    "put/sync:names.db-wal:1/EIO/disk",
+)
 
 pytestmark = pytest.mark.skipif(not shutil.which("cc"), reason="no C compiler")
 

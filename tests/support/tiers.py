@@ -1,4 +1,6 @@
-"""Reads tests/tiers.toml, the table that says which tests are too slow for the quick check or for CI."""
+"""Reads tests/tiers.toml, the table that says which tests are too slow for the quick check or for CI, and which
+must stay in CI.
+"""
 
 import re
 import tomllib
@@ -53,15 +55,36 @@ class Entry:
 
 
 @dataclass(frozen=True)
+class Promise:
+    """An invariant or a past loss of data, with the tests that must stay in CI for its sake."""
+
+    kind: str
+    text: str
+    tests: list[str]
+
+    def unguarded_lines(self, ci_tests):
+        """Return the lines of `tests` that name none of `ci_tests`, which are pytest's ids without the leading tests/."""
+        unguarded = []
+        for line in self.tests:
+            path, _, name = line.partition("::")
+            entry = Entry(self.kind, path, name, 0)
+            if not entry.select(test.partition("::")[2] for test in ci_tests if entry.covers(test.partition("::")[0])):
+                unguarded.append(line)
+        return unguarded
+
+
+@dataclass(frozen=True)
 class Table:
     entries: list[Entry]
     start_first: list[str]
     """The files that take longest, which parallel workers begin with."""
+    promises: list[Promise]
 
     @classmethod
     def parse(cls, text):
         document = tomllib.loads(text)
         start_first = document.pop("start_first", [])
+        promises = [Promise(kind, **group) for kind in ("invariant", "loss") for group in document.pop(kind, [])]
         entries = []
         for marker, groups in document.items():
             for group in groups:
@@ -70,7 +93,7 @@ class Table:
                 for line in group["tests"]:
                     path, _, name = line.partition("::")
                     entries.append(Entry(marker, path, name, group.get("spare", 0)))
-        return cls(entries, start_first)
+        return cls(entries, start_first, promises)
 
     @classmethod
     def load(cls):

@@ -142,7 +142,6 @@ def test_a_file_that_was_saved_by_renaming_and_then_deleted_stays_deleted(mount,
     assert {each["path"] for each in mount.node.ask("trash", path=folder.name)["deleted"]} == {f"{folder.name}/f"}
 
 
-@pytest.mark.release
 def test_what_fsync_has_answered_outlasts_a_kill_of_the_mount_and_the_rest_leaves_nothing(mount, folder):
     (folder / "old").write_bytes(old := os.urandom(2 * MIB))
     with opened(folder / "old") as edited, opened(folder / "new", "wb") as new, opened(folder / "lost", "wb") as lost:

@@ -28,7 +28,7 @@ needs_fuse = pytest.mark.skipif(
     reason="no rclone, no fuse3 or no /dev/fuse on this machine: apt-get install rclone fuse3",
 )
 
-pytestmark = pytest.mark.release
+pytestmark = pytest.mark.slow
 
 
 def pool_mount(
@@ -71,6 +71,7 @@ def start(mount: PoolMount, drive: Drive) -> None:
 
 
 @needs_fuse
+@pytest.mark.release
 async def test_what_was_not_stored_before_a_crash_is_stored_at_the_next_mount(
     mount: PoolMount, drive: Drive, folder: Path
 ) -> None:
@@ -102,6 +103,7 @@ async def test_what_was_not_stored_before_a_crash_is_stored_at_the_next_mount(
 @needs_fuse
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can be another user")
 @pytest.mark.parametrize(("mount", "seen"), [(False, None), (True, b"hello")], indirect=["mount"])
+@pytest.mark.release
 async def test_other_users_read_roots_mount_only_if_it_is_for_all_and_change_nothing(
     mount: PoolMount, drive: Drive, folder: Path, seen: bytes | None
 ) -> None:
@@ -123,6 +125,7 @@ async def test_other_users_read_roots_mount_only_if_it_is_for_all_and_change_not
 
 
 @needs_fuse
+@pytest.mark.release
 async def test_what_the_pool_refuses_is_named_and_goes_to_no_other_folder(
     mount: PoolMount, drive: Drive, folder: Path, tmp_path: Path
 ) -> None:
@@ -197,6 +200,7 @@ async def test_a_file_replaced_since_it_was_listed_is_read_and_appended_to_as_it
 
 @needs_fuse
 @pytest.mark.parametrize("mode", ["rb", "r+b"])
+@pytest.mark.release
 async def test_a_file_that_grew_is_not_read_in_part_when_the_listed_version_is_gone(
     mount: PoolMount, drive: Drive, folder: Path, mode: str, listed_once: None, no_old_versions: None
 ) -> None:
@@ -207,6 +211,7 @@ async def test_a_file_that_grew_is_not_read_in_part_when_the_listed_version_is_g
 
 
 @needs_fuse
+@pytest.mark.release
 async def test_a_change_to_a_file_that_cannot_be_read_is_named(
     mount: PoolMount, drive: Drive, folder: Path, listed_once: None, no_old_versions: None
 ) -> None:
@@ -221,6 +226,7 @@ async def test_a_change_to_a_file_that_cannot_be_read_is_named(
 
 @needs_fuse
 @other_lengths
+@pytest.mark.release
 async def test_a_replaced_file_is_read_whole_and_appended_to_once_it_is_listed_again(
     mount: PoolMount, drive: Drive, folder: Path, later: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -265,6 +271,7 @@ async def test_a_change_that_a_crash_has_cut_off_is_set_aside_and_mixed_with_no_
 
 
 @needs_fuse
+@pytest.mark.release
 async def test_a_read_only_mount_uses_no_copy_that_an_earlier_mount_has_left(
     mount: PoolMount, drive: Drive, folder: Path, tmp_path: Path
 ) -> None:
@@ -290,6 +297,7 @@ def leave_unsaved(cache: Cache, names: list[str]) -> None:
 
 
 @needs_fuse
+@pytest.mark.release
 async def test_a_mount_has_time_to_take_up_the_files_that_the_last_one_has_left(
     mount: PoolMount, drive: Drive, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -304,6 +312,7 @@ async def test_a_mount_has_time_to_take_up_the_files_that_the_last_one_has_left(
 
 
 @needs_fuse
+@pytest.mark.release
 def test_a_read_only_mount_does_not_wait_for_what_a_writable_one_has_left(
     mount: PoolMount, folder: Path, tmp_path: Path
 ) -> None:
@@ -312,6 +321,7 @@ def test_a_read_only_mount_does_not_wait_for_what_a_writable_one_has_left(
     assert mount.unsaved() == ["a"]
 
 
+@pytest.mark.release
 def test_a_folder_may_be_renamed_while_unsaved_files_are_counted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -328,6 +338,7 @@ def test_a_folder_may_be_renamed_while_unsaved_files_are_counted(
 
 
 @needs_fuse
+@pytest.mark.release
 async def test_two_spellings_of_a_name_are_two_files(mount: PoolMount, drive: Drive, folder: Path) -> None:
     """rclone 1.73 takes them for one unless it is told."""
     names = ["caf\u00e9", "cafe\u0301"]
@@ -340,6 +351,7 @@ async def test_two_spellings_of_a_name_are_two_files(mount: PoolMount, drive: Dr
 
 
 @needs_fuse
+@pytest.mark.release
 def test_a_drive_that_does_not_answer_is_no_mount(mount: PoolMount, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ralnode_command_mount.rclone.process.START_SECONDS_MAX", 0.3)
     with pytest.raises(UnavailableError, match="does not answer"):

@@ -121,7 +121,6 @@ def test_concurrent_edits_keep_both_with_one_copy_however_many_fsyncs(home, name
         wait_for(lambda: contents(mount / name) == expected)  # noqa: B023
 
 
-@pytest.mark.release
 def test_an_edit_is_kept_although_its_base_was_thinned_out_before_a_pin_could_keep_it(home, name):
     path, node = f"{name}/file", home.here.node
     old = write(home, home.here, path, os.urandom(3 * MIB))
