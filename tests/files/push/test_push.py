@@ -188,7 +188,7 @@ async def test_the_deadline_of_a_call_allows_for_the_other_calls_on_its_link():
     answer.set_result(b"")
     await sending
     await sender._call(b"peer", Method.PRELOAD_BLOCKS, b"")
-    assert deadlines == [31, 32, 33, 30]
+    assert [each - NEVER_SECONDS for each in deadlines] == [1, 2, 3, 0]
 
 
 @pytest.mark.usefixtures("no_fetches")
