@@ -1,7 +1,7 @@
 """Pools of small nodes, each a process. Some are killed at random moments: while copies leave them, while one has less capacity and
 while one is drained. Two others write while they are parted. Not a byte of what an add has acknowledged may be lost.
 
-`RALNODE_POOL_ROUNDS` says how often; 10 without it.
+`RALNODE_POOL_ROUNDS` says how often; 10 without it. CI kills a machine in only four rounds.
 """
 
 from __future__ import annotations
@@ -121,19 +121,20 @@ def running(names: Iterable[str]) -> Iterator[list[Machine]]:
                 machine.kill()
 
 
-def test_no_byte_is_lost_whoever_is_killed_while_copies_move() -> None:
+@pytest.mark.parametrize("round_count", [4, pytest.param(ROUNDS, id="all", marks=pytest.mark.release)])
+def test_no_byte_is_lost_whoever_is_killed_while_copies_move(round_count: int) -> None:
     with running(CAPACITIES) as pool:
-        move_and_kill(pool)
+        move_and_kill(pool, round_count)
 
 
-def move_and_kill(pool: list[Machine]) -> None:
+def move_and_kill(pool: list[Machine], round_count: int) -> None:
     small, rng, files = pool[0], Random(7), dict[str, bytes]()
     for number in range(18):  # more than twice what the small one can keep
         name = f"film-{number}"
         files[name] = Random(name).randbytes(FILE_BYTES)
         small.add(name, files[name])
     wait_until_settled(pool)
-    for number in range(ROUNDS):
+    for number in range(round_count):
         mover, victim = rng.choice(pool), rng.choice(pool)
         if number % 2:
             moved = mover.ask("drain", draining=True, one_copy=True)
