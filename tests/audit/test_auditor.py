@@ -26,7 +26,7 @@ class FakeNode:
     """Has the letter, and says that all is well."""
 
     is_available = is_judged = True
-    is_index_suspect = is_table_suspect = False
+    is_index_suspect = is_table_suspect = is_laptop = False
     health = "healthy"
 
     def __init__(self, folder):
@@ -74,6 +74,7 @@ MISHAPS = {
     "only cache": (lambda node: node.sql("index.db", "UPDATE blocks SET until = 9"), BLOCK),
     "wrong offset": (lambda node: node.sql("index.db", 'UPDATE blocks SET "offset" = 38'), BLOCK),
     "same host": (lambda node: setattr(node, "host", "a"), BLOCK),
+    "laptop": (lambda node: setattr(node, "is_laptop", True), BLOCK),
     "dead": (lambda node: setattr(node, "is_available", False), BLOCK),
     "name in the trash": (lambda node: node.sql("names.db", "UPDATE rows SET shown = NULL"), NAME),
     "no table": (lambda node: (node.disk.path / "names.db").write_bytes(bytes(4096)), NAME),
@@ -122,6 +123,16 @@ def test_damage_to_its_node_forfeits_a_file_only_until_it_is_promised(scene):
     assert scene.auditor.losses() == []
     scene.b.rot()
     assert scene.auditor.losses() == [f"lost: {before}".replace("acknowledged", "promised")]
+
+
+def test_a_write_that_was_refused_must_not_appear(tmp_path):
+    scene = Scene(tmp_path)
+    scene.ledger.begin(refused := Change("docs/other", ABSENT, digest_of(CONTENT), "a", "s3"))
+    scene.ledger.take_back(refused)
+    scene.watch(2 * DETECTION_SECONDS)
+    scene.a.sql("names.db", "INSERT INTO rows VALUES ('docs', 'other', 1, ?)", ROOT)
+    with pytest.raises(Complaint, match=r"instead of no file for docs/other"):
+        scene.watch(2 * DETECTION_SECONDS)
 
 
 @pytest.mark.parametrize("profile", [V0_2015, V1_2025])

@@ -26,6 +26,7 @@ class _Holding:
     """What one node has on its disk."""
 
     host: str
+    is_laptop: bool
     is_available: bool
     files: dict
     blocks: dict
@@ -36,6 +37,7 @@ class Auditor:
     """Looks at `nodes`, which are like `chaos.nodes.Node`: it asks them for their status only.
 
     A file is safe if `COPIES` hosts that run and can read their disks have its name, and as many each of its blocks.
+    A laptop never counts as one of those hosts.
     """
 
     def __init__(self, nodes, ledger, clock):
@@ -46,6 +48,8 @@ class Auditor:
         """For how long each (node, shortfall) has been so, whether or not the node was green."""
         self._checked_at = clock()
         self._waited = []
+        self._holdings = {}
+        """What was read last."""
         self.statuses = {}
         self.false_green_seconds = 0.0
         """The age of the oldest shortfall that a green node kept quiet about at the last look."""
@@ -60,7 +64,12 @@ class Auditor:
         """Give the nodes the whole detection time again, since there is a new fault to detect."""
         self._wrong_seconds = dict.fromkeys(self._wrong_seconds, 0.0)
 
-    def check(self, detection_seconds):
+    def shown(self, name, path):
+        """Return the digest that a node's table of names had for a path when it was last read. For any thread."""
+        holdings = self._holdings
+        return self._content(holdings[name].files.get(path), holdings)[0]
+
+    def check(self, detection_seconds, always_reads=False):
         """Ask every node for its status, and check the green ones. Raises Complaint."""
         waited = [self._waited.pop() for _ in range(len(self._waited))]
         changes = self._ledger.changes()  # first, so that each status is younger than the answers
@@ -69,7 +78,7 @@ class Auditor:
         now = self._clock()
         step_seconds, self._checked_at = min(now - self._checked_at, _STEP_SECONDS_MAX), now
         self.false_green_seconds, self.is_all_well = 0.0, False
-        if not (green or waited or self._wrong_seconds):
+        if not (green or waited or self._wrong_seconds or always_reads):
             return
         holdings = self._read()
         self._take_promises(
@@ -116,7 +125,9 @@ class Auditor:
         for node in self._nodes:
             blocks = node.disk.blocks()
             copies = set(blocks) if node.is_index_suspect else node.disk.copies()
-            holdings[node.name] = _Holding(node.host, node.is_available, node.disk.files(), blocks, copies)
+            files = node.disk.files()
+            holdings[node.name] = _Holding(node.host, node.is_laptop, node.is_available, files, blocks, copies)
+        self._holdings = holdings
         return holdings
 
     def _take_promises(self, changes, reason, holdings):
@@ -137,11 +148,12 @@ class Auditor:
 
     def _host_count(self, change, holdings):
         """Count the hosts that have a write's name, or its rarest block. A damaged table may have had the name."""
-        shown = [(each.host, *self._content(each.files.get(change.path), holdings)) for each in holdings.values()]
+        storing = [each for each in holdings.values() if not each.is_laptop]
+        shown = [(each.host, *self._content(each.files.get(change.path), holdings)) for each in storing]
         agreeing = {host: cids for host, digest, cids in shown if digest == change.after}
         named = agreeing.keys() | {node.host for node in self._nodes if node.is_table_suspect}
         cids = next(iter(agreeing.values()), ())
-        return min(len(named), _fewest_hosts(cids, holdings.values(), lambda each: each.blocks))
+        return min(len(named), _fewest_hosts(cids, storing, lambda each: each.blocks))
 
     def _shortfall(self, name, change, holdings):
         """Say why this node must not be green as far as this path goes, or return nothing."""
@@ -154,7 +166,7 @@ class Auditor:
             return f"its table of names has {digest} instead of {change.after} for {change}"
         if digest == ABSENT:
             return ""
-        available = [each for each in holdings.values() if each.is_available]
+        available = [each for each in holdings.values() if each.is_available and not each.is_laptop]
         if (count := _fewest_hosts(cids, available, lambda each: each.copies)) < COPIES:
             return f"a block of {change} has been on {count} of {COPIES} hosts"
         if (count := len({each.host for each in available if each.files.get(change.path) == root})) < COPIES:

@@ -32,6 +32,8 @@ class Plan:
     """A regular expression for the names of the faults."""
     script: str = ""
     """A method of `Trial` that causes the faults in place of the dice."""
+    minutes: float = 0
+    """If set, the trial is a household, which lives for this long."""
 
 
 @dataclass
@@ -42,6 +44,8 @@ class Tally:
     requests: Counter = field(default_factory=Counter)
     audit: Counter = field(default_factory=Counter)
     complaints: list = field(default_factory=list)
+    figures: list = field(default_factory=list)
+    """Lines with what a household has measured."""
     kept: list = field(default_factory=list)
     seconds: float = 0.0
 
@@ -72,8 +76,8 @@ def divide(count, first_seed, per_pool, only=""):
 
 def run(plans, at_once):
     """Run every plan, also after a complaint, and return the Tally."""
-    for layout in {LAYOUTS[plan.layout] for plan in plans if LAYOUTS[plan.layout].old}:
-        release(layout.release)  # a trial has no network to install it from
+    for commit in {LAYOUTS[plan.layout].release for plan in plans if LAYOUTS[plan.layout].old}:
+        release(commit)  # a trial has no network to install it from
     top = Path(tempfile.mkdtemp(prefix="ral-chaos-", dir="/tmp"))  # short, for unix sockets
     library, tally, began = shim.build(top), Tally(), time.monotonic()
     waiting, running = list(plans), {}
@@ -106,7 +110,7 @@ def _launch(plan, folder, library):
     environment = os.environ | shim.Shim(folder / "shim").environment(library)
     environment["PYTHONPATH"] = str(Path(__file__).parents[1])
     with (folder / "output").open("w") as output:
-        command = [sys.executable, "-m", "chaos.trial", folder]
+        command = [sys.executable, "-m", "chaos.household" if plan.minutes else "chaos.trial", folder]
         return subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
 
 
@@ -117,6 +121,7 @@ def _collect(plan, folder, tally):
             getattr(tally, name).update(result[name])
         tally.false_green_seconds |= Counter(result["false_green_seconds"])
         tally.layouts[plan.layout] += sum(result["faults"].values())
+        tally.figures += result.get("figures", ())
         complaints = result["complaints"]
     else:
         complaints = [f"the trial ended without a result: {(folder / 'output').read_text()[-2000:]}"]
@@ -124,9 +129,10 @@ def _collect(plan, folder, tally):
         shutil.rmtree(folder)
         return
     journal = (folder / "journal").read_text().splitlines() if (folder / "journal").exists() else []
-    faults = [line for line in journal if " FAULT " in line or " mended: " in line]
+    faults = [line for line in journal if any(mark in line for mark in (" FAULT ", " mended: ", " PHASE "))]
     again = f"RALNODE_CHAOS_SEED={plan.seed} RALNODE_CHAOS_FAULTS={plan.count} RALNODE_CHAOS_PER_POOL={plan.count}"
     again += f" RALNODE_CHAOS_ONLY={shlex.quote(plan.only)}" if plan.only else ""
+    again = f"RALNODE_HOUSEHOLD_SEED={plan.seed} RALNODE_HOUSEHOLD_MINUTES={plan.minutes:g}" if plan.minutes else again
     lines = [*complaints[:5], "after", *faults[-10:], f"journal, logs and data: {folder}"]
     lines += [] if plan.script else [f"the same faults again: {again}"]
     tally.complaints.append("\n    ".join([f"\nseed {plan.seed}, {plan.layout} pool:", *lines]))

@@ -50,13 +50,20 @@ def start_wrong(trial, node, dice):
 
 
 class History:
-    """Remembers the versions on which all nodes have agreed. `check` is for a pool that is green and has the right time."""
+    """Remembers the versions on which all nodes have agreed. `check` is for a pool that has the right time.
 
-    def __init__(self, nodes):
-        self._nodes = nodes
+    `is_judged` tells by its path whether a version is looked after.
+    """
+
+    def __init__(self, nodes, is_judged=lambda _path: True):
+        self._nodes, self._is_judged = nodes, is_judged
         self._known = {}
         """By row: its path, its dates, and until when it must at least stay."""
         self.counts = Counter()
+
+    def forget(self):
+        """Owe nothing for the versions so far, since the trash is about to be emptied."""
+        self._known.clear()
 
     def check(self):
         """Raise Complaint if a version has left early, or has another date."""
@@ -75,7 +82,7 @@ class History:
             self.counts["dates compared"] += 1
         for row, version in tables[0].items():
             path, born, ended, until = version
-            if all(table.get(row) == version for table in tables):
+            if self._is_judged(path) and all(table.get(row) == version for table in tables):
                 self._known[row] = path, born, ended, _owed_until(ended, until, now_ms)
 
 

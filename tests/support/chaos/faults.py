@@ -130,8 +130,9 @@ def _restart(trial, nodes):
         yield
 
 
+KILL = Fault("kill", 5, "process", _kill, is_for_old=True)
 FAULTS = (
-    Fault("kill", 5, "process", _kill, is_for_old=True),
+    KILL,
     Fault("freeze", 6, "process", _freeze, is_for_old=True),
     Fault("EIO on writes", 3, "disk", partial(_fail_disk, Disk.WRITES_FAIL), DISK_SECONDS),
     Fault("EIO on reads and writes", 3, "disk", partial(_fail_disk, Disk.ALL_FAILS), DISK_SECONDS),

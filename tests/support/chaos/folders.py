@@ -19,6 +19,7 @@ _VERSIONS = (
     "SELECT w.writer, r.number, r.parent || '/' || r.name, r.born, r.ended, r.until FROM rows r "
     "JOIN writers w ON w.id = r.writer WHERE r.root != x'' AND r.parent || r.name NOT GLOB '.ralnode *'"
 )
+_SIZES = "SELECT parent || '/' || name, root, size FROM rows WHERE parent || name NOT GLOB '.ralnode *'"
 _TICK_SECONDS = 0.05
 
 
@@ -45,6 +46,10 @@ class DataFolder:
         """Return the path, birth, end and `until` of each version that has content, by its writer and number."""
         return {row[:2]: row[2:] for row in self._query("names.db", _VERSIONS)}
 
+    def sizes(self):
+        """Return the path, root and size of every row, also in the trash. A row that was erased has no root."""
+        return self._cached("sizes", self._database("names.db"), lambda: self._query("names.db", _SIZES))
+
     def blocks(self):
         """Return the data of every record in the segments that matches its hash, by CID."""
         return dict(self._records().values())
@@ -61,8 +66,9 @@ class DataFolder:
         return {f"{parent}/{name}".lstrip("/"): root for parent, name, root in rows if isinstance(root, bytes)}
 
     def _records(self):
-        records = {}
-        for segment in self.path.glob("segments/*.car"):
+        records, segments = {}, set(self.path.glob("segments/*.car"))
+        self._readings = {key: each for key, each in self._readings.items() if isinstance(key, str) or key in segments}
+        for segment in segments:
             with suppress(FileNotFoundError):
                 records |= self._cached(segment, [segment], lambda segment=segment: _read_segment(segment))
         return records

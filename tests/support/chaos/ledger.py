@@ -12,9 +12,13 @@ def digest_of(content):
     return hashlib.sha256(content).hexdigest()[:16]
 
 
+def is_within(path, folder):
+    return f"{path}/".startswith(f"{folder}/")
+
+
 @dataclass(frozen=True)
 class Change:
-    """The latest write or deletion of a path. The change before it was promised."""
+    """The latest write or deletion of a path. The change before it was promised, or this one deletes a new file."""
 
     path: str
     before: str
@@ -48,10 +52,15 @@ class Ledger:
     def __init__(self):
         self._lock = threading.Lock()
         self._changes = {}
+        self._earlier = {}
+        """The change before the latest one, by path."""
 
     def changes(self):
         with self._lock:
             return list(self._changes.values())
+
+    def latest(self, path):
+        return self._changes.get(path)
 
     def is_latest(self, change):
         return self._changes[change.path].after == change.after
@@ -60,10 +69,23 @@ class Ledger:
         """Note a change before it is sent. Return False if another one has come between."""
         with self._lock:
             latest = self._changes.get(change.path)
-            if latest and not (latest.is_promised and latest.after == change.before):
-                return False
-            self._changes[change.path] = change
+            if latest:
+                deletes_new_file = latest.is_owed and latest.before == change.after == ABSENT
+                if latest.after != change.before or not (latest.is_promised or deletes_new_file):
+                    return False
+            self._earlier[change.path], self._changes[change.path] = latest, change
             return True
+
+    def take_back(self, change):
+        """Note that a change was refused with the words that nothing was stored. It must never take effect."""
+        with self._lock:
+            nothing = replace(change, after=ABSENT, is_acknowledged=True, is_promised=True)
+            self._changes[change.path] = self._earlier[change.path] or nothing
+
+    def conclude(self, change, digest):
+        """Note which outcome an unanswered change has had. Only for a pool in which nothing is under way."""
+        with self._lock:
+            self._changes[change.path] = replace(change, after=digest, is_acknowledged=True, is_promised=True)
 
     def acknowledge(self, change):
         with self._lock:

@@ -3,10 +3,10 @@
 import json
 import signal
 from contextlib import closing, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from http.client import HTTPException
 
-from releases import FORMAT_2, V0_2, Machine, release
+from releases import FORMAT_2, V0_2, V0_3, Machine, release
 from spawned_node import CURRENT
 from unix_http import UnixConnection
 
@@ -24,13 +24,23 @@ class Layout:
     names: tuple[str, ...]
     old: tuple[str, ...] = ()
     release: str = V0_2
+    capacities: dict[str, int] = field(default_factory=dict)
+    """In bytes, for the nodes that do not have the usual 400 MB."""
+    laptops: tuple[str, ...] = ()
 
 
+_HOUSEHOLD = Layout(
+    ("attic", "nas", "pi", "laptop"),
+    capacities={"attic": 80_000_000, "nas": 64_000_000, "pi": 32_000_000, "laptop": 20_000_000},
+    laptops=("laptop",),
+)
 LAYOUTS = {
     "shared": Layout(("a1", "a2", "b", "c")),
     "mixed": Layout(("a", "b", "c"), old=("c",)),
     "plain": Layout(("a", "b", "c")),
     "old": Layout(("a", "b", "c"), old=("a", "b", "c"), release=FORMAT_2),
+    "household": _HOUSEHOLD,
+    f"household-{V0_3}": replace(_HOUSEHOLD, old=_HOUSEHOLD.names, release=V0_3),
 }
 
 
@@ -46,18 +56,20 @@ class Node(Machine):
             {"tcp": transport, "udp": gossip},
             {"page": page, "s3": s3, "webdav": webdav},
         )
+        self.is_laptop = self.name in layout.laptops
+        self.capacity_bytes = layout.capacities.get(self.name, 400_000_000)
+        """A change takes effect at the next start."""
         self.is_frozen = False
         self.is_index_suspect = False
         """The index was damaged, and the node has not verified its blocks since."""
         self.is_table_suspect = False
         """The table of names was damaged, and the pool has not been green since."""
-        self._library, self._layout = library, layout
+        self._library, self._layout, self._code = library, layout, code
         peers = [f"127.0.0.1:{_ports(index)[0]}" for index, name in enumerate(layout.names) if name != self.name]
         self._node_table = f"""
             name = "{self.name}"
             data_dir = "{self.data}"
             sources_dir = "{self.watched}"
-            capacity = "400 MB"
             disk_floor = "64 MiB"
             repair_grace = "4s"
             repair_grace_last_copy = "2s"
@@ -96,7 +108,10 @@ class Node(Machine):
         """Start the process without waiting for it."""
         host = "" if self.is_old and self._layout.release == FORMAT_2 else f'host = "{self.host}"'
         timeout = "" if self.is_old else f'disk_timeout = "{DISK_TIMEOUT_SECONDS}s"'
-        self.config.write_text(f"[node]\n{host}\n{timeout}{self._node_table}{self._other_tables}")
+        capacity = f"capacity_bytes = {self.capacity_bytes}"
+        self.config.write_text(f"[node]\n{host}\n{timeout}\n{capacity}{self._node_table}{self._other_tables}")
+        if self.is_laptop and not self.data.exists():
+            self.run("join", self._code, "--no-storage", "--no-run")
         return super().launch()
 
     def environment(self):

@@ -30,7 +30,6 @@ from chaos.shim import Shim
 from chaos.workload import REFUSALS, SYNC_FOLDER, Workload
 from ralnode.identity.join_code import JoinCode
 
-_POLL_SECONDS = 0.7
 _RECOVERY_SECONDS = 240
 """The longest pause between two attempts of a node is a minute, and several may follow each other."""
 _FAULTS_IN_A_ROUND = (5, 12)
@@ -49,6 +48,9 @@ class _Active:
 
 
 class Trial:
+    _poll_seconds = 0.7
+    _always_reads_disks = False
+
     def __init__(self, folder, seed, layout):
         self._folder, self._began = folder, time.monotonic()
         self._dice = Random(f"{seed}/faults")
@@ -66,6 +68,7 @@ class Trial:
         self._active = []
         self._recent = {}
         """Until when each fault may still be undetected."""
+        self.complaints = []
         self._disk_faults_seen = {}
         """Nodes that may exit or be read-only, since their disk has failed in this round or just before, and when last."""
         self._next_request_at = float("inf")
@@ -83,6 +86,15 @@ class Trial:
         """Tell whether a node answers and no fault is about to stop or start it."""
         is_taken = any(each.fault.part == "process" and each.node is node for each in self._active)
         return bool(self.auditor.statuses[node.name]) and node.is_running and not node.is_frozen and not is_taken
+
+    def run(self, plan):
+        """Carry out a `campaign.Plan`, given as a dictionary. Raises Complaint."""
+        self.start()
+        if plan["script"]:
+            getattr(self, plan["script"])()
+        else:
+            self.play(plan["count"], plan["only"])
+        self.finish()
 
     def start(self):
         for node in self.nodes:
@@ -184,6 +196,10 @@ class Trial:
             return is_free and time.monotonic() >= begins_at and (not needs_answer or self.is_spare(node))
 
         self._until(is_possible, f"{node.name} does not come back")
+        self._begin(fault, node, dice, seconds, is_held)
+
+    def _begin(self, fault, node, dice, seconds, is_held):
+        """Begin a fault that is mended after this many seconds."""
         steps = fault.act(self, node, dice)
         self.note(f"FAULT {self.fault_count} {fault.name}: {next(steps)}")
         self._faults[fault.name] += 1
@@ -197,7 +213,7 @@ class Trial:
         self._until(lambda: not self._active, "a node does not come back")
         self._next_request_at = float("inf")
         self._check_pool()
-        self._until(self._is_settled, "the pool does not become green again")
+        self._until(self._is_settled, "the pool does not settle")
         since = time.monotonic() - DISK_SECONDS  # a round can end before a node has met the failure
         self._disk_faults_seen = {name: at for name, at in self._disk_faults_seen.items() if at > since}
         for node in self.nodes:
@@ -215,9 +231,12 @@ class Trial:
         deadline = time.monotonic() + _RECOVERY_SECONDS
         while not (self.auditor.statuses and condition()):
             if time.monotonic() > deadline:
-                raise Complaint(f"stuck for {_RECOVERY_SECONDS} s: {otherwise}. The nodes say {self._last_statuses}")
-            time.sleep(_POLL_SECONDS)
+                raise Complaint(f"stuck for {_RECOVERY_SECONDS} s: {otherwise}. {self._describe_pool()}")
+            time.sleep(self._poll_seconds)
             self._check_pool()
+
+    def _describe_pool(self):
+        return f"The nodes say {self._last_statuses}"
 
     def _check_pool(self):
         """Audit once, and do what is due."""
@@ -226,7 +245,7 @@ class Trial:
         self._recent = {fault: until for fault, until in self._recent.items() if until > now}
         slowest = max(self._recent, key=lambda fault: fault.detection_seconds, default=None)
         try:
-            self.auditor.check(slowest.detection_seconds if slowest else SILENCE_SECONDS)
+            self.auditor.check(slowest.detection_seconds if slowest else SILENCE_SECONDS, self._always_reads_disks)
         finally:
             self._note_statuses()
             for each in self._active:
@@ -235,6 +254,9 @@ class Trial:
         self._active = [each for each in self._active if self._goes_on(each)]
         self._restart_exited()
         self._restart_read_only()
+        self._attend_to_clients(now)
+
+    def _attend_to_clients(self, now):
         if now >= self._next_request_at:
             self._next_request_at = now + self._pace.choice((0, 0, 0, 1, 2, 6))  # pauses let the status turn green
             for _ in range(self._pace.randint(1, 2)):
@@ -281,22 +303,18 @@ class Trial:
                 self.note(f"    {name} says {told}")
 
 
-def main(folder):
+def main(folder, kind=Trial):
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # so that the nodes are killed
     plan = json.loads((folder / "plan.json").read_text())
     private_network.enter()
-    trial, complaints = Trial(folder, plan["seed"], LAYOUTS[plan["layout"]]), []
+    trial = kind(folder, plan["seed"], LAYOUTS[plan["layout"]])
+    complaints = trial.complaints
     try:
-        trial.start()
-        if plan["script"]:
-            getattr(trial, plan["script"])()
-        else:
-            trial.play(plan["count"], plan["only"])
-        trial.finish()
+        trial.run(plan)
     except Complaint as complaint:
-        complaints.append(str(complaint))
+        complaints.insert(0, str(complaint))
     except Exception:
-        complaints.append(traceback.format_exc())
+        complaints.insert(0, traceback.format_exc())
     finally:
         trial.kill()
     complaints += trial.auditor.losses()

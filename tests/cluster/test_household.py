@@ -1,0 +1,74 @@
+"""A household uses the features of a small pool together, while the audit runs (tests/support/chaos/household).
+
+| `RALNODE_HOUSEHOLD_…` | | default |
+|---|---|---|
+| `SEED` | fixes each member's choices and the faults, not their timing | 0 |
+| `MINUTES` | for how long rounds are played. One round is always played to its end | 3, and 30 in the release check |
+| `RELEASE` | `6f10d071` runs every node and mount from release 0.3.0 | this checkout |
+
+`pytest -s` shows the tally.
+"""
+
+import os
+import re
+import shutil
+
+import private_network
+import pytest
+from chaos import campaign
+from chaos.household.doors import Reason
+from chaos.household.story import PHASES
+from mounts import needs_fuse
+from releases import V0_3
+
+SEED = int(os.environ.get("RALNODE_HOUSEHOLD_SEED", "0"))
+MINUTES = float(os.environ.get("RALNODE_HOUSEHOLD_MINUTES", "0"))
+RELEASE = os.environ.get("RALNODE_HOUSEHOLD_RELEASE", "")
+
+pytestmark = [pytest.mark.slow, pytest.mark.needs_plugin("watch"), needs_fuse]
+
+
+@pytest.fixture(autouse=True)
+def _needs():
+    if not shutil.which("cc"):
+        pytest.skip("no C compiler")
+    if not private_network.is_permitted():
+        pytest.skip("network namespaces are not permitted here")
+
+
+def live(minutes, release=RELEASE):
+    layout = f"household-{release}" if release else "household"
+    tally = campaign.run([campaign.Plan(SEED, layout, 0, minutes=minutes)], 1)
+    counts = [f"{count:6} {what}" for what, count in sorted((tally.requests + tally.audit).items())]
+    print("\n".join([*counts, *tally.figures, f"{tally.faults.total()} kills in {tally.seconds:.0f} s"]))
+    return tally
+
+
+def check(tally):
+    if tally.complaints:
+        pytest.fail("\n".join(tally.complaints), pytrace=False)
+    audited = ["green statuses audited", "promises checked", "files read back", *(each.__name__ for each in PHASES)]
+    assert [each for each in audited if not tally.audit[each]] == []
+    asked = [f"write through {door}" for door in ("page", "webdav", "s3", "mount", "watcher")]
+    asked += [f"refused for {each}" for each in (Reason.QUOTA, Reason.ROOM, Reason.MACHINE_OFF, Reason.RIGHTS)]
+    assert [each for each in asked if not tally.requests[each]] == []
+
+
+@pytest.mark.timeout(1200 + 60 * (MINUTES or 3))
+def test_a_household_gets_true_answers_in_time_for_three_minutes():
+    check(live(MINUTES or 3))
+
+
+@pytest.mark.release
+@pytest.mark.timeout(1200 + 60 * (MINUTES or 30))
+def test_a_household_gets_true_answers_in_time_for_thirty_minutes():
+    check(live(MINUTES or 30))
+
+
+@pytest.mark.release
+@pytest.mark.timeout(1500)
+def test_the_household_catches_release_0_3_whose_full_node_cannot_free_space():
+    tally = live(3, V0_3)
+    (complaint,) = tally.complaints
+    assert re.search(r"the pool does not settle\..* pi keeps [\d,]+ bytes for a share of", complaint)
+    shutil.rmtree(tally.kept[0].parent)

@@ -1,0 +1,11 @@
+"""A trial in which a household uses the features of a small pool together. The auditor checks it like any other.
+
+| Module | Job | To extend the test |
+|---|---|---|
+| `story` | The phases of a round: quotas fill, machines go off, the pool fills and empties. | Add a function to `PHASES`. |
+| `members` | The users and programs, who send requests all the time. | Add a member to `move_in`, or a habit to one. |
+| `doors` | A client for each entrance. | Add a class with the verbs that the entrance has. |
+| `referee` | Checks the time and the reason of each answer. | Add a row to `LIMIT_SECONDS`, or a reason. |
+| `resources` | Checks that memory and descriptors level off. | Have `Resources.watch` measure another process. |
+| `trial` | Sets the pool up, plays the rounds, and says when the pool has settled. | Add a condition to `_unsettled`. |
+"""

@@ -1,0 +1,158 @@
+"""The phases of a round. The members go on working during each, except while the pool settles.
+
+A phase is a function of the `Household`. It waits for what it is meant to bring about, and complains if that does not
+happen, so no phase can pass without having occurred. Members act in `house.act`, so that the audit goes on meanwhile.
+"""
+
+from contextlib import suppress
+
+from chaos.auditor import Complaint
+from chaos.household.doors import Reason, Refusal
+from chaos.household.referee import OVERHEAD_BYTES
+
+_FILM_BYTES = (3_000_000, 5_000_000)
+_HALF_FULL_BYTES = 26_000_000
+"""So many bytes of films are more than the smallest machine holds, and leave the others much room."""
+_TAXES_QUOTA_BYTES = 1_500_000
+
+
+def _expect_refusal(reason, what, attempts):
+    """Go through `attempts`, which sends requests, and complain unless one is refused for this reason."""
+    try:
+        for _ in attempts:
+            pass
+    except Refusal as refusal:
+        if refusal.reason is not reason:
+            raise Complaint(f"{what} was to be refused for {reason}, and was refused for {refusal}") from None
+    else:
+        raise Complaint(f"{what} was to be refused for {reason}, and was accepted")
+
+
+def _add_films(house, owner, total_bytes):
+    """Upload films of several blocks each through the machine that is always on. Yields after each."""
+    while total_bytes > 0:
+        size_bytes = owner.dice.randint(*_FILM_BYTES)
+        owner.write(owner.dice.choice(owner.doors), house.attic, f"films/film{next(owner.numbers)}", size_bytes)
+        total_bytes -= size_bytes
+        yield
+
+
+def a_machine_is_killed_during_uploads(house):
+    house.restart(house.dice.choice((house.nas, house.pi, house.laptop)))
+    house.act("owner", lambda owner: list(_add_films(house, owner, _HALF_FULL_BYTES)))
+
+
+def a_quota_refuses_and_moves_with_its_folder(house):
+    old, new = f"papers/inbox{house.round_number}", f"papers/taxes{house.round_number}"
+
+    def fill(owner, folder):
+        for _ in range(5):
+            yield owner.write(owner.dice.choice(owner.doors), house.attic, f"{folder}/{next(owner.numbers)}", 400_000)
+
+    def fill_first(owner):
+        house.set_quota(old, _TAXES_QUOTA_BYTES)
+        _expect_refusal(Reason.QUOTA, f"a write to {old}", fill(owner, old))
+
+    def rename(owner):
+        house.referee.quotas[new] = house.referee.quotas[old]
+        owner.move(owner.dice.choice(owner.doors), house.attic, old, new)
+        _expect_refusal(Reason.QUOTA, f"a write to the renamed {new}", fill(owner, new))
+
+    house.act("owner", fill_first)
+    house.settle()
+    house.act("owner", rename)
+
+
+def repair_fills_the_smallest_machine(house):
+    """The machine `nas` stays off beyond the repair grace, and `pi` has too little room for the second copies."""
+    house.switch_off(house.nas)
+    full_bytes = house.pi.capacity_bytes - OVERHEAD_BYTES
+    house.until(lambda: house.copy_bytes(house.pi) >= full_bytes, "repair does not fill pi")
+
+    def write_with_all_copies(owner):
+        yield owner.write(owner.doors[0], house.attic, f"vault/{next(owner.numbers)}", 5_000)
+
+    house.act("owner", lambda owner: _expect_refusal(Reason.MACHINE_OFF, "a sync write", write_with_all_copies(owner)))
+    house.expect_health(house.attic, "no room")
+
+
+def the_laptop_gets_more_than_it_can_hand_over(house):
+    """A file that is larger than the laptop needs two machines with room. In odd rounds, `pi` goes off as well."""
+    if house.round_number % 2:
+        house.switch_off(house.pi)
+        house.expect_health(house.laptop, "too few machines")
+
+    def copy(daemon):
+        (door,), size_bytes = daemon.doors, house.laptop.capacity_bytes
+        yield daemon.write(door, house.laptop, f"videos/video{house.round_number}", size_bytes)
+
+    house.act("daemon-laptop", lambda daemon: _expect_refusal(Reason.ROOM, "a large file on the laptop", copy(daemon)))
+
+
+def the_full_machine_returns_to_its_share(house):
+    """It must store a new film's list of blocks before it may release anything. If it is off, it returns with less
+    capacity than it holds.
+    """
+    pi, capacity_bytes = house.pi, house.pi.capacity_bytes
+    off = [node for node in (house.nas, pi) if not node.is_running]
+    house.act("owner", lambda owner: list(_add_films(house, owner, 1)))
+    if pi in off:
+        pi.capacity_bytes = int(house.copy_bytes(pi) * house.dice.uniform(0.85, 0.98))
+        house.note(f"pi keeps {house.copy_bytes(pi):,} bytes, and gets a capacity of {pi.capacity_bytes:,}")
+    for node in off:
+        house.switch_on(node)
+    house.until(house.are_all_on, "the machines do not come back")
+
+    def write_note(owner):
+        with suppress(Refusal):  # the referee judges the answer
+            owner.write(owner.doors[1], pi, f"papers/note{next(owner.numbers)}", 300)
+
+    house.act("owner", write_note)
+    house.settle()
+    if pi in off:
+        pi.capacity_bytes = capacity_bytes
+        house.restart(pi)
+
+
+def the_pool_fills(house):
+    house.until(house.are_all_on, "the machines do not come back")
+    more_than_fits_bytes = sum(node.capacity_bytes for node in house.nodes)
+
+    def fill(owner):
+        _expect_refusal(Reason.ROOM, "a film for the full pool", _add_films(house, owner, more_than_fits_bytes))
+
+    house.act("owner", fill)
+    house.restart(house.dice.choice((house.nas, house.pi, house.laptop)))
+    house.until(house.are_all_on, "a machine does not come back to the full pool")
+
+
+def the_pool_is_emptied(house):
+    """Deleted films still take their room. Once the trash is emptied, every machine must free it."""
+
+    def delete(owner):
+        scans = sorted({each.path.rpartition("/")[0] for each in house.live_files("scans")})
+        scans = [each for each in scans if house.may_be_moved(house.attic, each)]
+        for folder in ("films", "papers", *scans):
+            owner.delete(owner.dice.choice(owner.doors), house.attic, folder)
+
+    def write_with_all_copies(owner):
+        owner.write(owner.doors[0], house.attic, path := f"vault/{next(owner.numbers)}", 5_000)
+        house.auditor.note_waited(house.ledger.latest(path))
+
+    house.act("owner", delete)
+    house.empty_trash()
+    house.settle()
+    if left := [path for node in house.nodes for path, root, _ in node.disk.sizes() if root and "films/" in path]:
+        raise Complaint(f"the trash was emptied, but the tables of names still have {left}")
+    house.act("owner", write_with_all_copies)
+
+
+PHASES = (
+    a_machine_is_killed_during_uploads,
+    a_quota_refuses_and_moves_with_its_folder,
+    repair_fills_the_smallest_machine,
+    the_laptop_gets_more_than_it_can_hand_over,
+    the_full_machine_returns_to_its_share,
+    the_pool_fills,
+    the_pool_is_emptied,
+)

@@ -1,0 +1,274 @@
+"""Sets the household's pool up, and plays the rounds of its story until the time is over."""
+
+import threading
+import time
+import traceback
+from concurrent.futures import Future
+from contextlib import suppress
+from itertools import count
+from random import Random
+
+from mounts import Mount
+
+from chaos.auditor import COPIES, Complaint
+from chaos.clocks import History
+from chaos.faults import KILL
+from chaos.household import members
+from chaos.household.doors import Refusal
+from chaos.household.referee import LIMIT_SECONDS, Referee
+from chaos.household.resources import Resources
+from chaos.household.story import PHASES
+from chaos.ledger import ABSENT, is_within
+from chaos.trial import Trial
+
+_VAULT_COPIES = 3
+_KEPT_FOLDERS = ("photos", "home/teen")
+"""They get a `keep`, which guarantees their history. Elsewhere, versions may be thinned out when room is short."""
+_HEALTH_LOOKS_MAX = 60
+"""Looks are at least a second apart, and further on a busy machine."""
+_UNPLANNED_BYTES = 50_000
+"""Every node keeps the interior nodes of all files, beside its share."""
+
+
+class Household(Trial):
+    """The machine `attic` and the mounts are never restarted, so that a leak has time to show."""
+
+    _poll_seconds = 1.0
+    _always_reads_disks = True
+
+    def __init__(self, folder, seed, layout):
+        super().__init__(folder, seed, layout)
+        self.seed, self.dice = seed, Random(f"{seed}/story")
+        self.attic, self.nas, self.pi, self.laptop = self.nodes
+        self.referee, self._resources = Referee(self, time.monotonic), Resources()
+        self._mounts = [Mount(self.attic), Mount(self.laptop)]
+        self._history = History(self.nodes, lambda path: any(is_within(path, each) for each in _KEPT_FOLDERS))
+        self.members = {}
+        self.moves = []
+        """The old path, the new path and the digest of each file that was to be moved since the pool last settled."""
+        self.is_resting = True
+        self.round_number = 0
+        self.album_number = 0
+        """The members put new files into a subfolder of this number. It changes whenever the pool has settled."""
+
+    # --- for the story and the members ------------------------------------------------------------------------------
+
+    def complain(self, complaint):
+        """Note a fault. The round goes on, since what follows may show its cause. For any thread."""
+        self.note(f"COMPLAINT {complaint}")
+        self.complaints.append(complaint)
+
+    def until(self, condition, otherwise):
+        self._until(condition, otherwise)
+
+    def act(self, name, action):
+        """Call `action` with a member, in place of its next habit, and audit until it has ended or is late."""
+        member, outcome = self.members[name], Future()
+
+        def act():
+            try:
+                with member.turn:
+                    outcome.set_result(action(member))
+            except Exception as error:
+                outcome.set_exception(error)
+
+        threading.Thread(target=act, daemon=True).start()
+        self._until(lambda: outcome.done() or self.referee.is_late(name), f"{name} gets no answer")
+        try:
+            return outcome.done() and outcome.result()
+        except Refusal as refusal:
+            raise Complaint(f"the story cannot go on, since {name} was refused for {refusal}") from None
+
+    def set_quota(self, folder, quota_bytes):
+        self.referee.quotas[folder] = quota_bytes
+        self.attic.client.command("set", {"path": folder, "settings": {"quota_bytes": quota_bytes}, "create": True})
+
+    def set_copies(self, folder, copies, sync=False):
+        self.referee.copies[folder] = copies
+        self.referee.synced |= {folder} if sync else set()
+        self.attic.client.command("set", {"path": folder, "settings": {"copies": copies, "sync": sync}, "create": True})
+
+    def switch_off(self, node, seconds=float("inf")):
+        """Kill a node, as a power cut would. It stays off for this long, or until `switch_on`."""
+        self._until(lambda: self.is_spare(node), f"{node.name} does not come back")
+        self._begin(KILL, node, self.dice, seconds, is_held=False)
+
+    def switch_on(self, node):
+        (fault,) = (each for each in self._active if each.node is node)
+        fault.ends_at = 0.0
+
+    def restart(self, node):
+        """Kill a node for a few seconds, which may be more or less than the repair grace. Does not wait for it."""
+        self.switch_off(node, self.dice.choice((1, 2, 3, 8)))
+
+    def are_all_on(self):
+        return not self._active and all(
+            status and all(each["liveness"] == "alive" for each in status["nodes"])
+            for status in self.auditor.statuses.values()
+        )
+
+    def expect_health(self, node, health):
+        """Wait until a node's status has this health, apart from the nodes' own problems. Complain if it takes long."""
+        looks = count()
+
+        def is_shown():
+            status = self.auditor.statuses[node.name]
+            return status and health == (status["health_without_problems"] or status["health"])
+
+        self._until(lambda: is_shown() or next(looks) > _HEALTH_LOOKS_MAX, f"{node.name} does not say {health!r}")
+        if not is_shown():
+            self.complain(f"false status: {node.name} should say {health!r}, but says {self._last_statuses[node.name]}")
+
+    def copy_bytes(self, node):
+        """Return the size of the blocks that a node's disk has as copies."""
+        copies, blocks = node.disk.copies(), node.disk.blocks()
+        return sum(len(blocks.get(cid, b"")) for cid in copies)
+
+    def live_files(self, *folders):
+        """Return the changes that wrote the files which are sure to be in these folders."""
+        found = [each for each in self.ledger.changes() if each.is_owed and each.after != ABSENT]
+        return [each for each in found if any(is_within(each.path, folder) for folder in folders)]
+
+    def may_be_moved(self, node, folder):
+        """Tell whether a folder gets no new files any more, and each change in it is promised and known to a node."""
+        if folder.endswith(f"/album{self.album_number}"):
+            return False
+        changes = [each for each in self.ledger.changes() if is_within(each.path, folder)]
+        return all(each.is_promised and self.auditor.shown(node.name, each.path) == each.after for each in changes)
+
+    def empty_trash(self):
+        """Have the owner empty the whole trash. Until now, no guaranteed version may have left it."""
+        self._history.check()
+        self._history.forget()
+        self.act("owner", lambda owner: owner.ask(owner.doors[0], self.attic, "empty_trash", ""))
+
+    def settle(self):
+        """Let the members rest until the pool has settled, and check what can only be checked at rest."""
+        self.is_resting = True
+        self._settle()
+        self._conclude_unanswered()
+        self._resources.measure(self.round_number)
+        self.auditor.counts["times that the pool has settled"] += 1
+        self.album_number += 1
+        self.is_resting = False
+
+    # --- the trial --------------------------------------------------------------------------------------------------
+
+    def run(self, plan):
+        """Play rounds until the next one would end further from the planned time than this one. Play at least one."""
+        ends_at = time.monotonic() + 60 * plan["minutes"]
+        self.start()
+        while not self.complaints:
+            began, self.round_number = time.monotonic(), self.round_number + 1
+            for phase in PHASES:
+                self.note(f"PHASE {phase.__name__}, round {self.round_number}")
+                phase(self)
+                self.auditor.counts[phase.__name__] += 1
+            if time.monotonic() + (time.monotonic() - began) / 2 > ends_at:
+                break
+        self.finish()
+
+    def start(self):
+        for node in self.nodes:
+            node.launch()
+        self._until(self.are_all_on, "the machines do not find each other")
+        self._resources.watch("the node on attic", self.attic.process)
+        for mount in self._mounts:
+            self._resources.watch(f"the mount on {mount.node.name}", mount.start().process)
+        self.members = members.move_in(self, self._mounts)
+        for folder in _KEPT_FOLDERS:
+            self.attic.client.command("set", {"path": folder, "settings": {"keep_seconds": 30 * 86_400}})
+        self.set_copies("vault", _VAULT_COPIES, sync=True)
+        self._until(lambda: all(map(self._knows_everybody, self.nodes)), "the users do not reach every node")
+        self.round_number = 1
+        self.settle()
+        self.round_number = 0
+        for member in self.members.values():
+            if member.habits:
+                threading.Thread(target=self._employ, args=(member,), daemon=True).start()
+
+    def finish(self):
+        """Read every file through some node, and judge the use of memory and descriptors."""
+        self.settle()
+        self.is_resting = True
+
+        def read_all(owner):
+            for change in self.live_files(*{each.path.partition("/")[0] for each in self.ledger.changes()}):
+                owner.read(*owner.pick("read"), change)
+                self.auditor.counts["files read back"] += 1
+
+        self._until(self._is_idle, "requests are not answered")
+        self.act("owner", read_all)
+        self.complaints += self._resources.complaints()
+        self.complaints += [f"{mount.log} has a traceback" for mount in self._mounts if "Traceback" in mount.read_log()]
+        self.complaints += [f"{node.log} has a traceback" for node in self.nodes if "Traceback" in node.read_log()]
+
+    def kill(self):
+        self.is_resting = True
+        for mount in self._mounts:
+            with suppress(AssertionError):  # `finish` reports a traceback in its log
+                mount.__exit__()
+        super().kill()
+
+    def result(self):
+        longest = self.referee.longest_seconds
+        waits = [f"{row}: {longest[row]:.0f} s ({limit} s stated)" for row, limit in LIMIT_SECONDS.items()]
+        figures = [f"longest waits: {', '.join(waits)}", *self._resources.figures()]
+        return super().result() | {"requests": self.referee.counts, "figures": figures}
+
+    def _knows_everybody(self, node):
+        """The folder `vault` was made last."""
+        return any(each["name"] == "vault" for each in (self.auditor.statuses[node.name] or {"entries": ()})["entries"])
+
+    def _employ(self, member):
+        try:
+            member.work()
+        except Exception:
+            self.complain(traceback.format_exc())
+
+    def _attend_to_clients(self, _now):
+        for complaint in self.referee.check():
+            self.complain(complaint)
+        for mount in self._mounts:
+            if mount.process and mount.process.poll() is not None:
+                raise Complaint(f"the mount on {mount.node.name} has exited: {mount.read_log()[-600:]!r}")
+
+    def _is_idle(self):
+        return self.referee.is_idle and not any(member.turn.locked() for member in self.members.values())
+
+    def _is_settled(self):
+        return super()._is_settled() and self._is_idle() and not self._unsettled()
+
+    def _unsettled(self):
+        """Describe each way in which a running node is not at its share."""
+        found, total_bytes = [], 0
+        for node in self.nodes:
+            if not (status := self.auditor.statuses[node.name]):
+                continue
+            (me,) = (each for each in status["nodes"] if each["is_me"])
+            copy_bytes, share_bytes = self.copy_bytes(node), 0 if node.is_laptop else me["planned_bytes"]
+            total_bytes += copy_bytes
+            if abs(copy_bytes - share_bytes) > _UNPLANNED_BYTES:
+                found.append(f"{node.name} keeps {copy_bytes:,} bytes for a share of {share_bytes:,}")
+            if me["used_bytes"] > node.capacity_bytes:
+                found.append(f"{node.name} uses {me['used_bytes']:,} bytes of a capacity of {node.capacity_bytes:,}")
+        sizes = {root: (path, size_bytes) for path, root, size_bytes in self.attic.disk.sizes() if root}
+        wanted_bytes = sum(
+            size * (_VAULT_COPIES if is_within(path, "vault") else COPIES) for path, size in sizes.values()
+        )
+        if total_bytes > wanted_bytes + len(self.nodes) * _UNPLANNED_BYTES:
+            found.append(f"the nodes keep {total_bytes:,} bytes, while the files and the trash need {wanted_bytes:,}")
+        return found
+
+    def _describe_pool(self):
+        return ". ".join([*self._unsettled(), super()._describe_pool()])
+
+    def _conclude_unanswered(self):
+        """Note what has become of the requests that got no clear answer. No move may have lost or doubled a file."""
+        unanswered = {each.path: each for each in self.ledger.changes() if not each.is_owed}
+        for path, change in unanswered.items():
+            self.ledger.conclude(change, self.auditor.shown(self.attic.name, path))
+        for old, new, digest in self.moves:
+            if new in unanswered and [self.ledger.latest(path).after for path in (old, new)].count(digest) != 1:
+                self.complain(f"an interrupted move has not left exactly one of {old} and {new}")
+        self.moves.clear()
