@@ -6,8 +6,8 @@ permissions.
                                      confinement.py  makes the folder the process's root, and becomes its owner
                <-- descriptors ---   folder.py       lists directories and opens files, never through a link
 
-protocol.py defines the messages. The grants (ralnode/internal/grants.py) say which folders root has opened, and as
-which user.
+ralnode/internal/reader_protocol.py defines the messages. The grants (ralnode/internal/grants.py) say which folders root
+has opened, and as which user.
 
 The node is not trusted: every rule is enforced on the right-hand side. The node gets read-only descriptors of regular
 files, never of a directory. A connection lasts for one round of scanning and storing, so an idle disk can be unmounted.

@@ -19,13 +19,13 @@ from typing import Final
 
 from ralnode.api import LocalError, UsageError
 from ralnode.files.ingest.file_index import join_local, split_local
+from ralnode.internal import reader_protocol as protocol
 from ralnode.internal.grants import Grant
+from ralnode.internal.reader_protocol import Entry, Message, to_bytes, to_text
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, Item, Stamp
 from ralnode_watch.files import DiskIdentity, MissingError
 from ralnode_watch.model import Reason
 from ralnode_watch.privacy import Privacy, WithheldError
-from ralnode_watch.reader import protocol
-from ralnode_watch.reader.protocol import Entry, Message, to_bytes, to_text
 
 SOCKET_VARIABLE: Final = "WATCH_READER"
 GRANTS_VARIABLE: Final = "WATCH_GRANTS"

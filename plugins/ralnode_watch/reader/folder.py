@@ -15,13 +15,13 @@ from contextlib import ExitStack
 
 from ralnode.files.ingest.file_index import join_local, split_local
 from ralnode.internal.grants import Grant
+from ralnode.internal.reader_protocol import NAMES_MAX, Entry, Message, to_bytes, to_text
 from ralnode.localfs.birth_time import extended_status
 from ralnode.localfs.excludes import IGNORE_FILE
 from ralnode.localfs.posix_acl import plain_mode
 from ralnode_watch.events import add_watch
 from ralnode_watch.model import Reason
 from ralnode_watch.privacy import Privacy, WithheldError, check_not_data_folder
-from ralnode_watch.reader.protocol import NAMES_MAX, Entry, Message, to_bytes, to_text
 
 
 class ConfinedFolder:

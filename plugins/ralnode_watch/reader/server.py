@@ -18,13 +18,13 @@ from typing import Final, NoReturn
 
 from ralnode.api import RalnodeError, RefusedError
 from ralnode.api.filesystem import file_system_type, mounts
+from ralnode.internal import reader_protocol as protocol
 from ralnode.internal.grants import Grant, read_grants
 from ralnode.internal.held_folder import hold_folder
 from ralnode.internal.layout import GRANTS_SUFFIX
-from ralnode_watch.reader import protocol
+from ralnode.internal.reader_protocol import Message, to_text
 from ralnode_watch.reader.confinement import confine
 from ralnode_watch.reader.folder import ConfinedFolder, describe_entry
-from ralnode_watch.reader.protocol import Message, to_text
 
 _UCRED: Final = struct.Struct("iII")
 """The layout of SO_PEERCRED: process, user and group ID; see unix(7)."""

@@ -20,12 +20,12 @@ from ralnode.api import RefusedError
 from ralnode.api.problems import WATCH_FAILED
 from ralnode.engine.blockmap.block_rows import LINKED
 from ralnode.files.ingest.file_index import Presence
+from ralnode.internal import reader_protocol as protocol
 from ralnode.namespace.model.rows import decode_facts
 from ralnode_watch.files import MissingError
 from ralnode_watch.messages import WatchParams
 from ralnode_watch.privacy import WithheldError
 from ralnode_watch.problems import problems_of
-from ralnode_watch.reader import protocol
 from ralnode_watch.reader.client import ReaderConnection, ReaderError, ReaderFiles
 from ralnode_watch.registry import FolderRegistry
 

@@ -1,5 +1,5 @@
-"""This module defines the messages between a node (client.py) and the reader (server.py). A message is a length, a JSON
-object, and at most one file descriptor.
+"""This module defines the messages between the reader of watched folders (ralnode_watch/reader/) and its clients. A
+message is a length, a JSON object, and at most one file descriptor.
 
 Paths travel as Latin-1, which keeps every byte. A request names its `action`. An answer is the result, or has one of
 these keys:
