@@ -112,6 +112,14 @@ def test_the_unit_agrees_with_the_program() -> None:
     assert int(stop.removeprefix("TimeoutStopSec=").removesuffix("s")) > STOP_SECONDS
 
 
+@pytest.mark.parametrize("name", sorted(unit.name for unit in UNITS.glob("*.service")))
+def test_a_unit_that_needs_to_change_its_user_names_none(name: str) -> None:
+    """With `User=`, even root, and a system call filter, systemd 257 withholds CAP_SETUID."""
+    found = settings(name)
+    needs_setuid = any(line.startswith("CapabilityBoundingSet=") and "CAP_SETUID" in line for line in found)
+    assert not (needs_setuid and any(line.startswith(("User=", "DynamicUser=")) for line in found))
+
+
 def test_nobody_but_root_may_write_where_plugins_lie() -> None:
     assert "d /etc/ralnode/plugins 0755 root root -" in (UNITS / "ralnode.tmpfiles").read_text()
 
