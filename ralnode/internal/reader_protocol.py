@@ -9,6 +9,9 @@ these keys:
     refused   the request as a whole was turned down
 
 Once root has changed the grants, the answer is `is_outdated` and the connection ends. The node then asks on a new one.
+
+A first request with `is_trial` names no folder. The reader confines itself to the folder of the grants, lists it, answers
+`is_confined` or `refused`, and ends the connection. `ralnode doctor` asks for such a trial.
 """
 
 from __future__ import annotations
@@ -27,6 +30,8 @@ NAMES_MAX: Final = 256
 REQUEST_BYTES_MAX: Final = 1 << 20
 ANSWER_BYTES_MAX: Final = 1 << 30
 """The size limit of an answer, which is enough for the names of a directory with ten million entries."""
+RESTART_REMEDY: Final = "See `journalctl -u ralnode-reader`, then run: sudo systemctl restart ralnode-reader.socket"
+"""The advice for a reader that cannot be reached or does not answer."""
 _LENGTH: Final = struct.Struct("!I")
 
 

@@ -20,13 +20,13 @@ class ReaderProcess:
         self._node_uid = node_uid
         self._process = None
 
-    def start(self):
+    def start(self, wrapper=()):
         with socket.socket(socket.AF_UNIX) as listener:
             listener.bind(str(self.address.socket))
             listener.listen()
             os.chown(self.address.socket, self._node_uid, -1)
             command = [sys.executable, "-m", "ralnode", "--watch-reader", str(self.address.grants.parent)]
-            self._process = subprocess.Popen(command, stdin=listener, start_new_session=True)
+            self._process = subprocess.Popen([*wrapper, *command], stdin=listener, start_new_session=True)
         return self
 
     def stop(self):

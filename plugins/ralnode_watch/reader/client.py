@@ -21,7 +21,7 @@ from ralnode.api import LocalError, UsageError
 from ralnode.files.ingest.file_index import join_local, split_local
 from ralnode.internal import reader_protocol as protocol
 from ralnode.internal.grants import Grant
-from ralnode.internal.reader_protocol import Entry, Message, to_bytes, to_text
+from ralnode.internal.reader_protocol import RESTART_REMEDY, Entry, Message, to_bytes, to_text
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, Item, Stamp
 from ralnode_watch.files import DiskIdentity, MissingError
 from ralnode_watch.model import Reason
@@ -33,7 +33,6 @@ _ANSWER_SECONDS: Final = 60.0
 """The timeout for an answer of the reader. A disk may take half of this to spin up."""
 _UNANSWERED_MAX: Final = 3
 """Each connection that hangs keeps a process of the reader, so only this many are left behind for one folder."""
-_REMEDY: Final = "See `journalctl -u ralnode-reader`, then run: sudo systemctl restart ralnode-reader.socket"
 
 
 class ReaderError(LocalError):
@@ -114,13 +113,13 @@ class ReaderConnection:
             raise ReaderError(self._failure or f"{self._folder} is no longer watched")
         self._unanswered = [each for each in self._unanswered if not _has_ended(each)]
         if len(self._unanswered) >= _UNANSWERED_MAX:
-            raise self._fail(f"its disk or the reader does not answer. {_REMEDY}")
+            raise self._fail(f"its disk or the reader does not answer. {RESTART_REMEDY}")
         try:
             self._socket = socket.socket(socket.AF_UNIX)
             self._socket.settimeout(self._address.answer_seconds)
             self._socket.connect(os.fspath(self._address.socket))
         except OSError as error:
-            raise self._fail(f"the reader cannot be reached ({error.strerror or error}). {_REMEDY}") from None
+            raise self._fail(f"the reader cannot be reached ({error.strerror or error}). {RESTART_REMEDY}") from None
         request = {"version": protocol.VERSION, "grants": self._address.grants.name, "folder": str(self._folder)}
         greeting, _ = self._exchange(request, None)
         if greeting.get("is_missing"):
@@ -139,9 +138,9 @@ class ReaderConnection:
                 connection.shutdown(socket.SHUT_WR)
             self._socket = None
             self._unanswered.append(connection)
-            raise self._fail(f"its disk or the reader does not answer. {_REMEDY}") from None
+            raise self._fail(f"its disk or the reader does not answer. {RESTART_REMEDY}") from None
         except (EOFError, OSError, ValueError) as error:
-            raise self._fail(f"the reader has stopped ({error}). {_REMEDY}") from None
+            raise self._fail(f"the reader has stopped ({error}). {RESTART_REMEDY}") from None
         if "refused" in answer:
             raise self._fail(answer["refused"])
         return answer, descriptor

@@ -1,6 +1,6 @@
 """This module is the main program of ralnode-reader.service, which opens users' watched files for the node. The parent
 runs as root and parses no request. For each connection from the node's user it forks a child, which checks the grant,
-confines itself to the folder, and answers requests.
+confines itself to the folder, and answers requests. Root may connect too, but only for a trial of the confinement.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from ralnode.api.filesystem import file_system_type, mounts
 from ralnode.internal import reader_protocol as protocol
 from ralnode.internal.grants import Grant, read_grants
 from ralnode.internal.held_folder import hold_folder
-from ralnode.internal.layout import GRANTS_SUFFIX
+from ralnode.internal.layout import GRANTS_SUFFIX, USER
 from ralnode.internal.reader_protocol import Message, to_text
-from ralnode_watch.reader.confinement import confine
+from ralnode_watch.reader.confinement import ConfinementError, confine
 from ralnode_watch.reader.folder import ConfinedFolder, describe_entry
 
 _UCRED: Final = struct.Struct("iII")
@@ -50,34 +50,43 @@ class GrantsVersion:
 
 
 def main(grants_dir: Path) -> None:
-    """Serve the listening socket on standard input. Only the user who owns that socket may ask."""
+    """Serve the listening socket on standard input. Only the user who owns that socket may ask for files."""
     with socket.socket(fileno=sys.stdin.fileno()) as listener:
-        node_uid = Path(listener.getsockname()).stat().st_uid
+        owner = Path(listener.getsockname()).stat()
+        node = Grant(USER, owner.st_uid, owner.st_gid, [])
         signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel reaps the children
         gc.freeze()  # a child's collector then copies no pages
         listener.setblocking(True)
         while True:
             with listener.accept()[0] as connection, suppress(BlockingIOError):  # too many processes: the node retries
                 peer = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size)
-                if _UCRED.unpack(peer)[1] == node_uid and os.fork() == 0:
+                _, peer_uid, _ = _UCRED.unpack(peer)
+                if peer_uid in (node.uid, 0) and os.fork() == 0:
                     listener.close()
-                    _run_child(connection, grants_dir)
+                    _run_child(connection, grants_dir, node, is_from_node=peer_uid == node.uid)
 
 
-def _run_child(connection: socket.socket, grants_dir: Path) -> NoReturn:
+def _run_child(connection: socket.socket, grants_dir: Path, node: Grant, *, is_from_node: bool) -> NoReturn:
     try:
         with suppress(EOFError, ConnectionError):
-            _serve(connection, grants_dir)
+            _serve(connection, grants_dir, node, is_from_node=is_from_node)
     except Exception:
         traceback.print_exc()
     finally:
         os._exit(0)
 
 
-def _serve(connection: socket.socket, grants_dir: Path) -> None:
+def _serve(connection: socket.socket, grants_dir: Path, node: Grant, *, is_from_node: bool) -> None:
     """Answer the requests of one connection until it closes, a request is refused, or root changes the grants."""
     try:
         request, _ = protocol.receive(connection, protocol.REQUEST_BYTES_MAX)
+        if request["version"] != protocol.VERSION:
+            raise RefusedError("the reader is of another release. Run: sudo systemctl restart ralnode-reader")
+        if request.get("is_trial"):
+            _try_confinement(connection, grants_dir, node)
+            return
+        if not is_from_node:
+            return
         path, grant, version = _find_grant(request, grants_dir)
         folder = _greet(connection, path, grant)
         while folder is not None:
@@ -91,9 +100,24 @@ def _serve(connection: socket.socket, grants_dir: Path) -> None:
                 if descriptor is not None:
                     os.close(descriptor)
     except RalnodeError as error:
+        if isinstance(error, ConfinementError):
+            sys.stderr.write(f"{error}\n")
+            sys.stderr.flush()
         protocol.send(connection, {"refused": str(error)})
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError) as error:
         protocol.send(connection, {"refused": f"the request is malformed: {error}"})
+
+
+def _try_confinement(connection: socket.socket, folder: Path, node: Grant) -> None:
+    """Confine this process to a folder as the node's user, list that folder, and answer only that this has worked."""
+    try:
+        with hold_folder(folder.resolve()) as held:
+            confine(held, node)
+        describe_entry(b".")
+        os.listdir(b".")
+    except OSError as error:
+        raise RefusedError(f"the reader cannot open {folder} as {node.user} ({error.strerror})") from error
+    protocol.send(connection, {"is_confined": True})
 
 
 def _greet(connection: socket.socket, path: Path, grant: Grant) -> ConfinedFolder | None:
@@ -125,8 +149,6 @@ def _find_grant(request: Message, grants_dir: Path) -> tuple[Path, Grant, Grants
     """Return the folder that the first request names, its grant, and the version of the grants file. Raise RefusedError
     if root has not granted the folder.
     """
-    if request["version"] != protocol.VERSION:
-        raise RefusedError("the reader is of another release. Run: sudo systemctl restart ralnode-reader")
     name, path = request["grants"], Path(request["folder"])
     if "/" in name or not name.endswith(GRANTS_SUFFIX):
         raise ValueError("it names no list of grants")
