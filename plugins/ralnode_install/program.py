@@ -50,7 +50,8 @@ class Program:
                 each.chmod(0o755 if each.is_dir() else 0o644)
         copy = folder / "ralnode"
         whole = self.executable.read_bytes()
-        copy.write_bytes(whole if self.contents.parent == self.executable.parent else without_files(whole))
+        is_one_folder = self.contents == self.executable.with_name(CONTENTS)
+        copy.write_bytes(whole if is_one_folder else without_files(whole))
         copy.chmod(0o755)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import subprocess
 import tempfile
 from pathlib import Path
@@ -50,6 +51,17 @@ def test_the_folder_that_one_file_makes_runs_a_node(one_file: Path, tree: Path) 
     assert run(program, "uninstall", "--root", tree).returncode == 0
     assert not program.parent.exists()
     assert (tree / "etc/ralnode/ralnode.toml").exists()
+
+
+@needs_root
+def test_a_file_that_lies_beside_its_unpacked_folder_is_installed_as_a_folder_too(
+    one_file: Path, tree: Path, tmp_path: Path
+) -> None:
+    """That is the case for /tmp/ralnode."""
+    download = shutil.copy(one_file, tmp_path)
+    done = run(Path("/usr/bin/env"), f"TMPDIR={tmp_path}", download, "install", "--root", tree)
+    assert done.returncode == 0, done
+    assert (tree / "opt/ralnode/ralnode").stat().st_size < one_file.stat().st_size / 2
 
 
 def test_without_root_nothing_is_installed_and_the_remedy_is_printed(executable: Path) -> None:
