@@ -17,7 +17,7 @@ from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show_json
 from ralnode.cli.path_arguments import file_path
 from ralnode.cli.text import clean
-from ralnode.internal import account
+from ralnode.internal import account, units
 from ralnode.internal.layout import Layout
 from ralnode_install.install_steps import check, install_steps, packaged_install_steps
 from ralnode_install.node_migration import Choice, hold_service, plan_nodes
@@ -25,6 +25,7 @@ from ralnode_install.plan import Plan, StepReport, carry_out_and_print
 from ralnode_install.program import build_of, this_program
 from ralnode_install.service_rights import unreadable_notes
 
+_RUNNING: Final = "The service is running. To see whether your files are safe: sudo ralnode status"
 _NEXT_STEPS: Final = """
 The service has started. To set up a pool:
   sudo ralnode invite       on the first machine: prints the join code
@@ -86,6 +87,7 @@ def command(
         if folder := hold_service(layout):
             typer.echo(f"ralnode: found a node in {clean(str(folder))}; the service waits for it to be carried over")
         return
+    has_run_before = bool(layout.data_dirs)
     nodes = _plan(layout, Choice(account.invoker(), source, is_new=new_node))
     if is_packaged:
         steps = packaged_install_steps(layout, nodes, start=now)
@@ -98,14 +100,18 @@ def command(
         show_json(Installed(program.build, reports, nodes.notes))
     elif not (reports or nodes.notes or nodes.faults):
         typer.echo(f"ralnode {program.version} is already installed by its Debian package; there is nothing to do")
-    elif not (dry_run or now or is_packaged):
+    elif not (dry_run or now or is_packaged or _starts_at_boot(layout)):
         typer.echo("to start it now and at every boot: systemctl enable --now ralnode")
     for note in () if is_json else nodes.notes:
         typer.echo(f"! {clean(note)}")
     if nodes.faults:
         raise LocalError("; ".join(f"{unit} keeps its earlier folders: {why}" for unit, why in nodes.faults.items()))
     if now and layout.is_running_system and not (dry_run or is_json):
-        typer.echo(_NEXT_STEPS)
+        typer.echo(_RUNNING if has_run_before else _NEXT_STEPS)
+
+
+def _starts_at_boot(layout: Layout) -> bool:
+    return layout.is_running_system and units.show("ralnode", "UnitFileState") == "enabled"
 
 
 def _plan(layout: Layout, choice: Choice) -> Plan:

@@ -62,9 +62,15 @@ def install_steps(layout: Layout, program: Program, nodes: Plan, *, start: bool)
              lambda: is_same),
         Step(f"create the command {layout.link}", lambda: _put_link(layout.link), lambda: _is_installed_link(layout.link)),
     ]  # fmt: skip
-    for name, place in layout.texts().items():
-        yield write_step(place, (share_dir / name).read_text(encoding="utf-8").replace(PACKAGED_PROGRAM, PROGRAM))
-    yield from _unit_steps(layout, nodes, running, is_upgrade=not is_same, start=start)
+    texts = {
+        name: write_step(place, (share_dir / name).read_text(encoding="utf-8").replace(PACKAGED_PROGRAM, PROGRAM))
+        for name, place in layout.texts().items()
+    }
+    is_reader_outdated = not (is_same and texts[node_units.READER].is_done())
+    yield from texts.values()
+    yield from _unit_steps(
+        layout, nodes, running, is_upgrade=not is_same, is_reader_outdated=is_reader_outdated, start=start
+    )
 
 
 def packaged_install_steps(layout: Layout, nodes: Plan, *, start: bool) -> Iterator[Step]:
@@ -72,10 +78,12 @@ def packaged_install_steps(layout: Layout, nodes: Plan, *, start: bool) -> Itera
     if nodes.steps or start or any(data_folder_dropin.steps(layout)):
         running = node_units.running() if layout.is_running_system else []
         yield from nodes.steps
-        yield from _unit_steps(layout, nodes, running, is_upgrade=False, start=start)
+        yield from _unit_steps(layout, nodes, running, is_upgrade=False, is_reader_outdated=False, start=start)
 
 
-def _unit_steps(layout: Layout, nodes: Plan, running: list[str], *, is_upgrade: bool, start: bool) -> Iterator[Step]:
+def _unit_steps(
+    layout: Layout, nodes: Plan, running: list[str], *, is_upgrade: bool, is_reader_outdated: bool, start: bool
+) -> Iterator[Step]:
     """Yield the steps that write the drop-ins, restart the `running` units whose program or folders have changed, and
     start the units if `start` is set.
     """
@@ -91,6 +99,8 @@ def _unit_steps(layout: Layout, nodes: Plan, running: list[str], *, is_upgrade: 
             nodes.notes.append("systemd does not run here, so nothing was started: systemctl enable --now ralnode")
         return
     yield Step("reload systemd", units.reload_units)
+    if is_reader_outdated and units.show(node_units.READER, "ActiveState") == "active":  # it outlives the nodes
+        yield Step("restart the reader of watched folders", node_units.restart_reader)
     if is_upgrade:
         what = f"restart running nodes ({', '.join(running) or 'none'})"
         yield Step(what, node_units.restart_running, lambda: not running)

@@ -11,6 +11,7 @@ from ralnode.internal.units import WATCH_UPGRADE, show, systemctl
 from ralnode_install.devices import is_in_fstab
 
 NODES: Final = ("ralnode.service", "ralnode@*.service")
+READER: Final = "ralnode-reader.service"
 SHARES: Final = "ralnode-smb-*.service"
 
 
@@ -19,9 +20,13 @@ def running() -> list[str]:
     return _list("list-units", "active,activating,reloading,failed")
 
 
+def restart_reader() -> None:
+    """Restart the reader if it runs. A failure is ignored; the reader logs the reason itself."""
+    systemctl("try-restart", READER, may_fail=True)
+
+
 def restart_running() -> None:
-    """Restart the reader, the running nodes and the shares' mounts. A failure is ignored; each logs the reason itself."""
-    systemctl("try-restart", "ralnode-reader.service", may_fail=True)
+    """Restart the running nodes and the shares' mounts. A failure is ignored; each logs the reason itself."""
     for unit in running():
         systemctl("try-restart", unit, may_fail=True)
     systemctl("try-restart", SHARES, may_fail=True)  # a mount must be of the same release as its node
@@ -65,7 +70,7 @@ def stop_offsite() -> None:
 
 def stop_reader() -> None:
     """Stop the reader, and the removal of ACLs. An installation of an earlier release lacks their units."""
-    for unit in (WATCH_UPGRADE, "ralnode-reader.socket", "ralnode-reader.service"):
+    for unit in (WATCH_UPGRADE, "ralnode-reader.socket", READER):
         systemctl("stop", unit, may_fail=True)
 
 
