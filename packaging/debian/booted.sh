@@ -1,6 +1,7 @@
 # Sourced by systemd-test: boots machines, runs commands on them, and says what holds.
 # Usage: . packaging/debian/tree.sh; debian_tree SUITE; . packaging/debian/booted.sh
 machines=
+patience=300 # seconds for something that normally takes a few, on a computer that may be very busy
 groups="memory pids cpu systemd unified"
 [ ! -e /sys/fs/cgroup/cgroup.controllers ] || groups=.
 
@@ -8,9 +9,13 @@ own_group() { # HIERARCHY: this script's control group. Machines go below it, so
     case $1 in . | unified) controller= ;; systemd) controller=name=systemd ;; *) controller="$1\(,[a-z]*\)*" ;; esac
     echo "/sys/fs/cgroup/$1$(sed -n "s/^[0-9]*:$controller://p" "/proc/$$/cgroup")"
 }
-leave() {
+switch_off() { # all machines
     for pid in $machines; do kill -9 "$pid" 2>/dev/null || true; done
     for pid in $machines; do gone "$pid" || true; done
+    machines=
+}
+leave() {
+    switch_off
     for group in $groups; do
         find "$(own_group "$group")"/ralnode-test-$$-* -depth -type d -exec rmdir {} + 2>/dev/null || true
     done
@@ -41,14 +46,14 @@ boot() { # NAME; the pid of its systemd in $booted. A name that was booted befor
     ) </dev/null >>"$place/$1.log" 2>&1 &
     above=$!
     booted=
-    for _ in $(seq 50); do
+    for _ in $(seq $((patience * 10))); do
         booted=$(cat "/proc/$above/task/$above/children" 2>/dev/null | tr -d ' ')
-        [ -z "$booted" ] || break
+        [ -z "$booted" ] && [ -e "/proc/$above" ] || break
         sleep 0.1
     done
     [ -n "$booted" ] || { cat "$place/$1.log" >&2; cannot "no machine could be started"; }
     machines="$machines $booted"
-    must "machine $1 boots" until_true 30 up "$booted"
+    must "machine $1 boots" until_true "$patience" up "$booted"
     on "$booted" ip link set lo up
 }
 cable() { # PID ADDRESS PID ADDRESS: a wire between two machines
@@ -94,5 +99,7 @@ says() { # TEXT COMMAND...: whether it prints that, whatever its exit code
     grep -qF -- "$text" "$place/said" || { cat "$place/said" >&2; return 1; }
 }
 not() { ! "$@"; }
-up() { on "$1" systemctl is-system-running 2>/dev/null | grep -qE 'running|degraded'; }
+up() { # PID: until machine.sh has become systemd, its root and its /run are still the host's
+    [ "$(cat "/proc/$1/comm")" = systemd ] && on "$1" systemctl is-system-running 2>/dev/null | grep -qE 'running|degraded'
+}
 shown() { on "$1" systemctl show -p "$2" --value "${3:-ralnode}"; } # PID PROPERTY [UNIT]

@@ -1,12 +1,13 @@
-# Boots blank Debian 12 machines with a real systemd on a network of their own, and keeps them until it is terminated.
+# Boots blank Debian 13 machines with a real systemd on a network of their own, and keeps them until it is terminated.
 # Usage: sh packaging/debian/lab.sh FOLDER NAME=ADDRESS...   (as root; exits with 77 and the reason where that cannot be)
 # Once it has printed "ready", `FOLDER/NAME COMMAND` runs a shell command there as the user `owner`, who may use sudo and has
 # the executable and the package from dist/ in their home. Each /24 is a site, and only WireGuard's port passes between sites.
+# RALNODE_SUITE=bookworm boots Debian 12 instead.
 set -eu
 cd "$(dirname "$0")/../.."
 . packaging/debian/tree.sh
+debian_tree "${RALNODE_SUITE:-trixie}"
 if [ "$1" != inside ]; then
-    debian_tree bookworm
     [ -x dist/ralnode ] || cannot "no executable: sh packaging/build makes one"
     [ -c /dev/fuse ] && [ -c /dev/net/tun ] || cannot "the machines need /dev/fuse and /dev/net/tun"
     if [ ! -e "$base-lab/.equipped" ]; then # the machines reach no mirror, so what they may install waits in apt's cache
@@ -14,7 +15,7 @@ if [ "$1" != inside ]; then
         cp -a "$base" "$base-lab"
         echo 'APT::Install-Recommends "false"; DPkg::Options { "--force-unsafe-io"; };' >"$base-lab/etc/apt/apt.conf.d/lab"
         chroot "$base-lab" sh -ec 'export DEBIAN_FRONTEND=noninteractive; apt-get update
-            apt-get install -y sudo curl jq iputils-ping wireguard-go wireguard-tools smbclient rclone
+            apt-get install -y curl jq iputils-ping wireguard-go wireguard-tools smbclient rclone
             apt-get install -y --download-only samba samba-vfs-modules fuse3 restic
             useradd --create-home --shell /bin/bash owner
             printf "Defaults !use_pty\nowner ALL=(ALL) NOPASSWD: ALL\n" >/etc/sudoers.d/owner
@@ -25,7 +26,6 @@ if [ "$1" != inside ]; then
 fi
 entrances=$2
 shift 2
-debian_tree bookworm
 base=$base-lab
 place=$(mktemp -d /var/tmp/ralnode-lab-XXXXXX)
 . packaging/debian/booted.sh

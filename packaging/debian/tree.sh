@@ -2,16 +2,22 @@
 # Usage: . packaging/debian/tree.sh; debian_tree SUITE; overlay_of NAME  (sets $root; call it in a mount namespace of its own)
 cannot() { echo "skipped: $1" >&2; exit 77; }
 
-debian_tree() { # SUITE: bookworm is Debian 12, trixie 13
+TREE_PACKAGES=systemd,systemd-sysv,dbus,iproute2,acl,sudo
+
+need_debootstrap() {
     [ "$(id -u)" = 0 ] || cannot "a Debian tree needs root"
     command -v debootstrap >/dev/null || cannot "debootstrap is not here: apt-get install debootstrap"
+}
+
+debian_tree() { # SUITE: bookworm is Debian 12, trixie 13
+    need_debootstrap
     base=${RALNODE_TREE:-/var/tmp/ralnode-tree}-$1
-    if [ ! -e "$base/.whole" ]; then
+    if [ "$(cat "$base/.whole" 2>/dev/null)" != $TREE_PACKAGES ]; then
         echo "making $base with debootstrap (once, about a minute) ..."
         rm -rf "$base"
-        debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus,iproute2,acl "$1" "$base" \
+        debootstrap --variant=minbase --include=$TREE_PACKAGES "$1" "$base" \
             "${RALNODE_DEBIAN_MIRROR:-http://deb.debian.org/debian}" >/dev/null || cannot "debootstrap failed"
-        touch "$base/.whole"
+        echo $TREE_PACKAGES >"$base/.whole"
     fi
     package=$(ls dist/ralnode_*.deb 2>/dev/null | tail -n 1)
     [ -n "$package" ] || cannot "no package: sh packaging/deb makes one"

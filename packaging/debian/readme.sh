@@ -1,0 +1,73 @@
+# Sourced by systemd-test: types the commands that README.md gives for real use on two blank machines, and reads the watched
+# folder back from the second. CI runs this beside other tests, so each wait has the same long limit.
+# Usage: . packaging/debian/readme.sh; follow_readme SUITE
+
+readme_commands() { # the lines with sudo, in the block that follows "For real use"
+    sed -n '/^For real use/,/^```$/p' README.md | grep '^sudo '
+}
+
+typed() { # PID COMMAND: anna types it in a terminal, and answers when it asks for a password; the screen is in $place/screen
+    PYTHONPATH=tests/support .venv/bin/python -c '
+import sys
+from guide_lab import run_in_terminal
+code, screen = run_in_terminal(sys.argv[1:])
+print(screen, end="")
+sys.exit(code)' nsenter -t "$1" -m -u -i -n -p -C -r -w /usr/bin/setpriv --reuid anna --regid anna --init-groups \
+        /usr/bin/env -i -C /home/anna HOME=/home/anna USER=anna LANG=C.UTF-8 TERM=xterm PATH=/usr/local/bin:/usr/bin:/bin \
+        bash -c "$2" </dev/null >"$place/screen" || { cat "$place/screen" >&2; return 1; }
+}
+
+blank_machine() { # NAME: boots it with the user anna, who may use sudo and has dist/ralnode in her private home
+    boot "$1"
+    mount -o remount,size=2T "$place/$1" # room for the README's capacity; only what is written takes memory
+    on "$booted" useradd --create-home --key HOME_MODE=0700 anna
+    echo 'anna ALL=(ALL) NOPASSWD: ALL' | into "$booted" /etc/sudoers.d/anna
+    on "$booted" sh -ec "echo '127.0.0.1 localhost $1' >/etc/hosts
+        cd /home/anna; mkdir dist; mv /root/trial dist/ralnode; chown -R anna: dist"
+}
+
+is_read_back() { # PID PID: whether the second machine gets the first machine's ~/Pictures out of the pool
+    on "$2" sh -c 'rm -rf /root/back; mkdir /root/back; cd /root/back; ralnode get Pictures' || return 1
+    sums='find . -type f -exec sha256sum {} + | sort'
+    [ "$(on "$1" sh -c "cd /home/anna/Pictures; $sums")" = "$(on "$2" sh -c "cd /root/back/Pictures; $sums")" ]
+}
+
+page_answers() { # PID ADDRESS: whether a browser on that machine gets the form for signing in
+    nsenter -t "$1" -n curl -sL --noproxy '*' "http://$2:9080/" | grep -q 'type="password"'
+}
+
+follow_readme() { # SUITE
+    debian_tree "$1"
+    echo "--- README.md on Debian $1"
+    blank_machine "first-$1"; first=$booted
+    blank_machine "second-$1"; second=$booted
+    cable "$first" 192.168.1.20 "$second" 192.168.1.21
+    must "a user has pictures, some of them private" typed "$first" 'set -e; mkdir Pictures; cd Pictures; echo cat >cat.jpg
+        umask 077; echo private >private.jpg; mkdir "Our holiday"; head -c 5000000 /dev/urandom >"Our holiday/film.mp4"'
+
+    readme_commands >"$place/commands" || true
+    for word in 'install --now' invite join 'watch add' password status; do
+        must "README.md gives \`ralnode $word\`" grep -q "ralnode $word" "$place/commands"
+    done
+    code=CODE
+    while IFS= read -r line; do
+        case $line in
+        *'# on every machine'*) targets="$first $second" ;;
+        *'# on each of the others'*) targets=$second ;;
+        *) targets=$first ;;
+        esac
+        line=$(echo "$line" | sed 's/ *#.*//')
+        for target in $targets; do
+            must "$(on "$target" uname -n)\$ $line" typed "$target" "$(echo "$line" | sed "s/CODE/$code/")"
+        done
+        code=$(grep -oE '\bral1\w{20,}' "$place/screen" || echo "$code")
+    done <"$place/commands"
+
+    must "the second machine reads the folder back, with its private files" until_true "$patience" is_read_back "$first" "$second"
+    must "the user saves another private file" typed "$first" 'umask 077; echo later >Pictures/later.jpg'
+    must "... which is read back too" until_true "$patience" is_read_back "$first" "$second"
+    must "the status becomes healthy" until_true "$patience" safe "$second"
+    must "the page opens on another device" until_true "$patience" page_answers "$second" 192.168.1.20
+    must "doctor tries the reader, also where nothing is watched" says 'confines itself' on "$second" ralnode doctor --json
+    switch_off
+}
