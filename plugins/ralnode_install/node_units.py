@@ -29,7 +29,7 @@ def restart_running() -> None:
     """Restart the running nodes and the shares' mounts. A failure is ignored; each logs the reason itself."""
     for unit in running():
         systemctl("try-restart", unit, may_fail=True)
-    systemctl("try-restart", SHARES, may_fail=True)  # a mount must be of the same release as its node
+    systemctl("try-restart", SHARES, may_fail=True)  # so that the shares' mounts run the new release too
 
 
 def missing_mount(folder: Path) -> Path | None:
