@@ -23,7 +23,6 @@ class GatewayProtocol(BoundedBodyProtocol):
     client wakes once.
     """
 
-    takes_bodies = False
     taking_seconds = BoundedProtocol.taking_seconds
 
 

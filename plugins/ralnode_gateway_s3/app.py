@@ -132,6 +132,9 @@ class App:
     async def _answer(self, signed: Signed, request: S3Request, sent: Body) -> Response:
         """Authenticate and validate a request, and run its operation. Raises S3Error if any step fails."""
         call, operation = self._admit(signed, request, sent)
+        if request.method == "PUT" and "x-amz-copy-source" in request.headers:
+            async for _ in sent.pieces():  # a copy ignores its body, but a request that is cut off must change nothing
+                pass
         try:
             if not (request.bucket.isascii() or call.program.folder):
                 bucket = await self._node.tree.resolve(request.bucket)

@@ -121,6 +121,8 @@ class WriteMethods:
         """Copy or move the request's target to its Destination. An item that is already there goes to the trash, if the
         Overwrite header allows that.
         """
+        async for _ in call.body.pieces():  # the body is ignored, but a request that is cut off must change nothing
+            pass
         new = await path_to_write(self._node.tree, self._locks, call, destination_of(call))
         old, is_move = call.path, call.method == "MOVE"
         may_take = call.grant.may_write(old) if is_move else call.grant.may_read(old)

@@ -12,9 +12,6 @@ HEAD_BYTES_MAX: Final = 8 * limits.KIB
 
 HEADERS_MAX: Final = 64
 
-FRAMING_BYTES_MAX: Final = 64 * limits.KIB
-"""The allowance for the chunk sizes and trailers of a chunked body, on top of half the body's own limit."""
-
 PIPELINED_BYTES_MAX: Final = 512 * limits.KIB
 """The most bytes of the next request that are buffered while a response is being finished. That is two reads; reading
 pauses after them.

@@ -18,12 +18,13 @@ from http import HTTPStatus
 from typing import cast
 
 from ralnode.api import Address, Identity, NodeId, PeerError, RalnodeError, UnavailableError
+from ralnode.api._httpparser import BadRequestError
 from ralnode.api.roles.transport import AnsweringService
 from ralnode_transport_http import bounds, wire
 from ralnode_transport_http.admission import Admission, Gate, Traffic
 from ralnode_transport_http.channel_server import ChannelServer
 from ralnode_transport_http.messages import Answer, Pieces, Request, Response, Stream, encode_head, refusal
-from ralnode_transport_http.parser import BadRequestError, RequestParser, Stage
+from ralnode_transport_http.parser import RequestParser, Stage
 from ralnode_transport_http.routes import body_bytes_max
 from ralnode_transport_http.sender import Sender
 
@@ -98,9 +99,11 @@ class Connection(asyncio.Protocol):
 
     def _feed(self, data: bytes) -> None:
         before = self._parser.stage
-        self._parser.feed(data)
+        rest = self._parser.feed(data)
         if self._parser.stage is not before:
             self._advance(before)
+        if rest:
+            self.data_received(rest)
 
     def _feed_channel(self, channel: ChannelServer, data: bytes) -> None:
         try:

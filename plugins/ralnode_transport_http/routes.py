@@ -26,6 +26,7 @@ from ralnode.api import (
     UsageError,
     limits,
 )
+from ralnode.api._httpparser import BadRequestError
 from ralnode.api.roles.transport import CALL_BYTES_MAX, AnsweringService, LimitingService
 from ralnode.dag import car
 from ralnode.dag import cid as cids
@@ -35,7 +36,6 @@ from ralnode.dag.trustless import Format, GatewayError, GatewayRequest, parse_re
 from ralnode_transport_http import bounds, wire
 from ralnode_transport_http.handover import ignore_result
 from ralnode_transport_http.messages import Answer, Pieces, Request, Response, Stream, refusal
-from ralnode_transport_http.parser import BadRequestError
 
 T = TypeVar("T")
 

@@ -50,6 +50,8 @@ class MultipartReader:
         while len(self._buffer) < 2:
             await self._more()
         if self._buffer.startswith(b"--"):
+            async for _piece in self._pieces:  # the form counts only once its whole request has arrived
+                pass
             return None
         while (end := self._buffer.find(b"\r\n\r\n")) < 0:
             if len(self._buffer) > _HEAD_BYTES_MAX:

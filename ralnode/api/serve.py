@@ -19,6 +19,7 @@ import uvicorn
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 from uvicorn.server import ServerState
 
+from ralnode.api._httpconnection import HttpConnection
 from ralnode.api.errors import LocalError
 from ralnode.api.httpconditions import http_date
 from ralnode.api.sockets import socket_for, unmapped
@@ -29,7 +30,6 @@ CONNECTIONS_PER_CLIENT_MAX: Final = 40
 """The most connections from one client. A browser opens 6."""
 BACKLOG: Final = 2048
 """The most clients that wait to be accepted while the node is busy. They take only kernel memory."""
-_TOO_LARGE: Final = b"HTTP/1.1 431 Request Header Fields Too Large\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
 _JOINED_BYTES_MAX: Final = 64 * 1024
 """The largest body that is copied behind its head. A larger one is sent with it from its own buffer."""
 _CLOSING_SECONDS: Final = 0.01
@@ -98,22 +98,19 @@ class _HeadJoiner:
         self._transport.close()
 
 
-class _HeadLimitedProtocol(HttpToolsProtocol):
+class _HeadLimitedProtocol(HttpConnection):
     """An HTTP connection that limits the time and size of a request's head. httpserver.py extends it for release
     5bd0c8b.
 
     It closes if the client sends nothing or sends a head too slowly. A head that is too large gets status 431 first.
     """
 
+    head_bytes_max = HEAD_BYTES_MAX
     takes_bodies: ClassVar[bool] = False
-    """Whether requests may have bodies. If so, bytes that arrive together with a head do not count towards its
-    limit.
-    """
+    """Whether the listener is meant for requests with bodies. It is kept for plugins, and changes no limit."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
-        self._head_bytes = 0
-        self._is_in_body = False
         self._deadline: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
@@ -124,31 +121,22 @@ class _HeadLimitedProtocol(HttpToolsProtocol):
         self._forget_deadline()
         super().connection_lost(exc)
 
-    def data_received(self, data: bytes) -> None:
-        if not self._is_in_body:
-            end = data.find(b"\r\n\r\n") if self.takes_bodies else -1
-            self._head_bytes += len(data) if end < 0 else end + 1  # never 0: empty lines begin a head, too
-            if self._head_bytes > HEAD_BYTES_MAX:
-                self._refuse_head()
-                return
-        super().data_received(data)
-        if self._head_bytes and not self._is_in_body and self._deadline is None:
-            self._expect_head()
-
     def on_headers_complete(self) -> None:
         self._forget_deadline()
-        self._is_in_body = True
         super().on_headers_complete()
 
-    def on_message_complete(self) -> None:
-        self._is_in_body = False
-        self._head_bytes = 0
-        super().on_message_complete()
-
-    def _refuse_head(self) -> None:
-        if not self.transport.is_closing():
-            self.transport.write(_TOO_LARGE)
-            self.transport.close()
+    def _parse(self, data: bytes) -> None:
+        super()._parse(data)
+        if self.transport.is_closing() or self.transport.get_protocol() is not self:
+            return
+        if self._requests.head_bytes and not self._requests.is_in_body:
+            if self._deadline is None:
+                self._expect_head()
+        elif self.cycle is not None and self.cycle.response_complete and self.timeout_keep_alive_task is None:
+            # The rest of a body came after its response, and has stopped uvicorn's timer for an idle connection.
+            self.timeout_keep_alive_task = self.loop.call_later(
+                self.timeout_keep_alive, self.timeout_keep_alive_handler
+            )
 
     def _expect_head(self) -> None:
         self._deadline = self.loop.call_later(HEAD_SECONDS_MAX, self.transport.close)
@@ -201,10 +189,7 @@ class BoundedBodyProtocol(BoundedProtocol):
     taking_seconds = 60.0
 
     def on_headers_complete(self) -> None:
-        before = self.cycle
         super().on_headers_complete()
-        if self.cycle is before:
-            return
         joiner = _HeadJoiner(self.transport)
 
         def answered() -> None:

@@ -10,14 +10,18 @@ import struct
 from typing import Final
 
 from starlette.requests import Request
-from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
+
+from ralnode.api._httpconnection import HttpConnection
+from ralnode.api.limits import MIB
 
 _UCRED: Final = struct.Struct("iII")
 """The layout of `struct ucred`: the ids of the process, the user and the group; see unix(7)."""
 
 
-class PeerUserProtocol(HttpToolsProtocol):
-    """Uvicorn's HTTP protocol, extended to put the client's user id into each request's state as `peer_uid`."""
+class PeerUserProtocol(HttpConnection):
+    """An HTTP connection that puts the client's user id into each request's state as `peer_uid`."""
+
+    head_bytes_max = MIB  # the query of an upload holds all its options
 
     def on_message_begin(self) -> None:
         super().on_message_begin()

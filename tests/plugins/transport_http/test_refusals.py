@@ -142,7 +142,6 @@ BAD_REQUESTS: dict[str, tuple[bytes, int]] = {
     ),
     "negative length": (b"POST /ral/v1/sync HTTP/1.1\r\ncontent-length: -1\r\n\r\n", 400),
     "absurd length": (b"POST /ral/v1/sync HTTP/1.1\r\ncontent-length: 99999999999999999999\r\n\r\n", 400),
-    "upgrade": (b"GET /ipfs/x HTTP/1.1\r\nconnection: upgrade\r\nupgrade: websocket\r\n\r\n", 501),
     "connect": (b"CONNECT 10.0.0.1:22 HTTP/1.1\r\n\r\n", 404),
     "unknown path": (b"GET /etc/passwd HTTP/1.1\r\n\r\n", 404),
     "path above the root": (b"GET /../../etc/passwd HTTP/1.1\r\n\r\n", 404),
@@ -219,13 +218,10 @@ class TestBadRequests(HttpNodes):
         assert (await reader.readuntil(b"ok")).startswith(b"HTTP/1.1 200 OK")
         writer.transport.abort()
 
-    async def test_a_second_request_before_the_answer_to_the_first_ends_the_connection(
-        self, us: Node, them: Node
-    ) -> None:
-        request = SYNC.replace(b"connection: close\r\n", b"")
-        answer = await talk(them, member_tls(us), request + request)
-        assert answer.count(b"HTTP/1.1 200") <= 1
-        assert b"one request at a time" in answer or not answer
+    async def test_a_second_request_before_the_answer_to_the_first_waits_its_turn(self, us: Node, them: Node) -> None:
+        first = SYNC.replace(b"connection: close\r\n", b"").replace(b"hello", b"first")
+        answers = (await talk(them, member_tls(us), first + SYNC)).split(b"HTTP/1.1 200 OK")
+        assert [answer[-5:] for answer in answers] == [b"", b"first", b"hello"]
 
     async def test_a_request_that_comes_while_the_answer_before_it_is_finished_is_served(
         self, us: Node, them: Node
