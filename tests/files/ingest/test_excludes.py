@@ -59,6 +59,10 @@ def kept(top, patterns=(), **options):
 
 def is_read_alike_by_every_git(text):
     """Some versions of git take the stars of `a**/b` for those of `**/b`, against their manual."""
+    if b"\n" not in text and b"\r" in text[:-1]:
+        return False  # ralnode takes a bare CR for the line end of such a file
+    if 4 * text.count(0) > len(text.rstrip(b"\0")):
+        return False  # and this one for UTF-16
     return not re.search(rb"(?m)^[^*?\[\\\n]*[^*?\[\\/\n]\*\*", re.sub(rb"(?m)^(\xef\xbb\xbf)?!?", b"", text))
 
 
@@ -103,6 +107,30 @@ def test_utf_16_and_both_spellings_of_an_accent_are_understood(tmp_path):
     write_files(tmp_path, {name.encode(): b"" for name in names})
     write_files(tmp_path, {b".ralignore": "caf\u00e9\r\nthe\u0301\r\ne*\r\n".encode("utf-16")})
     assert kept(tmp_path) == {b".ralignore", b"tea"}
+
+
+@pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
+@pytest.mark.parametrize("mark", ["", "\ufeff"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"])
+def test_an_ignore_file_means_the_same_with_any_line_end_and_encoding(tmp_path, line_end, mark, encoding):
+    lines = ["*.tmp", "# a comment", "", "!keep.tmp", "build/  ", "Gr\u00fc\u00dfe"]
+    names = ["a.tmp", "keep.tmp", "build/x", "Gr\u00fc\u00dfe", "photo"]
+    write_files(tmp_path, {name.encode(): b"" for name in names})
+    for ending in ("", line_end):
+        write_files(tmp_path, {b".ralignore": (mark + line_end.join(lines) + ending).encode(encoding)})
+        assert kept(tmp_path) == {b".ralignore", b"keep.tmp", b"photo"}
+
+
+def test_a_pattern_in_windows_1252_matches_the_name_in_utf_8_and_its_own_bytes(tmp_path):
+    write_files(tmp_path, {"Gr\u00fc\u00dfe.txt".encode(): b"", b"Gr\xfc\xdfe.doc": b"", b"photo": b""})
+    write_files(tmp_path, {b".ralignore": b"Gr\xfc\xdfe.*\r\n"})
+    assert kept(tmp_path) == {b".ralignore", b"photo"}
+
+
+@pytest.mark.parametrize("text", [b"Icon\r\r\n", b"Icon\r\r\n*.o\n", b"Icon[\r]\n", b"Icon[\r]", b"*.o\rIcon[\r]\r"])
+def test_the_patterns_for_a_macs_icon_file_keep_their_cr(tmp_path, text):
+    write_files(tmp_path, {b".ralignore": text, b"Icon\r": b"", b"Icon": b""})
+    assert kept(tmp_path) == {b".ralignore", b"Icon"}
 
 
 def test_stars_inside_a_name_never_match_a_slash():
