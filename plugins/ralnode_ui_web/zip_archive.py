@@ -2,6 +2,9 @@
 
 `zipfile` keeps an object for each member until the end. This writer spools the central directory to a temporary file
 instead, so its memory does not grow with the archive. ZIP64 fields are written only where they are needed.
+
+A member's checksum is known only after its content. Streaming readers, such as Java's, accept that only for the method
+Deflate, whose end they can recognise. So the content is sent in Deflate's uncompressed blocks (RFC 1951, section 3.2.4).
 """
 
 from __future__ import annotations
@@ -12,7 +15,7 @@ import stat
 import struct
 import time
 import zlib
-from collections.abc import AsyncIterable, AsyncIterator
+from collections.abc import AsyncIterable, AsyncIterator, Iterator
 from dataclasses import dataclass
 from tempfile import SpooledTemporaryFile
 from typing import Final, NamedTuple
@@ -27,6 +30,10 @@ _SHORT_MAX: Final = 0xFFFF
 _MADE_ON_UNIX: Final = 3 << 8 | 45
 _UTF8_FLAG: Final = 1 << 11
 _DESCRIPTOR_FLAG: Final = 1 << 3
+_STORED: Final = 0
+_DEFLATED: Final = 8
+_BLOCK_HEADER: Final = struct.Struct("<?HH")
+"""The header of an uncompressed Deflate block: whether it is the last one, its size, and that size's complement."""
 _BUFFER_BYTES: Final = 64 * 1024
 """Headers and small files are collected up to this size before they are written."""
 
@@ -50,33 +57,51 @@ class _Header:
     offset: int
     crc: int = 0
 
+    @property
+    def block_count(self) -> int:
+        """The number of Deflate blocks. Readers disagree on whether a size of exactly `_IN_ZIP64` needs ZIP64, so an
+        empty last block avoids that size.
+        """
+        count = -(-self.size_bytes // _SHORT_MAX)
+        return count + (self.size_bytes + count * _BLOCK_HEADER.size == _IN_ZIP64)
+
+    @property
+    def _packed_bytes(self) -> int:
+        return self.size_bytes + self.block_count * _BLOCK_HEADER.size
+
     def local(self) -> bytes:
         """Return the header before the content. The checksum and the sizes follow in the descriptor."""
-        is_large = self.size_bytes >= _IN_ZIP64
-        extra = self._extra([0, 0] if is_large else [])
-        return b"PK\3\4" + self._common(_IN_ZIP64 if is_large else 0, extra) + self.name + extra
+        is_large = self._packed_bytes >= _IN_ZIP64
+        extra, size = (self._extra([0, 0]), _IN_ZIP64) if is_large else (self._extra([]), 0)
+        return b"PK\3\4" + self._common(size, size, extra) + self.name + extra
 
     def descriptor(self) -> bytes:
-        layout = "<4sIQQ" if self.size_bytes >= _IN_ZIP64 else "<4sIII"
-        return struct.pack(layout, b"PK\7\x08", self.crc, self.size_bytes, self.size_bytes) if self.size_bytes else b""
+        layout = "<4sIQQ" if self._packed_bytes >= _IN_ZIP64 else "<4sIII"
+        return (
+            struct.pack(layout, b"PK\7\x08", self.crc, self._packed_bytes, self.size_bytes) if self.size_bytes else b""
+        )
 
     def central(self) -> bytes:
-        size, offset = (_IN_ZIP64, _IN_ZIP64) if self._is_zip64 else (self.size_bytes, self.offset)
-        extra = self._extra([self.size_bytes, self.size_bytes, self.offset] if self._is_zip64 else [])
+        values = [self.size_bytes, self._packed_bytes, self.offset]
+        size, packed, offset = [_IN_ZIP64] * 3 if self._is_zip64 else values
+        extra = self._extra(values if self._is_zip64 else [])
         attributes = self.mode << 16 | (stat.FILE_ATTRIBUTE_DIRECTORY if stat.S_ISDIR(self.mode) else 0)
         start, end = struct.pack("<4sH", b"PK\1\2", _MADE_ON_UNIX), struct.pack("<6xII", attributes, offset)
-        return start + self._common(size, extra) + end + self.name + extra
+        return start + self._common(packed, size, extra) + end + self.name + extra
 
     @property
     def _is_zip64(self) -> bool:
-        return max(self.size_bytes, self.offset) >= _IN_ZIP64
+        return max(self._packed_bytes, self.offset) >= _IN_ZIP64
 
-    def _common(self, size: int, extra: bytes) -> bytes:
+    def _common(self, packed: int, size: int, extra: bytes) -> bytes:
         """Return the fields that the local and the central header share."""
         year, month, day, hour, minute, second = max(time.localtime(self.unix_seconds)[:6], (1980, 1, 1, 0, 0, 0))
         dos_time = (year - 1980) << 25 | month << 21 | day << 16 | hour << 11 | minute << 5 | second // 2
         version, flags = 45 if self._is_zip64 else 20, _UTF8_FLAG | (_DESCRIPTOR_FLAG if self.size_bytes else 0)
-        return struct.pack("<HH2xIIIIHH", version, flags, dos_time, self.crc, size, size, len(self.name), len(extra))
+        method = _DEFLATED if self.size_bytes else _STORED
+        return struct.pack(
+            "<3H4I2H", version, flags, method, dos_time, self.crc, packed, size, len(self.name), len(extra)
+        )
 
     def _extra(self, zip64_values: list[int]) -> bytes:
         """Return the ZIP64 field if it has values, and the extended timestamp, which does not depend on a time zone."""
@@ -118,14 +143,35 @@ async def write_zip(tops: AsyncIterable[Member], now_ms: int) -> AsyncIterator[b
 async def _member_bytes(header: _Header, found: Reading) -> AsyncIterator[bytes]:
     """Yield a member's header, content and descriptor, and set the header's checksum."""
     yield header.local()
+    block_headers, block_left_bytes = _block_headers(header), 0
+    async for piece in _content_of(found):
+        header.crc = zlib.crc32(piece, header.crc)
+        rest, parts = memoryview(piece), list[bytes | memoryview]()
+        while rest:
+            if not block_left_bytes:
+                parts.append(next(block_headers))
+                block_left_bytes = _SHORT_MAX
+            part, rest = rest[:block_left_bytes], rest[block_left_bytes:]
+            block_left_bytes -= len(part)
+            parts.append(part)
+        yield b"".join(parts)
+    yield b"".join(block_headers) + header.descriptor()
+
+
+def _block_headers(header: _Header) -> Iterator[bytes]:
+    """Yield the header of each Deflate block of a member. The blocks are full while the content lasts."""
+    count = header.block_count
+    for number in range(count):
+        size_bytes = min(max(0, header.size_bytes - number * _SHORT_MAX), _SHORT_MAX)
+        yield _BLOCK_HEADER.pack(number == count - 1, size_bytes, size_bytes ^ _SHORT_MAX)
+
+
+async def _content_of(found: Reading) -> AsyncIterator[bytes]:
     if found.kind == "symlink":
-        header.crc = zlib.crc32(_target_of(found))
         yield _target_of(found)
     elif found.kind == "file":
         async for piece in found.read():
-            header.crc = zlib.crc32(piece, header.crc)
             yield piece
-    yield header.descriptor()
 
 
 def _header_of(member: Member, offset: int, now_ms: int) -> _Header:

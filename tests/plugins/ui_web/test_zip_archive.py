@@ -1,4 +1,4 @@
-"""The page's ZIP archives, judged by Info-ZIP's unzip and by Python's zipfile."""
+"""The page's ZIP archives, judged by Info-ZIP's unzip, Python's zipfile and Java's ZipInputStream."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from interop_tools import tool
 from page_client import FakeFile, FakeFolder
 
 from ralnode.api import RefusedError, UnavailableError
@@ -25,6 +26,7 @@ class HugeFile(FakeFile):
     async def read(self, offset: int = 0, length: int | None = None) -> AsyncIterator[bytes]:
         for _ in range(self.size_bytes // len(ZEROS)):
             yield ZEROS
+        yield ZEROS[: self.size_bytes % len(ZEROS)]
 
 
 class LostFile(FakeFile):
@@ -48,7 +50,10 @@ def save(path: Path, children: dict[str, Any]) -> None:
     async def write() -> None:
         async for piece in write_zip(tops(), NOW_MS):
             assert len(piece) < 2 << 20
-            out.seek(len(piece), os.SEEK_CUR) if piece == ZEROS else out.write(piece)
+            for start in range(0, len(piece), 8192):
+                part = piece[start : start + 8192]
+                out.write(part) if part != ZEROS[: len(part)] else out.seek(len(part), os.SEEK_CUR)
+        out.truncate()
 
     with path.open("wb") as out:
         asyncio.run(write())
@@ -58,6 +63,34 @@ def unzip(*arguments: str | Path) -> bytes:
     if shutil.which("unzip") is None:
         pytest.skip("unzip is not installed")
     return subprocess.check_output(["unzip", *arguments], env={**os.environ, "LC_ALL": "C.UTF-8", "TZ": "JST-9"})
+
+
+def stream_to_java(path: Path) -> dict[str, int]:
+    """Return the size of each member, as Java's streaming reader finds it. That reader also checks the content."""
+    with path.open("rb") as archive:
+        source = Path(__file__).parents[2] / "support" / "Clients.java"
+        lines = subprocess.check_output([tool("java"), source, "zip"], stdin=archive).decode().splitlines()
+    return {name: int(size) for size, _, name in (line.partition(" ") for line in lines)}
+
+
+class TrickledFile(FakeFile):
+    async def read(self, offset: int = 0, length: int | None = None) -> AsyncIterator[bytes]:
+        for start in range(0, len(self.data), 13_107):  # a fifth of a block
+            yield self.data[start : start + 13_107]
+
+
+@pytest.mark.slow
+def test_java_unzip_and_python_read_files_of_every_size(tmp_path: Path) -> None:
+    contents = {f"Köln {size}": os.urandom(size) for size in (0, 1, 65_534, 65_535, 65_536, 131_070, 300_000)}
+    children = {name: file(data) for name, data in contents.items()}
+    children |= {f"trickled {name}": file(data, TrickledFile) for name, data in contents.items()}
+    save(tmp_path / "a.zip", children | {"empty": FakeFolder("", {}), "link": file(kind="symlink", target="old")})
+    expected = {f"top/{name}": each.data for name, each in children.items()}
+    expected |= {"top/": b"", "top/empty/": b"", "top/link": b"old"}
+    assert stream_to_java(tmp_path / "a.zip") == {name: len(data) for name, data in expected.items()}
+    assert b"No errors" in unzip("-tq", tmp_path / "a.zip")
+    with zipfile.ZipFile(tmp_path / "a.zip") as archive:
+        assert {name: archive.read(name) for name in archive.namelist()} == expected
 
 
 @pytest.mark.slow
@@ -81,14 +114,17 @@ def test_unzip_restores_names_dates_modes_links_and_empty_folders(tmp_path: Path
 def test_more_than_65535_members_are_all_there(tmp_path: Path) -> None:
     save(tmp_path / "a.zip", dict.fromkeys(map(str, range(66_000)), file(b"x")))
     assert unzip("-p", tmp_path / "a.zip") == b"x" * 66_000
+    assert len(stream_to_java(tmp_path / "a.zip")) == 66_001
 
 
 @pytest.mark.release
-def test_sizes_and_offsets_may_exceed_4_gib(tmp_path: Path) -> None:
-    save(tmp_path / "a.zip", {"film": file(b"", HugeFile, size_bytes=4097 << 20), "after": file(b"end")})
+@pytest.mark.parametrize("size_bytes", [4097 << 20, 0xFFFF_FFFF - 5 * 65_532], ids=["beyond", "with its block headers"])
+def test_sizes_and_offsets_may_exceed_4_gib(tmp_path: Path, size_bytes: int) -> None:
+    save(tmp_path / "a.zip", {"film": file(b"", HugeFile, size_bytes=size_bytes), "after": file(b"end")})
+    assert stream_to_java(tmp_path / "a.zip") == {"top/": 0, "top/film": size_bytes, "top/after": 3}
     assert b"No errors" in unzip("-tq", tmp_path / "a.zip")
     with zipfile.ZipFile(tmp_path / "a.zip") as archive:
-        assert (archive.getinfo("top/film").file_size, archive.read("top/after")) == (4097 << 20, b"end")
+        assert (archive.getinfo("top/film").file_size, archive.read("top/after")) == (size_bytes, b"end")
 
 
 @pytest.mark.parametrize("name", ["..", "", "a/b", "..\\..\\a", "a\0"])
