@@ -100,7 +100,7 @@ class WebUi:
         )
         self._site = Site(context.node, options, self._auth, self._hosts, self._password_changed)
         self._listener = Listener(
-            ProxyHeaders(self._site.app, options.trusted_proxies, "ui.web", context.log),
+            ProxyHeaders(self._site.app, options.trusted_proxies, "ui.web", context.log, public_url=options.public_url),
             is_lan_only=context.settings.is_dual_stack and not options.listen_host,
         )
         self._certificate: Certificate | None = (

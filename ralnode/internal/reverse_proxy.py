@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 from typing import Final
+from urllib.parse import urlsplit
 
 from starlette.datastructures import Headers, MutableHeaders
 from starlette.responses import PlainTextResponse
@@ -29,6 +30,7 @@ _PREFIX_CHARS_MAX: Final = 200
 _PREFIX_KEY: Final = "ralnode.prefix"
 """The prefix's key in the ASGI scope. It is not `root_path`, which Starlette would remove from the path once more."""
 _PROXY_HEADERS: Final = (b"forwarded", b"via", b"x-real-ip")
+_DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 _WARNING_SECONDS: Final = 3600
 """The time before a warning is repeated. Any client can cause one, and must not be able to flood the log."""
 
@@ -64,7 +66,8 @@ def parse_trusted_proxies(entries: Iterable[str]) -> list[IPv4Network | IPv6Netw
 class ProxyHeaders:
     """The middleware that gives `app` the client's own scheme and address, and adds the prefix to its redirects.
 
-    `table` names the table of the configuration file that holds `trusted_proxies`, for warnings.
+    `table` names the table of the configuration file that holds `trusted_proxies`, for warnings. The path of
+    `public_url` is the prefix of a request that was sent to that URL's host and port, and has no `X-Forwarded-Prefix`.
     """
 
     def __init__(
@@ -74,8 +77,11 @@ class ProxyHeaders:
         table: str,
         log: logging.Logger,
         clock: Callable[[], float] = time.monotonic,
+        *,
+        public_url: str = "",
     ) -> None:
         self._app = app
+        self._public_url = urlsplit(public_url)
         self._trusted = parse_trusted_proxies(trusted_proxies)
         self._table = table
         self._log = log
@@ -83,11 +89,11 @@ class ProxyHeaders:
         self._warned_at: dict[str, float] = {}
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if scope["type"] != "http" or not is_proxied(scope):
+        if scope["type"] != "http" or not (is_proxied(scope) or self._public_prefix(scope)):
             await self._app(scope, receive, send)
             return
         headers = Headers(scope=scope)
-        prefix = ",".join(headers.getlist("x-forwarded-prefix"))
+        prefix = ",".join(headers.getlist("x-forwarded-prefix")) or self._public_prefix(scope)
         if not is_prefix(prefix):
             text = f"X-Forwarded-Prefix must be {PREFIX_RULE}\nNothing was changed. Check the proxy's configuration.\n"
             await PlainTextResponse(text, 400, {"Connection": "close"})(scope, receive, send)
@@ -100,6 +106,20 @@ class ProxyHeaders:
             _PREFIX_KEY: prefix,
         }
         await self._app({**scope, **forwarded}, receive, partial(_send_prefixed, send, prefix) if prefix else send)
+
+    def _public_prefix(self, scope: Scope) -> str:
+        """Return the path of `public_url` if the client sent its request to that URL's host and port, or else ""."""
+        public = self._public_url
+        if not public.path.strip("/"):
+            return ""
+        headers = Headers(scope=scope)
+        host = next(iter(_values(headers, "x-forwarded-host") or _values(headers, "host")), "")
+        scheme = next(iter(_values(headers, "x-forwarded-proto")), public.scheme).lower()
+        if _endpoint(scheme, host) != _endpoint(public.scheme, public.netloc):
+            return ""
+        own_port = (scope.get("server") or ("", 0))[1]
+        is_direct = not is_proxied(scope) and _endpoint(scope["scheme"], host)[1] == own_port
+        return "" if is_direct else public.path
 
     def _client(self, peer: str, headers: Headers) -> str:
         """Return the nearest untrusted address in the proxy chain. That sender may have forged earlier entries."""
@@ -141,6 +161,15 @@ class ProxyHeaders:
 
 def _values(headers: Headers, name: str) -> list[str]:
     return [value.strip() for line in headers.getlist(name) for value in line.split(",")]
+
+
+def _endpoint(scheme: str, host: str) -> tuple[str, int]:
+    """Return the name and the port that a Host header means under a scheme, or ("", 0) if the header is malformed."""
+    try:
+        parts = urlsplit(f"//{host}")
+        return (parts.hostname or "").rstrip("."), parts.port or _DEFAULT_PORTS.get(scheme, 0)
+    except ValueError:
+        return "", 0
 
 
 def _parse_address(text: str) -> IPv4Address | IPv6Address | None:

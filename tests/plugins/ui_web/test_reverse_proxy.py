@@ -7,7 +7,7 @@ import pytest
 from markupsafe import escape
 from page_client import Web
 
-from ralnode.internal.reverse_proxy import ProxyHeaders, is_proxied
+from ralnode.internal.reverse_proxy import ProxyHeaders, is_proxied, prefix_of
 from ralnode_gateway_webdav.options import WebdavOptions
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.replies import prefix_urls, safe_path
@@ -84,6 +84,52 @@ async def test_the_cookie_the_redirect_and_a_new_link_follow_the_proxy(web: Web,
     assert ("Secure" in attributes) == (scheme == "https")
     assert answer.headers["location"] == f"{path.rstrip('/')}/files"
     assert f"{origin}{path.rstrip('/')}/s/a" in (await browser.post("/account/links", {"path": "a"}, **headers)).text
+
+
+async def test_the_path_of_the_public_url_is_the_prefix_of_requests_that_came_through_it(tmp_path: Path) -> None:
+    web = Web(tmp_path, public_url="https://home.example/nas/")
+    await web.ui.start()
+    tailscale = {"X_Forwarded_Host": "home.example", "X_Forwarded_Proto": "https", "X_Forwarded_For": "100.64.0.7"}
+    try:
+        admin = await web.admin()
+        for prefix, headers in (
+            ("/nas", {"Host": "home.example", **tailscale}),
+            ("/nas", tailscale),
+            ("/nas", {"Host": "HOME.example:443"}),
+            ("/nas", {"Host": "home.example"}),
+            ("/other", {"Host": "home.example", "X_Forwarded_Prefix": "/other"}),
+            ("", {"Host": "home.example", "X_Forwarded_Prefix": "/"}),
+            ("", {}),
+            ("", {"Host": "home.example:9080"}),
+            ("", {"Host": "home.example", "X_Forwarded_Proto": "http"}),
+            ("", {"X_Forwarded_Host": "other.example"}),
+            ("", {"X_Forwarded_Host": "home.example:x"}),
+        ):
+            redirect = await web.client().get("/account", **headers)
+            page = await web.client().get("/sign-in", **headers)
+            assert f'href="{prefix}/static/' in page.text, headers
+            assert redirect.headers["location"].startswith(f"{prefix}/sign-in"), headers
+        assert (await admin.get("/machines")).status == 200
+    finally:
+        await web.ui.stop()
+
+
+async def test_a_direct_visitor_of_port_80_gets_no_prefix_from_the_public_url() -> None:
+    seen = []
+
+    async def app(scope, _receive, _send) -> None:
+        seen.append(prefix_of(scope))
+
+    middleware = ProxyHeaders(app, (), "ui.web", logging.getLogger("t"), public_url="https://home.example/nas")
+    for port in (80, 9080):
+        scope = {
+            "type": "http",
+            "scheme": "http",
+            "server": ("10.0.0.2", port),
+            "headers": [(b"host", b"home.example")],
+        }
+        await middleware(scope, None, None)
+    assert seen == ["", "/nas"]
 
 
 async def test_the_public_url_is_an_accepted_host_and_the_browsers_address_does_not_replace_it(tmp_path: Path) -> None:
