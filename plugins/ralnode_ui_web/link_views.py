@@ -16,10 +16,9 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
+from ralnode.access.attempt_limit import AddressLimit
 from ralnode.api import NotFoundError, RalnodeError, Reading, UsageError
 from ralnode.api.access import LockedLinkError
-from ralnode.api.buckets import Buckets
-from ralnode.api.serve import group_of
 from ralnode_ui_web import hashing
 from ralnode_ui_web.bounds import LINK_MISSES_PER_MINUTE
 from ralnode_ui_web.content import Contents, read_text, send_file, send_folder, send_zip
@@ -52,7 +51,7 @@ class LinkViews:
         self._replies = replies
         self._listings = SharedListings()
         self._files_shown = files_shown
-        self._misses = Buckets(LINK_MISSES_PER_MINUTE / 60, LINK_MISSES_PER_MINUTE)
+        self._misses = AddressLimit(LINK_MISSES_PER_MINUTE)
 
     def routes(self) -> list[Route]:
         return [Route(SHARED + "{path:path}", self.visit)]
@@ -68,7 +67,7 @@ class LinkViews:
             return self._problem(request, 409)
         except (NotFoundError, UsageError):
             # Only misses are limited: behind a proxy all visitors share one address, and 160 bits cannot be guessed.
-            is_within_limit = self._misses.take(group_of(request.state.who.address), time.monotonic())
+            is_within_limit = self._misses.take(request.state.who.address, time.monotonic())
             return self._problem(request, 404 if is_within_limit else 429)
         except RalnodeError as error:
             _LOG.warning("a shared link cannot be served: %s", error)

@@ -5,32 +5,44 @@ from __future__ import annotations
 from typing import Final
 
 from ralnode.api.buckets import Buckets
-from ralnode.api.serve import group_of
+from ralnode.api.serve import CLIENTS_PER_GROUP, client_of, group_of
 
 ATTEMPTS_PER_MINUTE: Final = 5
-"""The attempts allowed from one address. An IPv6 /64 network counts as one address."""
+"""The attempts allowed from one address."""
 ALL_ATTEMPTS_PER_MINUTE: Final = 30
 """The attempts allowed from all addresses together. Each may cost a third of a second of scrypt."""
 _KNOWN_ADDRESSES_MAX: Final = 1024
+
+
+class AddressLimit:
+    """A rate limit for each IP address, and a multiple of it for each IPv6 /64 network; see `group_of`."""
+
+    def __init__(self, per_minute: int) -> None:
+        self._by_address = Buckets(per_minute / 60, per_minute)
+        self._by_group = Buckets(CLIENTS_PER_GROUP * per_minute / 60, CLIENTS_PER_GROUP * per_minute)
+
+    def take(self, address: str, now_seconds: float) -> bool:
+        """Count a request, and tell whether it is allowed. An address beyond its own limit costs its group nothing."""
+        is_allowed = self._by_address.take(client_of(address), now_seconds)
+        return is_allowed and self._by_group.take(group_of(address), now_seconds)
 
 
 class AttemptLimit:
     """A rate limit for each address, and another for all addresses together.
 
     An address from which somebody has signed in is exempt from the second limit, so that guesses from elsewhere cannot
-    lock a household out.
+    lock a household out. The exemption covers a whole IPv6 /64 network, because its devices change their addresses.
     """
 
     def __init__(self) -> None:
-        self._by_address = Buckets(ATTEMPTS_PER_MINUTE / 60, ATTEMPTS_PER_MINUTE)
+        self._by_address = AddressLimit(ATTEMPTS_PER_MINUTE)
         self._overall = Buckets(ALL_ATTEMPTS_PER_MINUTE / 60, ALL_ATTEMPTS_PER_MINUTE)
         self._known: set[str] = set()
 
     def take(self, address: str, now_seconds: float) -> bool:
         """Count an attempt from an IP address, and tell whether it is allowed."""
-        group = group_of(address)
-        return self._by_address.take(group, now_seconds) and (
-            group in self._known or self._overall.take("", now_seconds)
+        return self._by_address.take(address, now_seconds) and (
+            group_of(address) in self._known or self._overall.take("", now_seconds)
         )
 
     def note_success(self, address: str) -> None:

@@ -16,7 +16,7 @@ from typing import Final, Protocol
 from ralnode.api.certificate import Certificate
 from ralnode.api.errors import ConfigError, LocalError
 from ralnode.api.lan import ANY, is_lan
-from ralnode.api.serve import BACKLOG, CONNECTIONS_PER_CLIENT_MAX, AsgiServer, bind_port, client_of
+from ralnode.api.serve import BACKLOG, AsgiServer, bind_port, client_of, may_connect
 from ralnode.api.sockets import accept
 from ralnode.api.status import GatewayStatus
 
@@ -197,8 +197,7 @@ class _Listener:
                 await asyncio.sleep(_RETRY_SECONDS)
                 continue
             who = client_of(address[0])
-            is_greedy = who and list(self._handshakes.values()).count(who) >= CONNECTIONS_PER_CLIENT_MAX
-            if is_greedy or not is_lan(address[0]):
+            if not may_connect(who, list(self._handshakes.values())) or not is_lan(address[0]):
                 client.close()
                 continue
             task = loop.create_task(self._handshake(client))
