@@ -75,17 +75,17 @@ unpack_root() { # FOLDER "PACKAGE...": no maintainer script runs, but dpkg-query
     cp "$roots/apt/qemu-aarch64-static" "$1"
 }
 
-prepare_arm64_environment() { # .venv-arm64 gets the versions that .venv-build has
-    .venv-build/bin/python -m pip freeze --exclude-editable >build/arm64/versions.txt
-    wanted=$(cat pyproject.toml build/arm64/versions.txt | cksum)
+prepare_arm64_environment() {
+    wanted=$(cat pyproject.toml "$LOCK" | cksum)
     [ "$(cat .venv-arm64/.made-from 2>/dev/null)" != "$wanted" ] || return 0
     echo "setting up .venv-arm64 (once) ..."
     in_build_root python3 -m venv --clear --without-pip .venv-arm64
+    libraries=.venv-arm64/lib/python$SUITE_PYTHON/site-packages
     # pip evaluates environment markers for the Python that runs it, so use the same version as in the build root.
     # shellcheck disable=SC2046 # one option for each glibc up to 2.35, the oldest that we support
-    .venv-build/bin/python -m pip --python "$native_python" install --quiet --disable-pip-version-check \
-        --root-user-action ignore --no-warn-conflicts --target ".venv-arm64/lib/python$SUITE_PYTHON/site-packages" \
-        --only-binary :all: $(seq -f '--platform=manylinux_2_%g_aarch64' 35 -1 17) --platform manylinux2014_aarch64 \
-        --constraint build/arm64/versions.txt --editable '.[build]'
+    install_locked 'base build' .venv-build/bin/python -m pip --python "$native_python" install \
+        --root-user-action ignore --no-warn-conflicts --target "$libraries" \
+        --only-binary :all: $(seq -f '--platform=manylinux_2_%g_aarch64' 35 -1 17) --platform manylinux2014_aarch64
+    install_checkout '' .venv-build/bin/python -m pip install --no-deps --upgrade --target "$libraries"
     printf %s "$wanted" >.venv-arm64/.made-from
 }

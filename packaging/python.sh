@@ -1,5 +1,8 @@
 # Sourced by the scripts beside it: finds Python >= 3.11 with venv and makes a virtual environment with this checkout in it.
+# Every library comes from the lock file, which packaging/lock writes.
 # Usage: . packaging/python.sh; prepare_environment DIR EXTRAS [PIP_OPTION...]
+LOCK=packaging/requirements.lock
+
 find_python() {
     for candidate in ${PYTHON:-} python3 python3.13 python3.12 python3.11 python3.14; do
         if command -v "$candidate" >/dev/null 2>&1 &&
@@ -9,6 +12,21 @@ find_python() {
         fi
     done
     return 1
+}
+
+install_locked() ( # "SECTION..." PIP_INSTALL_COMMAND...: installs these sections of the lock file, and checks every hash
+    selected=$(mktemp)
+    trap 'rm -f "$selected"' EXIT
+    for section in $1; do sed -n "/^# \[$section\]/,/^\$/p" $LOCK; done >"$selected"
+    shift
+    "$@" --quiet --disable-pip-version-check --require-hashes --no-deps --requirement "$selected"
+)
+
+install_checkout() { # EXTRAS PIP_INSTALL_COMMAND...: builds with the locked backend, and downloads nothing
+    checkout_extras=$1
+    shift
+    "$@" --quiet --disable-pip-version-check --no-index --no-build-isolation --editable ".$checkout_extras" ||
+        { echo "cannot install this checkout; if pyproject.toml has a new requirement, run: sh packaging/lock" >&2; return 65; }
 }
 
 prepare_environment() { # DIR EXTRAS [PIP_OPTION...]
@@ -25,12 +43,13 @@ prepare_environment() { # DIR EXTRAS [PIP_OPTION...]
         fi
     fi
     stamp="$environment/.made-from"
-    wanted="$(cksum <pyproject.toml) $extras $("$python" --version 2>&1)"
+    wanted="$(cat pyproject.toml $LOCK | cksum) $extras $("$python" --version 2>&1)"
     if [ ! -x "$environment/bin/python" ] || [ "$(cat "$stamp" 2>/dev/null)" != "$wanted" ]; then
         echo "setting up $environment (once) ..."
         # What an earlier pyproject.toml wanted must not leak into an executable: that environment is rebuilt.
         if [ "$environment" = .venv-build ] || [ ! -x "$environment/bin/python" ]; then "$python" -m venv --clear "$environment"; fi
-        "$environment/bin/python" -m pip install --quiet --disable-pip-version-check "$@" --editable ".$extras"
+        install_locked "base $(echo "$extras" | tr '[],' '   ')" "$environment/bin/python" -m pip install "$@" || return
+        install_checkout "$extras" "$environment/bin/python" -m pip install "$@" || return
         printf '%s' "$wanted" >"$stamp"
     fi
 }

@@ -1,13 +1,13 @@
 # Sourced by check and interop: installs the outside programs that tests drive. Downloads are kept in $tools, outside the
 # checkout; tests/support/interop_tools.py looks there too. What cannot be had is named, and its tests are skipped.
-# Usage: . packaging/tools.sh; install_tools
+# Usage: . packaging/python.sh; . packaging/tools.sh; install_tools
 KUBO=0.40.1
 CONFORMANCE=0.13.2
 HELIA='node@22 helia@7.1.15 @helia/http@4.0.7 @helia/unixfs multiformats'
 # The build and the quick tests need these.
-BASIC_PACKAGES='acl binutils ca-certificates gcc git iproute2 libc6-dev'
+BASIC_PACKAGES='acl binutils ca-certificates gcc git iproute2 libc6-dev libheif1'
 CI_PACKAGES='
-    btrfs-progs chromium curl debootstrap default-jdk-headless e2fsprogs exfat-fuse exfatprogs fuse3 jq libfaketime libheif1
+    btrfs-progs chromium curl debootstrap default-jdk-headless e2fsprogs exfat-fuse exfatprogs fuse3 jq libfaketime
     litmus mergerfs ntfs-3g rclone restic rsync systemd unzip xfsprogs
 '
 RELEASE_PACKAGES='lintian samba samba-vfs-modules smbclient syncthing'
@@ -24,7 +24,7 @@ install_tools() {
 install_basic_tools() { # before the build and the tests begin; .venv must not change while they run
     install_packages "$BASIC_PACKAGES"
     .venv/bin/python -c 'import atheris' 2>/dev/null || attempt atheris "a wheel for this Python" \
-        .venv/bin/python -m pip install --only-binary :all: 'atheris>=3,<4'
+        install_locked fuzz .venv/bin/python -m pip install --only-binary :all:
 }
 
 install_ci_tools() { # what `check --all` needs beside the basic tools
