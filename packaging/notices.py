@@ -32,7 +32,6 @@ LIBRARIES_BY_LICENCE = {
     "GPL-3.0-or-later WITH GCC-exception-3.1, source at https://gcc.gnu.org": "libgfortran",
     "IJG AND BSD-3-Clause": "libjpeg",
     "LGPL-2.1-or-later, source at https://gcc.gnu.org": "libquadmath",
-    "LGPL-3.0-or-later, source at https://github.com/strukturag": "libde265 libheif",
     "libtiff": "libtiff",
     "MIT": "libffi liblcms2 libncursesw libpanelw libtinfo libXau libxcb",
     "PSF-2.0": "libpython3",

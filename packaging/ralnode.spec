@@ -108,10 +108,12 @@ analysis.datas = [
 # These come from the host: every distribution has them, and Debian 12's own need glibc 2.36.
 FROM_HOST = ("libstdc++.so.6", "libgcc_s.so.1", "libexpat.so.1")
 analysis.binaries = [entry for entry in analysis.binaries if entry[0] not in FROM_HOST]
+# PyInstaller bundles a library whose name it sees in a call of ctypes. The HEIC decoder must get the host's security updates.
+assert not [name for name, _path, _kind in analysis.binaries if "libheif" in name or "libde265" in name]
 # strip halves the size of the rest, but breaks the libraries that wheels bundle ("load command address/offset not page-aligned"):
 # as data they are left alone. It would save 1 MB of OpenBLAS's 25, which is machine code for each kind of CPU; NumPy without
 # OpenBLAS is no wheel, it would need a C compiler, and a planner that multiplies matrices would be slow.
-unstripped = [entry for entry in analysis.binaries if entry[0].startswith(("numpy.libs", "pillow.libs", "pi_heif.libs"))]
+unstripped = [entry for entry in analysis.binaries if entry[0].startswith(("numpy.libs", "pillow.libs"))]
 analysis.binaries = [entry for entry in analysis.binaries if entry not in unstripped]
 analysis.datas += [(name, path, "DATA") for name, path, _kind in unstripped]
 # The oldest glibc that this runs with; `ralnode --version` tells it.

@@ -6,7 +6,11 @@ the JSON API under /api/v1. Start reading at `server.py` for the lifecycle and a
 
 from __future__ import annotations
 
-from ralnode.api import Provider, Ui, hookimpl
+from collections.abc import Callable, Iterable
+
+from ralnode.api import ClusterStatus, Provider, Ui, hookimpl
+from ralnode.api.checks import Finding
+from ralnode_ui_web.checks import check_thumbnails
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.server import WebUi
 
@@ -14,3 +18,8 @@ from ralnode_ui_web.server import WebUi
 @hookimpl
 def provide_ui() -> Provider[Ui]:
     return Provider("web", WebUi, WebOptions, "status page, metrics and health checks over HTTP")
+
+
+@hookimpl
+def provide_checks() -> list[Callable[[ClusterStatus | None], Iterable[Finding]]]:
+    return [check_thumbnails]

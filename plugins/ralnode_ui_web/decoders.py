@@ -11,16 +11,48 @@ import os
 import socket
 import subprocess
 import sys
+from collections.abc import AsyncIterator
+from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, Protocol
 
-from ralnode.api import Reading, UnavailableError
+from ralnode.api import UnavailableError
 from ralnode_ui_web import bounds
 
 _INHERITED: Final = ("LD_LIBRARY_PATH", "PYTHONHOME", "_PYI_")
 """Prefixes of the environment variables that Python and the frozen executable need to find their files. Other variables
 are withheld, because they may hold secrets.
 """
+
+_MACHINE_FAULTS: Final = {
+    "unconfined": (
+        "all photos get an icon, because their decoder cannot be confined",
+        "run ralnode without emulation on x86-64 or arm64, and allow it to install seccomp filters",
+    ),
+    "no libheif": (
+        "HEIC photos get an icon",
+        "sudo apt install libheif1, and libheif-plugin-libde265 if your distribution has it; no restart is needed. "
+        "The container image cannot use libheif",
+    ),
+}
+"""The effect and the remedy for each fault that the worker attributes to this machine."""
+
+
+class Picture(Protocol):
+    """The part of `ralnode.api.Reading` that a decoder uses."""
+
+    @property
+    def size_bytes(self) -> int: ...
+
+    def read(self, offset: int, length: int, /) -> AsyncIterator[bytes]: ...
+
+
+class DecoderUnavailableError(UnavailableError):
+    """This machine lacks something that decoding needs. The picture itself may be good."""
+
+    def __init__(self, message: str, remedy: str) -> None:
+        super().__init__(message)
+        self.remedy = remedy
 
 
 class PictureError(Exception):
@@ -53,9 +85,9 @@ class Decoder:
     def is_alive(self) -> bool:
         return self._process.poll() is None
 
-    async def thumbnail(self, file: Reading) -> bytes:
-        """Return the file's thumbnail as WebP. Raises PictureError if decoding fails, and UnavailableError if the file
-        cannot be read now.
+    async def thumbnail(self, file: Picture) -> bytes:
+        """Return the file's thumbnail as WebP. Raises PictureError if decoding fails, DecoderUnavailableError if this
+        machine cannot decode such a file, and UnavailableError if the file cannot be read now.
         """
         try:
             await self._send(file)
@@ -68,9 +100,14 @@ class Decoder:
             raise PictureError("decoding took too long") from None
         except ConnectionError:
             raise PictureError("the decoder ended") from None
-        if not answer.startswith(b"RIFF"):
-            raise PictureError(repr(answer[:200].decode(errors="replace")))
-        return answer
+        if answer.startswith(b"RIFF"):
+            return answer
+        message = answer[:200].decode(errors="replace")
+        fault, _, reason = message.partition(": ")
+        if fault in _MACHINE_FAULTS and reason.isprintable():
+            effect, remedy = _MACHINE_FAULTS[fault]
+            raise DecoderUnavailableError(f"{effect}: {reason}", remedy)
+        raise PictureError(repr(message))
 
     def kill(self) -> None:
         self._process.kill()
@@ -80,7 +117,7 @@ class Decoder:
         self._socket.close()
         await asyncio.to_thread(self._process.wait)
 
-    async def _send(self, file: Reading) -> None:
+    async def _send(self, file: Picture) -> None:
         loop = asyncio.get_running_loop()
         try:
             async with asyncio.timeout(bounds.PICTURE_READ_SECONDS_MAX):
@@ -120,11 +157,16 @@ class Decoders:
             self._retire(decoder)
         await asyncio.gather(*self._closing)
 
-    async def thumbnail(self, file: Reading) -> bytes:
+    async def thumbnail(self, file: Picture) -> bytes:
         """Run `Decoder.thumbnail` in an idle or new process. Each concurrent call takes its own process, so the caller
         must limit them.
         """
-        decoder = self._take()
+        if decoder := self._take_idle():
+            with suppress(DecoderUnavailableError):  # libheif may have been installed since that process started
+                return await self._run(decoder, file)
+        return await self._run(self._start_decoder(), file)
+
+    async def _run(self, decoder: Decoder, file: Picture) -> bytes:
         self._busy.add(decoder)
         try:
             encoded = await decoder.thumbnail(file)
@@ -140,14 +182,17 @@ class Decoders:
             await decoder.close()
         return encoded
 
-    def _take(self) -> Decoder:
-        if not self._is_open:
-            raise UnavailableError("the page is stopping")
+    def _take_idle(self) -> Decoder | None:
         for decoder in list(self._idle):
             if decoder.is_alive:
                 self._idle.pop(decoder).cancel()
                 return decoder
             self._retire(decoder)
+        return None
+
+    def _start_decoder(self) -> Decoder:
+        if not self._is_open:
+            raise UnavailableError("the page is stopping")
         try:
             return Decoder()
         except OSError as error:

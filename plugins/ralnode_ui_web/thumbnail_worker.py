@@ -1,31 +1,39 @@
 """The program that makes thumbnails. `decoders.py` runs it as a separate process, because image decoders are C code
 that reads untrusted bytes.
 
-The node never imports this file, and this file imports nothing from ralnode. Standard input is a socket. A request is a
-4-byte length followed by a picture. The answer is a length followed by a WebP or an error message. The program exits
-when the socket closes.
+The node never imports this file. Standard input is a socket. A request is a 4-byte length followed by a picture. The
+answer is a length followed by a WebP or an error message. A message begins with "unconfined: " or "no libheif: " if the
+fault lies with this machine and not with the picture. The program exits when the socket closes.
 """
 
 from __future__ import annotations
 
+import copy  # noqa: F401  # Pillow imports it while it reads a GIF, when no file can be opened any more
 import io
-import resource
+import os
 import signal
-import socket
 import sys
 import warnings
 import zlib
+from collections.abc import Callable
 from contextlib import suppress
-from pathlib import Path
+from importlib.util import find_spec, module_from_spec
 from typing import Final
 
-import pi_heif
 from PIL import ExifTags, Image, ImageCms, ImageOps, PngImagePlugin
 
 # Loaded now, because no file can be opened later. Photos of phones are often MPO, and EXIF is read as TIFF.
 from PIL import MpoImagePlugin, TiffImagePlugin, WebPImagePlugin  # noqa: F401  # isort: skip
 
-FORMATS: Final = ("JPEG", "PNG", "WEBP", "GIF", "HEIF")
+if __name__ == "__main__" and (_package := find_spec("ralnode_ui_web")):
+    # Register the package without running its `__init__.py`, which would load the whole page into this process.
+    sys.modules[_package.name] = module_from_spec(_package)
+
+from ralnode_ui_web.confinement import ConfinementError, confine
+from ralnode_ui_web.libheif import Libheif, LibheifMissingError, is_heif
+
+FORMATS: Final = ("JPEG", "PNG", "WEBP", "GIF")
+"""The formats that Pillow may decode."""
 WIDTH, HEIGHT = 560, 420
 """A tile of the gallery on a phone with three pixels to the point."""
 _QUALITY: Final = 80
@@ -38,45 +46,47 @@ _SRGB: Final = ImageCms.createProfile("sRGB")
 def main(pixels_max: int, memory_bytes_max: int, seconds_max: int) -> None:
     """Confine this process, then answer requests until the socket closes."""
     Image.preinit()
-    Image.MAX_IMAGE_PIXELS = None  # `thumbnail` has its own limit, which allows for JPEG's scaled decoding
+    Image.MAX_IMAGE_PIXELS = None  # `_decoded` has its own limit, which allows for JPEG's scaled decoding
     PngImagePlugin.MAX_TEXT_CHUNK = PngImagePlugin.MAX_TEXT_MEMORY  # editors write megabytes of XMP into one chunk
-    pi_heif.register_heif_opener(thumbnails=False, depth_images=False, aux_images=False, decode_threads=1)
     warnings.simplefilter("ignore")  # about odd metadata
-    with socket.socket(fileno=0) as node, node.makefile("rwb") as stream:
-        _confine(memory_bytes_max)
-        while len(head := stream.read(4)) == 4:
-            data = stream.read(int.from_bytes(head, "big"))
-            signal.alarm(seconds_max)  # ends this process, even if the node has died
-            try:
-                answer = thumbnail(data, pixels_max)
-            except Exception as error:  # decoders raise all kinds
-                answer = f"{type(error).__name__}: {error}"[:200].encode(errors="replace")
-            signal.alarm(0)
-            stream.write(len(answer).to_bytes(4, "big") + answer)
-            stream.flush()
-
-
-def _confine(memory_bytes_max: int) -> None:
-    """Irrevocably forbid new file descriptors and core dumps, limit the memory, and make this process the OOM killer's
-    first choice.
-    """
-    with suppress(OSError):
-        Path("/proc/self/oom_score_adj").write_text("1000")
-    limits = {resource.RLIMIT_AS: memory_bytes_max, resource.RLIMIT_CORE: 0, resource.RLIMIT_NOFILE: 0}
-    for kind, wanted in limits.items():
-        _, before = resource.getrlimit(kind)
-        limit = wanted if before == resource.RLIM_INFINITY else min(wanted, before)
-        resource.setrlimit(kind, (limit, limit))
-
-
-def thumbnail(data: bytes, pixels_max: int) -> bytes:
-    """Return the middle of a picture as a WebP: upright, in sRGB, without metadata, and never enlarged."""
+    libheif: Libheif | LibheifMissingError
     try:
-        image = _decoded(data, pixels_max)
-    except OSError:
-        if not data.startswith(_JPEG_START):
-            raise
-        image = _decoded_without_end_marker(data, pixels_max)
+        libheif = Libheif()
+    except LibheifMissingError as error:
+        libheif = error
+    try:
+        confine(memory_bytes_max)
+    except ConfinementError as error:
+        refusal = f"unconfined: {error}".encode()
+        _serve(lambda _data: refusal, seconds_max)
+    else:
+        _serve(lambda data: _answer(data, pixels_max, libheif), seconds_max)
+
+
+def _serve(answer_to: Callable[[bytes], bytes], seconds_max: int) -> None:
+    while len(head := sys.stdin.buffer.read(4)) == 4:
+        data = sys.stdin.buffer.read(int.from_bytes(head, "big"))
+        signal.setitimer(signal.ITIMER_REAL, seconds_max)  # ends this process, even if the node has died
+        answer = answer_to(data)
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        unsent = len(answer).to_bytes(4, "big") + answer
+        while unsent:
+            unsent = unsent[os.write(sys.stdin.fileno(), unsent) :]
+
+
+def _answer(data: bytes, pixels_max: int, libheif: Libheif | LibheifMissingError) -> bytes:
+    try:
+        if not is_heif(data):
+            return thumbnail(_decoded_by_pillow(data, pixels_max))
+        if isinstance(libheif, LibheifMissingError):
+            return f"no libheif: {libheif}".encode(errors="replace")
+        return thumbnail(libheif.decode(data, pixels_max))
+    except Exception as error:  # decoders raise all kinds
+        return f"{type(error).__name__}: {error}"[:200].encode(errors="replace")
+
+
+def thumbnail(image: Image.Image) -> bytes:
+    """Return the middle of a picture as a WebP: upright, in sRGB, without metadata, and never enlarged."""
     orientation, profile = _orientation(image), image.info.get("icc_profile")
     image = _reduced(_plain(image), (HEIGHT, WIDTH) if orientation in _SIDEWAYS else (WIDTH, HEIGHT))
     image = _in_srgb(image, profile)
@@ -86,6 +96,15 @@ def thumbnail(data: bytes, pixels_max: int) -> bytes:
     encoded = io.BytesIO()
     image.save(encoded, "WEBP", quality=_QUALITY, method=2, exif=b"")
     return encoded.getvalue()
+
+
+def _decoded_by_pillow(data: bytes, pixels_max: int) -> Image.Image:
+    try:
+        return _decoded(data, pixels_max)
+    except OSError:
+        if not data.startswith(_JPEG_START):
+            raise
+        return _decoded_without_end_marker(data, pixels_max)
 
 
 def _decoded(data: bytes, pixels_max: int) -> Image.Image:

@@ -14,7 +14,7 @@ from weakref import WeakValueDictionary
 
 from ralnode.api import NodeApi, Reading, UnavailableError
 from ralnode_ui_web import bounds
-from ralnode_ui_web.decoders import Decoders, PictureError
+from ralnode_ui_web.decoders import Decoders, DecoderUnavailableError, PictureError
 
 _OWNER: Final = "thumbnails 1"
 """The name under which thumbnails are cached. Raise its number when their size or format changes, so that old ones are
@@ -38,6 +38,7 @@ class Thumbnails:
         """The CIDs that could not be decoded, oldest first. They are not saved, because the cause may have been a busy
         machine.
         """
+        self._logged_remedy = ""
 
     async def get(self, file: Reading, is_abandoned: Callable[[], Awaitable[bool]]) -> bytes:
         """Return a file's thumbnail as WebP, or empty bytes if none can be made. `is_abandoned` tells whether the
@@ -52,6 +53,11 @@ class Thumbnails:
                 return cached
             try:
                 encoded = await self._make(file, is_abandoned)
+            except DecoderUnavailableError as error:
+                if error.remedy != self._logged_remedy:  # once, and not for each photo of a gallery
+                    self._logged_remedy = error.remedy
+                    _LOG.warning("%s. Remedy: %s.", error, error.remedy)
+                raise
             except PictureError as error:
                 _LOG.info("no thumbnail for %r: %s", file.name[:200], error)
                 self._failed[file.cid] = None

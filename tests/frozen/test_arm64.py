@@ -7,7 +7,7 @@ from random import Random
 from urllib.request import ProxyHandler, build_opener
 
 import pytest
-from photos import HEIC, encoded, opened, quarters
+from photos import encoded, quarters
 from releases import Pool
 
 from ralnode import __version__
@@ -53,18 +53,18 @@ def test_an_arm64_node_joins_native_nodes_stores_and_repairs(pool, arm64_dist):
     assert [name for name, content in files.items() if desk.read(name) != content] == []
 
 
-def test_the_program_in_the_arm64_package_makes_thumbnails(pool, arm64_dist):
+def test_the_program_in_the_arm64_package_loads_its_decoder_but_does_not_use_it_unconfined(pool, arm64_dist):
     package = arm64_dist / f"ralnode_{__version__}_arm64.deb"
     assert subprocess.check_output(["dpkg-deb", "--field", package, "Architecture"]) == b"arm64\n"
     pi = pool.machine("pi")
     subprocess.run(["dpkg-deb", "--extract", package, pi.folder / "root"], check=True)
     assert "for aarch64" in (pi.folder / "root/usr/share/doc/ralnode/NOTICES.txt").read_text()
-    photos = {"a.jpg": encoded(quarters()), "b.heic": HEIC}
-    start_emulated(pi, pi.folder / "root/usr/bin/ralnode").add("photos", photos)
-    for name in photos:
-        url = f"http://127.0.0.1:{pi.ports.page}/small/photos/{name}"
-        with build_opener(ProxyHandler({})).open(url, timeout=120) as answer:
-            assert opened(answer.read()).size == (560, 420), pi.read_log()
+    start_emulated(pi, pi.folder / "root/usr/bin/ralnode").add("a.jpg", encoded(quarters()))
+    url = f"http://127.0.0.1:{pi.ports.page}/small/a.jpg"
+    with build_opener(ProxyHandler({})).open(url, timeout=120) as answer:
+        assert answer.url.endswith("/static/picture.svg")
+    # qemu-user refuses every seccomp filter. The decoder tries to install one after it has loaded Pillow.
+    assert "a seccomp filter cannot be installed" in pi.read_log()
     pi.stop()
 
 

@@ -2,21 +2,28 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 from urllib.request import ProxyHandler, build_opener
 
-from photos import HEIC, encoded, opened, quarters
+from photos import HEIC, encoded, needs_libheif, opened, quarters
+from waits import LIMIT_SECONDS
 
 
+@needs_libheif
 def test_the_executable_makes_thumbnails_outside_the_node(run_node: Callable[..., Any], tmp_path: Path) -> None:
     node = run_node()
     (address,) = re.findall(r"http://127\.0\.0\.1:\d+", node.cli.json("login-link")["link"])
     for name, data in {"a.jpg": encoded(quarters()), "b.heic": HEIC}.items():
         (tmp_path / name).write_bytes(data)
         node.cli.ok("add", tmp_path / name)
-        with build_opener(ProxyHandler({})).open(f"{address}/small/{name}", timeout=60) as answer:
+        with build_opener(ProxyHandler({})).open(f"{address}/small/{name}", timeout=LIMIT_SECONDS) as answer:
             assert opened(answer.read()).size == (560, 420), node.read_log()
     assert "_imaging" not in Path(f"/proc/{node.process.pid}/maps").read_text()
+    (finding,) = [
+        each for each in json.loads(node.cli("--json", "doctor").out)["findings"] if each["about"] == "thumbnails"
+    ]
+    assert finding["level"] == "ok", finding

@@ -30,8 +30,8 @@ def install(tmp_path, monkeypatch):
 
 def test_only_bundled_packages_are_named_with_their_libraries_and_texts(install):
     install("tool", "GPL-3.0-only", "tool.py")
-    text = notices([install("codec", "LGPL-3.0-only", "libheif-7a3e919c.so.1.23.0"), Path(json.__file__)])
-    assert "codec 1.0: LGPL-3.0-only\n    libheif-7a3e919c.so.1.23.0: LGPL-3.0" in text
+    text = notices([install("codec", "LGPL-3.0-only", "libquadmath-7a3e919c.so.0.0.0"), Path(json.__file__)])
+    assert "codec 1.0: LGPL-3.0-only\n    libquadmath-7a3e919c.so.0.0.0: LGPL-2.1" in text
     assert "The terms of codec." in text and "PYTHON SOFTWARE FOUNDATION LICENSE" in text
     assert "tool 1.0" not in text and UNREVIEWED not in text
 

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import io
+from ctypes.util import find_library
 from pathlib import Path
 from typing import Any
 
+import pytest
 from PIL import Image
 
 QUARTERS = ("red", "lime", "blue", "white")
-HEIC = (Path(__file__).parent / "pictures" / "quarters.heic").read_bytes()
+PICTURES = Path(__file__).parent / "pictures"
+HEIC = (PICTURES / "quarters.heic").read_bytes()
 """`quarters()`, stored with a quarter turn clockwise both in the container and in EXIF, as phones do."""
+needs_libheif = pytest.mark.skipif(not find_library("heif"), reason="libheif is missing (apt-get install libheif1)")
 
 
 def quarters(size: tuple[int, int] = (1600, 1200)) -> Image.Image:

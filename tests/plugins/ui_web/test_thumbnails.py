@@ -16,11 +16,12 @@ from typing import Any
 
 import pytest
 from page_client import FakeFile, Web
-from photos import HEIC, QUARTERS, colours, encoded, opened, quarters
+from photos import HEIC, PICTURES, QUARTERS, colours, encoded, needs_libheif, opened, quarters
 from PIL import ExifTags, Image, ImageCms, PngImagePlugin
 from waits import until
 
-from ralnode_ui_web import bounds, decoders
+from ralnode.api.checks import Level
+from ralnode_ui_web import bounds, decoders, libheif, provide_checks
 
 ICON = b""
 PHOTO = encoded(quarters())
@@ -76,9 +77,73 @@ async def test_every_format_fills_a_tile_of_a_dense_screen(web: Web, started: li
     for name, data in files.items():
         made = await small(web, data, name)
         assert (opened(made).size, colours(made)) == ((560, 420), QUARTERS), name
-    made = await small(web, HEIC, "a.HEIC")
-    assert (opened(made).size, colours(made)) == ((560, 420), ("blue", "red", "white", "lime"))
     assert len(started) == 1
+
+
+@needs_libheif
+async def test_a_heic_photo_is_upright_and_has_its_colours(web: Web, started: list[Any]) -> None:
+    async def made_of(name: str) -> bytes:
+        return await small(web, (PICTURES / f"{name}.heic").read_bytes(), f"{name}.HEIC")
+
+    for name, size, order in [
+        ("quarters", (560, 420), "2031"),
+        ("tiles", (560, 420), "2031"),
+        ("mirrored", (96, 72), "0213"),
+        ("ten-bits", (128, 96), "0123"),
+        ("profile", (128, 96), "2103"),  # its profile exchanges red and blue
+    ]:
+        made = await made_of(name)
+        assert (opened(made).size, colours(made)) == (size, tuple(QUARTERS[int(each)] for each in order)), name
+    assert [opened(await made_of("alpha")).getpixel((x, 0))[3] for x in (0, 127)] == [0, 255]
+    assert all(140 < each < 160 for each in opened(await made_of("grey")).getpixel((127, 0)))
+    assert len(started) == 1
+
+
+@needs_libheif
+async def test_a_heic_photo_with_too_many_pixels_gets_the_icon(web: Web, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(bounds, "PICTURE_PIXELS_MAX", 1024 * 768)
+    assert await small(web, HEIC, "a.heic") == ICON
+    assert await small(web, (PICTURES / "tiles.heic").read_bytes(), "b.heic") != ICON
+
+
+async def findings() -> list[Any]:
+    return await asyncio.to_thread(lambda: [each for check in provide_checks() for each in check(None)])
+
+
+@needs_libheif
+@pytest.mark.slow
+@pytest.mark.parametrize("reason", ["libheif cannot be loaded", "libheif has no decoder for HEVC"])
+async def test_a_heic_photo_has_an_icon_only_until_libheif_is_installed(
+    web: Web, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, reason: str
+) -> None:
+    stand_in = tmp_path / "libheif.so.1"
+    stand_in.touch()
+    if "HEVC" in reason:
+        source = "".join(f"int {name}() {{ return 0; }}" for name in libheif._SIGNATURES)
+        subprocess.run(["gcc", "-shared", "-o", stand_in, "-xc", "-"], input=source, text=True, check=True)
+    monkeypatch.setenv(
+        "LD_LIBRARY_PATH", str(tmp_path), prepend=os.pathsep if "LD_LIBRARY_PATH" in os.environ else None
+    )
+    monkeypatch.setattr(bounds, "DECODER_IDLE_SECONDS", 600)
+    assert [await small(web, HEIC, name) for name in ("a.heic", "b.jpg")] == [ICON, ICON]
+    assert caplog.text.count(reason) == 1
+    (finding,) = await findings()
+    assert finding.level is Level.WARNING and reason in finding.found and "apt install libheif1" in finding.remedy
+    assert await small(web, PHOTO) != ICON  # this leaves an idle decoder that lacks the library
+    stand_in.unlink()
+    assert await small(web, HEIC, "a.heic") != ICON
+    assert [each.level for each in await findings()] == [Level.OK]
+
+
+@pytest.mark.slow
+async def test_no_photo_is_decoded_without_confinement_and_doctor_says_why(
+    web: Web, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "sitecustomize.py").write_text("import platform; platform.machine = lambda: 'riscv64'")
+    monkeypatch.syspath_prepend(tmp_path)
+    assert await small(web, PHOTO) == ICON
+    (finding,) = await findings()
+    assert finding.level is Level.WARNING and "cannot be confined" in finding.found and "seccomp" in finding.remedy
 
 
 async def test_a_photo_is_upright_and_tells_nothing_of_its_place(web: Web) -> None:
@@ -118,7 +183,13 @@ async def test_a_picture_with_all_its_pixels_gets_a_thumbnail(web: Web, make: Ca
 
 @pytest.mark.parametrize(
     "data",
-    [PHOTO[:2000], HEIC[:700], b"text", png_that_claims(60_000, 60_000), encoded(quarters((8, 8)), "TIFF")],
+    [
+        PHOTO[:2000],
+        pytest.param(HEIC[:700], marks=needs_libheif),
+        b"text",
+        png_that_claims(60_000, 60_000),
+        encoded(quarters((8, 8)), "TIFF"),
+    ],
     ids=["cut", "cut HEIC", "text", "bomb", "another format"],
 )
 async def test_a_bad_picture_gets_the_icon_and_is_tried_once(web: Web, started: list[Any], data: bytes) -> None:
@@ -162,6 +233,9 @@ async def test_a_decoder_has_no_secrets_or_files_and_ends_with_the_page(
     (process,) = started
     assert b"a made-up secret" not in Path(f"/proc/{process.pid}/environ").read_bytes()
     assert resource.prlimit(process.pid, resource.RLIMIT_NOFILE) == (0, 0)
+    status = Path(f"/proc/{process.pid}/status").read_text()
+    assert "NoNewPrivs:\t1" in status and "Seccomp:\t2" in status
+    assert "sqlite" not in Path(f"/proc/{process.pid}/maps").read_text(), "the decoder has loaded the whole page"
     await web.ui.stop()
     assert process.returncode is not None
 
@@ -171,7 +245,7 @@ async def test_an_idle_decoder_ends_and_the_cache_needs_none(
 ) -> None:
     monkeypatch.setattr(bounds, "DECODER_IDLE_SECONDS", 0.01)
     made = await small(web, PHOTO)
-    await until(lambda: started[0].returncode is not None, 60, pause_seconds=0.01)
+    await until(lambda: started[0].returncode is not None, pause_seconds=0.01)
     assert await small(web, PHOTO, "copy.jpg") == made != ICON and len(started) == 1
     del web.node.things["a.jpg"]
     assert (await web.client().get("/small/a.jpg")).status == 404
@@ -185,10 +259,10 @@ async def test_a_fast_scroll_makes_only_what_is_still_wanted(
     first, second, passed, late = files = [SlowFile(f"{n}.jpg", PHOTO + bytes(n)) for n in range(4)]
     web.node.things |= {file.name: file for file in files}
     asking = asyncio.gather(small(web, first), small(web, second))
-    await until(lambda: first.is_read.is_set() and second.is_read.is_set(), 60, pause_seconds=0.01)
+    await until(lambda: first.is_read.is_set() and second.is_read.is_set(), pause_seconds=0.01)
     reader, writer = await asyncio.open_connection("127.0.0.1", web.port)
     writer.write(f"GET /small/{passed.name} HTTP/1.1\r\nHost: 127.0.0.1:{web.port}\r\n\r\n".encode())
-    await until(lambda: thumbnails._waiting_count == 3, 60, pause_seconds=0.01)
+    await until(lambda: thumbnails._waiting_count == 3, pause_seconds=0.01)
     writer.write_eof()
     await reader.read()
     writer.close()
@@ -196,11 +270,11 @@ async def test_a_fast_scroll_makes_only_what_is_still_wanted(
     for file in files:
         file.go_on.set()
     assert ICON not in await asking
-    await until(lambda: thumbnails._waiting_count == 0, 60, pause_seconds=0.01)
+    await until(lambda: thumbnails._waiting_count == 0, pause_seconds=0.01)
     assert await small(web, late) != ICON
     assert not passed.is_read.is_set() and len(started) == bounds.DECODERS_MAX
 
 
 def test_the_page_loads_no_image_library() -> None:
-    script = "import sys, ralnode_ui_web; sys.exit('PIL' in sys.modules or 'pi_heif' in sys.modules)"
+    script = "import sys, ralnode_ui_web; sys.exit('PIL' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", script], check=False).returncode == 0
