@@ -27,9 +27,10 @@ PACKAGES = ("ralnode.api", "ralnode.cliapi", "ralnode.dag", "ralnode.testing")
 TESTING = re.compile(r"\w+_(contract|under_test)|memory_\w+|planner_(views|measures)")
 """The modules of `ralnode.testing` for plugin authors. The simulator is internal."""
 ROLES = {
-    "BlockClient", "BlockSource", "CopyingTransport", "Discovery", "Door", "ExplainingPlanner", "Gateway",
-    "GaugingGossip", "Gossip", "Listening", "ListingStorage", "ListsHeld", "ManagedUi", "Planner", "Reservation",
-    "ScalingPlanner", "Service", "Storage", "Transport", "Ui",
+    "BlockClient", "BlockSource", "CallingTransport", "CopyingTransport", "Discovery", "Door", "ExplainingPlanner",
+    "Gateway", "GaugingGossip", "Gossip", "Listening", "ListingStorage", "ListsHeld", "ManagedUi", "MetricService",
+    "Planner", "ProblemService", "RecoveringStorage", "Reservation", "ScalingPlanner", "Service", "Storage",
+    "Transport", "Ui", "UnlinkingStorage",
 }  # fmt: skip
 _OPERATORS = {
     f"__{name}__" for name in ("len", "iter", "getitem", "contains", "call", "enter", "aenter", "or", "and", "sub")
