@@ -1,15 +1,18 @@
 """What the archives in tests/upgrade/data hold, and the script that lets a release write one.
 
-At a release: `python tests/support/release_data.py COMMIT`. The archives of earlier releases are never made again.
+At a release: `python tests/support/release_data.py COMMIT`, as root and with fuse3. The archives of earlier releases
+are never made again.
 """
 
 import json
+import shutil
 import sys
 import tarfile
 from pathlib import Path
 
 import release_data_0_2
-from releases import FORMAT_1, FORMAT_2, ROOT, Pool, http, release
+import release_data_0_3
+from releases import FORMAT_1, ROOT, V0_2, V0_3, Pool, http, is_since, release
 from waits import wait_for
 
 DATA = ROOT / "tests/upgrade/data"
@@ -58,21 +61,27 @@ def _record(commit):
         donor.config.write_text(donor.config.read_text() + ("tls = false\n" if commit == FORMAT_1 else ""))
         port = donor.gateway_url.rpartition(":")[2]
         node.config.write_text(f'{node.config.read_text()}gateways = ["{donor.gateway_url}"]\nclient_port = {port}\n')
-        names = ["data", "backup.tar", "backup.sealed", "passphrase", "secrets.json"]
-        is_recent = commit not in (FORMAT_1, FORMAT_2)
-        if is_recent:
+        names = ["backup.tar", "backup.sealed", "passphrase", "secrets.json"]
+        if is_since(commit, V0_2):
             node.add_s3()
         secrets = _fill(node.start(release(commit)), donor.start(release(commit)), commit)
-        if is_recent:
+        if is_since(commit, V0_3):  # first, because the answers of the next part list all keys and links
+            secrets |= release_data_0_3.fill(node)
+        if is_since(commit, V0_2):
             secrets |= release_data_0_2.fill(node, secrets["key"])
             names.append("camera")
-        (node.folder / "secrets.json").write_text(json.dumps(secrets))
         (node.folder / "passphrase").touch(0o600)
         (node.folder / "passphrase").write_text(PASSWORD)
         node.run("backup", "-o", "backup.tar")
         node.run("backup", "-o", "backup.sealed", "--passphrase-file", "passphrase")
         node.kill()  # so that the WALs are part of it
+        data = shutil.copytree(node.data, node.folder / "recorded")
+        if is_since(commit, V0_3):  # the observers write files, which must not be in the archive
+            node.start(release(commit))
+            secrets["observed"] = {name: observe(node, secrets) for name, observe in release_data_0_3.OBSERVERS.items()}
+        (node.folder / "secrets.json").write_text(json.dumps(secrets))
         with tarfile.open(DATA / f"{commit}.tar.xz", "x:xz") as archive:
+            archive.add(data, "data")
             for name in names:
                 archive.add(Path(node.folder, name), name)
 

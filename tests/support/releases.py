@@ -12,16 +12,14 @@ from pathlib import Path
 import pytest
 from private_network import machine_network
 from removed_plugins import ABSENT
-from spawned_node import CURRENT, SOURCE, Ports, SpawnedNode
+from spawned_node import CURRENT, Ports, SpawnedNode
 from waits import free_port, wait_for
 
 from ralnode.identity.join_code import JoinCode
 
 ROOT = Path(__file__).parents[2]
-FORMAT_1, FORMAT_2, V0_2 = RELEASES = ("5bd0c8b", "636bb0d", "cbab1f56")
-"""The first two were both called 0.1.0, and differ in their data format. The third is 0.2.0."""
-V0_3 = "6f10d071"
-"""Release 0.3.0."""
+FORMAT_1, FORMAT_2, V0_2, V0_3 = RELEASES = ("5bd0c8b", "636bb0d", "cbab1f56", "6f10d071")
+"""The first two were both called 0.1.0, and differ in their data format. The others are 0.2.0 and 0.3.0."""
 
 
 def release(commit):
@@ -40,6 +38,11 @@ def release(commit):
                 subprocess.run([folder / "bin/python", "-m", "pip", "install", "--quiet", archive], check=True)
             (folder / "installed").touch()
     return (str(folder / "bin/ralnode"),)
+
+
+def is_since(commit, first):
+    """Tell whether a release is `first` or a later one."""
+    return RELEASES.index(commit) >= RELEASES.index(first)
 
 
 def write_tree(folder, files):

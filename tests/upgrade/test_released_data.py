@@ -10,9 +10,10 @@ from pathlib import Path
 
 import pytest
 import release_data_0_2
+import release_data_0_3
 from home_nodes import Home, add, whole
 from release_data import ALBUM, FILM, NEW_ALBUM, PASSWORD, unpack
-from releases import FORMAT_1, FORMAT_2, RELEASES, V0_2, http, write_tree
+from releases import FORMAT_1, FORMAT_2, RELEASES, V0_2, V0_3, http, is_since, write_tree
 from waits import wait_for
 
 from ralnode.api import LocalError
@@ -23,6 +24,7 @@ COPIES = {
     FORMAT_2: {"album": 3, "film.mkv": 3, "notes.txt": 2, "pins": 2},
     V0_2: {"album": 3, "film.mkv": 3, "notes.txt": 2, "pins": 2, **release_data_0_2.COPIES},
 }
+COPIES[V0_3] = COPIES[V0_2] | release_data_0_3.COPIES
 NOT_STORED = {"page_url", "delay_seconds", "unreadable_count", "warnings", "used_bytes", "trash_bytes"}
 """These keys of answers depend on the configuration, the blocks at hand, the wording, or how a quota is counted."""
 
@@ -38,6 +40,12 @@ def comparable(answer, recorded):
     if isinstance(answer, list) and isinstance(recorded, list) and len(answer) == len(recorded):
         return list(map(comparable, answer, recorded))
     return answer
+
+
+async def check_answers(node, commands, answers):
+    for (name, params), recorded in zip(commands, answers, strict=True):
+        answer = json.loads(json.dumps(await node.api.command(name, params)))
+        assert comparable(answer, recorded) == comparable(recorded, recorded), (name, params)
 
 
 async def check_all_but_blocks(node, commit, secrets):
@@ -58,10 +66,11 @@ async def check_all_but_blocks(node, commit, secrets):
         ]
         deleted = await node.api.command("log", {"path": "gone.txt"})
         assert 400_000 in [each["size_bytes"] for each in deleted["versions"]]
-    if commit == V0_2:
-        for (name, params), recorded in zip(release_data_0_2.COMMANDS, secrets["answers"], strict=True):
-            answer = json.loads(json.dumps(await node.api.command(name, params)))
-            assert comparable(answer, recorded) == comparable(recorded, recorded), (name, params)
+    if is_since(commit, V0_2):
+        await check_answers(node, release_data_0_2.COMMANDS, secrets["answers"])
+    if is_since(commit, V0_3):
+        await check_answers(node, release_data_0_3.COMMANDS, secrets["answers_0_3"])
+        assert await node.api.access.authenticate("teen", release_data_0_3.PASSWORDS["teen"])
 
 
 async def check_folder(machine, commit, secrets):
@@ -76,8 +85,10 @@ async def check_folder(machine, commit, secrets):
         else:
             await node.api.command("undelete", {"path": "gone.txt"})
             files["gone.txt"] = b"gone" * 100_000
-        if commit == V0_2:
+        if is_since(commit, V0_2):
             files |= release_data_0_2.FILES
+        if is_since(commit, V0_3):
+            files |= release_data_0_3.FILES
         assert {name: await whole(node, name) for name in files} == files
         assert not await node.storage.load_state(b"catalogue/record/")
     with closing(sqlite3.connect(machine.data / "pins.sqlite")) as pins:

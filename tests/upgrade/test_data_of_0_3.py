@@ -1,0 +1,24 @@
+"""The users, keys, links and attributes that 0.3.0 stored get the same answers from today's node as from that release."""
+
+import pytest
+from mounts import needs_fuse
+from release_data import unpack
+from release_data_0_3 import OBSERVERS
+from releases import V0_3, Pool
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(scope="module")
+def upgraded():
+    with Pool() as pool:
+        machine = pool.machine("attic", gateway="pinning", joins=False)
+        machine.add_s3()
+        recorded = unpack(V0_3, machine)
+        yield machine.start(), recorded
+
+
+@pytest.mark.parametrize("subject", ["passwords", "keys", "links", pytest.param("mount", marks=needs_fuse)])
+def test_todays_node_answers_as_the_release_did(upgraded, subject):
+    machine, recorded = upgraded
+    assert OBSERVERS[subject](machine, recorded) == recorded["observed"][subject]
