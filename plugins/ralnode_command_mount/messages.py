@@ -2,6 +2,10 @@
 
 Paths are relative to the mounted folder, and "" is that folder itself. Roots and other CIDs are binary, and travel as
 hexadecimal text. A failed request is answered with an errno and a sentence.
+
+A mount keeps running while its node is upgraded, so neither side may change what version 1 says. An addition, such as
+a request, a field or another form of answer, gets a name in `FEATURES`. Each side uses it only on a connection whose
+`Hello` has agreed on that name.
 """
 
 from __future__ import annotations
@@ -11,7 +15,9 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
 VERSION: Final = 1
-"""The version of this protocol. A mount uses only a node that speaks the same one."""
+"""The version of this protocol. It never changes, because a mount of 0.3.0 refuses a node that names another one."""
+FEATURES: Final[tuple[str, ...]] = ()
+"""The names of the additions to version 1 that this release understands."""
 SOCKET_ROUTE: Final = "/v1/mount"
 """The route of the control socket that makes the node listen for mounts. It answers with `VERSION`."""
 SOCKET_SUFFIX: Final = ".fs"
@@ -86,10 +92,33 @@ class Entry(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Hello:
-    """The first request of a connection. The node confines the paths of all later ones to `folder`."""
+    """The first request of a connection. The node confines the paths of all later ones to `folder`.
+
+    The answer is a `Welcome`.
+    """
 
     folder: str
     is_read_only: bool
+    features: tuple[str, ...] = ()
+    """The features that the mount offers. A node of 0.3.0 ignores this field, and so agrees on none."""
+
+
+class Welcome(NamedTuple):
+    """The answer to `Hello`."""
+
+    folder: str
+    """The mounted folder, in the spelling that the pool stores."""
+    features: tuple[str, ...] = ()
+    """The offered features that the node understands too."""
+
+    def to_wire(self) -> str | list[Any]:
+        """Return the folder alone if no feature was agreed, which is the only form that 0.3.0 knows."""
+        return [self.folder, self.features] if self.features else self.folder
+
+    @classmethod
+    def from_wire(cls, value: str | list[Any]) -> Welcome:
+        """Undo `to_wire`."""
+        return cls(value) if isinstance(value, str) else cls(value[0], tuple(value[1]))
 
 
 @dataclass(frozen=True, slots=True)

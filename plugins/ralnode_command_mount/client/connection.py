@@ -81,8 +81,10 @@ class NodeConnection:
     def __init__(self, find_socket: Callable[[], Path], hello: messages.Hello) -> None:
         self.folder = hello.folder
         """The mounted folder. Once connected, it has the spelling that the pool stores."""
+        self.features: tuple[str, ...] = ()
+        """The features that the latest connection has agreed on. They may change whenever the node restarts."""
         self._find_socket = find_socket
-        self._hello = hello
+        self._hello = replace(hello, features=messages.FEATURES)
         self._link: _Link | None = None
         self._connecting = asyncio.Lock()
         self._slots = asyncio.Semaphore(_REQUESTS_MAX)
@@ -100,7 +102,7 @@ class NodeConnection:
                     path = await asyncio.to_thread(self._find_socket)
                     _, link = await asyncio.get_running_loop().create_unix_connection(_Link, str(path))
                     try:
-                        self.folder = (await link.request(self._hello)).value
+                        self.folder, self.features = messages.Welcome.from_wire((await link.request(self._hello)).value)
                     except BaseException:
                         link.transport.abort()
                         raise

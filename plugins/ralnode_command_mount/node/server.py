@@ -74,6 +74,7 @@ class MountConnection(FrameProtocol):
         super().__init__()
         self._server = server
         self._hello: messages.Hello | None = None
+        """The mount's greeting, with the stored spelling of its folder and only the agreed features."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._cleanup: asyncio.Task[None] | None = None
         self._drafts, self._pins = Drafts(server.node), Pins(server.node)
@@ -149,8 +150,10 @@ class MountConnection(FrameProtocol):
         if self._hello is None:
             if not isinstance(request, messages.Hello):
                 raise OSError(errno.EPROTO, "a connection must begin with Hello")
-            self._hello = replace(request, folder=await self._queries.mounted_folder(request.folder))
-            return self._hello.folder
+            folder = await self._queries.mounted_folder(request.folder)
+            features = tuple(each for each in messages.FEATURES if each in request.features)
+            self._hello = replace(request, folder=folder, features=features)
+            return messages.Welcome(folder, features).to_wire()
         if self._hello.is_read_only and isinstance(request, messages.CHANGES):
             raise OSError(errno.EROFS, "this mount is read-only")
         folder = self._hello.folder
