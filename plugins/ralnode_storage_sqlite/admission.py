@@ -155,13 +155,13 @@ class Admission:
         own_bytes = reservation.backing_bytes if reservation else 0
         record_bytes = sum(carfile.record_bytes(key, len(data)) for key, data in change.blocks)
         cost = Cost(record_bytes, change.row_count)
-        if isinstance(change, CompactBlocks):
-            entry.bytes_in_flight = self._account.admit_compaction(cost)
-            return None
-        try:
-            entry.bytes_in_flight = self._account.admit(cost, free_bytes, own_bytes)
-        except StorageFullError as error:
-            return error
+        if isinstance(change, CompactBlocks) or (reservation is not None and reservation.is_overdraft):
+            entry.bytes_in_flight = self._account.admit_unchecked(cost)
+        else:
+            try:
+                entry.bytes_in_flight = self._account.admit(cost, free_bytes, own_bytes)
+            except StorageFullError as error:
+                return error
         if reservation is not None:
             entry.reservation_bytes = reservation.use(sum(len(block.data) for block in change.blocks))
         return None

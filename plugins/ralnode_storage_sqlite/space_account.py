@@ -4,7 +4,8 @@ does no IO: the committer and the store feed it measurements, and admission asks
 Everything on disk counts: the segments less their holes, the index, the space set aside for the WAL, a few small files,
 and the other files in the data folder. Some room is withheld from puts: for small documents, for the live part of a
 segment that is being compacted, and for the index entries that blocks get as cache. So a full store can still save
-state, release, delete and reclaim space.
+state, release, delete and reclaim space. It also grants a bounded overdraft for interior nodes, without which the node
+could not tell which blocks may go.
 """
 
 from __future__ import annotations
@@ -14,6 +15,8 @@ from typing import Final
 
 from ralnode.api import StorageFullError, Usage
 from ralnode.api.limits import GIB, KIB, MIB, PUT_BATCH_BLOCKS, PUT_BATCH_BYTES
+from ralnode.api.quantities import format_size
+from ralnode.api.roles.storage import overdraft_bytes_max
 from ralnode_storage_sqlite import carfile
 from ralnode_storage_sqlite.cache import Cache
 from ralnode_storage_sqlite.faults import DiskHealth
@@ -71,9 +74,11 @@ def wal_bytes(capacity_bytes: int) -> int:
 class Reservation:
     """Space promised to one caller's future puts. It implements `ralnode.api.Reservation`."""
 
-    def __init__(self, account: SpaceAccount, size_bytes: int) -> None:
+    def __init__(self, account: SpaceAccount, size_bytes: int, *, is_overdraft: bool = False) -> None:
         self._account = account
         self.remaining_bytes = size_bytes
+        self.is_overdraft = is_overdraft
+        """Whether puts with this reservation may exceed the capacity and the disk's floor."""
         self._is_released = False
 
     @property
@@ -100,6 +105,8 @@ class Reservation:
         before = self.backing_bytes
         self.remaining_bytes = remaining_bytes
         self._account.reserved_bytes += self.backing_bytes - before
+        if self.is_overdraft:
+            self._account.overdraft_reserved_bytes += self.backing_bytes - before
 
 
 def _backing(size_bytes: int) -> int:
@@ -130,6 +137,12 @@ class SpaceAccount:
     disk_free_bytes: int = 0
     disk_total_bytes: int = 0
     reserved_bytes: int = 0
+    overdraft_reserved_bytes: int = 0
+    """The part of `reserved_bytes` that was granted as an overdraft."""
+    overdraft_base_bytes: int | None = None
+    """The size of the segments and the index from which the overdraft is measured, or None if none was needed since the
+    store last had room. The other files do not count, because the namespace grows without asking for room.
+    """
     in_flight_bytes: int = 0
     """The cost of changes that are admitted but not yet committed."""
     block_count: int = 0
@@ -229,13 +242,15 @@ class SpaceAccount:
         """
         needed = self.needed_bytes(cost)
         self._check(needed, own_bytes, disk_free_bytes)
+        self.overdraft_base_bytes = None
         self.in_flight_bytes += needed
         return needed
 
-    def admit_compaction(self, cost: Cost) -> int:
-        """Count the copies made to compact a segment as in flight, and return their bytes.
+    def admit_unchecked(self, cost: Cost) -> int:
+        """Count a cost as in flight and return its bytes, whatever room is left.
 
-        They are never refused: room is withheld for them, and compaction is how an overfull store recovers.
+        This is for the changes by which an overfull store recovers: the copies that compact a segment, for which room
+        is withheld, and puts that have been granted an overdraft.
         """
         needed = self.needed_bytes(cost)
         self.in_flight_bytes += needed
@@ -246,6 +261,32 @@ class SpaceAccount:
         self._check(_backing(size_bytes), 0, disk_free_bytes)
         self.reserved_bytes += _backing(size_bytes)
         return Reservation(self, size_bytes)
+
+    def check_overdraft(self, size_bytes: int) -> None:
+        """Raise StorageFullError if `size_bytes` more would exceed the overdraft. Space that the store has freed since
+        it became full pays the overdraft back.
+        """
+        own_bytes = self.segment_bytes + self.index_bytes
+        if self.overdraft_base_bytes is None or own_bytes < self.overdraft_base_bytes:
+            self.overdraft_base_bytes = own_bytes
+        drawn_bytes = own_bytes - self.overdraft_base_bytes + self.overdraft_reserved_bytes
+        if drawn_bytes + size_bytes > (limit_bytes := overdraft_bytes_max(self.usage())):
+            raise StorageFullError(
+                f"the store is full, and the block lists of new files need more than the {format_size(limit_bytes)} "
+                "that it keeps in reserve. Nothing was stored. Raise the capacity (`ralnode capacity`)."
+            )
+
+    def reserve_overdraft(self, size_bytes: int, disk_free_bytes: int) -> Reservation:
+        """Reserve space that `check_overdraft` has allowed. Raise StorageFullError if that would take more than half of
+        what is free on the disk, since the databases need the rest.
+        """
+        if size_bytes > disk_free_bytes // 2:
+            raise StorageFullError(
+                f"no room for {size_bytes} B: the disk has {disk_free_bytes} B free. Nothing was stored. Make room on it."
+            )
+        self.reserved_bytes += _backing(size_bytes)
+        self.overdraft_reserved_bytes += _backing(size_bytes)
+        return Reservation(self, size_bytes, is_overdraft=True)
 
     def _check(self, needed: int, own: int, disk_free_bytes: int) -> None:
         room = self.room_bytes() + own

@@ -66,6 +66,8 @@ _SORTED_AT_ONCE: Final = 32_768
 _RANGE_BLOCKS: Final = 40_000
 """The number of blocks that one query lists, which takes about 20 ms."""
 _COPY: Final = 3
+_BALLAST_KEPT_COUNT: Final = 2
+"""The ballast files that an overdraft leaves on a full disk, for the deletions that are to follow it."""
 
 
 class SqliteStorage:
@@ -176,13 +178,30 @@ class SqliteStorage:
         opened.writer.check_writable()
 
         async def attempt() -> Reservation:
-            try:
-                free_bytes, _ = await opened.parts.threads.read(self._dir.free_bytes)
-            except OSError as error:
-                raise UnreadableError(describe(error)) from error
-            return opened.parts.account.reserve(size_bytes, free_bytes)
+            return opened.parts.account.reserve(size_bytes, await self._disk_free_bytes(opened))
 
         return await self._monitor.abort_on_hang(opened.evictor.with_eviction(attempt))
+
+    async def reserve_overdraft(self, size_bytes: int) -> Reservation:
+        """Reserve bytes beyond the capacity and the disk's floor (`OverdraftStorage`)."""
+        opened = self._open
+        opened.writer.check_writable()
+        await self._monitor.abort_on_hang(opened.evictor.evict_for_room(size_bytes))
+        opened.parts.account.check_overdraft(size_bytes)
+
+        async def attempt() -> Reservation:
+            free_bytes = await self._disk_free_bytes(opened)
+            opened.parts.account.check_overdraft(size_bytes)  # another caller may have drawn on it meanwhile
+            return opened.parts.account.reserve_overdraft(size_bytes, free_bytes)
+
+        return await self._monitor.abort_on_hang(self._dir.ballast.retry_when_full(attempt, _BALLAST_KEPT_COUNT))
+
+    async def _disk_free_bytes(self, opened: OpenStore) -> int:
+        try:
+            free_bytes, _ = await opened.parts.threads.read(self._dir.free_bytes)
+        except OSError as error:
+            raise UnreadableError(describe(error)) from error
+        return free_bytes
 
     def usage(self) -> Usage:
         return (self._account if self._repair is not None else self._open.parts.account).usage()
@@ -226,7 +245,11 @@ class SqliteStorage:
             raise StorageError(f"cannot store more than {UNACKNOWLEDGED_BYTES_MAX} B at once. Nothing was stored.")
         if blocks:
             new_change = partial(PutBlocks, blocks, reservation, written, staged=staged)
-            await self._monitor.abort_on_hang(self._put(blocks, new_change, staged=staged))
+            put = partial(self._put, blocks, new_change, staged=staged)
+            if reservation is not None and reservation.is_overdraft:
+                await self._monitor.abort_on_hang(self._dir.ballast.retry_when_full(put, _BALLAST_KEPT_COUNT))
+            else:
+                await self._monitor.abort_on_hang(put())
 
     async def _put(self, blocks: Sequence[Block], new_change: Callable[[], PutBlocks], *, staged: bool) -> None:
         opened = self._open

@@ -348,8 +348,9 @@ class Held(StrEnum):
 class Usage:
     """The space that a store uses on this node's disk.
 
-    `used_bytes + reserved_bytes <= capacity_bytes` always holds, unless the capacity was set below the size of the
-    replicas. Then nothing new is stored, and the usage shrinks as replicas are released.
+    `used_bytes + reserved_bytes <= capacity_bytes` holds, unless the capacity was set below the size of the replicas,
+    or a full store has taken interior nodes (`OverdraftStorage`). Then nothing else is stored, and the usage shrinks as
+    replicas are released.
     """
 
     capacity_bytes: int

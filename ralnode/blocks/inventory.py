@@ -8,7 +8,7 @@ engine's inbox. Leaves are fetched by fetch.py.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -24,18 +24,21 @@ from ralnode.api import (
     LocalError,
     NodeId,
     RalnodeError,
+    Reservation,
     Root,
     Source,
     Storage,
     StorageError,
+    StorageFullError,
     Transport,
 )
+from ralnode.api.roles.storage import OverdraftStorage
 from ralnode.blocks.dag_index import DagIndex, portions
 from ralnode.blocks.disk_retry import retry_while_disk_fails
 from ralnode.blocks.gc_guard import GcGuard, RemovalWatch
 from ralnode.blocks.list_cache import RANGE_BLOCKS
 from ralnode.blocks.peer_streams import store_stream, with_limits
-from ralnode.blocks.writer import GroupWriter, reserved
+from ralnode.blocks.writer import GroupWriter
 from ralnode.core.limits import (
     DELETE_BLOCKS_MAX,
     INTERIOR_BYTES_MARGIN,
@@ -99,6 +102,8 @@ class Inventory:
     """Called whenever the disk usage has changed."""
     held: ListsHeld | None = None
     """The store, if it can list its blocks by key range."""
+    overdraft: OverdraftStorage | None = None
+    """The store, if it can take interior nodes beyond its capacity."""
 
     def __post_init__(self) -> None:
         self._interior_slots = asyncio.Semaphore(INTERIOR_TASKS_MAX)
@@ -146,10 +151,24 @@ class Inventory:
             await self.inbox.put(events.InteriorFailed(_roots(incomplete), peer, reason, fault))
 
     async def _fetch_interior(self, effect: events.FetchInterior) -> None:
-        """Fetch and store the interior nodes of some contents. Blocks that arrived before a failure are kept."""
+        """Fetch and store the interior nodes of some contents. A full store takes them as an overdraft, because this
+        node frees nothing while they are missing.
+        """
+        try:
+            await self._store_interior(effect, self.storage.reserve)
+        except StorageFullError:
+            if self.overdraft is None:
+                raise
+            await self._store_interior(effect, self.overdraft.reserve_overdraft)
+
+    async def _store_interior(
+        self, effect: events.FetchInterior, reserve: Callable[[int], Awaitable[Reservation]]
+    ) -> None:
+        """Stream interior nodes from a peer into the store. Blocks that arrived before a failure are kept."""
         sources, peer = effect.sources, effect.peer
         size_bytes = sum(source.interior_bytes for source in sources)
-        async with reserved(self.storage, size_bytes) as reservation:
+        reservation = await reserve(size_bytes)
+        try:
             if len(sources) > 1:
                 stream = self.transport.fetch_blocks(peer, distinct(cid.short_keys(map(cid.to_key, _roots(sources)))))
             else:
@@ -157,6 +176,8 @@ class Inventory:
             guarded = with_limits(stream, size_bytes + INTERIOR_BYTES_MARGIN)
             async with GroupWriter(self.storage, reservation) as writer, aclosing(guarded) as batches:
                 await store_stream(batches, writer)
+        finally:
+            await asyncio.shield(reservation.release())
 
     # --- listings and losses ------------------------------------------------------------------------------------------
 

@@ -21,7 +21,7 @@ from ralnode.access.users import Users
 from ralnode.api import Address, ConfigError, Context, EventLine, Hint, ListsHeld, NodeInfo, Transport
 from ralnode.api.laptop import LaptopReport
 from ralnode.api.quantities import format_size
-from ralnode.api.roles.storage import RecoveringStorage
+from ralnode.api.roles.storage import OverdraftStorage, RecoveringStorage
 from ralnode.api.roles.transport import CopyingTransport
 from ralnode.blocks.capacity import LAPTOP_CAPACITY_BYTES, fitting_capacity, room_bytes
 from ralnode.blocks.dag_index import DagIndex
@@ -298,6 +298,7 @@ def open_cluster(node: Node, names: NamespaceStore) -> None:
     fetches = Fetches(node.storage, node.transport, node.inbox, node.tasks, stored, limit=node.bandwidth)
     node.inventory = Inventory(
         node.storage, node.transport, node.dag, node.inbox, node.tasks, node.gc_guard, node.log_event, stored, held,
+        overdraft=node.store if isinstance(node.store, OverdraftStorage) else None,
     )  # fmt: skip
     node.peer_calls = PeerCalls(node.bare_transport, engine)
     node.saver = StateSaver(node.storage, node.log_event)

@@ -65,7 +65,7 @@ class ChaosSchedule:
     def play(self, count: int) -> None:
         """Run `count` random actions with pauses between them.
 
-        Afterwards correct all clocks, free the disks that other programs filled, and enlarge overfull nodes.
+        Afterwards correct all clocks, and free the disks that other programs filled.
         """
         weights = [weight for weight, _ in self._acts]
         for _ in range(count):
@@ -75,10 +75,6 @@ class ChaosSchedule:
         for node in self.cluster.nodes.values():
             node.skew_ms = 0
             node.disk.foreign_bytes = 0
-            if (
-                node.disk.used_bytes > node.disk.capacity_bytes
-            ):  # it could not even store the interior nodes of new files
-                node.resize(node.disk.used_bytes + CAPACITIES[0])
 
     def note(self, line: str) -> None:
         self.log.append(f"{self.cluster.clock.seconds:9.3f}  {line}")

@@ -4,6 +4,8 @@
 - L2: every block has the replicas that are possible.
 - L3: no more blocks move. `Cluster.settle` checks this itself.
 - L4: no node keeps surplus replicas.
+- L5: if the plan places every replica, each node has its share and is within its capacity, however full it was.
+- L6: no node keeps replicas of content that was erased or has expired.
 
 Each check returns a sentence that says what is wrong, or an empty string if the condition holds.
 """
@@ -162,10 +164,54 @@ def needless(world: World, nodes: Sequence[SimulatedNode]) -> str:
     return ""
 
 
+def off_share(world: World, nodes: Sequence[SimulatedNode]) -> str:
+    """Check L5: each node has all of its share, and is within its capacity.
+
+    Unlike L2, this does not excuse a full node. It holds only where every surplus replica can be released in the end:
+    the plan gives each block all the replicas that it asks for, no block is lost, and no other program fills a disk.
+    """
+    storing = [node for node in nodes if node.engine.me.takes_copies]
+    tables = [node.engine.table.all_rows() for node in storing]
+    if not tables or any(node.disk.foreign_bytes for node in storing):
+        return ""
+    planned = Counter(key for rows in tables for key in rows.keys[rows.rank > 0].tolist())
+    rows = tables[0]
+    is_placed = all(planned[key] >= copies for key, copies in zip(rows.keys.tolist(), rows.copies.tolist(), strict=True))
+    stored = {key for node in nodes for key in node.disk.stored()}
+    if not is_placed or not stored.issuperset(_blocks_in_use(world, storing[0])):
+        return ""
+    for node, rows in zip(storing, tables, strict=True):
+        if missing_count := int(rows.are_missing.sum()):
+            return f"{node.name} still lacks {missing_count} blocks of a share that fits"
+        if node.disk.used_bytes > node.disk.capacity_bytes:
+            return f"{node.name} is still beyond its capacity"
+    return ""
+
+
+def unfreed(world: World, nodes: Sequence[SimulatedNode]) -> str:
+    """Check L6: no node keeps a replica that no content uses.
+
+    A node is excused while it cannot tell: it has no contents at all, or interior nodes that it lacks are on no live node.
+    """
+    stored = {key for node in nodes for key in node.disk.stored()}
+    for node in nodes:
+        contents = [world.contents.of(source.root) for source in node.engine.content_set.all()]
+        can_tell = contents and all(stored.issuperset(content.interior) for content in contents)
+        if can_tell and (unused := set(node.disk.copies()) - _blocks_in_use(world, node)):
+            return f"{node.name} still keeps {len(unused)} blocks of no file"
+    return ""
+
+
+def _blocks_in_use(world: World, node: SimulatedNode) -> set[BlockKey]:
+    contents = (world.contents.of(source.root) for source in node.engine.content_set.all())
+    return {key for content in contents for key in (*content.leaves, *content.interior)}
+
+
 def room_bytes(node: SimulatedNode) -> int:
     """Return the bytes that a node can still store, counting its cache as free."""
     usage = node.disk.usage()
-    return usage.capacity_bytes - usage.used_bytes - usage.reserved_bytes + usage.cache_bytes
+    taken_bytes = usage.used_bytes + usage.reserved_bytes - usage.cache_bytes
+    return usage.capacity_bytes - node.disk.withheld_bytes - taken_bytes
 
 
 def copies_of(nodes: Sequence[SimulatedNode]) -> Counter[BlockKey]:

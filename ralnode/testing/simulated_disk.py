@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from ralnode.api import Block, BlockKey, Held, StorageError, StorageFullError, Usage
+from ralnode.api.roles.storage import overdraft_bytes_max
 from ralnode.dag import cid
 from ralnode.namespace.model.table import MEMORY, Table
 
@@ -31,9 +32,14 @@ class SimulatedDisk:
     def __init__(self, capacity_bytes: int, size_of: Callable[[BlockKey], int]) -> None:
         self.capacity_bytes = capacity_bytes
         self.used_bytes_max = capacity_bytes
-        """The usage that invariant S3 allows. It exceeds the capacity only while replicas exceed a lowered capacity."""
+        """The usage that invariant S3 allows. It exceeds the capacity only after the capacity was lowered, and by
+        the overdraft.
+        """
+        self._overdraft_base_bytes: int | None = None
         self.used_bytes = 0
         self.reserved_bytes = 0
+        self.withheld_bytes = 0
+        """The part of the capacity that the store keeps from puts, although its usage shows that part as free."""
         self.foreign_bytes = 0
         """The bytes that other programs have put on the same disk."""
         self.read_only_reason = ""
@@ -54,7 +60,7 @@ class SimulatedDisk:
             used_bytes=self.used_bytes,
             reserved_bytes=self.reserved_bytes,
             cache_bytes=self.cache_bytes,
-            room_bytes=self.capacity_bytes,
+            room_bytes=self.capacity_bytes - self.withheld_bytes,
             block_count=len(self._blocks),
             disk_free_bytes=self._disk_free_bytes,
             disk_total_bytes=DISK_BYTES,
@@ -82,7 +88,8 @@ class SimulatedDisk:
 
     @property
     def _free_bytes(self) -> int:
-        return min(self.capacity_bytes - self.used_bytes, self._disk_free_bytes) - self.reserved_bytes
+        left_bytes = self.capacity_bytes - self.withheld_bytes - self.used_bytes
+        return min(left_bytes, self._disk_free_bytes) - self.reserved_bytes
 
     def unreserve(self, size_bytes: int) -> None:
         self.reserved_bytes -= size_bytes
@@ -121,11 +128,31 @@ class SimulatedDisk:
             self._cached.update(dict.fromkeys(kept))
             raise
         self.reserved_bytes -= size_bytes
-        self.used_bytes += size_bytes
+        if fresh:
+            self._overdraft_base_bytes = None
+        self._add(fresh)
+        return used_of_reserve
+
+    def put_interior(self, blocks: Sequence[Block]) -> None:
+        """Store interior nodes as `put` does, and beyond the capacity if needed, as an `OverdraftStorage` does."""
+        try:
+            self.put(blocks)
+        except StorageFullError:
+            fresh = {block.key: block.data for block in blocks if block.key not in self._blocks}
+            base_bytes = self._overdraft_base_bytes
+            self._overdraft_base_bytes = self.used_bytes if base_bytes is None else min(base_bytes, self.used_bytes)
+            drawn_bytes = self.used_bytes - self._overdraft_base_bytes + sum(map(self._size_of, fresh))
+            if drawn_bytes > overdraft_bytes_max(self.usage()):
+                raise
+            self._add(fresh)
+            self.keep([block.key for block in blocks])
+            self.used_bytes_max = max(self.used_bytes_max, self.used_bytes + self.reserved_bytes)
+
+    def _add(self, fresh: Mapping[BlockKey, bytes]) -> None:
+        self.used_bytes += sum(map(self._size_of, fresh))
         self._blocks.update(fresh)
         for key in fresh:
             self._links.pop(key, None)
-        return used_of_reserve
 
     def keep(self, keys: Iterable[BlockKey]) -> list[BlockKey]:
         """Turn cached blocks into replicas, and return the keys that are not stored here."""

@@ -177,7 +177,7 @@ class SimulatedFetches:
             return
         self._interiors.remove(effect)
         try:
-            node.disk.put([Block(key, data) for found in served.values() for key, data in found])
+            node.disk.put_interior([Block(key, data) for found in served.values() for key, data in found])
         except StorageError as error:
             node.send_event(ev.InteriorFailed(roots, None, str(error), peer_fault=False))
             return

@@ -231,7 +231,7 @@ class Cluster:
             )
 
     def settle(self, *, has_exact_plans: bool = True) -> None:
-        """End all network faults, and check that the honest running nodes reach L1 to L4 (see liveness.py).
+        """End all network faults, and check that the honest running nodes reach L1 to L6 (see liveness.py).
 
         `has_exact_plans` says that the planner promises min(copies, nodes) replicas where there is space.
         """
@@ -252,9 +252,13 @@ class Cluster:
         self.run_until(lambda: liveness.unfinished(self.world, nodes), COPIES_SECONDS, "L2")
         self.run_until(lambda: liveness.unequal_records(nodes), views_seconds, "L1")
         self.run_until(lambda: liveness.unfinished(self.world, nodes), COPIES_SECONDS, "L2")
-        if has_exact_plans and len(nodes) == len(self.up()) and not liveness.is_anybody_full(nodes):
-            self._fail_if(liveness.copies_missing(self.world, nodes), "L2")
+        if has_exact_plans and len(nodes) == len(self.up()):
+            self.run_until(lambda: liveness.off_share(self.world, nodes), COPIES_SECONDS, "L5")
+            if not liveness.is_anybody_full(nodes):
+                self._fail_if(liveness.copies_missing(self.world, nodes), "L2")
             self.run_until(lambda: liveness.needless(self.world, nodes), COPIES_SECONDS, "L4")
+            self.run_until(lambda: liveness.unfreed(self.world, nodes), COPIES_SECONDS, "L6")
+            self.run_until(lambda: liveness.unfinished(self.world, nodes), COPIES_SECONDS, "L2")
         self._silence()
         self.safety.sweep()
 

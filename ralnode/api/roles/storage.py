@@ -14,6 +14,7 @@ from typing import Protocol, runtime_checkable
 import numpy as np
 import numpy.typing as npt
 
+from ralnode.api.limits import MIB
 from ralnode.api.model import Block, BlockKey, FileSlice, Held, Keys, Usage
 from ralnode.compat.api import restore
 
@@ -189,6 +190,32 @@ class ListsHeld(Protocol):
         """Return the short keys from `first` to `last` of all blocks that are held, ascending, and how each is held: 1 cached,
         2 linked, 3 as a copy. A short key that several blocks share comes once, with the highest of their numbers."""
         ...
+
+
+@runtime_checkable
+class OverdraftStorage(Protocol):
+    """An optional extension of `Storage` that takes a bounded amount of blocks beyond its capacity.
+
+    A node frees no block while it lacks the interior nodes of some file, since that file might use the block. A full
+    node therefore needs room for interior nodes before it can make any room. Without this extension, a node in that
+    state waits until its capacity is raised.
+    """
+
+    async def reserve_overdraft(self, size_bytes: int) -> Reservation:
+        """Reserve bytes although the capacity or the disk's floor of free space leaves no room for them.
+
+        Puts with this reservation are not refused for either limit. Raises StorageFullError if the store has grown by
+        `overdraft_bytes_max` since it became full, or if the disk itself has no room.
+        """
+        ...
+
+
+def overdraft_bytes_max(usage: Usage) -> int:
+    """Return how far an `OverdraftStorage` may grow while it is full: a sixteenth of its size, and at least 16 MiB.
+
+    Interior nodes take about 50 bytes for each leaf, so 16 MiB list 300 GB of new files.
+    """
+    return max(16 * MIB, max(usage.capacity_bytes, usage.used_bytes) // 16)
 
 
 @runtime_checkable

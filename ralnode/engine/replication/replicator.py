@@ -154,6 +154,9 @@ class Replicator:
     def interior_failed(self, event: ev.InteriorFailed, now: Instant) -> None:
         state = self._state
         if event.peer is None:
+            if not state.interiors.is_refused:
+                text = "this node cannot store the block lists of new files, and frees no room until it can"
+                state.log.add(now, "warning", f"{text}: {event.reason}")
             state.interiors.refused(event.roots, now.seconds)
         else:
             state.interiors.failed(event.roots)

@@ -1,0 +1,86 @@
+"""Full nodes make progress. `Cluster.settle` checks that each reaches its share (L5) and keeps nothing erased (L6)."""
+
+from random import Random
+
+import pytest
+
+from ralnode.api import Health
+from ralnode.api.limits import MIB
+from ralnode.testing import liveness
+from ralnode.testing.simulation import NodeSpec, cluster
+
+WITHHELD_BYTES = 3 * MIB
+"""The room that a real store keeps for compaction and state, and that its usage shows as free."""
+
+
+@pytest.mark.parametrize("capacity_bytes", [60 * MIB, 20 * MIB], ids=["full", "beyond its capacity"])
+def test_a_node_that_returns_full_to_a_new_file_reaches_its_share(parts, capacity_bytes):
+    c = cluster(1, [NodeSpec(256 * MIB)] * 2, parts)
+    c.run(15)
+    c.add_source("n0", 60)
+    c.settle()
+    c.crash("n1")
+    c["n1"].disk.set_capacity(capacity_bytes)
+    c.join(NodeSpec(256 * MIB))
+    c.add_source("n0", 2)
+    c.run(60)
+    c.restart("n1")
+    c.settle()
+    assert c["n1"].disk.used_bytes <= capacity_bytes
+    assert c["n1"].engine.status(c["n1"].now).health is Health.HEALTHY
+
+
+def test_a_node_beyond_its_capacity_frees_an_erased_file(parts):
+    c = cluster(1, [NodeSpec(256 * MIB)] * 2, parts)
+    c.run(15)
+    c.add_source("n0", 60, name="film")
+    c.settle()
+    c["n1"].resize(20 * MIB)
+    c.add_source("n0", 2)
+    c.run(10)
+    assert c["n0"].erase("film")
+    c.settle()
+    assert c["n1"].disk.used_bytes < 3 * MIB
+
+
+def test_full_nodes_exchange_blocks_without_pausing_or_saying_that_there_is_no_room(parts):
+    c = cluster(1, [NodeSpec(100 * MIB)] * 4, parts)
+    for node in c.nodes.values():
+        node.disk.withheld_bytes = WITHHELD_BYTES
+    c.run(15)
+    for name in ("n0", "n1"):
+        assert c.add_source(name, 90)
+    c.settle()
+    c.crash("n3", lose_disk=True)
+    c.run(120)
+    c.join(NodeSpec(100 * MIB))  # under another id, so the three full nodes must swap blocks among themselves too
+    c.run(15)
+    seen = set()
+
+    def unsettled():
+        seen.update(node.engine.status(node.now).health for node in c.up())
+        return liveness.off_share(c.world, c.up())
+
+    c.run_until(unsettled, 45, "the exchange")
+    assert Health.NO_ROOM not in seen
+
+
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 6))])
+def test_tight_pools_settle_after_outages_and_new_capacities(parts, seed):
+    rng = Random(seed)
+    c = cluster(seed, [NodeSpec(rng.choice((40, 60, 100)) * MIB) for _ in range(rng.choice((3, 4)))], parts)
+    for node in c.nodes.values():
+        node.disk.withheld_bytes = WITHHELD_BYTES
+    c.run(15)
+    for _ in range(3):
+        absent = rng.choice(c.up())
+        c.crash(absent.name)
+        for _ in range(4):
+            c.add_source(rng.choice(c.up()).name, rng.choice((1, 2, 7, 15)))
+            c.run(rng.choice((1, 30)))
+        if paths := sorted(c.up()[0].tree()):
+            c.up()[0].erase(rng.choice(paths))
+        absent.disk.set_capacity(rng.choice((20, 40, 100)) * MIB)
+        c.restart(absent.name)
+        c.run(rng.choice((1, 30)))
+    c.settle()
