@@ -214,16 +214,35 @@ def test_fetching_goes_on_when_room_is_no_longer_reserved() -> None:
     assert setting.schedule()
 
 
+def refuse_all(setting: Scenario, reason: str, now: float = 0.0) -> list[int]:
+    """Refuse each task for lack of room until no more come, and return how many blocks each had."""
+    counts = []
+    while tasks := setting.schedule(now):
+        counts.append(len(only(tasks).keys))
+        setting.end(only(tasks).task, reason=reason, full=True, now=now)
+    return counts
+
+
+def test_a_refused_task_is_tried_again_at_once_with_fewer_blocks() -> None:
+    assert refuse_all(Scenario({ANN: ALL}, room_mib=20), "no room") == [20, 10, 5, 2, 1]
+
+
+def test_a_refusal_ends_with_the_reservation_that_had_taken_the_room() -> None:
+    setting = Scenario({ANN: ALL}, room_mib=20)
+    setting.fetcher.usage_measured(Usage(20 * limits.MIB, 0, reserved_bytes=18 * limits.MIB))
+    assert refuse_all(setting, "no room")
+    setting.fetcher.usage_measured(Usage(20 * limits.MIB, 0))
+    assert setting.schedule()
+
+
 def test_a_full_store_ends_fetching_until_there_is_room() -> None:
     """The room was thought to be larger than it was: a user's own file came between."""
     setting = Scenario({ANN: ALL}, room_mib=40)
-    setting.end(only(setting.schedule()).task, reason="no room", full=True)
+    refuse_all(setting, "no room")
     assert not setting.schedule(50)
     assert setting.fetcher.full_reason == "no room"
     setting.use(40, 30)
-    task = only(setting.schedule(50))
-    assert 0 < len(task.keys) <= 10
-    setting.end(task.task, reason="no room", full=True, now=50)
+    assert 0 < refuse_all(setting, "no room", now=50)[0] <= 10
     setting.use(40, 30)
     assert not setting.schedule(109), "nothing has changed"
     assert setting.fetcher.wake_at(109) == 110
@@ -232,7 +251,7 @@ def test_a_full_store_ends_fetching_until_there_is_room() -> None:
 
 def test_a_disk_that_others_had_filled_is_used_again_once_they_make_room() -> None:
     setting = Scenario({ANN: ALL})
-    setting.end(only(setting.schedule()).task, reason="the disk has 0 B free", full=True)
+    refuse_all(setting, "the disk has 0 B free")
     setting.use(1000, 0, 0)
     assert not setting.schedule()
     counts = []

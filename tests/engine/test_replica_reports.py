@@ -98,6 +98,19 @@ def test_what_a_full_node_lacks_has_no_place(activity: str) -> None:
     assert (copies.missing_bytes, copies.unplaced_bytes) == (0, 40)
 
 
+@pytest.mark.parametrize(
+    ("places", "room_bytes", "is_waited_for"), [(2, 40, True), (2, 39, False), (1, 40, False)], ids=str
+)
+def test_a_full_node_with_surplus_is_waited_for_if_the_whole_plan_fits(places, room_bytes, is_waited_for) -> None:
+    held = {**PLANNED, BOB: set()}
+    infos = {}
+    for me, node in enumerate(NODES):
+        report = ReplicaReports(table(me, held, places=places)).mine(DIGEST)
+        infos[node] = NodeInfo(node, "n", 1, activity=FULL, report=report, copy_bytes=40, room_bytes=room_bytes)
+    copies = ReplicaReports(table(0, held, places=places)).read(NODES, infos, DIGEST)
+    assert (bool(copies.missing_bytes), bool(copies.unplaced_bytes)) == (is_waited_for, not is_waited_for)
+
+
 def test_a_full_node_that_cannot_even_plan_for_a_new_file_is_not_waited_for() -> None:
     copies = read(activity=FULL, reports={BOB: {"digest": b"an older plan", "sums": (), "planned_bytes": 0}})
     assert copies.disagreeing == ()

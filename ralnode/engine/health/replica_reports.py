@@ -21,8 +21,8 @@ from ralnode.engine.blockmap.root_numbers import NO_NUMBERS, Numbers
 from ralnode.engine.placement.plan_totals import add_sums
 
 FULL: Final = "full"
-"""The activity of a node that has no room for its share. Its missing blocks count as unplaced, and its plan may lag
-behind.
+"""The activity of a node that has no room for its share. Its plan may lag behind. Its missing blocks count as unplaced,
+unless it is exchanging surplus replicas for them.
 """
 DISK_FULL: Final = "disk full"
 """The activity that replaces `FULL` when other data has filled the disk."""
@@ -120,7 +120,12 @@ class ReplicaReports:
         unplaced_bytes = 0
         if not disagreeing and is_counted and total != totals.whole_sums:
             unplaced_bytes = max(1, totals.whole_bytes - planned_bytes)
-        waiting = [report for node, report in reports.items() if not _is_full(infos[node])]
+        is_placed = not disagreeing and total == totals.whole_sums
+        waiting = [
+            report
+            for node, report in reports.items()
+            if not _is_full(infos[node]) or (is_placed and _is_exchanging(infos[node], digest))
+        ]
         files, nowhere = set[Root](), set[Root]()
         for report in waiting:
             files.update(report.missing_files)
@@ -146,6 +151,14 @@ def _first(files: Sequence[int]) -> list[int]:
 
 def _is_full(info: NodeInfo) -> bool:
     return info.activity in (FULL, DISK_FULL) or has_disk_problem(info)
+
+
+def _is_exchanging(info: NodeInfo, digest: bytes) -> bool:
+    """Tell whether a full node will have room for its share once it has released its surplus replicas."""
+    report = info.report
+    has_surplus = info.copy_bytes > report.planned_bytes - report.missing_bytes
+    is_current = info.activity == FULL and report.digest == digest and not has_disk_problem(info)
+    return is_current and has_surplus and report.planned_bytes <= info.room_bytes
 
 
 def has_disk_problem(info: NodeInfo) -> bool:

@@ -43,7 +43,9 @@ _NEARLY_DONE_BYTES: Final = limits.FETCH_BYTES_PER_TASK // 2
 the disk lags behind the stream, and half of the time two streams share this node's cores.
 """
 _REFUSED_SECONDS: Final = 60.0
-"""The pause after the store had no room. Other programs may have filled and freed the disk between two measurements."""
+"""The pause after the store had no room for a single block. Other programs may have filled and freed the disk between
+two measurements.
+"""
 CANCELLED: Final = "cancelled"
 """The reason given for a fetch that this node cancelled itself. It does not count against the peer."""
 _DISK_MARGIN_BYTES: Final = 4 * limits.MIB
@@ -112,6 +114,10 @@ class FetchScheduler:
         self._refusal = ""
         """The store's latest refusal for lack of space. The store counts more exactly than this class."""
         self._refused_until = 0.0
+        self._task_bytes_max = limits.FETCH_BYTES_PER_TASK
+        """The size limit of a task. It is halved when the store refuses a task, and doubles when a task succeeds. A store
+        withholds room that its usage shows as free, so a nearly full node can find its real room only by trying.
+        """
         self._shortage = ""
         """The reason why no missing block fitted at the last attempt."""
         self._free_bytes_least = 0
@@ -128,14 +134,15 @@ class FetchScheduler:
             self._not_now, self._postponed_count, self._retry_at = self.nowhere[:0], 0, float("inf")
 
     def usage_measured(self, usage: Usage) -> None:
-        """Take a new measurement of the store. Forget its refusal if its usage has changed, its capacity has grown, or
-        the disk has more free space.
+        """Take a new measurement of the store. Forget its refusal if its usage has changed, a reservation has ended,
+        its capacity has grown, or the disk has more free space.
         """
         before, room_bytes = self._usage, self.room_bytes
         self._usage, self._stored_since_usage_bytes = usage, 0
         self._is_new |= self.room_bytes > room_bytes  # also when it was only reserved, or counted twice
         self._free_bytes_least = min(self._free_bytes_least, usage.disk_free_bytes)
         has_changed = usage.capacity_bytes > before.capacity_bytes or _taken(usage) != _taken(before)
+        has_changed |= usage.reserved_bytes < before.reserved_bytes
         if has_changed or usage.disk_free_bytes > self._free_bytes_least + _DISK_MARGIN_BYTES:
             self._refusal = ""
             self._is_new = True
@@ -173,7 +180,12 @@ class FetchScheduler:
         if done is None:
             return
         self._reopen(done, now_seconds, has_failed=bool(event.reason))
-        if event.full:
+        if not event.reason:
+            self._task_bytes_max = min(max(2 * self._task_bytes_max, limits.MIB), limits.FETCH_BYTES_PER_TASK)
+        if event.full and len(done.keys) > 1:
+            self._task_bytes_max = done.left_bytes // 2
+        elif event.full:
+            self._task_bytes_max = limits.FETCH_BYTES_PER_TASK
             self._refusal, self._free_bytes_least = event.reason, self._usage.disk_free_bytes
             self._refused_until = now_seconds + _REFUSED_SECONDS
         elif event.reason == CANCELLED or done.holder is None:
@@ -427,7 +439,7 @@ class FetchScheduler:
         """
         share = max(16, -(-len(sizes) // max(1, sharers)))
         filled = np.cumsum(sizes[: min(limits.FETCH_BLOCKS_PER_TASK, share)], dtype=np.int64)
-        fitting = int(np.searchsorted(filled, min(limits.FETCH_BYTES_PER_TASK, self.room_bytes), side="right"))
+        fitting = int(np.searchsorted(filled, min(self._task_bytes_max, self.room_bytes), side="right"))
         return max(fitting, 1 if len(filled) and filled[0] <= self.room_bytes else 0)
 
     def _start(self, keys: Keys, size_bytes: int, holder: NodeId | None) -> int:
