@@ -176,7 +176,9 @@ def off_share(world: World, nodes: Sequence[SimulatedNode]) -> str:
         return ""
     planned = Counter(key for rows in tables for key in rows.keys[rows.rank > 0].tolist())
     rows = tables[0]
-    is_placed = all(planned[key] >= copies for key, copies in zip(rows.keys.tolist(), rows.copies.tolist(), strict=True))
+    is_placed = all(
+        planned[key] >= copies for key, copies in zip(rows.keys.tolist(), rows.copies.tolist(), strict=True)
+    )
     stored = {key for node in nodes for key in node.disk.stored()}
     if not is_placed or not stored.issuperset(_blocks_in_use(world, storing[0])):
         return ""
