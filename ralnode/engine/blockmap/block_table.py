@@ -62,6 +62,11 @@ class Figures(NamedTuple):
     copy_bytes: int
     """The bytes of all replicas here, planned or not."""
 
+    @property
+    def has_surplus(self) -> bool:
+        """Tell whether this node has replicas that the plan gives to others. Releasing them will make room."""
+        return self.copy_bytes > self.planned_bytes - self.missing_bytes
+
 
 class BlockTable:
     """The table of all distinct leaves. The rows that it returns are snapshots, which do not follow later changes."""

@@ -254,11 +254,6 @@ class FetchScheduler:
         usage = self._usage
         return usage.disk_total_bytes > 0 and usage.disk_free_bytes < usage.capacity_bytes - usage.used_bytes
 
-    def _has_surplus(self) -> bool:
-        """Tell whether this node has replicas that the plan gives to others. Releasing them will make room."""
-        figures = self._table.figures()
-        return figures.copy_bytes > figures.planned_bytes - figures.missing_bytes
-
     def _describe_shortage(self, smallest_bytes: int) -> str:
         """Return why not even the smallest block fits, or an empty string if it fits or tasks are still running."""
         if self._tasks or smallest_bytes <= self.room_bytes:
@@ -280,7 +275,8 @@ class FetchScheduler:
             self._is_new, self._not_now, self._retry_at = True, self._not_now[:0], float("inf")
         if self._refusal and now_seconds >= self._refused_until:
             self._refusal, self._is_new = "", True
-        self.full_reason = self._refusal or (self._shortage if self._shortage and not self._has_surplus() else "")
+        is_short = self._shortage and not self._table.figures().has_surplus
+        self.full_reason = self._refusal or (self._shortage if is_short else "")
         if self._refusal or self._usage.read_only_reason:
             return [], []
         effects: list[Effect] = []

@@ -10,7 +10,7 @@ measured first, and a stream is judged as it arrives.
 
 When blocks that have arrived need space, interrupted writes, idle uploads and trash are evicted, in this order. The
 last two are evicted only if the write's upper bound fits its quotas, and the upper bound of its remainder fits the
-space that can be freed.
+space that can be freed. A write waits for space only while blocks move (stalls.py).
 """
 
 from __future__ import annotations
@@ -40,6 +40,7 @@ from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.commit import Committer
 from ralnode.files.write.destination import Destination
 from ralnode.files.write.spill import Spill, Spiller, leaves_among
+from ralnode.files.write.stalls import StallClock, describe_stall, offline_advice, peers_backlog_bytes
 from ralnode.files.write.trash import Trash, bytes_to_free, planned_host_count
 from ralnode.files.write.unfinished import UploadEvictor
 from ralnode.namespace.model.rows import is_within
@@ -51,9 +52,13 @@ _HEADROOM_BYTES: Final = 6 * MIB
 _MARGINS_BYTES: Final = (0, MIB // 4, MIB, 4 * MIB)
 """The extra space that is reserved with a group of blocks, in each successive attempt to store it."""
 _WAIT_SECONDS_MAX: Final = 600.0
-"""A write fails after waiting this long for space, since no peer is taking its blocks."""
-_SETTLED_SECONDS: Final = 60.0
-"""The time for which a write waits for absent machines to return before it is refused."""
+"""The longest that one group of blocks waits for space, even while other blocks move."""
+_STALL_SECONDS: Final = 45.0
+"""The time for which a write waits for space while nothing moves. It leaves time to answer within a minute."""
+_GROWTH_SECONDS: Final = 30.0
+"""The part of that time for which a write waits for a machine to return, or for a failed write to be removed. The rest
+is left for making space by other means.
+"""
 _LISTED_COPIES_MAX: Final = 200_000
 """A store with more blocks than this is not scanned each time that a write waits for space."""
 _FREEING_SECONDS: Final = 30.0
@@ -84,6 +89,8 @@ class SpaceRequest:
     is_withdrawn: bool = False
     """Whether the write has failed, so that its groups no longer wait for space."""
     can_link: bool = False
+    admission_seconds: float = 0.0
+    """The time that the write has waited to be admitted. It counts towards the wait of its first group of blocks."""
     storing_count: int = 0
     """The number of groups of blocks that the store is writing. Until they are durable, the store overestimates their
     size.
@@ -109,6 +116,7 @@ class Admission:
         all the space that is freed.
         """
         self._queue_moved = asyncio.Event()
+        self._stall_clock = StallClock()
         self._refused: dict[str, float] = {}
         """The writes that were refused halfway, by the name of their spill. Other writes wait until the given time for
         that space to become free.
@@ -235,7 +243,7 @@ class Admission:
         while to_free := self._shortfall_for_copies(destination, new_bytes):
             if await self._can_free(to_free, destination.path, with_staged=False):
                 return
-            if time.monotonic() - began > _SETTLED_SECONDS or not self._may_grow():
+            if time.monotonic() - began > _GROWTH_SECONDS or not self._may_grow():
                 raise await self.refusal(destination, to_free)
             await asyncio.sleep(ROOM_SECONDS)
 
@@ -285,12 +293,12 @@ class Admission:
         First wait until the spilled parts of failed writes are erased. The stream may repeat such a write, and would
         otherwise rely on blocks that are about to be deleted.
         """
-        deadline, has_waited = time.monotonic() + _SETTLED_SECONDS, False
-        while self.spiller.has_leftovers() or (has_waited and await self._is_freeing()):
-            if time.monotonic() >= deadline:
+        began = time.monotonic()
+        while self.spiller.has_leftovers() or (request.admission_seconds and await self._is_freeing()):
+            if request.admission_seconds > _GROWTH_SECONDS:
                 break
-            has_waited = True
             await asyncio.sleep(ROOM_SECONDS)
+            request.admission_seconds = time.monotonic() - began
         self.spiller.expect(request.spill, request.spill.unseen_bytes)
         if not self.interrupted and self.shortfall_bytes(request.spill.unseen_bytes, request.spill.copies) == 0:
             await self.spiller.activate(request.spill)
@@ -316,21 +324,34 @@ class Admission:
                 return
             if freeable_bytes and await self._would_fit_here(size_bytes, freeable_bytes):
                 return
-            if time.monotonic() - began > _SETTLED_SECONDS or not (self._may_grow() or await self._is_freeing()):
+            if request.admission_seconds > _GROWTH_SECONDS or not (self._may_grow() or await self._is_freeing()):
                 if await self.fits_here(size_bytes):  # freed while the store was read
                     return
                 missing_bytes = shortfall or self._local_shortfall(size_bytes)
                 raise await self.refusal(destination, missing_bytes, can_link=request.can_link)
             await asyncio.sleep(ROOM_SECONDS)
+            request.admission_seconds = time.monotonic() - began
 
     async def refusal(
-        self, destination: Destination, missing_bytes: int, *, can_link: bool = False, is_upper_bound: bool = False
+        self,
+        destination: Destination,
+        missing_bytes: int,
+        *,
+        can_link: bool = False,
+        is_upper_bound: bool = False,
+        fits_pool: bool = False,
     ) -> StorageFullError:
-        """Return the error with which every entrance refuses a write for lack of room."""
+        """Return the error with which every entrance refuses a write for lack of room. `fits_pool` says that the pool
+        has the room, but this node cannot pass enough blocks on.
+        """
         if self.engine.is_away():
             return StorageFullError(
                 f"there is no room for {destination.path or 'this upload'} on this laptop, which is away from its pool. "
                 "Nothing was stored. Connect it, or give it more space for waiting files (ralnode capacity)"
+            )
+        if fits_pool and not self._is_disk_full():
+            return StorageFullError(
+                f"there is no room for {destination.path or 'this upload'}: {describe_stall(self.engine)}"
             )
         copies = destination.policy.copies
         purpose = f" for {copies} copies of it" if self._has_peers() and copies > 1 else ""
@@ -342,8 +363,8 @@ class Admission:
         missing = f"{'up to ' if is_upper_bound else ''}{format_size(missing_bytes)} are missing{purpose}"
         return StorageFullError(
             f"there is no room for {destination.path or 'this upload'}: {missing}. Nothing was stored. {disk}"
-            f"{self.upload_evictor.advice()}{await self.trash.advice()}You can add a machine or a disk, {remedy}, {link}"
-            "or delete other files for good (ralnode rm --now)"
+            f"{offline_advice(self.engine)}{self.upload_evictor.advice()}{await self.trash.advice()}"
+            f"You can add a machine or a disk, {remedy}, {link}or delete other files for good (ralnode rm --now)"
         )
 
     def _local_shortfall(self, size_bytes: int) -> int:
@@ -399,10 +420,12 @@ class Admission:
         if self.interrupted and not await self.fits_here(size_bytes + _HEADROOM_BYTES):
             await self.drop_interrupted()
         reservation = None if request.spill.is_active else await self._try_reserve_with_headroom(size_bytes)
-        if reservation is not None:
-            return reservation
-        async with self._turn(request):
-            return await self._wait_for_room(request, blocks, margin_bytes)
+        if reservation is None:
+            waiting_since = time.monotonic() - request.admission_seconds
+            async with self._turn(request):
+                reservation = await self._wait_for_room(request, blocks, margin_bytes, waiting_since)
+        request.admission_seconds = 0.0
+        return reservation
 
     async def _try_reserve_with_headroom(self, size_bytes: int) -> Reservation | None:
         """Reserve space if `_HEADROOM_BYTES` stay free beside it. A node without peers needs no headroom.
@@ -444,18 +467,23 @@ class Admission:
             self._queue.remove(ticket)
             self._queue_moved.set()
 
-    async def _wait_for_room(self, request: SpaceRequest, blocks: Sequence[Block], margin_bytes: int) -> Reservation:
+    async def _wait_for_room(
+        self, request: SpaceRequest, blocks: Sequence[Block], margin_bytes: int, waiting_since: float
+    ) -> Reservation:
         """Reserve space for a group, by spilling to peers and evicting until the reservation succeeds. Raise
         StorageFullError once no more space can be expected.
+
+        `waiting_since` includes the time in the queue, which counts towards `_STALL_SECONDS` unless blocks have moved.
         """
         spill, began = request.spill, time.monotonic()
+        self._stall_clock.begin(self.storage.usage())
         held = await self.storage.held([block.key for block in blocks])
         here = (Held.COPY,) if margin_bytes else (Held.COPY, Held.CACHED)  # cache may have gone since the first attempt
         absent = {block.key: block for block, how in zip(blocks, held, strict=True) if how not in here}
         size_bytes = _stored_bytes(list(absent.values())) + margin_bytes
         may_leave = self.engine.content_set.trash_bytes or self._may_grow() or self.spiller.has_blocks()
-        full_disk_seconds = _SETTLED_SECONDS if may_leave else 2 * ROOM_SECONDS
         while True:
+            self._stall_clock.observe(self.storage.usage(), peers_backlog_bytes(self.engine), time.monotonic())
             if self._has_peers():
                 await self.spiller.activate(spill)
                 if spill.is_due() and not self.shortfall_bytes():
@@ -470,12 +498,14 @@ class Admission:
             group_bytes = sum(self._new_blocks(spill, blocks).values()) if self._has_peers() else size_bytes
             waited, needed_bytes = time.monotonic() - began, max(group_bytes, spill.left_bytes)
             shortfall = self._shortfall_for(spill, needed_bytes)
-            if not self._is_disk_full() or await self._disk_may_empty():
-                full_disk_seconds = max(full_disk_seconds, waited + _FREEING_SECONDS)
-            has_hope = not request.is_withdrawn and waited < min(_WAIT_SECONDS_MAX, full_disk_seconds)
+            may_leave = may_leave or not self._is_disk_full() or await self._disk_may_empty()
+            stalled_seconds = time.monotonic() - max(waiting_since, self._stall_clock.moved_at)
+            has_hope = not request.is_withdrawn and stalled_seconds < _STALL_SECONDS
+            has_hope &= waited < (_WAIT_SECONDS_MAX if may_leave else 2 * ROOM_SECONDS)
+            may_grow = stalled_seconds < _GROWTH_SECONDS and self._may_grow()
             if has_hope and shortfall == 0:
                 await self.spiller.publish_all(is_urgent=waited > 4 * ROOM_SECONDS)
-            elif not (has_hope and (self._may_grow() or await self._free_for(request, needed_bytes))):
+            elif not (has_hope and (may_grow or await self._free_for(request, needed_bytes))):
                 await self.storage.measure()
                 if (reservation := await self.try_reserve(size_bytes)) is not None:  # freed while the trash was read
                     return reservation
@@ -484,12 +514,12 @@ class Admission:
                     self._refused[spill.name] = time.monotonic() + _FREEING_SECONDS
                 rest_bytes = max(needed_bytes, spill.unseen_bytes)
                 local_bytes = max(size_bytes, rest_bytes)
-                missing_bytes = self._shortfall_for(spill, rest_bytes) or self._local_shortfall(local_bytes)
                 raise await self.refusal(
                     request.destination,
-                    missing_bytes,
+                    self._shortfall_for(spill, rest_bytes) or self._local_shortfall(local_bytes),
                     can_link=request.can_link,
                     is_upper_bound=rest_bytes > needed_bytes,
+                    fits_pool=shortfall == 0,
                 )
             await asyncio.sleep(ROOM_SECONDS)
 
@@ -501,8 +531,7 @@ class Admission:
         """Tell whether blocks are about to leave this disk: replicas that the plan assigns to other nodes, or those of
         deleted files.
         """
-        figures = self.engine.table.figures()
-        return figures.copy_bytes > figures.planned_bytes - figures.missing_bytes or await self._is_freeing()
+        return self.engine.table.figures().has_surplus or await self._is_freeing()
 
     def _is_disk_full(self) -> bool:
         """Tell whether the disk has run out while the capacity has not."""

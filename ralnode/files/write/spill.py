@@ -209,7 +209,8 @@ class Spiller:
             await before.release()
 
     async def _wait_for_agreement(self) -> None:
-        """Wait until peers know the blocks of the committed file, so that no block moves when the parts are erased.
+        """Wait until the peers that are online know the blocks of the committed file, so that no block moves when the
+        parts are erased.
 
         After a start, also wait until this node has listed the blocks of its parts. Otherwise they would not be
         deleted.
@@ -218,7 +219,8 @@ class Spiller:
         while self._engine.content_set.parts() and time.monotonic() < deadline:
             table, me = self._engine.table, self._engine.me.id
             are_known = all(part.root in table for part in self._engine.content_set.parts() if part.author == me)
-            if are_known and table.is_planned and not self._engine.copies().disagreeing:
+            do_peers_agree = set(self._engine.copies().disagreeing).isdisjoint(self._engine.live())
+            if are_known and table.is_planned and do_peers_agree:
                 return
             await asyncio.sleep(ROOM_SECONDS)
 
