@@ -106,6 +106,10 @@ def _room(status: ClusterStatus) -> Iterator[Repair]:
             text = f"{format_size(status.storable_bytes)} more can be stored. Raise a capacity, add a machine, or remove files."
             yield Repair("warning", "Almost no free space", text)
         return
+    if status.is_planner_at_fault:
+        text = f"The machines have room for them, but the planner {status.planner} does not use it. Choose another planner."
+        yield Repair("warning", "Some copies have no place", text)
+        return
     short_bytes = status.deficit_bytes - left_bytes(status)
     title = f"No room for {format_size(short_bytes)} of copies"
     # More capacity helps only on a node that does not hold everything yet, because two replicas on one node count as

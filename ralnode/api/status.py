@@ -320,6 +320,8 @@ class ClusterStatus:
     """The status of the off-site copy; None in a pool that has none and expects none."""
     upload_bytes: int = 0
     """The size of the unfinished uploads on the machines that are online; `ralnode du` lists them."""
+    is_planner_at_fault: bool = False
+    """Whether the health is `no room` only because of the planner: the machines have room for all copies."""
 
     @property
     def storing_nodes(self) -> tuple[NodeStatus, ...]:

@@ -2,9 +2,9 @@
 
 import pytest
 
-from ralnode.api import Instant, Usage
+from ralnode.api import Demand, Instant, Usage
 from ralnode.api.limits import GIB, MIB
-from ralnode.engine.placement.space_offer import Intake, SpaceOffer, quantised, shortfall_bytes
+from ralnode.engine.placement.space_offer import Intake, SpaceOffer, quantised, shortfall_bytes, unplaceable_bytes
 
 
 def measured(
@@ -89,3 +89,20 @@ def test_a_refusal_lowers_an_offer_that_was_held_and_then_withdraws_it() -> None
     refusing = filling._replace(is_refusing=True)
     assert 0 < room.measured(usage, 0, Instant(2, 0), refusing) < 950 * MIB
     assert room.measured(usage, 0, Instant(12, 0), refusing) == 0
+
+
+@pytest.mark.parametrize(
+    ("rooms", "size_by_copies", "expected_bytes"),
+    [
+        ([50, 50, 50], {2: 75}, 0),
+        ([50, 50, 50], {2: 80}, 10),
+        ([100, 10], {2: 30}, 20),
+        ([100, 100, 10], {1: 50, 3: 20}, 10),
+        ([100], {2: 100}, 0),
+        ([], {2: 100}, 0),
+        ([100], {}, 0),
+    ],
+)
+def test_copies_are_unplaceable_only_if_no_planner_could_place_them(rooms, size_by_copies, expected_bytes) -> None:
+    demand = Demand(1, {(copies, 0): size_bytes for copies, size_bytes in size_by_copies.items()})
+    assert unplaceable_bytes(rooms, demand) == expected_bytes

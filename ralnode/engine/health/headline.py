@@ -48,6 +48,8 @@ class HeadlineInputs:
     is_one_host: bool = False
     """Whether the pool has several nodes, all on one machine."""
     is_crowded: bool = False
+    poor_planner: str = ""
+    """The planner's name, if it leaves replicas without a place although the machines have room."""
     has_trash: bool = False
 
 
@@ -114,6 +116,11 @@ def _unreadable(inputs: HeadlineInputs) -> str:
 def _no_room(inputs: HeadlineInputs) -> str:
     if inputs.is_crowded:
         return "The planner puts copies of some blocks on disks of one machine. Use one that reads `PlanNode.host`."
+    if inputs.poor_planner:
+        fault = (
+            f"The planner `{inputs.poor_planner}` leaves some copies without a place, although the machines have room"
+        )
+        return f"{fault}. Choose another planner (`[use] planner`)."
     lack = f"There is no room for {format_size(inputs.unplaced_bytes)} of further copies"
     if inputs.full_disks:
         disks = listed(inputs.full_disks, "and")

@@ -100,6 +100,8 @@ class HealthInputs:
     """Sentences that say why this node cannot judge the pool or accept changes, or ""."""
     disagreeing_seconds: float = 0.0
     """The time for which some live node has had a different plan."""
+    is_planner_at_fault: bool = False
+    """Whether replicas lack a place in the plan although the machines have room for all of them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -232,6 +234,7 @@ class HealthAssessor:
             plan_changes=inputs.plan_changes,
             activities=(inputs.checking,) if inputs.checking else (),
             trash_bytes=self._content_set.trash_bytes,
+            is_planner_at_fault=health is Health.NO_ROOM and inputs.is_planner_at_fault,
             awaited=tuple(unanswered or awaited) if health is Health.CHECKING else (),
             unreadable_count=0 if inputs.is_settling else unreadable.file_count,
             is_unreadable_count_exact=inputs.is_damage_exact and not (inputs.is_settling and unreadable.file_count),
@@ -337,6 +340,7 @@ class HealthAssessor:
         gone = [node.info for node in inputs.nodes if node.liveness is Liveness.DEAD and not node.info.laptop]
         repairs = [node.repair_in_seconds or 0.0 for node in inputs.nodes if node.info in away.nodes]
         leaving = [node.info for node in inputs.nodes if node.info.draining and node.liveness in LIVE]
+        me = next(node.info for node in inputs.nodes if node.info.id == inputs.me)
         return HeadlineInputs(
             health=health,
             entries=entries,
@@ -359,6 +363,7 @@ class HealthAssessor:
             offline=[info.name for info in gone],
             is_one_host=inputs.machines.is_one_host,
             is_crowded=inputs.copies.is_crowded,
+            poor_planner=me.planner.partition("/")[0] if inputs.is_planner_at_fault else "",
         )
 
     def _node(self, inputs: HealthInputs, node: NodeInputs, address: str) -> NodeStatus:

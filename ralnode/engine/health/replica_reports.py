@@ -53,6 +53,8 @@ class ReplicaSummary:
     """
     is_crowded: bool = False
     """Whether some block lacks a replica because the planner gives it to several nodes of one machine."""
+    is_misplanned: bool = False
+    """Whether the plan itself leaves replicas without a place: it omits some, or gives a node more than that offers."""
 
     @property
     def is_whole(self) -> bool:
@@ -126,6 +128,8 @@ class ReplicaReports:
             for node, report in reports.items()
             if not _is_full(infos[node]) or (is_placed and _is_exchanging(infos[node], digest))
         ]
+        is_lagging = any(report.digest != digest for report in reports.values())
+        is_overfilled = any(report.planned_bytes > infos[node].room_bytes for node, report in reports.items())
         files, nowhere = set[Root](), set[Root]()
         for report in waiting:
             files.update(report.missing_files)
@@ -142,6 +146,7 @@ class ReplicaReports:
             is_nowhere=any(report.nowhere_count for report in reports.values()),
             is_counted=is_counted,
             is_crowded=totals.is_crowded,
+            is_misplanned=not is_lagging and bool(unplaced_bytes or is_overfilled),
         )
 
 

@@ -20,6 +20,7 @@ from ralnode.engine.health.headline import listed
 from ralnode.engine.health.laptop_status import with_laptops
 from ralnode.engine.health.pool_status import HealthAssessor, HealthInputs, NodeInputs
 from ralnode.engine.health.problem_status import with_problems
+from ralnode.engine.placement.space_offer import fillable_rooms, unplaceable_bytes
 from ralnode.engine.replication.replicator import Replicator
 from ralnode.engine.state import EngineState
 
@@ -58,7 +59,7 @@ class StatusBuilder:
         ]
         infos = [state.clocks.with_problem(info, now) for info in infos]
         is_urgent, twins = state.planning.is_urgent(), self._on_one_kernel()
-        disagreeing_since = self._cluster.disagreeing_since
+        disagreeing_since, copies = self._cluster.disagreeing_since, self._record.copies()
         inputs = HealthInputs(
             me=state.me.id,
             group=state.options.group,
@@ -68,7 +69,8 @@ class StatusBuilder:
             unlisted=self._contents.unlisted_entries(),
             holders=state.planning.holders,
             digest=state.planning.digest,
-            copies=self._record.copies(),
+            copies=copies,
+            is_planner_at_fault=copies.is_misplanned and self._could_all_be_placed(),
             usage=state.usage,
             events=list(state.log.lines),
             node_text=state.options.node_text,
@@ -95,6 +97,11 @@ class StatusBuilder:
         if names := sorted(map(state.name, self._cluster.turned_away)):
             advice.append(f"Upgrade ralnode on {listed(names, 'and')}: an outdated machine counts as offline.")
         return replace(status, sentence=" ".join([status.sentence, *advice])) if advice else status
+
+    def _could_all_be_placed(self) -> bool:
+        """Tell whether the nodes of the plan have room for all replicas, whatever the planner has made of it."""
+        plan = self._state.planning.active_plan
+        return plan is not None and not unplaceable_bytes(fillable_rooms(plan.view.nodes), plan.demand)
 
     def _on_one_kernel(self) -> Sequence[NodeInfo]:
         """Return the live nodes that share a computer but count as separate machines."""

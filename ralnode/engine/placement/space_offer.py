@@ -2,15 +2,17 @@
 beside planned blocks. The offer is published in the node record, and every change of it moves blocks, so it changes
 reluctantly.
 
-`lacking_bytes` and `storable_bytes` work out what fits into the offers of a whole pool.
+The functions at the end work out what fits into the offers of a whole pool.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import Final, NamedTuple
 
-from ralnode.api import Instant, Usage, limits
+from ralnode.api import Demand, Instant, PlanNode, Usage, limits
+from ralnode.api.measures import host_rooms
 
 SWAP_BYTES_MIN: Final = 4 * limits.MIB
 """The least space that is held back from the offer. Without room for one spare block, two full nodes could never
@@ -173,6 +175,23 @@ def shortfall_bytes(rooms: list[int], block_bytes: int, copy_bytes: int) -> int:
     `block_bytes` is the size of all distinct blocks, and `copy_bytes` the size of all their replicas.
     """
     return max(0, copy_bytes - sum(min(room, block_bytes) for room in rooms))
+
+
+def fillable_rooms(nodes: Sequence[PlanNode]) -> list[int]:
+    """Return the room on each host that whole blocks are sure to fill: each node may be left with less than a block."""
+    return host_rooms([replace(node, room_bytes=max(0, node.room_bytes - limits.MIB)) for node in nodes])
+
+
+def unplaceable_bytes(rooms: Sequence[int], demand: Demand) -> int:
+    """Return how many bytes of replicas no planner could place on hosts with these rooms.
+
+    The k largest hosts can take at most k replicas of a block, so the other hosts need room for the rest. Unlike
+    `shortfall_bytes`, this is exact also where files ask for different numbers of copies.
+    """
+    rooms, wanted_bytes = sorted(rooms, reverse=True), demand.wanted_bytes(len(rooms))
+    most_copies = max((copies for copies, _ in demand.size_bytes), default=0)
+    lacking = (wanted_bytes - demand.wanted_bytes(count) - sum(rooms[count:]) for count in range(most_copies))
+    return max([0, *lacking])
 
 
 def storable_bytes(rooms: Sequence[int], copies: float) -> int:

@@ -14,11 +14,11 @@ from typing import Final
 
 import numpy as np
 
-from ralnode.api import Instant, Liveness, RalnodeError, Root
+from ralnode.api import Demand, Instant, Liveness, RalnodeError, Root
 from ralnode.api.measures import host_rooms
 from ralnode.core.limits import ROOM_SECONDS
 from ralnode.engine.health.replica_reports import has_disk_problem
-from ralnode.engine.placement.space_offer import storable_bytes
+from ralnode.engine.placement.space_offer import fillable_rooms, storable_bytes, unplaceable_bytes
 from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.model import retention
 from ralnode.namespace.model.rows import Content, Kind
@@ -184,18 +184,23 @@ class Trash:
     async def _make_room_for_repair(self) -> None:
         """Evict trash if replicas have lacked space for two rounds in a row. Nodes that do this at the same time choose
         the same rows.
+
+        The shortage is worked out from the machines' offers and not from the plan, so that a poor planner costs no trash.
         """
         engine = self.engine
         plan, copies = engine.active_plan, engine.copies()
-        lacks_room = bool(copies.unplaced_bytes) and not copies.disagreeing and engine.table.is_planned
-        # Do not evict trash for a shortage that the planner causes, or a disk that may be back in a minute.
+        rooms, demand = (fillable_rooms(plan.view.nodes), plan.demand) if plan else ([], Demand())
+        lacking_bytes = unplaceable_bytes(rooms, demand)
+        lacks_room = (
+            bool(lacking_bytes and copies.unplaced_bytes) and not copies.disagreeing and engine.table.is_planned
+        )
         nodes = filter(None, map(engine.node, engine.live()))
-        lacks_room &= not copies.is_crowded and not any(map(has_disk_problem, nodes))
+        lacks_room &= not any(map(has_disk_problem, nodes))  # such a disk may be back in a minute
         is_lasting, self._was_short_of_room = lacks_room and self._was_short_of_room, lacks_room
-        if is_lasting and plan is not None and plan.demand.block_count:
+        if is_lasting:
             self._was_short_of_room = False
-            rooms, wanted_bytes = host_rooms(plan.view.nodes), plan.demand.wanted_bytes
-            await self.make_room(bytes_to_free(rooms, wanted_bytes(1), wanted_bytes(len(rooms)), copies.unplaced_bytes))
+            block_bytes, copy_bytes = demand.wanted_bytes(1), demand.wanted_bytes(len(rooms))
+            await self.make_room(bytes_to_free(rooms, block_bytes, copy_bytes, lacking_bytes))
 
 
 def bytes_to_free(rooms: Sequence[int], block_bytes: int, copy_bytes: int, unplaced_bytes: int) -> int:

@@ -1,6 +1,8 @@
 """Retention on whole nodes: holds, trash that gives way to a repair, and trash that no machine has."""
 
 import hashlib
+import os
+from contextlib import AsyncExitStack
 
 import pytest
 from home_nodes import Home, add, know_each_other
@@ -55,6 +57,36 @@ async def test_trash_older_than_a_week_gives_way_to_a_repair(tmp_path, monkeypat
         assert {"film", "old5"} <= kept
         assert "old0" not in kept
         assert any("left the trash early: old0" in line.text for node in (a, b) for line in node.status().events)
+
+
+async def test_a_poor_planner_costs_no_trash_and_the_status_names_it(tmp_path, monkeypatch):
+    monkeypatch.setattr(retention, "STALE_MS", 0)
+    monkeypatch.setattr("ralnode.engine.health.pool_status._CERTAIN_SECONDS", 0.0)
+    home = Home(tmp_path)
+    async with AsyncExitStack() as stack:
+        nodes = [await stack.enter_async_context(home.node(name)) for name in "abc"]
+        (tmp_path / "old").mkdir()
+        for number in range(100):
+            (tmp_path / "old" / str(number)).write_bytes(os.urandom(260_000))
+        await add(nodes[0], tmp_path / "old")
+        await add(nodes[0], tmp_path / "letter", 1000)
+        await nodes[0].api.command("rm", {"path": "old"})
+        await until(lambda: know_each_other(*nodes) and is_healthy(*nodes))
+    home.code = ""  # the first node gets another port
+    async with AsyncExitStack() as stack:  # everything still fits twice, but no longer three times
+        poor = {"use.planner": "random"}
+        a, *_ = [await stack.enter_async_context(home.node(name, "29 MB", **poor)) for name in "abc"]
+
+        def lacks_copies():
+            copies = a.engine.copies()
+            return copies.unplaced_bytes and not copies.disagreeing and len(a.engine.active_plan.holders) == 3
+
+        await until(lacks_copies)
+        for _ in range(3):
+            await a.trash._make_room_for_repair()
+        assert len(a.engine.content_set) == 101
+        await until(lambda: a.status().is_planner_at_fault)
+        assert "The planner `random` leaves some copies without a place" in a.status().sentence
 
 
 async def test_trash_that_no_machine_has_stops_neither_freeing_nor_a_green_status(tmp_path):

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 from page_status import node, status
 
-from ralnode.api import Liveness
+from ralnode.api import Health, Liveness
 from ralnode.api.checks import Level
 from ralnode.api.problems import DISK_KINDS, FILE_FAILING, READ_ONLY, UNREADABLE, Problem
 from ralnode.cli.client import NodeClient
@@ -46,3 +46,9 @@ def test_doctor_names_mixed_planners():
     text = "copies cannot be counted, because the planners differ: random/1 on cellar; rendezvous/2 on attic"
     assert found() == [(Level.WARNING, text)]
     assert found(planner="rendezvous/2") == found(planner="") == found(liveness=Liveness.DEAD) == []
+
+
+def test_doctor_advises_another_planner_instead_of_more_room_if_the_planner_is_at_fault():
+    poorly_planned = replace(status(0), health=Health.NO_ROOM, is_planner_at_fault=True)
+    (finding,) = [each for each in problems.check(Target(None, None, poorly_planned)) if each.about == "files"]
+    assert "[use] planner" in finding.remedy

@@ -318,6 +318,8 @@ def test_copies_without_room_are_reported_with_the_disk_that_would_cure_it() -> 
     assert repair.text == "The disk of cellar has room: raise its capacity to at least 300 GB."
     (repair,) = repairs(replace(now, nodes=(nodes[0], replace(nodes[1], disk_free_bytes=GB))))
     assert repair.text == "Add a machine, free up disk space, or remove files."
+    (repair,) = repairs(replace(now, is_planner_at_fault=True))
+    assert repair.text.endswith("Choose another planner.")
 
 
 def test_each_problem_is_named_with_its_remedy() -> None:
