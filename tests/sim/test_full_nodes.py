@@ -84,3 +84,20 @@ def test_tight_pools_settle_after_outages_and_new_capacities(parts, seed):
         c.restart(absent.name)
         c.run(rng.choice((1, 30)))
     c.settle()
+
+
+def test_steady_writes_do_not_hide_that_copies_lack_room_until_a_machine_is_switched_on(parts):
+    c = cluster(1, [NodeSpec(256 * MIB), NodeSpec(32 * MIB), NodeSpec(256 * MIB, name="nas")], parts)
+    c.run(15)
+    c.add_source("n0", 60)
+    c.settle()
+    c.crash("nas")
+    sentences = set()
+    for _ in range(20):
+        assert c.add_source("n0", 1, block_bytes=1000)
+        for _ in range(20):
+            c.run(0.25)
+            status = c["n0"].engine.status(c["n0"].now)
+            sentences |= {status.sentence} if status.health is Health.NO_ROOM else set()
+    assert sentences
+    assert all("Switch on nas" in sentence for sentence in sentences)

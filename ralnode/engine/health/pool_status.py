@@ -174,10 +174,10 @@ class HealthAssessor:
             self._whole_starts = {info.id: info.started_unix_ms for info in planned}
             is_by_machine = all(info.host for info in planned)  # else the plan counts nodes
             self._whole_machine_count = inputs.machines.count(inputs.holders) if is_by_machine else len(inputs.holders)
-        if not inputs.copies.unplaced_bytes:
-            self._lacks_room_since = None
-        elif self._lacks_room_since is None:
+        if inputs.copies.unplaced_bytes and self._lacks_room_since is None:
             self._lacks_room_since = inputs.now.seconds
+        elif not inputs.copies.unplaced_bytes and not inputs.copies.disagreeing:  # plans differ after every write
+            self._lacks_room_since = None
         awaited = _awaited(inputs)
         is_unsure = bool(awaited) or not inputs.copies.is_counted
         away = self._offline_impact(inputs)
