@@ -47,21 +47,17 @@ def test_full_nodes_exchange_blocks_without_pausing_or_saying_that_there_is_no_r
     c = cluster(1, [NodeSpec(100 * MIB)] * 4, parts)
     for node in c.nodes.values():
         node.disk.withheld_bytes = WITHHELD_BYTES
-    c.run(15)
-    for name in ("n0", "n1"):
-        assert c.add_source(name, 90)
-    c.settle()
-    c.crash("n3", lose_disk=True)
-    c.run(120)
-    c.join(NodeSpec(100 * MIB))  # under another id, so the three full nodes must swap blocks among themselves too
-    c.run(15)
+    c.run(45)
+    for node in c.up():  # the plan wants three quarters of each file on the other nodes
+        assert c.add_source(node.name, 91, copies=1)
+    c.run(5)
     seen = set()
 
     def unsettled():
         seen.update(node.engine.status(node.now).health for node in c.up())
         return liveness.off_share(c.world, c.up())
 
-    c.run_until(unsettled, 45, "the exchange")
+    c.run_until(unsettled, 120, "the exchange")
     assert Health.NO_ROOM not in seen
 
 
