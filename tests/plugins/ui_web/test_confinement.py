@@ -4,6 +4,7 @@ import errno
 import json
 import os
 import re
+import shutil
 import signal
 import socket
 import struct
@@ -12,6 +13,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from photos import HEIC, needs_libheif
 
 from ralnode_ui_web import confinement
 
@@ -76,7 +78,7 @@ def ask_worker(folder, preparation, request, bystander=0):
     with ours, theirs, (folder / "log").open("ab") as log:
         ours.sendall(len(request).to_bytes(4, "big") + request)
         ours.shutdown(socket.SHUT_WR)
-        script = f"{preparation}\nthumbnail_worker.main(10**6, 1 << 32, 600)"
+        script = f"{preparation}\nthumbnail_worker.main(10**7, 1 << 32, 600)"
         subprocess.run(
             [sys.executable, "-c", script, str(bystander), str(log.fileno())],
             stdin=theirs, stdout=log, stderr=log, pass_fds=[log.fileno()], cwd=folder, check=True,
@@ -112,6 +114,35 @@ def test_a_decoder_that_cannot_be_confined_decodes_nothing_and_says_why(tmp_path
     imports = "import platform, signal, threading; from ralnode_ui_web import confinement, thumbnail_worker"
     answer = ask_worker(tmp_path, f"{imports}\n{preparation}", b"GIF89a").decode()
     assert answer.startswith("unconfined: ") and reason in answer
+
+
+def calls_of(name):
+    """Expand a name in SystemCallFilter= as this machine's systemd does."""
+    if not name.startswith("@"):
+        return {name}
+    listing = subprocess.check_output(["systemd-analyze", "syscall-filter", name], text=True)
+    return {call for member in re.findall(r"(?m)^ +([@\w-]+)$", listing) for call in calls_of(member)}
+
+
+@needs_libheif
+@pytest.mark.slow
+@pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="systemd is not installed")
+def test_the_decoder_confines_itself_under_the_filter_of_the_unit(tmp_path):
+    unit, allowed = (Path(__file__).parents[3] / "systemd/ralnode.service").read_text(), set()
+    for is_denied, names in re.findall(r"(?m)^SystemCallFilter=(~?)(.*)", unit):
+        calls = {call for name in names.split() for call in calls_of(name)}
+        allowed = allowed - calls if is_denied else allowed | calls
+    preparation = f"""
+import ctypes
+library = ctypes.CDLL("libseccomp.so.2")
+library.seccomp_init.restype = ctypes.c_void_p
+rules = ctypes.c_void_p(library.seccomp_init(0x50001))  # EPERM
+for name in {sorted(allowed)}:
+    library.seccomp_rule_add(rules, 0x7FFF0000, library.seccomp_syscall_resolve_name(name.encode()), 0)
+assert library.seccomp_load(rules) == 0
+from ralnode_ui_web import thumbnail_worker
+"""
+    assert ask_worker(tmp_path, preparation, HEIC).startswith(b"RIFF")
 
 
 def verdict(processor, architecture, number, first_argument=0):
