@@ -58,7 +58,8 @@ client_port = 0
 """
 
 # A step is `ralnode ARGUMENTS`, or `SERVER METHOD TARGET [BODY]`. With `!` its failure is recorded, too.
-# `=> NAME KEY…` keeps the first of these keys of the answer as $NAME.
+# `=> NAME KEY…` keeps the first of these keys of the answer as $NAME. A command finds a password on its standard input.
+# After `hint_peer` the node waits for that peer and activates no feature, so the first use of each comes before it.
 SCENARIO = """
 ralnode add film.bin => FILE root
 ralnode add album
@@ -146,6 +147,8 @@ socket POST /v1/command/foresee {"action":"remove","source":"$FILE"}
 socket POST /v1/command/foresee {"action":"stop","away_minutes":5}
 socket POST /v1/command/foresee {"action":"undrain"}
 socket POST /v1/command/preview {"action":"stop"}
+ralnode link add album --password-stdin
+ralnode user add parent --admin --password-stdin
 socket POST /v1/command/hint_peer {"addresses":["127.0.0.1:$IPFS_PORT"]}
 socket POST /v1/command/page {"action":"add_token","name":"other","scopes":["view"],"days":1}
 socket POST /v1/command/page {"action":"remove_token","name":"other"}
@@ -286,6 +289,36 @@ page GET /api/v1/files
 page GET /api/v1/status?entries_limit=2&entries_offset=1
 page GET /damaged
 page GET /settings/album
+ralnode add album --name fourth --no-ralignore
+ralnode cid album --no-ralignore
+ralnode clock
+ralnode clock --confirm --yes
+ralnode storage
+! ralnode storage nonsense
+! ralnode key add never --scope read --days 1
+! ralnode add album --exclude [
+ralnode key add camera --scope add
+ralnode smb list
+! ralnode smb remove
+socket POST /v1/mount
+socket POST /v1/command/uploads
+socket POST /v1/command/usage_history
+page GET /api/v1/usage
+page GET /api/v1/content/album?zip
+page POST /api/v1/actions/restart {"node":"attic","dry_run":true}
+ralnode rm --uploads --yes
+ralnode user add teen --write home/teen --read album --password-stdin
+! ralnode user add teen --password-stdin
+ralnode user set teen --write homework --revoke album --password-stdin
+ralnode user list
+socket POST /v1/command/token {"action":"add","name":"phone","scopes":["write"],"folder":"home/teen","user":"teen"}
+socket POST /v1/command/link_add {"path":"home/teen","user":"teen"}
+socket POST /v1/command/link_list {"user":"teen"}
+socket POST /v1/command/user_list
+page GET /account/users
+page GET /account/users/teen
+ralnode user remove teen
+! ralnode user remove nobody
 settle
 page GET /safez
 ralnode status --check
@@ -445,6 +478,7 @@ class Scenario:
 
     def ralnode(self, arguments):
         out, err = io.TextIOWrapper(io.BytesIO(), "utf-8"), io.StringIO()
+        sys.stdin = io.TextIOWrapper(io.BytesIO(b"a long password\n"), "utf-8")
         with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
             code = main(shlex.split(arguments if arguments.startswith("cat ") else f"--json {arguments}"))
         out.flush()
