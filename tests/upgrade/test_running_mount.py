@@ -1,0 +1,64 @@
+"""Mounts of 0.3.0 and of today keep working, with their open files, while their node is upgraded from 0.3.0."""
+
+import os
+import stat
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from mount_clients import MIB, opened, patched, write_synced
+from mounts import Mount, describe_tree, needs_fuse, wait_for_tree
+from releases import V0_3, release
+from spawned_node import CURRENT
+from waits import wait_for
+
+from ralnode import __version__
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900), needs_fuse]
+
+
+def use_every_request(folder):
+    folder.mkdir()
+    (folder / "draft").write_bytes(content := os.urandom(2 * MIB))
+    (folder / "draft").rename(folder / "file")
+    with opened(folder / "file") as file:
+        write_synced(file, MIB, b"edited")
+    os.setxattr(folder / "file", "user.colour", b"red")
+    (folder / "file").chmod(0o640)
+    (folder / "link").symlink_to("file")
+    (folder / "gone").write_bytes(b"gone")
+    (folder / "gone").unlink()
+    assert sorted(each.name for each in folder.iterdir()) == ["file", "link"]
+    assert (folder / "link").read_bytes() == patched(content, MIB, b"edited")
+    assert stat.S_IMODE((folder / "file").stat().st_mode) == 0o640
+    assert os.statvfs(folder).f_bavail
+    wait_for(lambda: list((folder.parent / ".snapshots").iterdir()))
+
+
+def test_mounts_and_their_open_files_outlast_the_upgrade_of_their_node(pool):
+    """Another process writes: the new node would inherit a file of this one, and closing that waits for the node."""
+    machine = pool.machine("attic").start(release(V0_3))
+    with Mount(machine, name="old") as old:
+        machine.program = CURRENT
+        with Mount(machine, name="new") as new:
+            assert machine.status()["version"] == "0.3.0"
+            use_every_request(new / "new mount, old node")
+            (new / "read").write_bytes(stored := os.urandom(2 * MIB))
+            data, command = os.urandom(48 * MIB), ["dd", f"of={old / 'written'}", "bs=1M", "iflag=fullblock"]
+            with (
+                subprocess.Popen(command, stdin=subprocess.PIPE) as writer,
+                opened(old / "read", "rb") as reader,
+                ThreadPoolExecutor() as threads,
+            ):
+                writer.stdin.write(data[: 42 * MIB])  # more than may be on its way, so the old node has staged some
+                machine.stop()
+                rest, read = threads.submit(writer.communicate, data[42 * MIB :]), threads.submit(reader.read)
+                assert machine.start().status()["version"] == __version__
+                rest.result()
+                assert (writer.returncode, read.result() == stored) == (0, True), old.read_log()
+            is_whole = (new / "written").read_bytes() == data
+            assert is_whole
+            use_every_request(folder := old / "old mount, new node")
+            wait_for_tree(new / folder.name, describe_tree(folder))
+            assert (old.stop(), new.stop()) == (0, 0)
+    assert "Traceback" not in machine.read_log(), machine.read_log()
