@@ -23,7 +23,7 @@ from entrances import Entrances, signed_for_s3
 from interop_tools import tool
 from memory_dags import file_of
 from spawned_node import CURRENT, SpawnedNode
-from waits import free_port, wait_for
+from waits import LIMIT_SECONDS, free_port, wait_for
 from webdav_drive import sign_in
 
 from ralnode.cli.upload_frames import count_upload, pack
@@ -90,7 +90,7 @@ class Listeners:
             connection.connect(str(self.node.socket))
         else:
             connection = socket.create_connection(("127.0.0.1", self.ports[listener]))
-        connection.settimeout(100)
+        connection.settimeout(LIMIT_SECONDS)
         if listener == "peers":
             connection = self._tls.wrap_socket(connection)
         with connection, connection.makefile("rb") as responses:
@@ -333,7 +333,7 @@ def test_a_complete_request_whose_content_is_cut_off_replaces_no_file(listeners,
 
 
 def test_an_upload_that_is_cut_off_resumes_at_its_checkpoint(listeners):
-    path, data = new_file(72 << 20)
+    path, data = new_file(100 << 20)
     request = listeners.api(path, data, size=len(data), mtime_ms=1000)
 
     def offset():
@@ -341,9 +341,11 @@ def test_an_upload_that_is_cut_off_resumes_at_its_checkpoint(listeners):
 
     with listeners.connect("page") as (connection, responses):
         connection.sendall(request.head("length", OFFERS["h2c"]) + data[:-1])
+        checkpoint = wait_for(offset, what="the first checkpoint")
         connection.shutdown(socket.SHUT_WR)
         read_to_end(responses)
-    start = wait_for(offset)
+    start = offset()
+    assert start >= checkpoint
     assert listeners.stored(request, path) is None
     rest = listeners.api(path, data[start:], size=len(data), mtime_ms=1000, offset=start)
     assert listeners.send(rest)[0] == 201

@@ -18,7 +18,7 @@ from interop_gateways import is_open
 from memory_dags import file_of
 from mounts import Mount, needs_fuse
 from spawned_node import CURRENT, SpawnedNode
-from waits import wait_for
+from waits import LIMIT_SECONDS, wait_for
 from webdav_drive import sign_in
 
 from ralnode.api import RalnodeError, StorageFullError, UnavailableError
@@ -139,7 +139,7 @@ class Entrances:
             files = self.client.command("left_out")["files"]
             return next((each["detail"] for each in files if each["path"] == str(file)), "")
 
-        found = wait_for(lambda: warning() or self.client.command("cid", {"path": path})["cid"] == root, 40)
+        found = wait_for(lambda: warning() or self.client.command("cid", {"path": path})["cid"] == root)
         if found is not True:
             raise (UnavailableError if "set to sync" in found else StorageFullError)(found)
 
@@ -215,7 +215,7 @@ class Entrances:
         return self._ask("s3", method, target, headers, data, halfway)
 
     def _ask(self, door, method, target, headers, data=b"", halfway=lambda: None):
-        with closing(http.client.HTTPConnection("127.0.0.1", self._ports[door], timeout=60)) as connection:
+        with closing(http.client.HTTPConnection("127.0.0.1", self._ports[door], timeout=LIMIT_SECONDS)) as connection:
             with suppress(BrokenPipeError, ConnectionResetError):  # a refusal need not wait for the content
                 connection.request(method, target, _halves(data, halfway), headers | {"content-length": len(data)})
             answer = connection.getresponse()

@@ -12,6 +12,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+from waits import LIMIT_SECONDS
 
 from ralnode.api import Context, Identity, Transport, UnavailableError, limits
 from ralnode.api.buckets import Buckets
@@ -52,7 +53,7 @@ async def talk(node: Node, tls: ssl.SSLContext | None, data: bytes) -> bytes:
         reader, writer = await dial(node, tls)
         try:
             writer.write(data)
-            while part := await asyncio.wait_for(reader.read(65536), 10):
+            while part := await asyncio.wait_for(reader.read(65536), LIMIT_SECONDS):
                 answer += part
         finally:
             writer.transport.abort()
@@ -267,7 +268,7 @@ class TestSlowPeers(HttpNodes):
         ids=["nothing", "one byte", "half a head", "half a body"],
     )
     async def test_whoever_does_not_get_on_is_cut_off(self, us: Node, them: Node, start: bytes) -> None:
-        assert await asyncio.wait_for(talk(them, member_tls(us), start), 5) == b""
+        assert await asyncio.wait_for(talk(them, member_tls(us), start), LIMIT_SECONDS) == b""
 
     async def test_dripping_header_bytes_do_not_extend_the_deadline(self, us: Node, them: Node) -> None:
         reader, writer = await dial(them, member_tls(us))
@@ -280,7 +281,7 @@ class TestSlowPeers(HttpNodes):
 
         dripping = asyncio.create_task(drip())
         with contextlib.suppress(ConnectionError, ssl.SSLError):  # a TimeoutError is an OSError too
-            assert await asyncio.wait_for(reader.read(), 5) == b""
+            assert await asyncio.wait_for(reader.read(), LIMIT_SECONDS) == b""
         dripping.cancel()
         writer.transport.abort()
 
@@ -290,7 +291,7 @@ class TestSlowPeers(HttpNodes):
         monkeypatch.setattr(bounds, "HANDSHAKE_SECONDS", 0.3)
         silent = [await dial(them, None) for _ in range(bounds.HANDSHAKES_PER_ADDRESS_MAX + 4)]
         cut_off = [asyncio.create_task(reader.read()) for reader, _ in silent]
-        await asyncio.wait_for(asyncio.gather(*cut_off, return_exceptions=True), 5)
+        await asyncio.wait_for(asyncio.gather(*cut_off, return_exceptions=True), LIMIT_SECONDS)
         monkeypatch.undo()  # a member has the usual time
         assert (await us.transport.sync(them.peer, b"x"))[2] == b"x"
         for _, writer in silent:
@@ -384,6 +385,6 @@ def hold(node: Node, until_set: asyncio.Event) -> None:
 
 
 async def until_answered(ask: Callable[[], Awaitable[bytes]]) -> None:
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(LIMIT_SECONDS):
         while not await ask():
             pass
