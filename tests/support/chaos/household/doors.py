@@ -198,14 +198,14 @@ class Mounted:
 
     def _run(self, script, *paths, content=b""):
         """Run a script of the shell. It gets only an errno, so the words of a refusal come from the mount's log."""
-        logged = len(self._mount.read_log())
         command = ["/bin/sh", "-c", script, "sh", *(self._mount / path for path in paths)]
         done = subprocess.run(command, input=content, capture_output=True, env={"LC_ALL": "C", "PATH": "/usr/bin:/bin"})
         if not done.returncode:
             return done.stdout
+        last_logged = self._mount.read_log().splitlines()[-1]  # the mount does not repeat an equal line
         errors = {"quota exceeded": Reason.QUOTA, "No space": Reason.ROOM, "Input/output error": Reason.MACHINE_OFF}
         found = re.search("|".join(errors), text := done.stderr.decode())
-        raise Refusal(errors[found[0]] if found else Reason.OTHER, text + self._mount.read_log()[logged:])
+        raise Refusal(errors[found[0]] if found else Reason.OTHER, f"{last_logged} {text}")
 
 
 class Watched:
