@@ -50,6 +50,8 @@ class _Draft:
     """The transaction, from the first staged leaf until the draft ends."""
     keys: set[bytes] = field(default_factory=set)
     """The keys of all blocks that were staged."""
+    error: Exception | None = None
+    """The error that has aborted the transaction. The mount may have sent further leaves before it hears of it."""
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
@@ -76,8 +78,13 @@ class Drafts:
 
     @asynccontextmanager
     async def _storing(self, draft: _Draft, path: str) -> AsyncIterator[WriteTransaction]:
-        """Yield a draft's transaction for exclusive use, and begin it if necessary. An error aborts it."""
+        """Yield a draft's transaction for exclusive use, and begin it if necessary. An error aborts it.
+
+        Later requests for the draft get the same error at once, so that they do not each wait for room in turn.
+        """
         async with draft.lock:
+            if draft.error is not None:
+                raise draft.error
             if draft.transaction is None:
                 await self._node.namespace.prepare(path)
                 await self._node.namespace.check_write(path)
@@ -86,7 +93,7 @@ class Drafts:
             try:
                 yield draft.transaction
             except Exception as error:
-                transaction, draft.transaction = draft.transaction, None
+                transaction, draft.transaction, draft.error = draft.transaction, None, error
                 await transaction.__aexit__(None, error, None)
                 raise
 
