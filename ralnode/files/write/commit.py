@@ -138,19 +138,26 @@ class Committer:
 
     async def discard(self, keys: Keys) -> None:
         """Turn these blocks into cache, except those that a file or an open transaction needs."""
-        engine = self._engine
         for start in range(0, len(keys), DELETE_BLOCKS_MAX):
             found = await self._storage.find(distinct(keys[start : start + DELETE_BLOCKS_MAX]))
-            short = cids.short_keys(found)
-            unneeded = short[self._guard.free(short) & ~self.uncommitted.are_needed(short)]
-            unused = engine.table.unused_among(unneeded)
-            are_files_known = engine.is_listed() and not engine.content_set.is_lost
-            chosen = set(unused.tolist())
-            with self._guard.removing(unused):
-                released = [key for key in found if cids.short_key(key) in chosen]
-                await self._storage.release(released, staged_only=not are_files_known)
-            if shared := set(unneeded.tolist()) - chosen:
-                await self._unstage([key for key in found if cids.short_key(key) in shared])
+            if shared := await self._release_unused(found):
+                await self._unstage(shared)
+                # Their file may have gone meanwhile, as a spilled part does. The engine then spares them, because
+                # `_unstage` protects them, and does not try again.
+                await self._release_unused(shared)
+
+    async def _release_unused(self, keys: Sequence[BlockKey]) -> list[BlockKey]:
+        """Release the stored blocks that nothing needs, and return those that only files need."""
+        engine, short = self._engine, cids.short_keys(keys)
+        unneeded = short[self._guard.free(short) & ~self.uncommitted.are_needed(short)]
+        unused = engine.table.unused_among(unneeded)
+        are_files_known = engine.is_listed() and not engine.content_set.is_lost
+        chosen = set(unused.tolist())
+        with self._guard.removing(unused):
+            released = [key for key in keys if cids.short_key(key) in chosen]
+            await self._storage.release(released, staged_only=not are_files_known)
+        shared = set(unneeded.tolist()) - chosen
+        return [key for key in keys if cids.short_key(key) in shared]
 
     async def _unstage(self, keys: Sequence[BlockKey]) -> None:
         """Clear the staged mark of blocks that also belong to files. Otherwise they would outlast those files by a day."""
