@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple
 from ralnode.api import BlockKey, StorageError
 from ralnode.api.disk_errors import describe
 from ralnode_storage_sqlite.admission import Admission, PendingChange
-from ralnode_storage_sqlite.changes import PutBlocks, SealTail
+from ralnode_storage_sqlite.changes import CompactBlocks, PutBlocks, SealTail
 from ralnode_storage_sqlite.index import Place
 from ralnode_storage_sqlite.parts import Parts
 from ralnode_storage_sqlite.schema import PAGE_BYTES
@@ -79,6 +79,7 @@ class Committer:
         self._disk = parts.disk
         self._threads = parts.threads
         self._verified = parts.verified
+        self._arrivals = parts.arrivals
         self._key_filter = parts.key_filter
         self._log = parts.log
         self._admission = admission
@@ -114,6 +115,10 @@ class Committer:
             self._segments.seal()
         if all(isinstance(entry.change, PutBlocks) for entry in group.entries):
             self._verified.add(group.places.values(), self._verified.epoch)  # a put's caller has hashed its blocks
+        if any(isinstance(entry.change, CompactBlocks) for entry in group.entries):
+            self._arrivals.forget()
+        elif group.places:
+            self._arrivals.note(min(group.places.values()))
         self._count(transaction.delta, row_count, sizes)
         self._admission.settle(group.entries)
         return answers

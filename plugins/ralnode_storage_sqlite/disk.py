@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import errno
+import mmap
 import os
 import platform
 import sys
@@ -142,7 +143,8 @@ class Disk:
         in use.
         """
         if hasattr(os, "posix_fadvise"):
-            os.posix_fadvise(descriptor, offset, length, os.POSIX_FADV_DONTNEED)
+            start, end = offset - offset % mmap.PAGESIZE, offset + length + -(offset + length) % mmap.PAGESIZE
+            os.posix_fadvise(descriptor, start, end - start, os.POSIX_FADV_DONTNEED)  # it skips partial pages
 
     def size(self, path: Path) -> int:
         return path.stat().st_size

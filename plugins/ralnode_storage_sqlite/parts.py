@@ -7,6 +7,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from logging import Logger
 
+from ralnode_storage_sqlite.arrivals import Arrivals
 from ralnode_storage_sqlite.clean_shutdown import Audit
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.index import Index
@@ -34,3 +35,4 @@ class Parts:
     options: SqliteOptions
     log: Logger
     key_filter: KeyFilter = field(default_factory=KeyFilter)
+    arrivals: Arrivals = field(default_factory=Arrivals)

@@ -1,4 +1,5 @@
 """`scrub` implements `Storage.verify`: it reads and hashes every block, in the order in which they lie on disk.
+`check` does the same for chosen blocks.
 
 With a rate limit it also yields to other work. It then reads little at a time, at idle I/O priority, and waits while
 the store is busy.
@@ -8,13 +9,14 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from functools import partial
+from operator import itemgetter
 from typing import Final
 
-from ralnode.api import VerifyProgress
+from ralnode.api import BlockKey, VerifyProgress
 from ralnode.api.limits import MIB
-from ralnode_storage_sqlite.index import Place
+from ralnode_storage_sqlite.index import KEYS_PER_QUERY, Place, pieces
 from ralnode_storage_sqlite.lifecycle import OpenStore
 from ralnode_storage_sqlite.monitor import DiskMonitor
 from ralnode_storage_sqlite.reader import within_bytes
@@ -70,6 +72,21 @@ async def scrub(
         quarantined=(*retried.remaining, *losses.unreachable),
         recovered_count=retried.recovered_count,
     )
+
+
+async def check(opened: OpenStore, monitor: DiskMonitor, keys: Sequence[BlockKey], trusted_seconds: float) -> None:
+    """Read and hash those of these blocks that lie in segments and are older than `trusted_seconds`. Bad blocks are
+    quarantined and reported.
+    """
+    began = time.monotonic()
+    for some in pieces(keys, KEYS_PER_QUERY):
+        places = await monitor.read(partial(opened.parts.index.places, opened.losses.without_banned(some)))
+        new = opened.parts.arrivals.first_within(trusted_seconds + time.monotonic() - began)
+        older = [(key, place) for key, place in places.items() if not place.is_linked and (new is None or place < new)]
+        older.sort(key=itemgetter(1))
+        while batch := within_bytes(older, _BATCH_BYTES):
+            await monitor.read(partial(opened.reader.read_at, dict(batch), uncached=True))
+            older = older[len(batch) :]
 
 
 def _position(after: bytes) -> tuple[Place, int, int]:

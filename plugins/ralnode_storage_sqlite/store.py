@@ -56,7 +56,7 @@ from ralnode_storage_sqlite.options import SqliteOptions
 from ralnode_storage_sqlite.probe import probe_reads
 from ralnode_storage_sqlite.rebuild import Rebuild
 from ralnode_storage_sqlite.repair import IndexRepair
-from ralnode_storage_sqlite.scrub import scrub
+from ralnode_storage_sqlite.scrub import check, scrub
 from ralnode_storage_sqlite.segments import UNACKNOWLEDGED_BYTES_MAX, segment_length_bytes
 from ralnode_storage_sqlite.short_keys import find, held_between
 from ralnode_storage_sqlite.store_dir import StoreDir
@@ -359,6 +359,10 @@ class SqliteStorage:
     async def verify(self, *, bytes_per_second: int | None = None, after: bytes = b"") -> AsyncIterator[VerifyProgress]:
         async for report in scrub(self._open, self._monitor, bytes_per_second, after):
             yield report
+
+    async def check(self, keys: Sequence[BlockKey], trusted_seconds: float) -> None:
+        """Read the older ones of these blocks from the disk, and drop those that are bad (`ChecksBlocks`)."""
+        await check(self._open, self._monitor, keys, trusted_seconds)
 
     async def rebuild_index(self, progress: Callable[[int, int], None]) -> int:
         """Rebuild the index from the segments, and return the number of blocks. An open store is closed meanwhile and

@@ -104,6 +104,8 @@ class Inventory:
     """The store, if it can list its blocks by key range."""
     overdraft: OverdraftStorage | None = None
     """The store, if it can take interior nodes beyond its capacity."""
+    must_stay: Callable[[Sequence[BlockKey]], Awaitable[Sequence[BlockKey]]] | None = None
+    """Returns the blocks of a release that must stay replicas for now. The engine asks for them again later."""
 
     def __post_init__(self) -> None:
         self._interior_slots = asyncio.Semaphore(INTERIOR_TASKS_MAX)
@@ -249,7 +251,8 @@ class Inventory:
         found: Sequence[BlockKey] = ()
         try:
             found = await self.storage.find(effect.keys)
-            keys = effect.keys[watch.free(effect.keys)]
+            staying = cid.short_keys(await self.must_stay(found)) if self.must_stay else NO_KEYS
+            keys = effect.keys[watch.free(effect.keys) & ~np.isin(effect.keys, staying)]
             free = set(keys.tolist())
             with self.guard.removing(keys):
                 await self.storage.release([key for key in found if cid.short_key(key) in free])

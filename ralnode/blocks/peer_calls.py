@@ -28,6 +28,7 @@ class Method(IntEnum):
     PRELOAD_BLOCKS = 2
     STORE_BLOCKS = 3
     MERGE_NAMES = 4
+    CHECK_BLOCKS = 5
 
 
 class PeerCalls:
@@ -40,11 +41,13 @@ class PeerCalls:
         self._engine = engine
         self.handlers: dict[int, Handler] = {}
 
-    def can_call(self, node: NodeId) -> bool:
-        """Tell whether a peer is alive and understands calls, and this node's transport can make them."""
+    def can_call(self, node: NodeId, feature: str = PEER_CALLS) -> bool:
+        """Tell whether a peer is alive and understands the calls of a feature, and this node's transport can make
+        them.
+        """
         engine = self._engine
         is_alive = engine.liveness(node) is Liveness.ALIVE
-        return self._transport is not None and is_alive and PEER_CALLS in engine.features_of(node).supported
+        return self._transport is not None and is_alive and {PEER_CALLS, feature} <= engine.features_of(node).supported
 
     def call(self, node: NodeId, method: Method, body: bytes, timeout_seconds: float) -> asyncio.Future[bytes]:
         """Call a peer for which `can_call` has been true. The future fails with RalnodeError or TimeoutError."""

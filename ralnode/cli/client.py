@@ -61,16 +61,20 @@ class NodeClient:
         release 5bd0c8b.
         """
         target = _target(f"/v1/command/{quote(name, safe='')}", {"node": self._node or None, "old_keys": old_keys})
-        return self._post_json(target, params or {})
+        return self._post_json(target, params or {}, COMMAND_SECONDS_MAX)
 
     def ask(self, answer: type[T], name: str, params: Mapping[str, Any] | None = None) -> T:
         """Send a control command and return its answer as the dataclass `answer`."""
         return from_jsonable(answer, self.command(name, params))
 
-    def post(self, path: str, params: Mapping[str, Any], table: Mapping[str, Any]) -> Any:
-        """Post a JSON object to a route of the local node, and return the JSON answer."""
+    def post(
+        self, path: str, params: Mapping[str, Any], table: Mapping[str, Any], *, may_take_long: bool = False
+    ) -> Any:
+        """Post a JSON object to a route of the local node, and return the JSON answer. With `may_take_long` there is no
+        timeout.
+        """
         self._refuse_other_node()
-        return self._post_json(_target(path, params), table)
+        return self._post_json(_target(path, params), table, None if may_take_long else COMMAND_SECONDS_MAX)
 
     def lines(self, method: str, path: str, params: Mapping[str, Any] | None = None) -> Iterator[dict[str, Any]]:
         """Yield the JSON lines of a route until the node ends the stream. An error line is raised."""
@@ -112,9 +116,9 @@ class NodeClient:
         """Return an `FdSender` for the files of an upload. Keep it open until the upload has ended."""
         return FdSender(self._sockets)
 
-    def _post_json(self, target: str, table: Mapping[str, Any]) -> Any:
+    def _post_json(self, target: str, table: Mapping[str, Any], timeout_seconds: float | None) -> Any:
         body = json.dumps(table).encode()
-        with closing(self._open(COMMAND_SECONDS_MAX)) as connection, _connection_errors():
+        with closing(self._open(timeout_seconds)) as connection, _connection_errors():
             return _json(_request(connection, "POST", target, body).read())
 
     def _open(self, timeout_seconds: float | None) -> Connection:

@@ -55,7 +55,9 @@ class Originals:
         know.
         """
         try:
-            reason = self._remove(item) if is_stored else "the node cannot confirm that it is still in the pool"
+            reason = (
+                self._remove(item) if is_stored else "the node cannot confirm that it is still in the pool, undamaged"
+            )
         except OSError as error:
             is_in_use = item.kind == DIRECTORY and (error.errno in (errno.ENOTEMPTY, errno.EBUSY) or not item.path)
             reason = "" if is_in_use or error.errno == errno.ENOENT else error.strerror or str(error)

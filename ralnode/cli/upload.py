@@ -7,6 +7,7 @@ source_measurement.py hash the source. Then it streams the frames from upload_fr
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
 from itertools import compress
@@ -47,6 +48,7 @@ class Sender:
         listed.
         """
         self._ctx = ctx
+        self._began_at = time.monotonic()
         self._is_known = False
         """Whether the node may have small files of this source. From then on, it is asked about every file."""
         self._client = node_client(ctx)
@@ -100,7 +102,7 @@ class Sender:
             return dict(measuring.measure(self._client, self._params, blocks))
 
     def are_stored(self, items: Sequence[Item]) -> Sequence[bool]:
-        """Ask whether the content that was read of each file is live and whole in the pool."""
+        """Ask whether the content that was read of each file is live in the pool, and has sound copies."""
         return [each is True for each in self._ask(items, confirm=True)["stored"]]
 
     def _offsets(self, items: Sequence[Item]) -> Sequence[int]:
@@ -117,8 +119,9 @@ class Sender:
         body = {
             "files": [[item.origin, item.stamp.size_bytes, item.stamp.mtime_ns] for item in items],
             "stamps": [[item.wire_path, item.stamp.inode, item.stamp.ctime_ns, item.lineage] for item in items],
+            "age_ms": int(1000 * (time.monotonic() - self._began_at)),
         }
-        return self._client.post("/v1/add-offsets", self._params | more, body)
+        return self._client.post("/v1/add-offsets", self._params | more, body, may_take_long="confirm" in more)
 
     def _selection(self, excludes: Excludes | None, *, keeps_sent: bool = False) -> Selection | None:
         destination = f"{self._params.get('to', '')}/{self._params['name']}/".lstrip("/")

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
@@ -26,6 +26,7 @@ from ralnode.core.config.parsing import parse_query
 from ralnode.dag import cid
 from ralnode.dag.errors import DagError
 from ralnode.dag.profile import V1_2025, choose
+from ralnode.engine.encoding import fields
 from ralnode.files.ingest import Added, AddOptions, Progress, UploadEntry, UploadFile
 from ralnode.files.ingest.ingest import uploaded_totals, upper_bound
 from ralnode.files.ingest.model import Report
@@ -164,13 +165,17 @@ class Uploads:
         that the node has already.
 
         A file can count as unchanged since an earlier add only if the request also has `"stamps": [[path, inode,
-        ctime_ns, lineage], …]`. With `confirm`, the answer is `{"stored": [true, …]}`. Without, it also has
+        ctime_ns, lineage], …]`. With `confirm`, the answer is `{"stored": [true, …]}`, once the copies from before
+        the add have been read back. `"age_ms"` says how long ago the add began. Without `confirm`, the answer also has
         `"knows_folders"`, which is false if the node has no finished file from the folders of these files.
         """
         params = parse_query(AddQuery, query, "add-offsets")
-        files = _files(await _read_body(body))
+        files, age_seconds = _files(await _read_body(body))
         ingest, options = self._node.ingest, await resolve_options(self._node, params)
-        found = await (ingest.release(files, options) if params.confirm else ingest.resume_offsets(files, options))
+        if params.confirm:
+            found: Sequence[int] = await ingest.release(files, options, age_seconds)
+        else:
+            found = await ingest.resume_offsets(files, options)
         more = {} if params.confirm else {"knows_folders": any(found) or await ingest.knows_folders(files, options)}
         await answer.json({"stored" if params.confirm else "offsets": found, **more})
 
@@ -280,17 +285,20 @@ async def _read_body(body: AsyncIterator[bytes]) -> bytes:
     return bytes(data)
 
 
-def _files(data: bytes) -> list[UploadFile]:
-    """Parse the body of `/v1/add-offsets`. Raise UsageError if it is malformed."""
+def _files(data: bytes) -> tuple[list[UploadFile], float]:
+    """Parse the body of `/v1/add-offsets` into the files and the add's age in seconds. Raise UsageError if it is
+    malformed.
+    """
     try:
         table = json.loads(data)
         rows = zip(table["files"], table.get("stamps") or [()] * len(table["files"]), strict=True)
         files = [UploadFile(origin, size_bytes, mtime_ns, *more) for (origin, size_bytes, mtime_ns), more in rows]
+        age_ms = fields.integer(table.get("age_ms", 0), "age_ms")
     except (ValueError, TypeError, KeyError, RecursionError) as error:
         raise UsageError(f"add-offsets: malformed: {error}") from error
     if len(files) > OFFSETS_FILES_MAX or not all(_is_plain(file) for file in files):
         raise UsageError(f"add-offsets: malformed, or more than {OFFSETS_FILES_MAX} files")
-    return files
+    return files, age_ms / 1000
 
 
 def _blocks(data: bytes) -> tuple[list[int], list[int]]:

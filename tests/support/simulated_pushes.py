@@ -129,7 +129,7 @@ class PushShell:
             await step("committed")
             return await push.send_names()
 
-    def can_call(self, peer: NodeId) -> bool:
+    def can_call(self, peer: NodeId, _feature: str = "") -> bool:
         return self.node.engine.liveness(peer) is Liveness.ALIVE
 
     def call(self, peer: NodeId, method: int, body: bytes, timeout_seconds: float) -> asyncio.Future[bytes]:

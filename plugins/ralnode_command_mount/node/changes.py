@@ -140,7 +140,7 @@ class Changes:
             written = written_at(batch, new)
             return written if is_transient else Written(written.entry, ())
 
-        async with self._writes.syncing(new):
+        async with self._writes.syncing(new, moved_from=old):
             return _answer(await self._namespace.change(work))
 
 

@@ -17,13 +17,17 @@ CUT_OFF_NODES: Final = "cut-off nodes"
 """Plans leave out a node that nobody can reach (reachability.py) while every live member supports this. It is never activated."""
 PEER_CALLS: Final = "peer calls"
 """A node answers calls (blocks/peer_calls.py). It is used between any two nodes that support it, and is never activated."""
+BLOCK_CHECKS: Final = "block checks"
+"""A node reads blocks back from its disk on request (blocks/block_check.py). Like `PEER_CALLS`, it is never activated."""
 USERS: Final = "users"
 """Users (access/users.py). A node without it would show all files on its page without a sign-in."""
 LINK_PASSWORDS: Final = "link passwords"
 """Shared links with a password (access/shared_links.py). A node without it could not open them, and would delete them."""
 LAPTOPS: Final = "laptops"
 """Members without storage (laptops.py). A node without it would take a laptop for a draining machine, and trust its clock."""
-SUPPORTED: Final = frozenset({USERS, LINK_PASSWORDS, PATH_POLICY, PLACING_RULES, CUT_OFF_NODES, PEER_CALLS, LAPTOPS})
+SUPPORTED: Final = frozenset(
+    {USERS, LINK_PASSWORDS, PATH_POLICY, PLACING_RULES, CUT_OFF_NODES, PEER_CALLS, LAPTOPS, BLOCK_CHECKS}
+)
 """The features that this release supports. A name is never removed or given another meaning."""
 FEATURES_MAX: Final = 22
 FEATURE_BYTES_MAX: Final = 16

@@ -25,7 +25,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
-from ralnode.api import LocalError, Storage, StorageError, UsageError
+from ralnode.api import LocalError, Root, Storage, StorageError, UsageError
 from ralnode.api.limits import COPIES_MAX, KIB, NAME_BYTES_MAX
 from ralnode.blocks.block_listing import all_held, all_keys
 from ralnode.blocks.writer import await_all
@@ -54,6 +54,7 @@ from ralnode.localfs.hashing import Hasher, changed_error
 from ralnode.localfs.measurement import Measurement
 from ralnode.localfs.model import FILE, IngestedFile, Item, Stamp
 from ralnode.localfs.walk import ENTRY_BYTES, LEAF_BYTES, Totals, measure, pool_name, resolve, scan, stamp_of
+from ralnode.namespace.model.rows import Content
 
 T = TypeVar("T")
 
@@ -223,12 +224,36 @@ class Ingest:
                 return True
         return False
 
-    async def release(self, files: Sequence[UploadFile], options: AddOptions) -> list[bool]:
-        """Tell for each file whether its local original may be deleted. See `PreviousAdds.release`."""
+    async def release(self, files: Sequence[UploadFile], options: AddOptions, age_seconds: float = 0.0) -> list[bool]:
+        """Tell for each file whether its local original may be deleted; see `PreviousAdds.release`.
+
+        The copies that are older than the add, which began `age_seconds` ago, are read back first.
+        """
         previous_adds = self.previous_adds(options)
         if previous_adds is None:
             return [False] * len(files)
-        return await previous_adds.release(list(map(_item_of_upload, files)))
+        items, since = list(map(_item_of_upload, files)), time.monotonic() - age_seconds
+        contents, top = await previous_adds.contents(items), options.target.path
+        paths = [f"{top}/{item.pool_path}" if item.path else top for item in items]
+        stored = [(path, content) for path, content in zip(paths, contents, strict=True) if content is not None]
+        sound = await self._with_sound_copies(stored, options, since)
+        # The check may take long, so `release` makes sure that the files are still in the pool.
+        return [
+            is_stored and content is not None and content.root in sound
+            for content, is_stored in zip(contents, await previous_adds.release(items), strict=True)
+        ]
+
+    async def _with_sound_copies(
+        self, files: Sequence[tuple[str, Content]], options: AddOptions, since: float
+    ) -> set[Root]:
+        """Return the contents of these added files that have as many sound copies as their paths want."""
+        writes, wanted = self._writes, dict[Root, int]()
+        destination = await writes.destinations.resolve(options.target)
+        for content, copies in (await writes.destinations.copies_of(destination, files, only_sync=False)).items():
+            source = writes.engine.content_set.get(content.root)
+            # A file that got another name may want fewer copies than its path does.
+            wanted[content.root] = min(copies, source.copies) if source else copies
+        return await writes.sound_copies.await_sound(wanted, since)
 
     def previous_adds(self, options: AddOptions) -> PreviousAdds | None:
         """Return the record of previous adds with the same origin and destination, or None. Only an explicit add with

@@ -106,17 +106,23 @@ class PreviousAdds:
                 return
             count -= _FOLDER_WEIGHT + len(self._folders.pop(each))
 
+    async def contents(self, items: Sequence[Item]) -> list[Content | None]:
+        """Return what `content` would for each file, without its cache. Raise LocalError if the index fails."""
+        entries = await asyncio.to_thread(self._index.with_paths, self._key, [b"/".join(item.path) for item in items])
+        files = await self._stored(list(entries.values()))
+        return [_unchanged(item, files) for item in items]
+
     async def release(self, items: Sequence[Item]) -> list[bool]:
         """Tell for each file whether its original may be deleted, and record that a later file of that name is a
         newcomer.
 
-        The test is that of `content`, without its cache. Raise LocalError if the index fails.
+        The test is that of `contents`. Raise LocalError if the index fails.
         """
+        contents = await self.contents(items)
         entries = await asyncio.to_thread(self._index.with_paths, self._key, [b"/".join(item.path) for item in items])
-        files = await self._stored(list(entries.values()))
         released = [entry._replace(birth_ns=-abs(entry.birth_ns)) for entry in entries.values()]
         await asyncio.to_thread(self._index.update, self._key, released)
-        return [_unchanged(item, files) is not None for item in items]
+        return [content is not None for content in contents]
 
     async def _stored(self, entries: Sequence[IndexEntry]) -> _Stored:
         if not entries:

@@ -109,6 +109,8 @@ class StagingArea:
     async def _commit(self, path: str, parts: Sequence[Staged], name: Callable[[Content, WriteBatch], T]) -> T:
         async with await self._writes.begin(AddTarget(path), options=self._options) as transaction:
             transaction.expect_whole_file(sum(part.size_bytes for part in parts))
+            stored = filter(None, (self._writes.open.get(part.id) for part in parts))
+            transaction.began_at = min(each.began_at for each in (transaction, *stored))
             aligned = await self._aligned(parts, transaction)
             built, dag = await self._join(aligned, transaction)
         content = content_of(built, dag)

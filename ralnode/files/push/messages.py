@@ -10,9 +10,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any, Final, NamedTuple
 
+import numpy as np
+
 from ralnode.api import Block, BlockKey, PeerError
 from ralnode.api.limits import BLOCK_BYTES_MAX, MIB
 from ralnode.dag import cid as cids
+from ralnode.engine.blockmap.block_rows import States
 from ralnode.engine.encoding import dagcbor, fields
 from ralnode.namespace.service.peer_sync import pack_vector, unpack_vector
 
@@ -20,6 +23,10 @@ KEYS_MAX: Final = 1024
 """The most blocks that one call sends, and the most that it claims."""
 CONTENT_BYTES_MAX: Final = 4 * MIB
 """The most bytes of blocks in one call."""
+CHECK_SECONDS: Final = 1.0
+"""The time after which a peer answers a check with the blocks that it has read so far."""
+CHECKED_AT_ONCE: Final = 16
+"""The number of blocks that a peer checks before it looks at the time again."""
 LEASE_BYTES: Final = 8
 _LENGTH_BYTES: Final = 4
 _HEAD_BYTES_MAX: Final = 512 * 1024
@@ -37,6 +44,8 @@ class StoreRequest(NamedTuple):
     """Further blocks to keep, if the peer has them already."""
     continues_lease: bool = False
     """Whether the peer has stored blocks under this lease before. It must then refuse if it has lost the lease."""
+    checks_older: bool = False
+    """Whether the peer must read its older copies of `blocks` from its disk, and not only compare them."""
 
 
 class StoreAnswer(NamedTuple):
@@ -73,13 +82,13 @@ def in_calls(blocks: Sequence[Block]) -> Iterator[Sequence[Block]]:
 def encode_store(request: StoreRequest) -> bytes:
     keys, contents = [block.key for block in request.blocks], [block.data for block in request.blocks]
     head = [request.lease, keys, list(map(len, contents)), list(request.claimed), request.continues_lease]
-    return _joined(head, *contents)
+    return _joined([*head, request.checks_older], *contents)
 
 
 def decode_store(body: bytes) -> StoreRequest:
     """Decode a request, and verify its blocks against their keys."""
     with _well_formed():
-        (lease, keys, sizes, claimed, continues_lease), start = _split(body, 5)
+        (lease, keys, sizes, claimed, continues_lease, *later), start = _split(body, 5, 6)
         blocks = []
         for key, size_bytes in zip(_keys(keys), fields.array(sizes, "the sizes"), strict=True):
             end = start + fields.integer(size_bytes, "a size", BLOCK_BYTES_MAX)
@@ -90,7 +99,9 @@ def decode_store(body: bytes) -> StoreRequest:
         if not all(cids.verify(*block) for block in blocks):
             raise ValueError("a block does not hash to its key")
         lease = fields.binary(lease, "the lease", LEASE_BYTES)
-        return StoreRequest(lease, blocks, _keys(claimed), fields.boolean(continues_lease, "the state of the lease"))
+        continues_lease = fields.boolean(continues_lease, "the state of the lease")
+        checks_older = bool(later) and fields.boolean(later[0], "the wish for a check")
+        return StoreRequest(lease, blocks, _keys(claimed), continues_lease, checks_older)
 
 
 def encode_store_answer(answer: StoreAnswer) -> bytes:
@@ -101,6 +112,30 @@ def decode_store_answer(body: bytes) -> StoreAnswer:
     with _well_formed():
         (vector, bytes_per_second, missing), _ = _split(body, 3)
         return StoreAnswer(unpack_vector(vector), fields.integer(bytes_per_second, "the limit"), _keys(missing))
+
+
+def encode_check(keys: Sequence[BlockKey], trusted_seconds: float) -> bytes:
+    """Encode a request to read blocks from the disk, except those that have arrived within `trusted_seconds`."""
+    return _joined([list(keys), int(1000 * trusted_seconds)])
+
+
+def decode_check(body: bytes) -> tuple[list[BlockKey], float]:
+    with _well_formed():
+        (keys, trusted_ms), _ = _split(body, 2)
+        return _keys(keys), fields.integer(trusted_ms, "the trusted time") / 1000
+
+
+def encode_check_answer(states: States) -> bytes:
+    return _joined([states.tobytes()])
+
+
+def decode_check_answer(body: bytes, key_count: int) -> States:
+    """Return how the peer holds the first blocks of a request. It has checked at least one."""
+    with _well_formed():
+        (states,), _ = _split(body, 1)
+        if not fields.binary(states, "the states", key_count):
+            raise ValueError("no block was checked")
+        return np.frombuffer(states, np.uint8)
 
 
 def encode_names(request: NamesRequest) -> bytes:
@@ -131,14 +166,15 @@ def _joined(head: list[Any], *rest: bytes) -> bytes:
     return b"".join((len(encoded).to_bytes(_LENGTH_BYTES), encoded, *rest))
 
 
-def _split(body: bytes, field_count: int) -> tuple[list[Any], int]:
+def _split(body: bytes, field_count: int, known_count: int = 0) -> tuple[list[Any], int]:
     """Return the first fields of a body's head, and the offset of what follows the head. A later release may add
-    fields.
+    fields. Those up to `known_count` are returned too if they are there.
     """
     end = _LENGTH_BYTES + int.from_bytes(body[:_LENGTH_BYTES])
     if end > min(len(body), _HEAD_BYTES_MAX):
         raise ValueError("the head has a wrong length")
-    return fields.array(dagcbor.decode(body[_LENGTH_BYTES:end]), "the head", field_count)[:field_count], end
+    head = fields.array(dagcbor.decode(body[_LENGTH_BYTES:end]), "the head", field_count)
+    return head[: max(field_count, known_count)], end
 
 
 def _keys(value: Any) -> list[BlockKey]:

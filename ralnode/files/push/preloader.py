@@ -94,5 +94,7 @@ class Preloader:
     async def _send_share(self, node: NodeId, blocks: Sequence[Block]) -> None:
         if not self._is_sync and self._pusher.recipients.is_limited(node):
             return  # small writes, which wait for their pushes, need the bandwidth
+        if self._is_sync and not self._pusher.recipients.checks_blocks(node):
+            return  # the commit must send all blocks to that peer anyway
         with suppress(RalnodeError, TimeoutError):
             await self._pusher.recipients.send_blocks(node, Method.PRELOAD_BLOCKS, StoreRequest(blocks=blocks))

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import secrets
+import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence, Set
 from contextlib import aclosing, contextmanager, suppress
@@ -20,6 +21,7 @@ from ralnode.api import Block, BlockKey, NodeId, RalnodeError, UnavailableError
 from ralnode.blocks.peer_calls import Method
 from ralnode.blocks.read_groups import find_blocks
 from ralnode.dag import cid as cids
+from ralnode.engine.blockmap.block_rows import ABSENT
 from ralnode.engine.cluster.hosts import Machine
 from ralnode.files.push import messages
 from ralnode.files.push.messages import NamesRequest, StoreAnswer, StoreRequest
@@ -36,8 +38,9 @@ _CHANGES_MAX: Final = 5000
 class Push:
     """The push of one write. Call `close` when the write has ended, whether or not it has succeeded.
 
-    With `is_sync` it tries to make all copies of each block, and sends the names to every peer. Otherwise it tries to
-    make one copy on another machine. It sends nothing to the `avoided` peers.
+    With `is_sync` it tries to make all copies of each block, and sends the names to every peer. A copy that a peer
+    has from before the write then counts only once that peer has read it back. Otherwise the push tries to make one
+    copy on another machine. It sends nothing to the `avoided` peers.
     """
 
     def __init__(self, pusher: Pusher, *, is_sync: bool, avoided: Set[NodeId] = frozenset()) -> None:
@@ -82,17 +85,19 @@ class Push:
 
         return await self._place([block.key for block in blocks], placement, send)
 
-    async def store_from_disk(self, keys: Sequence[BlockKey], placement: Placement) -> bool:
-        """Do what `store` does for blocks in this node's store, and send only those that a peer lacks."""
+    async def store_from_disk(self, keys: Sequence[BlockKey], placement: Placement, since: float | None = None) -> bool:
+        """Do what `store` does for blocks in this node's store, and send only those that a peer lacks. `since` is the
+        monotonic time at which the write began.
+        """
+        since = time.monotonic() if since is None else since
         for start in range(0, len(keys), messages.KEYS_MAX):
-            if not await self._store_page(list(keys[start : start + messages.KEYS_MAX]), placement):
+            if not await self._store_page(list(keys[start : start + messages.KEYS_MAX]), placement, since):
                 return False
         return True
 
-    async def _store_page(self, keys: Sequence[BlockKey], placement: Placement) -> bool:
+    async def _store_page(self, keys: Sequence[BlockKey], placement: Placement, since: float) -> bool:
         async def send(node: NodeId, share: Sequence[int]) -> None:
-            answer = await self._send(node, StoreRequest(self._lease, claimed=[keys[at] for at in share]))
-            if not (missing := set(answer.missing).intersection(keys)):
+            if not (missing := await self._claim(node, [keys[at] for at in share], since)):
                 return
             async with aclosing(find_blocks(self._pusher.storage, cids.short_keys(missing))) as batches:
                 async for batch in batches:
@@ -102,6 +107,20 @@ class Push:
                 raise UnavailableError("blocks of this write are not on this node")
 
         return await self._place(keys, placement, send)
+
+    async def _claim(self, node: NodeId, keys: Sequence[BlockKey], since: float) -> set[BlockKey]:
+        """Have a peer keep the blocks that it has already, and return those that must be sent.
+
+        With `is_sync`, a peer that cannot check its copies is sent all blocks. Its store compares them with its own.
+        """
+        claimed = keys
+        if self._is_sync and not self._recipients.checks_blocks(node):
+            claimed = []
+        elif self._is_sync:
+            states = await self._recipients.check_blocks(node, keys, since)
+            claimed = [key for key, state in zip(keys, states.tolist(), strict=True) if state != ABSENT]
+        missing = (await self._send(node, StoreRequest(self._lease, claimed=claimed))).missing if claimed else ()
+        return set(keys).difference(set(claimed).difference(missing))
 
     async def _place(
         self,
@@ -150,7 +169,7 @@ class Push:
 
     async def _send_blocks(self, node: NodeId, blocks: Sequence[Block]) -> None:
         for part in messages.in_calls(blocks):
-            await self._send(node, StoreRequest(self._lease, part))
+            await self._send(node, StoreRequest(self._lease, part, checks_older=self._is_sync))
 
     async def _send(self, node: NodeId, request: StoreRequest) -> StoreAnswer:
         if request.lease:

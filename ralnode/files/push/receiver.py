@@ -7,6 +7,7 @@ once, since replication will bring it later.
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable, Sequence
 from contextvars import Context
 from dataclasses import dataclass
@@ -18,6 +19,8 @@ import numpy as np
 from ralnode.api import BlockKey, NodeId, PeerError, Storage, UnavailableError
 from ralnode.api.limits import KIB
 from ralnode.blocks.bandwidth import BandwidthLimit
+from ralnode.blocks.block_check import checked_states, drop_damaged
+from ralnode.blocks.block_listing import NO_STATES
 from ralnode.blocks.peer_calls import Method, PeerCalls
 from ralnode.blocks.writer import await_all
 from ralnode.dag import cid as cids
@@ -54,6 +57,7 @@ class PushReceiver:
         calls.handlers[Method.PRELOAD_BLOCKS] = partial(self._start, self._preload)
         calls.handlers[Method.STORE_BLOCKS] = partial(self._start, self._store)
         calls.handlers[Method.MERGE_NAMES] = partial(self._start, self._merge)
+        calls.handlers[Method.CHECK_BLOCKS] = partial(self._start, self._check)
 
     async def close(self) -> None:
         """Refuse further calls, and cancel those that are running."""
@@ -99,11 +103,25 @@ class PushReceiver:
             missing.extend(await self.storage.keep(request.claimed))
 
         await self.leases.protect(lease_id, np.unique(cids.short_keys(keys)))
+        if request.checks_older:
+            await drop_damaged(self.storage, [block.key for block in request.blocks])
         await await_all(
             *([self.storage.put(request.blocks)] if request.blocks else []), *([keep()] if request.claimed else [])
         )
         self.leases.note_stored(lease_id, np.unique(cids.short_keys(set(keys).difference(missing))))
         return self._store_answer(missing)
+
+    async def _check(self, _peer: NodeId, body: bytes) -> bytes:
+        """Check as many blocks as the time allows, so that a slow disk is not taken for a silent peer."""
+        (keys, trusted_seconds), began, states = messages.decode_check(body), time.monotonic(), [NO_STATES]
+        if has_failed(self.storage.usage()):
+            raise UnavailableError("the disk of this node has failed")
+        for start in range(0, len(keys), messages.CHECKED_AT_ONCE):
+            some = keys[start : start + messages.CHECKED_AT_ONCE]
+            states.append(await checked_states(self.storage, some, trusted_seconds + time.monotonic() - began))
+            if time.monotonic() > began + messages.CHECK_SECONDS:
+                break
+        return messages.encode_check_answer(np.concatenate(states))
 
     async def _admit(self, body: bytes) -> StoreRequest:
         """Decode and verify a request. Raise UnavailableError if this node should not take its blocks now."""

@@ -9,13 +9,19 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter
+from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
-from ralnode.api import NodeId, UnavailableError
-from ralnode.api.limits import KIB
+import numpy as np
+
+from ralnode.api import BlockKey, NodeId, UnavailableError
+from ralnode.api.limits import KIB, MIB
 from ralnode.blocks.bandwidth import BandwidthLimit, Pacer
+from ralnode.blocks.block_listing import NO_STATES
 from ralnode.blocks.peer_calls import Method, PeerCalls
+from ralnode.engine.blockmap.block_rows import States
+from ralnode.engine.cluster.features import BLOCK_CHECKS
 from ralnode.files.push import messages
 from ralnode.files.push.messages import NamesRequest, StoreAnswer, StoreRequest
 
@@ -26,6 +32,8 @@ REFUSED_SPARED_SECONDS: Final = 2.0
 _CALL_SECONDS: Final = 3.0
 _BYTES_PER_SECOND_MIN: Final = 500_000
 """A call's timeout is `_CALL_SECONDS`, plus the time to send all unanswered calls to that peer at this rate."""
+_CHECKED_BYTES_PER_SECOND_MIN: Final = 4 * MIB
+"""The slowest expected rate at which a peer reads blocks of 1 MiB for a check."""
 _FIRST_CALL_BYTES_MAX: Final = 64 * KIB
 """The most that is sent to a peer whose bandwidth limit is not known yet."""
 
@@ -49,6 +57,10 @@ class Recipients:
     def takes_pushes(self, node: NodeId) -> bool:
         """Tell whether a peer is alive and understands pushes, even if it is being spared."""
         return self._calls.can_call(node)
+
+    def checks_blocks(self, node: NodeId) -> bool:
+        """Tell whether a peer is alive and understands `check_blocks`."""
+        return self._calls.can_call(node, BLOCK_CHECKS)
 
     def is_ready(self, node: NodeId) -> bool:
         """Tell whether a peer takes pushes and is not being spared."""
@@ -84,6 +96,18 @@ class Recipients:
             self._pacers[node] = Pacer(rate) if rate else None
         return answer
 
+    async def check_blocks(self, node: NodeId, keys: Sequence[BlockKey], since: float) -> States:
+        """Return how a peer holds each block, once it has read those that it got before the monotonic time `since`.
+        Damaged blocks are absent.
+        """
+        states = NO_STATES
+        while rest := keys[len(states) : len(states) + messages.KEYS_MAX]:
+            reading_seconds = min(len(rest), messages.CHECKED_AT_ONCE) * MIB / _CHECKED_BYTES_PER_SECOND_MIN
+            body = messages.encode_check(rest, time.monotonic() - since)
+            answer = await self._call(node, Method.CHECK_BLOCKS, body, messages.CHECK_SECONDS + reading_seconds)
+            states = np.concatenate([states, messages.decode_check_answer(answer, len(rest))])
+        return states
+
     async def send_names(self, node: NodeId, request: NamesRequest) -> bool:
         """Have a peer merge a delta and end a lease. Return whether the lease had lasted."""
         return messages.decode_names_answer(await self._call(node, Method.MERGE_NAMES, messages.encode_names(request)))
@@ -101,10 +125,10 @@ class Recipients:
         for pacer in pacers:
             pacer.charge(size_bytes)
 
-    async def _call(self, node: NodeId, method: Method, body: bytes) -> bytes:
+    async def _call(self, node: NodeId, method: Method, body: bytes, work_seconds: float = 0.0) -> bytes:
         """Make a call. It goes on if the write stops waiting, because a late answer shows that the peer works."""
         self._sending_bytes[node] += len(body)
-        seconds = self.call_seconds + self._sending_bytes[node] / _BYTES_PER_SECOND_MIN
+        seconds = self.call_seconds + work_seconds + self._sending_bytes[node] / _BYTES_PER_SECOND_MIN
         answer = self._calls.call(node, method, body, seconds)
         answer.add_done_callback(partial(self._note_outcome, node, method, len(body)))
         try:

@@ -329,7 +329,7 @@ class NodeTree:
                 batch.put(new, row.content, keep_private(row.facts, row.content.kind, replaced), keeps=True)
             return require_item(batch, new)
 
-        async with self._writes.syncing(new):
+        async with self._writes.syncing(new, moved_from=old):
             return await self._namespace.change(work)
 
     async def rename(
@@ -362,7 +362,7 @@ class NodeTree:
             fewer = [(counts[old + tail], before[tail], after[tail]) for tail in tails if after[tail] < before[tail]]
             return MovedAnswer(old, new, _fewer_copies(new, [each for each in fewer if each[0]]))
 
-        async with self._writes.syncing(new):
+        async with self._writes.syncing(new, moved_from=old):
             return await self._namespace.change(work)
 
 

@@ -18,6 +18,7 @@ import numpy as np
 
 from ralnode.api import BadNameError, Block, ChangedError, Keys, OccupiedError, RalnodeError, Storage
 from ralnode.api.policy import Policy, QuotaError
+from ralnode.blocks.block_check import drop_damaged
 from ralnode.blocks.gc_guard import GcGuard
 from ralnode.blocks.writer import await_all
 from ralnode.dag import cid as cids
@@ -187,9 +188,14 @@ class GroupCommit:
         """Store the blocks while `alongside` runs, and then write the rows. Return each file's result or refusal."""
         blocks = [file.block for file, _ in files]
         keys = cids.short_keys([block.key for block in blocks])
+
+        async def store() -> None:
+            if synced := [file.block.key for file, policy in files if policy.sync]:
+                await drop_damaged(self._storage, synced)
+            await self._storage.put(blocks)
+
         async with self._guard.protecting(np.sort(keys)):
-            storing = self._storage.put(blocks)
-            await (storing if alongside is None else await_all(alongside(), storing))
+            await (store() if alongside is None else await_all(alongside(), store()))
             change = partial(_name_all, files, is_overcommitted=self._pusher.is_overcommitted())
             return await self._namespace_db.change(change, _listed(blocks, keys))
 

@@ -7,6 +7,9 @@ If the peers do not take the blocks, for example because they must first make ro
 commit then publishes the content under a hidden name, and waits until peers have replicated it. It writes the real rows
 and erases the hidden ones. Finally it waits until the peers know the new rows.
 
+Either way, a copy from before the write counts only once its machine has read it back from the disk (sound_copies.py).
+`since` is always the monotonic time at which the write began.
+
 All waiting writes share the one polling task of `ReplicaAcks`, so the number of have requests does not grow with the
 number of writes.
 """
@@ -25,6 +28,7 @@ from typing import Final, TypeVar
 import numpy as np
 
 from ralnode.api import RalnodeError, Root, StorageError, UnavailableError
+from ralnode.blocks.block_check import checked_states
 from ralnode.blocks.block_listing import all_keys, count_blocks, in_thread_if_many, states_of
 from ralnode.core.limits import ROOM_SECONDS
 from ralnode.dag.keys import KeyList
@@ -36,6 +40,7 @@ from ralnode.files.write.admission import Admission
 from ralnode.files.write.commit import Committer, Dags
 from ralnode.files.write.copy_check import CopyCheck
 from ralnode.files.write.destination import Destination
+from ralnode.files.write.sound_copies import SoundCopies
 from ralnode.files.write.spill import Spiller
 from ralnode.namespace.model.rows import Content
 from ralnode.namespace.service.database import NamespaceDb
@@ -153,6 +158,7 @@ class SyncCommitter:
     spiller: Spiller
     admission: Admission
     pusher: Pusher
+    sound_copies: SoundCopies
 
     def check_machines(self, path: str, copies: int) -> None:
         """Raise UnavailableError if too few machines are online to hold this many copies."""
@@ -163,7 +169,12 @@ class SyncCommitter:
             )
 
     async def commit(
-        self, destination: Destination, dags: Dags, wanted: Mapping[Content, int], change: Callable[[WriteBatch], T]
+        self,
+        destination: Destination,
+        dags: Dags,
+        wanted: Mapping[Content, int],
+        change: Callable[[WriteBatch], T],
+        since: float,
     ) -> T:
         """Apply a change once each of its contents has the `wanted` replicas. Raise UnavailableError if too few
         machines are online, or on a timeout.
@@ -173,31 +184,44 @@ class SyncCommitter:
         push = self.pusher.begin_sync()
         if push is not None and (blocks := await _blocks_by_copies(dags, wanted)) is not None:
             with closing(push):
-                if await self._push_blocks(push, blocks, destination.policy.priority):
+                if await self._push_blocks(push, blocks, destination.policy.priority, since):
                     result = await self.committer.commit(path, dags, change)
-                    is_known, is_here = await asyncio.gather(push.send_names(), self._are_held(blocks, COPY))
+                    is_known, is_here = await asyncio.gather(push.send_names(), self._are_replicas(blocks))
                     if not (is_known and is_here):
-                        await self.confirm(path, wanted)
+                        await self.confirm(path, wanted, since)
                     return result
-        return await self._commit_by_replication(destination, dags, wanted, change)
+        return await self._commit_by_replication(destination, dags, wanted, change, since)
 
-    async def _push_blocks(self, push: Push, blocks: Mapping[int, KeyList], priority: int) -> bool:
-        """Return whether all blocks are on this node, and have been pushed to enough other machines."""
-        if not await self._are_held(blocks, CACHED, COPY):
+    async def _push_blocks(self, push: Push, blocks: Mapping[int, KeyList], priority: int, since: float) -> bool:
+        """Return whether all blocks are sound on this node, and have been pushed to enough other machines."""
+        if not await self._are_sound_here(blocks, since):
             return False
         for copies, keys in blocks.items():
-            if not await push.store_from_disk(keys, Placement(copies, priority)):
+            if not await push.store_from_disk(keys, Placement(copies, priority), since):
                 return False
         return True
 
-    async def _are_held(self, blocks: Mapping[int, KeyList], *states: int) -> bool:
-        """Tell whether this node's store holds each block in one of these states."""
+    async def _are_sound_here(self, blocks: Mapping[int, KeyList], since: float) -> bool:
+        """Tell whether this node's store holds each block undamaged, as cache or as a replica."""
         with suppress(StorageError):
-            return all([np.isin(await states_of(self.pusher.storage, keys), states).all() for keys in blocks.values()])
+            storage = self.pusher.storage
+            states = [await checked_states(storage, keys, time.monotonic() - since) for keys in blocks.values()]
+            return all(np.isin(each, (CACHED, COPY)).all() for each in states)
+        return False
+
+    async def _are_replicas(self, blocks: Mapping[int, KeyList]) -> bool:
+        """Tell whether this node's store holds each block as a replica."""
+        with suppress(StorageError):
+            return all([(await states_of(self.pusher.storage, keys) == COPY).all() for keys in blocks.values()])
         return False
 
     async def _commit_by_replication(
-        self, destination: Destination, dags: Dags, wanted: Mapping[Content, int], change: Callable[[WriteBatch], T]
+        self,
+        destination: Destination,
+        dags: Dags,
+        wanted: Mapping[Content, int],
+        change: Callable[[WriteBatch], T],
+        since: float,
     ) -> T:
         path, most = destination.path, max(wanted.values(), default=1)
         spills = [self.spiller.open(copies, destination.policy.priority) for copies in set(wanted.values())]
@@ -219,7 +243,7 @@ class SyncCommitter:
             roots = {content.root for content in wanted}
             await self.committer.commit(path, [each for each in dags if each[0] in roots], hide)
             await self.admission.make_room_for_copies(path)
-            if not await self._is_confirmed(wanted, partial(self.check_machines, path, most)):
+            if not await self._is_confirmed(wanted, since, partial(self.check_machines, path, most)):
                 raise UnavailableError(
                     f"the copies of {path} were not made in time. Nothing was changed. See: ralnode status"
                 )
@@ -231,23 +255,26 @@ class SyncCommitter:
         finally:
             for spill in spills:
                 self.spiller.close(spill)
-        await self.confirm(path, wanted)
+        await self.confirm(path, wanted, since=None)
         return result
 
-    async def confirm(self, path: str, wanted: Mapping[Content, int]) -> None:
+    async def confirm(self, path: str, wanted: Mapping[Content, int], since: float | None) -> None:
         """Wait until the contents have their replicas, and every reachable machine knows all rows written so far. Raise
-        UnavailableError on a timeout.
+        UnavailableError on a timeout. If `since` is None, the replicas were checked earlier and are only counted.
         """
-        if not await self._is_confirmed(wanted):
+        if not await self._is_confirmed(wanted, since):
             raise _unconfirmed(path)
 
-    async def _is_confirmed(self, wanted: Mapping[Content, int], check: Callable[[], None] = lambda: None) -> bool:
+    async def _is_confirmed(
+        self, wanted: Mapping[Content, int], since: float | None, check: Callable[[], None] = lambda: None
+    ) -> bool:
         """Wait for the rows and replicas, and return whether they were confirmed in time."""
         seconds = _TIMEOUT_SECONDS + sum(content.size_bytes for content in wanted) / _BYTES_PER_SECOND_MIN
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
-                await self.acks.wait({content.root: copies for content, copies in wanted.items()}, check)
-                return True
+                by_root = {content.root: copies for content, copies in wanted.items()}
+                await self.acks.wait(by_root, check)
+                return since is None or await self.sound_copies.await_sound(by_root, since, check) == by_root.keys()
         return False
 
 

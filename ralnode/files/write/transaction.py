@@ -34,7 +34,7 @@ from ralnode.core.limits import GROUPS_UNDER_WAY_MAX
 from ralnode.dag import cid as cids
 from ralnode.dag.drive import drive
 from ralnode.dag.walk import Bounds, Dag, enumerate_dag
-from ralnode.engine.blockmap.block_rows import ABSENT
+from ralnode.engine.blockmap.block_rows import ABSENT, COPY
 from ralnode.engine.blockmap.key_sets import NO_KEYS, Flags
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.push.preloader import Preloader
@@ -48,6 +48,7 @@ from ralnode.files.write.group_commit import GroupCommit, NeedsTransactionError
 from ralnode.files.write.packed_dags import PackedDags
 from ralnode.files.write.second_copy import with_second_copy, without_second_copy
 from ralnode.files.write.sizes import WriteSize, most_charged_bytes
+from ralnode.files.write.sound_copies import SoundCopies
 from ralnode.files.write.spill import Spiller, leaves_among
 from ralnode.files.write.spool import Record, Spool
 from ralnode.files.write.sync import ReplicaAcks, SyncCommitter
@@ -100,6 +101,8 @@ class WriteTransaction:
     def __init__(self, writes: WritePath, destination: Destination, options: WriteOptions) -> None:
         self.destination = destination
         self.expires_at = float("inf")
+        self.began_at = time.monotonic()
+        """When the first blocks of this write may have arrived. Under `sync`, older copies are read back."""
         self._writes = writes
         self._options = options
         self._spill = writes.spiller.open(destination.policy.copies, destination.policy.priority)
@@ -385,7 +388,7 @@ class WriteTransaction:
             wanted = await writes.destinations.copies_of(destination, files, only_sync=True)
             charged_bytes = most_charged_bytes(sum(dag.content_bytes for _, dag in dags), len(dags))
             await writes.admission.check_early_copies(destination, await self._unpooled_bytes(dags), charged_bytes)
-            return await writes.sync.commit(destination, dags, wanted, change)
+            return await writes.sync.commit(destination, dags, wanted, change, self.began_at)
         pushed, placement = dags, self._placement
         if destination.has_copies_below:
             wanted = await writes.destinations.copies_of(destination, files, only_sync=False)
@@ -466,10 +469,15 @@ class WritePath:
         upload_evictor = UploadEvictor(self.uploads, destinations, self.spiller, engine, log_event)
         self.admission = Admission(storage, engine, self.spiller, trash, self.committer, upload_evictor)
         acks = ReplicaAcks(self.copies, engine.version_vector)
-        self.sync = SyncCommitter(acks, namespace_db, self.copies, self.committer, self.spiller, self.admission, pusher)
+        self.sound_copies = SoundCopies(engine, finder, index, pusher)
+        self.sync = SyncCommitter(
+            acks, namespace_db, self.copies, self.committer, self.spiller, self.admission, pusher, self.sound_copies
+        )
         self.group_commit = GroupCommit(storage, guard, namespace_db, destinations, pusher)
         self.open: dict[str, WriteTransaction] = {}
         """The open transactions, by id."""
+        self._waiting_since = time.monotonic()
+        """On a laptop, the start of the oldest write whose blocks may still wait to be handed over."""
 
     async def begin(
         self, target: AddTarget, size: WriteSize | None = None, options: WriteOptions = _PLAIN
@@ -479,6 +487,7 @@ class WritePath:
         Raise RefusedError for settings that the pool cannot honour, UnavailableError under `sync` with too few
         machines, and any error of `admit`.
         """
+        self._note_write()
         destination = await self.destinations.resolve(target)
         if destination.policy.sync:
             self.sync.check_machines(target.path, destination.policy.copies)
@@ -503,7 +512,8 @@ class WritePath:
 
         The file is committed in a group with others, unless space must be freed for it or `sync` cannot push it.
         """
-        size_bytes = len(block.data)
+        self._note_write()
+        size_bytes, began_at = len(block.data), time.monotonic()
         content = Content(Kind.FILE, block.key, size_bytes, size_bytes, 1, size_bytes)
         try:
             result, unconfirmed_copies = await self.group_commit.put(path, block, partial(name, content))
@@ -514,7 +524,7 @@ class WritePath:
                 raise
         else:
             if unconfirmed_copies:
-                await self.sync.confirm(path, {content: unconfirmed_copies})
+                await self.sync.confirm(path, {content: unconfirmed_copies}, began_at)
             return result
         async with await self.begin(AddTarget(path), WriteSize(size_bytes, size_bytes)) as transaction:
             await transaction.put([block])
@@ -522,17 +532,33 @@ class WritePath:
         dag.leaves.append(block.key, size_bytes)
         return await transaction.commit([(block.key, dag)], [(path, content)], partial(name, content))
 
+    def _note_write(self) -> None:
+        if self.engine.me.laptop and not self.open and not self.engine.table.count(COPY):
+            self._waiting_since = time.monotonic()
+
+    async def not_handed_over(self, keys: Sequence[BlockKey]) -> list[BlockKey]:
+        """Return those of these surplus replicas that a laptop must keep, because the peers' copies are not sound."""
+        return await self.sound_copies.without_sound_copies(keys, self._waiting_since) if self.engine.me.laptop else []
+
     @asynccontextmanager
-    async def syncing(self, path: str) -> AsyncIterator[None]:
-        """Apply the `sync` policy around a change, such as a copy or move, that puts existing content at a path."""
+    async def syncing(self, path: str, moved_from: str | None = None) -> AsyncIterator[None]:
+        """Apply the `sync` policy around a change, such as a copy or move, that puts existing content at a path.
+
+        The copies are read back, unless a move brings no file under `sync` that was not under it before.
+        """
         destination = await self.destinations.resolve(AddTarget(path))
+        since: float | None = time.monotonic()
         if destination.policy.sync:
             self.sync.check_machines(path, destination.policy.copies)
+        if moved_from is not None and destination.has_sync:
+            before, after = (await self.destinations.resolve(AddTarget(moved_from))).policy, destination.policy
+            if not after.sync or (before.sync and before.copies >= after.copies):
+                since = None
         yield
         if destination.has_sync:
             files = await self.namespace_db.read(lambda txn: [(row.path, row.content) for _, row in txn.below(path)])
             destination = await self.destinations.resolve(AddTarget(path))  # a move brings settings along
-            await self.sync.confirm(path, await self.destinations.copies_of(destination, files, only_sync=True))
+            await self.sync.confirm(path, await self.destinations.copies_of(destination, files, only_sync=True), since)
 
     def untrusted_bounds(self) -> Bounds:
         """Return the limits for walking a DAG from outside the pool, which may be as large as the pool."""
