@@ -219,14 +219,15 @@ class RowWriter:
         """
         self.expired = max(until, self.expired)
         self.table.set_value("expired", self.expired)
-        self._delete_due(f"r.until < {NEVER} AND r.until <= :expired", {"expired": self.expired})
+        # SQLite takes the first upper bound for the index, and every merge comes here.
+        self._delete_due(f"r.until <= :expired AND r.until < {NEVER}", {"expired": self.expired})
 
     def expire_aged(self, ages: Ages) -> None:
         """Delete the rows that have had their time in the trash, not counting clock gaps. The trash date does
         not move.
         """
         skipped = " + ".join(f"max(0, min({gap.size_ms}, {gap.end_ms} - r.ended))" for gap in ages.gaps) or "0"
-        due = f"r.until < {NEVER} AND r.until <= :now AND r.until + {skipped} <= :now"
+        due = f"r.until <= :now AND r.until < {NEVER} AND r.until + {skipped} <= :now"
         for kind in (f"NOT ({HIDE_MARKER_ROW})", f"{HIDE_MARKER_ROW} AND NOT {MARKED_ROW_EXISTS}"):
             self._delete_due(f"{due} AND {kind}", {"now": ages.now_ms})
 
