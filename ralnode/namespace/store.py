@@ -83,6 +83,7 @@ class NamespaceStore:
 
     def _begin(self, table: Table, token: bytes, lost_ms: int) -> None:
         self.table = table
+        self._contents = content_refs.ContentRefs(table)
         self.txn = ReadTransaction(self.table)
         self._conflict_copies: dict[int, set[str]] = {}
         """The names of the conflict copies that were reported to the engine, by the id of their top-level name."""
@@ -380,7 +381,7 @@ class NamespaceStore:
     def everything(self) -> NamesChanged:
         """Return one event that describes the whole namespace, including all contents."""
         roots = (root for (root,) in self.table.db.execute("SELECT DISTINCT root FROM rows WHERE root != x''"))
-        return replace(self.outline(), sources=tuple(content_refs.sources_of(self.table, roots)))
+        return replace(self.outline(), sources=tuple(self._contents.sources_of(roots)))
 
     def outline(self) -> NamesChanged:
         """Return one event that describes the whole namespace except its contents."""
@@ -390,13 +391,13 @@ class NamespaceStore:
         self, position: content_refs.Position, row_count: int
     ) -> tuple[list[Source], content_refs.Position | None]:
         """Return the contents of the rows after a cursor, and the next cursor or None at the end."""
-        return content_refs.sources_after(self.table, position, row_count)
+        return self._contents.sources_after(position, row_count)
 
     def describe_contents(self, roots: Set[Root], *, are_erased: bool = False) -> ContentsChanged:
         """Return an event with the current state of these contents. With `are_erased`, those that no row has count as
         erased.
         """
-        found = content_refs.sources_of(self.table, roots)
+        found = self._contents.sources_of(roots)
         gone = tuple(sorted(roots - {source.root for source in found}))
         return ContentsChanged(tuple(found), gone, frozenset(gone if are_erased else ()))
 

@@ -2,39 +2,48 @@
 
 The engine places blocks and knows nothing of rows. A `Source` gives it a content's sizes, one of its names, and the
 most copies and highest priority that any of its paths asks for. `NamespaceStore` calls this module at start and after
-each change.
+each change. A content with few rows is read anew each time; common_contents.py follows those with many.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+import sqlite3
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 from typing import Any, Final, TypeAlias
 
 from ralnode.api import Root, Source
+from ralnode.api.disk_errors import is_full
 from ralnode.namespace.integrity.checksums import DamagedError
+from ralnode.namespace.model.common_contents import RANK, TOP_NAME, CommonContents, Summary
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import NEVER, Kind, entry_of, joined, node_of
+from ralnode.namespace.model.rows import Kind, entry_of, joined, node_of
 from ralnode.namespace.model.table import Table
 
 Position: TypeAlias = tuple[int, int]
 """The primary key of a row, used as a cursor: the writer's local id and the row's number."""
 
 START: Final[Position] = (-1, -1)
+COMMON_ROWS_MIN: Final = 128
+"""The number of rows from which a content is common. Reading fewer takes under a millisecond."""
+_REMEMBERED_ROWS_MIN: Final = 8
+"""The number of rows from which a pass over the table describes a content only once. That takes 100 bytes of memory."""
 _ROOTS_PER_QUERY: Final = 400
 """A batch size below every SQLite version's limit on variables in one statement."""
 _COLUMNS: Final = (
     "r.root, r.kind, r.parent, r.name, r.size, r.leaves, r.leaf_bytes, r.interiors, r.interior_bytes, r.born, r.writer, "
-    "iif(r.parent = '', coalesce(r.shown, e.name), e.name), e.copies, e.priority"
+    f"{TOP_NAME}, e.copies, e.priority"
 )
 _BY_ENTRY: Final = (
-    f"SELECT {_COLUMNS}, count(r.shown), max(r.born + iif(r.shown IS NULL, 0, {NEVER})) AS last "
+    f"SELECT {_COLUMNS}, count(r.shown), max({RANK}) AS last, count(*) "
     "FROM (VALUES {values}) t CROSS JOIN rows r ON r.root = t.column1 CROSS JOIN entries e ON e.id = r.entry "
-    "WHERE r.root != x'' GROUP BY r.root, r.entry ORDER BY r.root, last"
+    "WHERE r.root != x'' GROUP BY r.root, r.entry ORDER BY r.root, last, r.entry"
 )
-"""Selects one row for each top-level name that has a content: the newest shown row, or else the newest of all."""
+"""Selects one row for each top-level name that has a content: the newest shown row, or else the newest of all. The
+last column counts the rows.
+"""
 _IN_ORDER: Final = (
     f"SELECT {_COLUMNS}, r.shown IS NOT NULL, r.number, "
     "(SELECT 1 FROM rows o INDEXED BY by_root WHERE o.root = r.root AND o.root != x'' LIMIT 1 OFFSET 1) "
@@ -48,24 +57,87 @@ _TYPES: Final = (bytes, int, str, str, int, int, int, int, int, int, int, str, i
 _ROOT, _PARENT, _NAME, _WRITER, _ENTRY, _COPIES, _PRIORITY, _SHOWN_COUNT = 0, 2, 3, 10, 11, 12, 13, 14
 
 
+class ContentRefs:
+    """Describes the contents of one writing connection. The methods raise sqlite3.Error and DamagedError."""
+
+    def __init__(self, table: Table) -> None:
+        self._table = table
+        self._common = CommonContents(table)
+        self._described: set[Root] = set()
+        """The contents with many rows that the running pass of `sources_after` has returned."""
+
+    def sources_of(self, roots: Iterable[Root]) -> list[Source]:
+        """Return a `Source` for each of these roots that some row refers to, in ascending order of root."""
+        return self._describe(list(roots), set())
+
+    def sources_after(self, position: Position, row_count: int) -> tuple[list[Source], Position | None]:
+        """Return the contents of the rows after a cursor, and the next cursor or None at the end.
+
+        A pass from `START` to the end returns every content, and some several times. The caller must describe the
+        changes that are made meanwhile.
+        """
+        if position == START:
+            self._described.clear()
+        rows, builder = (
+            self._table.db.execute(_IN_ORDER, (*position, row_count)).fetchall(),
+            _SourceBuilder(self._table),
+        )
+        found, frequent = [builder.make([row]) for row in rows if not row[-1]], set[Root]()
+        found += self._describe(list({row[_ROOT] for row in rows if row[-1]} - self._described), frequent)
+        self._described |= frequent
+        if len(rows) == row_count:
+            return found, (rows[-1][_WRITER], rows[-1][-2])
+        self._described.clear()
+        return found, None
+
+    def _describe(self, roots: Sequence[Root], frequent: set[Root]) -> list[Source]:
+        """Do what `sources_of` does, and add to `frequent` the contents that are worth remembering in a pass."""
+        was_in_transaction = self._table.db.in_transaction
+        try:
+            return self._describe_with_common(roots, frequent)
+        except sqlite3.Error as error:  # a node must start on a full disk, where the temporary tables cannot grow
+            if not is_full(error) or self._table.db.in_transaction != was_in_transaction:
+                raise
+        found = sources_of(self._table, roots)
+        frequent.update(roots)
+        return found
+
+    def _describe_with_common(self, roots: Sequence[Root], frequent: set[Root]) -> list[Source]:
+        common, builder, found = self._common, _SourceBuilder(self._table), list[Source]()
+        common.catch_up()
+        for rows in _rows_by_root(self._table, [root for root in roots if root not in common]):
+            row_count = sum(row[-1] for row in rows)
+            if row_count >= COMMON_ROWS_MIN:
+                common.add(rows[0][_ROOT])
+            else:
+                found.append(builder.make(rows))
+            if row_count >= _REMEMBERED_ROWS_MIN:
+                frequent.add(rows[0][_ROOT])
+        for root in (root for root in roots if root in common):
+            found.append(builder.named_after(_checked(common.highest_row(root, _COLUMNS)), common.summary(root)))
+            frequent.add(root)
+        return sorted(found, key=attrgetter("root"))
+
+
 def sources_of(table: Table, roots: Iterable[Root]) -> list[Source]:
-    """Return a `Source` for each of these roots that some row refers to, in ascending order of root."""
-    roots, found, builder = sorted(roots), list[Source](), _SourceBuilder(table)
+    """Return what `ContentRefs.sources_of` does, by reading every row of these contents."""
+    return list(map(_SourceBuilder(table).make, _rows_by_root(table, roots)))
+
+
+def _rows_by_root(table: Table, roots: Iterable[Root]) -> Iterator[list[Any]]:
+    """Yield the rows of `_BY_ENTRY` for each of these contents that has any, in ascending order of root."""
+    roots = sorted(roots)
     for start in range(0, len(roots), _ROOTS_PER_QUERY):
         some = roots[start : start + _ROOTS_PER_QUERY]
-        rows = table.db.execute(_BY_ENTRY.format(values=",".join(["(?)"] * len(some))), some)
-        found += [builder.make(list(group)) for _, group in groupby(rows, itemgetter(_ROOT))]
-    return found
+        rows = table.db.execute(_BY_ENTRY.format(values=",".join(["(?)"] * len(some))), some).fetchall()
+        yield from (list(group) for _, group in groupby(rows, itemgetter(_ROOT)))
 
 
-def sources_after(table: Table, position: Position, row_count: int) -> tuple[list[Source], Position | None]:
-    """Return the contents of the rows after a cursor, and the next cursor or None at the end. A content may appear in
-    several calls.
-    """
-    rows, builder = table.db.execute(_IN_ORDER, (*position, row_count)).fetchall(), _SourceBuilder(table)
-    found = [builder.make([row]) for row in rows if not row[-1]]
-    found += sources_of(table, {row[_ROOT] for row in rows if row[-1]})
-    return found, (rows[-1][_WRITER], rows[-1][-2]) if len(rows) == row_count else None
+def _checked(row: Sequence[Any]) -> Sequence[Any]:
+    """Return a row that begins with `_COLUMNS`, or raise DamagedError. A large table is read before it is checked."""
+    if tuple(map(type, row[: len(_TYPES)])) != _TYPES:
+        raise DamagedError("a row has a field of the wrong type")
+    return row
 
 
 class _SourceBuilder:
@@ -79,9 +151,7 @@ class _SourceBuilder:
         name.
         """
         for row in rows:
-            if tuple(map(type, row[: len(_TYPES)])) != _TYPES:  # a large table is read before it has been checked
-                raise DamagedError("a row has a field of the wrong type")
-        root, kind, parent, name, size, leaves, leaf_bytes, interiors, interior_bytes, born, writer = rows[-1][:11]
+            _checked(row)
         copies, priority = self._options(rows[0])
         entries, file_count = [], 0
         for row in rows:
@@ -90,9 +160,15 @@ class _SourceBuilder:
             if row[_SHOWN_COUNT] and not row[_ENTRY].startswith(HIDDEN):
                 entries.append(row[_ENTRY])
                 file_count += row[_SHOWN_COUNT]
+        return self.named_after(rows[-1], Summary(copies, priority, tuple(sorted(entries)), file_count))
+
+    def named_after(self, row: Sequence[Any], summary: Summary) -> Source:
+        """Build a content's `Source` from the row that supplies its name, and the summary of all its rows."""
+        root, kind, parent, name, size, leaves, leaf_bytes, interiors, interior_bytes, born, writer = row[:11]
+        copies, priority, entries, file_count = summary
         return Source(
             root, joined(parent, name), size, leaves, leaf_bytes, interiors, interior_bytes, copies, priority,
-            kind == Kind.DAG, node_of(self._table.writer_of(writer)), born, tuple(sorted(entries)), file_count,
+            kind == Kind.DAG, node_of(self._table.writer_of(writer)), born, entries, file_count,
         )  # fmt: skip
 
     def _options(self, row: Sequence[Any]) -> tuple[int, int]:

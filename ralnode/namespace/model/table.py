@@ -53,6 +53,17 @@ _SCRATCH: Final = (
     "touched(parent TEXT, name TEXT, PRIMARY KEY(parent, name)) WITHOUT ROWID",
 )
 """Temporary tables for the rows that one change works on. Beyond 2 MB SQLite keeps them in a file."""
+_COMMON_CONTENTS: Final = (
+    "TEMP TABLE common(id INTEGER PRIMARY KEY, root BLOB UNIQUE)",
+    "TEMP TABLE common_rows(writer INTEGER, number INTEGER, content INTEGER, entry INTEGER, rank INTEGER, ended INTEGER, "
+    "is_shown INTEGER, copies INTEGER, priority INTEGER, PRIMARY KEY(writer, number)) WITHOUT ROWID",
+    "INDEX common_by_rank ON common_rows(content, rank, entry, writer DESC, number DESC)",
+    "INDEX common_by_entry ON common_rows(content, entry, rank, writer DESC, number DESC)",
+    "INDEX common_by_end ON common_rows(content, ended) WHERE is_shown = 0",
+    "TEMP TABLE common_pending(writer INTEGER, number INTEGER, facts BLOB)",
+    "TEMP TABLE common_stamp(id INTEGER PRIMARY KEY, stamp INTEGER)",
+)
+"""The temporary tables of common_contents.py."""
 _SHOWN_AT: Final = f"SELECT {COLUMNS} FROM rows r WHERE r.parent = ? AND r.shown = ? LIMIT 1"
 _ANY_BELOW: Final = (
     "SELECT 1 FROM rows WHERE shown IS NOT NULL AND parent = :path UNION ALL "
@@ -151,6 +162,8 @@ class Table:
         checksums.install_triggers(self.db)
         for each in _SCRATCH:
             self.db.execute(f"CREATE TEMP TABLE {each}")
+        for each in _COMMON_CONTENTS:
+            self.db.execute(f"CREATE {each}")
 
     def close(self) -> None:
         self.db.close()

@@ -50,12 +50,17 @@ def choose_rows_before_moves(table: Table) -> None:
     same root is born.
     """
     latest = "FROM chosen WHERE step = :step AND root != x''"
-    query = (
-        f"{_CHOOSE}, :step + 1 FROM (SELECT DISTINCT root {latest}) t CROSS JOIN rows r ON r.root = t.root "
-        f"WHERE r.root != x'' AND r.ended < {NEVER} AND (+r.root, +r.ended) IN (SELECT root, born {latest})"
+    is_before = f"r.root != x'' AND +r.ended < {NEVER} AND (+r.root, +r.ended) IN (SELECT root, born {latest})"
+    by_key = "CROSS JOIN rows r ON r.writer = o.writer AND r.number = o.number"
+    # The rows of a common content are found by their end, or among those that have changed; see common_contents.py.
+    candidates = (
+        f"(SELECT DISTINCT root {latest} AND root NOT IN (SELECT root FROM common)) t CROSS JOIN rows r ON r.root = t.root",
+        f"(SELECT DISTINCT root, born {latest}) t CROSS JOIN common c ON c.root = t.root "
+        f"CROSS JOIN common_rows o INDEXED BY common_by_end ON o.content = c.id AND o.ended = t.born AND o.is_shown = 0 {by_key}",
+        f"common_pending o {by_key}",
     )
-    step = 0
-    while table.db.execute(query, {"step": step}).rowcount:
+    queries, step = [f"{_CHOOSE}, :step + 1 FROM {each} WHERE {is_before}" for each in candidates], 0
+    while sum(table.db.execute(query, {"step": step}).rowcount for query in queries):
         step += 1
 
 
