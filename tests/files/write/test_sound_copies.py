@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from home_nodes import Home, add, know_each_other
 from releases import Pool, write_tree
+from rotting import rot
 from waits import until
 
 from ralnode.api import Held
@@ -69,19 +70,6 @@ async def stored_everywhere(nodes, data):
         await until(lambda node=node: node.storage.held(keys), equals=[Held.COPY] * len(keys))
         await until(lambda node=node: root in node.engine.table and not node.engine.table.figures().missing_bytes)
     return dict(zip(keys, await nodes[0].storage.get_many(keys), strict=True))
-
-
-def rot(data_folder, block):
-    """Flip a byte of a stored block, and restore the modification time."""
-    for segment in (data_folder / "segments").glob("*.car"):
-        if (offset := segment.read_bytes().find(block)) >= 0:
-            before = segment.stat()
-            with segment.open("r+b") as file:
-                file.seek(offset + len(block) // 2)
-                file.write(bytes([block[len(block) // 2] ^ 1]))
-            os.utime(segment, ns=(before.st_atime_ns, before.st_mtime_ns))
-            return
-    pytest.fail("the block is in no segment")
 
 
 async def is_sound(node, blocks):
