@@ -108,12 +108,18 @@ class Household(Trial):
         )
 
     def expect_health(self, node, health):
-        """Wait until a node's status has this health, apart from the nodes' own problems. Complain if it takes long."""
+        """Wait until a node's status has this health, apart from the nodes' own problems. Complain if it takes long.
+
+        The status may instead say that a file cannot be read, if a machine went off just after it had taken a write.
+        """
         looks = count()
 
         def is_shown():
             status = self.auditor.statuses[node.name]
-            return status and health == (status["health_without_problems"] or status["health"])
+            shown = status and (status["health_without_problems"] or status["health"])
+            off = [each.name for each in self.nodes if not each.is_running]
+            may_lack_file = any(each.node in off and not each.is_promised for each in self.ledger.changes())
+            return shown == health or (shown == "data unavailable" and may_lack_file)
 
         self._until(lambda: is_shown() or next(looks) > _HEALTH_LOOKS_MAX, f"{node.name} does not say {health!r}")
         if not is_shown():
