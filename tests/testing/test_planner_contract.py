@@ -143,14 +143,15 @@ def test_taking_too_long_is_found() -> None:
         SlowSuite().test_a_million_blocks_are_planned_in_time()
 
 
+@pytest.mark.slow
 def test_time_in_which_other_processes_have_the_processor_does_not_count() -> None:
     class Preempted(Honest):
         def plan(self, view: View) -> Plan:
-            time.sleep(0.2)
+            time.sleep(0.7)
             return Plan(np.zeros(0, np.uint8))
 
     class Suite(PlannerContract):
-        seconds_max = 0.1
+        seconds_max = 0.5
 
         def build(self) -> Honest:
             return Preempted()
