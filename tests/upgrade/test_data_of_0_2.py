@@ -1,4 +1,4 @@
-"""What 0.2.0 stored for keys, links, S3 and watched folders still works through the entrances of a real node."""
+"""What 0.2.0 and later releases stored for keys, links, S3 and watched folders still works through a real node."""
 
 import stat
 from urllib.error import HTTPError
@@ -7,7 +7,7 @@ from urllib.request import ProxyHandler, build_opener
 import pytest
 from release_data import unpack
 from release_data_0_2 import CAMERA, DOCS, MODES, ask_s3, await_s3
-from releases import V0_2, Pool, write_tree
+from releases import V0_2, V0_3, Pool, write_tree
 from waits import LIMIT_SECONDS, wait_for
 
 from ralnode.api import RalnodeError
@@ -15,13 +15,13 @@ from ralnode.api import RalnodeError
 pytestmark = pytest.mark.slow
 
 
-@pytest.fixture(scope="module")
-def upgraded():
+@pytest.fixture(scope="module", params=[V0_2, V0_3])
+def upgraded(request):
     """Start today's program on the recorded data folder. The tests share it, so each changes only a folder of its own."""
     with Pool() as pool:
         machine = pool.machine("attic", gateway="pinning", joins=False)
         machine.add_s3()
-        recorded = unpack(V0_2, machine)
+        recorded = unpack(request.param, machine)
         await_s3(machine.start())
         yield machine, recorded
 
