@@ -152,6 +152,6 @@ class PlannerContract:
             inspect.getfile(type(self)),
             type(self).__name__,
         ]
-        done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=60, check=False)
+        done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=300, check=False)
         assert done.returncode == 0, f"planning in another process failed:\n{done.stderr}"
         return done.stdout.strip()

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from described import leaves_of, root_of
 from privileges import as_plain_user
+from waits import until
 
 from ralnode.api import Held, LocalError, NotFoundError, StorageFullError, UsageError
 from ralnode.api.limits import KIB, MIB
@@ -322,9 +323,10 @@ async def test_slow_disk_stops_the_reading(make_bench) -> None:
 
     task = asyncio.create_task(bench.ingest.add_tree("slow", entries(), uploaded_totals(200 * MIB, 1), AddOptions()))
     await storage.asked.wait()
+    await until(lambda: sent_bytes >= 20 * MIB)
     with contextlib.suppress(TimeoutError):
         await asyncio.wait_for(idle.wait(), 1)
-    assert 20 * MIB <= sent_bytes <= 60 * MIB
+    assert sent_bytes <= 60 * MIB
     storage.go.set()
     assert (await task).size_bytes == 200 * MIB
 

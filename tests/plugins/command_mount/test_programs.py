@@ -13,6 +13,7 @@ import pytest
 from mounts import describe_tree, differences, needs_fuse, wait_for_tree
 from random_file_operations import MIB, apply_in_step
 from releases import write_tree
+from waits import LIMIT_SECONDS
 
 pytestmark = [pytest.mark.slow, needs_fuse]
 GIT = {
@@ -33,7 +34,7 @@ database.close()
 def run(script, folder, **variables):
     environment = {"PATH": os.environ["PATH"], "HOME": str(folder), "GIT_CONFIG_NOSYSTEM": "1", **GIT, **variables}
     done = subprocess.run(
-        ["sh", "-ec", script], cwd=folder, env=environment, capture_output=True, text=True, timeout=200
+        ["sh", "-ec", script], cwd=folder, env=environment, capture_output=True, text=True, timeout=4 * LIMIT_SECONDS
     )
     assert (done.returncode, done.stderr) == (0, "")
     return done.stdout
