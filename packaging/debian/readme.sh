@@ -68,6 +68,7 @@ follow_readme() { # SUITE
     must "... which is read back too" until_true "$patience" is_read_back "$first" "$second"
     must "the status becomes healthy" until_true "$patience" safe "$second"
     must "the page opens on another device" until_true "$patience" page_answers "$second" 192.168.1.20
-    must "doctor tries the reader, also where nothing is watched" says 'confines itself' on "$second" ralnode doctor --json
+    must "doctor tries the reader, also where nothing is watched" \
+        typed "$second" "sudo ralnode doctor | grep 'reader: it confines itself'"
     switch_off
 }
