@@ -256,9 +256,13 @@ class Cluster:
             self.run_until(lambda: liveness.off_share(self.world, nodes), COPIES_SECONDS, "L5")
             if not liveness.is_anybody_full(nodes):
                 self._fail_if(liveness.copies_missing(self.world, nodes), "L2")
-            self.run_until(lambda: liveness.needless(self.world, nodes), COPIES_SECONDS, "L4")
             self.run_until(lambda: liveness.unfreed(self.world, nodes), COPIES_SECONDS, "L6")
-            self.run_until(lambda: liveness.unfinished(self.world, nodes), COPIES_SECONDS, "L2")
+            # On full nodes each release makes room for a fetch, and each fetch allows a release, so both must end.
+            self.run_until(
+                lambda: liveness.needless(self.world, nodes) or liveness.unfinished(self.world, nodes),
+                COPIES_SECONDS,
+                "L4",
+            )
         self._silence()
         self.safety.sweep()
 
