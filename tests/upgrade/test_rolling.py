@@ -7,7 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import pytest
-from releases import FORMAT_1, FORMAT_2, V0_2, release, write_tree
+from release_data_0_3 import Visitor
+from releases import FORMAT_1, FORMAT_2, V0_2, V0_3, release, write_tree
 from waits import wait_for
 
 from ralnode import __version__
@@ -134,6 +135,48 @@ def test_a_pool_of_0_2_is_upgraded_one_node_at_a_time_with_its_settings_keys_and
     assert [remembered(machine) for machine in machines] == [before] * 3
     desk.client.command("undelete", {"path": "docs/deleted"})
     compare([desk], files | {"docs": {"plan": b"second", "deleted": b"deleted"}})
+
+
+def test_a_pool_of_0_3_is_upgraded_one_node_at_a_time_with_its_users_and_their_keys_and_links(pool):
+    """This test runs in every CI run, so it starts few processes and asks the nodes through their sockets."""
+    old = release(V0_3)
+    attic, cellar, desk = machines = [pool.machine(name).start(old) for name in NAMES]
+    files = {"home": {"teen/diary": b"dear diary", "shared/film": noise(1, 6_000_000)}}
+    attic.add("home", files["home"])
+    pool.settle(1)
+    attic.ask("user_add", name="teen", password="the first password", write=["home/teen"], read=["home/shared"])
+    attic.ask("token", action="add", name="phone", scopes=["write"], folder="home/teen", user="teen")
+    attic.ask("link_add", path="home/teen/diary", user="teen", password="the link's password")
+
+    def granted(machine):
+        return (
+            [(each["name"], each["read"], each["write"]) for each in machine.ask("user_list")["users"]],
+            [(each["name"], each["scopes"], each["folder"]) for each in machine.ask("token")["tokens"]],
+            [each["id"] for each in machine.ask("link_list")["links"]],
+        )
+
+    before = granted(attic)
+    wait_for(lambda: granted(cellar) == granted(desk) == before)
+    attic.stop()
+    cellar.add("while attic was off", noise(2))
+    attic.start().add("from the new release", noise(3))
+    files |= {"while attic was off": noise(2), "from the new release": noise(3)}
+    pool.settle(3)
+    assert {each["version"] for each in desk.status()["nodes"]} == {"0.3.0", __version__}
+    attic.ask("user_set", name="teen", password="the second password")  # an old node must take what a new one writes
+    wait_for(lambda: Visitor(cellar).submit("/sign-in", name="teen", password="the second password") == 303)
+
+    desk.kill()  # an old and a new node repair from each other, until each has everything
+    pool.settle(3)
+    cellar.stop()
+    compare([attic], files)
+    cellar.start()
+    desk.start()
+    pool.settle(3)
+    assert [granted(machine) for machine in machines] == [before] * 3
+    for password, status in (("the first password", 401), ("the second password", 303)):
+        assert Visitor(desk).submit("/sign-in", name="teen", password=password) == status
+    assert desk.read("from the new release") == noise(3)
 
 
 @pytest.mark.needs_plugin("watch")
