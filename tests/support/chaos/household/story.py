@@ -80,7 +80,7 @@ def the_laptop_gets_more_than_it_can_hand_over(house):
     """A file that is larger than the laptop needs two machines with room. In odd rounds, `pi` goes off as well."""
     if house.round_number % 2:
         house.switch_off(house.pi)
-        house.expect_health(house.laptop, "too few machines")
+        house.expect_health(house.attic, "too few machines")
 
     def copy(daemon):
         (door,), size_bytes = daemon.doors, house.laptop.capacity_bytes
