@@ -31,7 +31,7 @@ _WORK_SECONDS = 25
 """Added to every limit, for the work itself on a busy machine."""
 _STEP_SECONDS_MAX = 2.5
 """Of the time between two looks no more counts: when the referee was kept from running, so were the nodes."""
-OVERHEAD_BYTES = 14_000_000
+OVERHEAD_BYTES = 16_000_000
 """The most of a small node's capacity that is not for files: 4 MiB to exchange blocks, and two databases with their logs."""
 _NAME_BYTES = 600
 """The most that a quota counts for a name, beside four times the length of its path (folders.md, "Quotas")."""
