@@ -166,7 +166,8 @@ class EditedContent:
         self.check()
 
     def _fail(self, error: OSError) -> None:
-        self.error = self.error or error
+        # The traceback of the original would keep the refused leaves in memory until a rare full garbage collection.
+        self.error = self.error or OSError(error.errno, error.strerror)
         self._dirty, self._complete, self._sent = {}, {}, {}
 
     async def prepare_commit(self, path: str) -> bytes:

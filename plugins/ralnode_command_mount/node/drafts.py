@@ -217,6 +217,7 @@ class Drafts:
     async def _end(self, draft: _Draft, *, keeps_leaves: bool) -> None:
         async with draft.lock:
             transaction, draft.transaction = draft.transaction, None
+            draft.error = None  # its traceback refers to the draft, and that cycle would keep the refused leaves
             if transaction is not None:
                 with suppress(RalnodeError):
                     await transaction.__aexit__(None, None, None)

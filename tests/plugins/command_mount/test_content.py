@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import tracemalloc
 
 import pytest
 from mount_clients import MIB, fails_with
@@ -44,3 +45,17 @@ async def test_a_write_during_the_refusal_fails_and_holds_no_leaf(content):
     with fails_with(errno.ENOSPC):
         await content.write(5, b"x", "file")
     assert content.held_leaf_count == 0
+
+
+async def test_the_error_that_is_kept_does_not_keep_the_refused_leaves_in_memory():
+    node = RefusingNode()
+    edited = EditedContent(node, node, b"base", 20 * MIB)
+    tracemalloc.start()
+    try:
+        await edited.write(MIB, b"n" * 8 * MIB, "file")
+        with fails_with(errno.ENOSPC):
+            await edited.read(0, 1)
+        await asyncio.sleep(0)  # lets the finished tasks go
+        assert tracemalloc.get_traced_memory()[0] < MIB
+    finally:
+        tracemalloc.stop()
