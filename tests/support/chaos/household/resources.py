@@ -54,7 +54,10 @@ class Resources:
 
 
 def growth(rounds):
-    """Describe what has grown too much. `rounds` has a list of the measured `Use`s for each round."""
+    """Describe what has grown too much. `rounds` has a list of the measured `Use`s for each round.
+
+    The lower quartiles are compared. A leak raises them, while garbage that awaits its collection does not.
+    """
     half = (len(rounds) - 1) // 2
     comparisons = [(rounds[0][:1], rounds[-1][-1:], _WARMING_UP)]
     if half:
@@ -62,6 +65,6 @@ def growth(rounds):
         comparisons.append((earlier, later, _DRIFT))
     for earlier, later, allowed in comparisons:
         for index, field in enumerate(Use._fields):
-            before, after = (sorted(use[index] for use in uses)[len(uses) // 2] for uses in (earlier, later))
+            before, after = (sorted(use[index] for use in uses)[len(uses) // 4] for uses in (earlier, later))
             if after > before + allowed[index]:
                 yield f"{field} went from {before:.0f} to {after:.0f}, and may gain {allowed[index]}"
