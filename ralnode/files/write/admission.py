@@ -473,7 +473,7 @@ class Admission:
         """Reserve space for a group, by spilling to peers and evicting until the reservation succeeds. Raise
         StorageFullError once no more space can be expected.
 
-        `waiting_since` includes the time in the queue, which counts towards `_STALL_SECONDS` unless blocks have moved.
+        Both time limits count from `waiting_since`, which includes the time in the queue.
         """
         spill, began = request.spill, time.monotonic()
         self._stall_clock.begin(self.storage.usage())
@@ -500,8 +500,8 @@ class Admission:
             shortfall = self._shortfall_for(spill, needed_bytes)
             may_leave = may_leave or not self._is_disk_full() or await self._disk_may_empty()
             stalled_seconds = time.monotonic() - max(waiting_since, self._stall_clock.moved_at)
-            has_hope = not request.is_withdrawn and stalled_seconds < _STALL_SECONDS
-            has_hope &= waited < (_WAIT_SECONDS_MAX if may_leave else 2 * ROOM_SECONDS)
+            is_overdue = stalled_seconds >= _STALL_SECONDS or time.monotonic() - waiting_since >= _WAIT_SECONDS_MAX
+            has_hope = not (request.is_withdrawn or is_overdue) and (may_leave or waited < 2 * ROOM_SECONDS)
             may_grow = stalled_seconds < _GROWTH_SECONDS and self._may_grow()
             if has_hope and shortfall == 0:
                 await self.spiller.publish_all(is_urgent=waited > 4 * ROOM_SECONDS)
@@ -628,8 +628,10 @@ class Admission:
         await self._check_may_evict(request.destination, request.most_charged_bytes)
         if any(sizes):
             await self.upload_evictor.end(idle, sizes, to_free, path or "an upload")
-            return True
-        return await self.trash.make_room(min(to_free, reclaimable), path)
+        elif not await self.trash.make_room(min(to_free, reclaimable), path):
+            return False
+        self._stall_clock.moved_at = time.monotonic()  # nothing may be evicted for a write that is then refused
+        return True
 
     def _announced_bytes(self, other_than: Spill) -> int:
         """Return the most that the other open writes will still store, apart from what `shortfall_bytes` counts."""

@@ -2,12 +2,15 @@
 
 import asyncio
 import os
+import time
+from types import SimpleNamespace
 
 import pytest
 from home_nodes import Home, add, know_each_other, whole
 from waits import until
 
 from ralnode.api import StorageFullError
+from ralnode.files.write import admission
 
 pytestmark = pytest.mark.slow
 MIB = 1 << 20
@@ -136,3 +139,25 @@ async def test_a_repeated_multipart_upload_under_a_quota_ends_its_idle_predecess
             each.active_at -= 3601
         await put(node, "a/backup", data := noise(22), is_part=True, upload_id="second")
         assert node.tree.was_discarded(idle) and await whole(node, "a/backup") == data
+
+
+async def test_a_write_that_has_erased_trash_at_the_end_of_its_wait_is_not_refused(tmp_path, monkeypatch):
+    async with Home(tmp_path).node("lone", "40 MB") as node:
+        await make_trash(node, 20)
+        waited = SimpleNamespace(seconds=0.0)
+        monkeypatch.setattr(admission, "time", SimpleNamespace(monotonic=lambda: time.monotonic() + waited.seconds))
+        make_room, release = node.trash.make_room, node.store.release
+
+        async def make_room_late(*arguments):
+            waited.seconds += admission._STALL_SECONDS
+            return await make_room(*arguments)
+
+        async def release_slowly(*arguments, **options):
+            await asyncio.sleep(1)
+            await release(*arguments, **options)
+
+        monkeypatch.setattr(node.trash, "make_room", make_room_late)
+        monkeypatch.setattr(node.store, "release", release_slowly)
+        await put(node, "new", data := noise(20))
+        assert waited.seconds
+        assert await whole(node, "new") == data
