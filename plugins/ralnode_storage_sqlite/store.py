@@ -360,7 +360,7 @@ class SqliteStorage:
         async for report in scrub(self._open, self._monitor, bytes_per_second, after):
             yield report
 
-    async def check(self, keys: Sequence[BlockKey], trusted_seconds: float) -> None:
+    async def drop_damaged_blocks(self, keys: Sequence[BlockKey], trusted_seconds: float) -> None:
         """Read the older ones of these blocks from the disk, and drop those that are bad (`ChecksBlocks`)."""
         await check(self._open, self._monitor, keys, trusted_seconds)
 

@@ -23,7 +23,7 @@ _READ_AT_ONCE: Final = 8
 class ChecksBlocks(Protocol):
     """An optional extension of `Storage` that only the bundled store has. It is not a promised interface."""
 
-    async def check(self, keys: Sequence[BlockKey], trusted_seconds: float) -> None:
+    async def drop_damaged_blocks(self, keys: Sequence[BlockKey], trusted_seconds: float) -> None:
         """Read these blocks from the disk and hash them, except those that were written within the last
         `trusted_seconds`. The bad ones are no longer held on return. Raises StorageError.
         """
@@ -51,7 +51,7 @@ async def drop_damaged(storage: Storage, keys: Sequence[BlockKey], trusted_secon
 
     A `put` also compares a block with the stored one, but may see only the page cache.
     """
-    if not hasattr(storage, "check"):  # `isinstance` would not see through the wrapper that times the store
+    if not hasattr(storage, "drop_damaged_blocks"):  # `isinstance` would not see through the store's timing wrapper
         return False
-    await cast("ChecksBlocks", storage).check(keys, min(trusted_seconds, _TRUSTED_SECONDS_MAX))
+    await cast("ChecksBlocks", storage).drop_damaged_blocks(keys, min(trusted_seconds, _TRUSTED_SECONDS_MAX))
     return True

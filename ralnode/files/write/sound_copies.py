@@ -104,7 +104,8 @@ class SoundCopies:
                 continue
             answers = await self.finder.who_has(rows.keys, asks_laptops=False)
             reported = self.engine.machines().copies({node: each.copies for node, each in answers.items()}, len(used))
-            page = _Page(used, wanted_counts=np.clip(reported, 1, rows.copies).tolist())
+            wanted = np.minimum(np.maximum(reported, self.engine.least_copies), rows.copies)  # a peer may not answer
+            page = _Page(used, wanted_counts=wanted.tolist())
             await self._check(page, since, failed)
             found += [used[at] for at in self._lacking(page)]
         return found

@@ -552,7 +552,7 @@ class WritePath:
             self.sync.check_machines(path, destination.policy.copies)
         if moved_from is not None and destination.has_sync:
             before, after = (await self.destinations.resolve(AddTarget(moved_from))).policy, destination.policy
-            if not after.sync or (before.sync and before.copies >= after.copies):
+            if before.sync and before.copies >= after.copies:
                 since = None
         yield
         if destination.has_sync:

@@ -8,6 +8,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 
+import numpy as np
 import pytest
 from home_nodes import Home, add, know_each_other
 from releases import Pool, write_tree
@@ -159,6 +160,33 @@ async def test_new_blocks_and_renames_within_the_folder_are_not_read_back(tmp_pa
         assert len(read_back) == 2 * 4
 
 
+async def test_a_move_is_checked_if_only_a_folder_below_its_destination_has_sync(tmp_path):
+    async with pool(Home(tmp_path)) as (writer, peer):
+        await writer.policies.set("backup/plain", {"sync": True}, makes_folder=True)
+        blocks = await stored_everywhere((writer, peer), os.urandom(2 * MIB))
+        await writer.tree.move("plain", "outside/plain")
+        await writer.api.command("rm", {"path": "backup"})
+        rot(peer.data.path, next(iter(blocks.values())))
+        await writer.tree.move("outside", "backup")
+        assert await is_sound(peer, blocks)
+
+
+async def test_one_sound_copy_is_too_few_even_if_the_peer_with_the_other_misses_a_request(tmp_path, monkeypatch):
+    async with pool(Home(tmp_path)) as (writer, peer):
+        blocks = await stored_everywhere((writer, peer), os.urandom(1000))
+        checker = writer.writes.sound_copies
+
+        async def nobody_answers(*_arguments, **_options):
+            return {}
+
+        async def only_here(node, keys, _since):
+            return np.full(len(keys), node == writer.engine.me.id)
+
+        monkeypatch.setattr(checker.finder, "who_has", nobody_answers)
+        monkeypatch.setattr(checker, "_sound_on", only_here)
+        assert await checker.without_sound_copies(list(blocks), 0.0) == list(blocks)
+
+
 async def test_a_store_without_checks_has_its_blocks_hashed_by_the_node():
     good, bad, absent = (cids.make(cids.RAW, data) for data in (b"good", b"bad", b"absent"))
 
@@ -168,6 +196,9 @@ async def test_a_store_without_checks_has_its_blocks_hashed_by_the_node():
 
         async def get_many(self, keys):
             return [b"good" for _ in keys]
+
+        def check(self):
+            """A plugin for an earlier release may use this name for something else."""
 
     assert (await checked_states(Store(), [good, bad, absent], 0)).tolist() == [COPY, ABSENT, ABSENT]
 
