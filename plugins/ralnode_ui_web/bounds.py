@@ -94,6 +94,10 @@ DECODER_MEMORY_BYTES_MAX: Final = 768 * 1024 * 1024
 """The address space of each decoder process. A HEIC photo of 50 million pixels fits."""
 
 DECODER_IDLE_SECONDS: Final = 15.0
+DECODER_RETRY_SECONDS: Final = 30.0
+"""The time for which no decoder is started for a format that this machine has failed to decode. Otherwise each view of
+a gallery would read every photo and start a process for it.
+"""
 THUMBNAIL_BYTES_MAX: Final = 512 * 1024
 
 PICTURES_WAITING_MAX: Final = 32

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import time
 from collections.abc import Awaitable, Callable
-from typing import Final
+from typing import Final, NamedTuple
 from weakref import WeakValueDictionary
 
 from ralnode.api import NodeApi, Reading, UnavailableError
@@ -21,6 +22,13 @@ _OWNER: Final = "thumbnails 1"
 ignored.
 """
 _LOG: Final = logging.getLogger("ralnode.ui web")
+
+
+class _MachineFault(NamedTuple):
+    """The latest picture format that this machine could not decode, and the monotonic time of the next attempt."""
+
+    signature: bytes
+    retry_at: float
 
 
 class Thumbnails:
@@ -39,6 +47,7 @@ class Thumbnails:
         machine.
         """
         self._logged_remedy = ""
+        self._machine_fault: _MachineFault | None = None
 
     async def get(self, file: Reading, is_abandoned: Callable[[], Awaitable[bool]]) -> bytes:
         """Return a file's thumbnail as WebP, or empty bytes if none can be made. `is_abandoned` tells whether the
@@ -54,6 +63,9 @@ class Thumbnails:
             try:
                 encoded = await self._make(file, is_abandoned)
             except DecoderUnavailableError as error:
+                self._machine_fault = _MachineFault(
+                    await _signature(file), time.monotonic() + bounds.DECODER_RETRY_SECONDS
+                )
                 if error.remedy != self._logged_remedy:  # once, and not for each photo of a gallery
                     self._logged_remedy = error.remedy
                     _LOG.warning("%s. Remedy: %s.", error, error.remedy)
@@ -75,6 +87,14 @@ class Thumbnails:
             async with self._decoder_slots:
                 if await is_abandoned():
                     raise UnavailableError("nobody waits for this picture any more")
+                fault = self._machine_fault
+                if fault and time.monotonic() < fault.retry_at and await _signature(file) == fault.signature:
+                    raise UnavailableError("this machine cannot decode such pictures")
                 return await self.decoders.thumbnail(file)
         finally:
             self._waiting_count -= 1
+
+
+async def _signature(file: Reading) -> bytes:
+    """Return the bytes by which a file names its format, such as `ftypheic`. The file's name may be misleading."""
+    return b"".join([piece async for piece in file.read(0, min(12, file.size_bytes))])[4:]

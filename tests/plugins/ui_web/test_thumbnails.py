@@ -9,9 +9,11 @@ import signal
 import struct
 import subprocess
 import sys
+import time
 import zlib
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -21,7 +23,7 @@ from PIL import ExifTags, Image, ImageCms, PngImagePlugin
 from waits import until
 
 from ralnode.api.checks import Level
-from ralnode_ui_web import bounds, decoders, libheif, provide_checks
+from ralnode_ui_web import bounds, decoders, libheif, provide_checks, thumbnails
 
 ICON = b""
 PHOTO = encoded(quarters())
@@ -114,7 +116,7 @@ async def findings() -> list[Any]:
 @pytest.mark.slow
 @pytest.mark.parametrize("reason", ["libheif cannot be loaded", "libheif has no decoder for HEVC"])
 async def test_a_heic_photo_has_an_icon_only_until_libheif_is_installed(
-    web: Web, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, reason: str
+    web: Web, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, reason: str, started
 ) -> None:
     stand_in = tmp_path / "libheif.so.1"
     stand_in.touch()
@@ -125,12 +127,16 @@ async def test_a_heic_photo_has_an_icon_only_until_libheif_is_installed(
         "LD_LIBRARY_PATH", str(tmp_path), prepend=os.pathsep if "LD_LIBRARY_PATH" in os.environ else None
     )
     monkeypatch.setattr(bounds, "DECODER_IDLE_SECONDS", 600)
+    monkeypatch.setattr(bounds, "DECODER_RETRY_SECONDS", 600)
+    started.clear()  # the compiler
     assert [await small(web, HEIC, name) for name in ("a.heic", "b.jpg")] == [ICON, ICON]
+    assert len(started) == 1, "the second photo needs no decoder"
     assert caplog.text.count(reason) == 1
     (finding,) = await findings()
     assert finding.level is Level.WARNING and reason in finding.found and "apt install libheif1" in finding.remedy
     assert await small(web, PHOTO) != ICON  # this leaves an idle decoder that lacks the library
     stand_in.unlink()
+    monkeypatch.setattr(thumbnails, "time", SimpleNamespace(monotonic=lambda: time.monotonic() + 600))
     assert await small(web, HEIC, "a.heic") != ICON
     assert [each.level for each in await findings()] == [Level.OK]
 
