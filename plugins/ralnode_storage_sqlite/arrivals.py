@@ -1,7 +1,7 @@
 """`Arrivals` remembers how far the segments had been written at earlier moments.
 
-Records are only appended, so the blocks that have arrived since a moment all lie behind one place. Their senders have
-just hashed them, and `SqliteStorage.check` does not read them again.
+Records are only appended, so all blocks that arrived after a given time lie at or after one position in the segments.
+They were hashed on arrival, so `SqliteStorage.drop_damaged_blocks` skips them.
 """
 
 from __future__ import annotations

@@ -273,7 +273,7 @@ class SpaceAccount:
         if drawn_bytes + size_bytes > (limit_bytes := overdraft_bytes_max(self.usage())):
             raise StorageFullError(
                 f"the store is full, and the block lists of new files need more than the {format_size(limit_bytes)} "
-                "that it keeps in reserve. Nothing was stored. Raise the capacity (`ralnode capacity`)."
+                "by which it may exceed its capacity. Nothing was stored. Raise the capacity (`ralnode capacity`)."
             )
 
     def reserve_overdraft(self, size_bytes: int, disk_free_bytes: int) -> Reservation:

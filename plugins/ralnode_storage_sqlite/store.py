@@ -67,7 +67,7 @@ _RANGE_BLOCKS: Final = 40_000
 """The number of blocks that one query lists, which takes about 20 ms."""
 _COPY: Final = 3
 _BALLAST_KEPT_COUNT: Final = 2
-"""The ballast files that an overdraft leaves on a full disk, for the deletions that are to follow it."""
+"""The number of reserve files that an overdraft must not delete. Later deletions need their space on a full disk."""
 
 
 class SqliteStorage:

@@ -30,7 +30,9 @@ def check_thumbnails(_status: ClusterStatus | None) -> Iterator[Finding]:
         yield Finding(Level.WARNING, "thumbnails", str(error), error.remedy)
     except PictureError as error:
         found = f"the decoder failed on a sample HEIC photo: {error}"
-        yield Finding(Level.WARNING, "thumbnails", found, "install libheif and ralnode again")
+        yield Finding(
+            Level.WARNING, "thumbnails", found, "reinstall libheif. If the sample still fails, reinstall ralnode"
+        )
     else:
         yield Finding(Level.OK, "thumbnails", "the decoder is confined, and reads HEIC photos")
 

@@ -44,7 +44,7 @@ _PR_SET_SECCOMP, _PR_SET_NO_NEW_PRIVS, _SECCOMP_MODE_FILTER = 22, 38, 2
 _INSTRUCTION: Final = struct.Struct("<HBBI")
 
 
-class ConfinementError(Exception):
+class SeccompError(Exception):
     """This process cannot be confined, so it must not read untrusted bytes."""
 
 
@@ -53,22 +53,22 @@ class _FilterProgram(ctypes.Structure):
 
 
 def confine(memory_bytes_max: int) -> None:
-    """Irrevocably limit this process to computing and to using its standard input. Raises ConfinementError if the
+    """Irrevocably limit this process to computing and to using its standard input. Raises SeccompError if the
     system does not allow that. Modules and libraries cannot be loaded afterwards.
     """
     if platform.machine() not in _PROCESSORS or sys.maxsize < 2**32:
-        raise ConfinementError("there is a seccomp filter only for 64-bit programs on x86-64 and arm64")
+        raise SeccompError("there is a seccomp filter only for 64-bit programs on x86-64 and arm64")
     try:
         thread_count = len(list(Path("/proc/self/task").iterdir()))
         _drop_descriptors()
         _limit_resources(memory_bytes_max)
         _install(filter_program(platform.machine()))
     except OSError as error:
-        raise ConfinementError(f"a seccomp filter cannot be installed ({error})") from error
+        raise SeccompError(f"a seccomp filter cannot be installed ({error})") from error
     # The filter covers this thread and all that it starts. Only the call `seccomp` could extend it to earlier threads,
     # and systemd's SystemCallFilter=@system-service forbids that call on Debian 12.
     if thread_count != 1:
-        raise ConfinementError("a library has started a thread that the seccomp filter does not cover")
+        raise SeccompError("a library has started a thread that the seccomp filter does not cover")
 
 
 def filter_program(processor: str) -> bytes:

@@ -29,7 +29,7 @@ if __name__ == "__main__" and (_package := find_spec("ralnode_ui_web")):
     # Register the package without running its `__init__.py`, which would load the whole page into this process.
     sys.modules[_package.name] = module_from_spec(_package)
 
-from ralnode_ui_web.confinement import ConfinementError, confine
+from ralnode_ui_web.confinement import SeccompError, confine
 from ralnode_ui_web.libheif import Libheif, LibheifMissingError, is_heif
 
 FORMATS: Final = ("JPEG", "PNG", "WEBP", "GIF")
@@ -56,7 +56,7 @@ def main(pixels_max: int, memory_bytes_max: int, seconds_max: int) -> None:
         libheif = error
     try:
         confine(memory_bytes_max)
-    except ConfinementError as error:
+    except SeccompError as error:
         refusal = f"unconfined: {error}".encode()
         _serve(lambda _data: refusal, seconds_max)
     else:

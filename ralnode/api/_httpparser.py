@@ -47,7 +47,8 @@ class HttpParser:
     """An incremental parser that stops at the end of each request. Its result does not depend on how the input is split.
 
     `on_message_complete` is called only after the whole body, whatever `Upgrade` the request offers. Trailers and chunk
-    extensions are dropped. They count towards `head_bytes_max`, the extensions as far as they exceed their chunk's size.
+    extensions are dropped. Trailers count towards `head_bytes_max`. A chunk's extensions count only by the number of
+    bytes by which they are longer than the chunk's data.
     """
 
     def __init__(self, receiver: Receiver, head_bytes_max: int) -> None:
@@ -73,7 +74,7 @@ class HttpParser:
         self._line = bytearray()
 
     def feed(self, data: bytes) -> bytes:
-        """Parse up to the end of the present request, and return the bytes behind it.
+        """Parse up to the end of the current request, and return the bytes that follow it.
 
         Raises BadRequestError, after which the parser cannot be used again.
         """

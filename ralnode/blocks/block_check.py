@@ -16,7 +16,9 @@ from ralnode.dag import cid as cids
 from ralnode.engine.blockmap.block_rows import ABSENT, States
 
 _TRUSTED_SECONDS_MAX: Final = 3600.0
-"""The age beyond which a block is read back even if it belongs to the write. An upload may pause for a day."""
+"""The longest time for which a newly written block is trusted without a check. The limit matters for an upload that
+pauses, which it may do for a day.
+"""
 _READ_AT_ONCE: Final = 8
 
 

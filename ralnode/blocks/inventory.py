@@ -104,7 +104,7 @@ class Inventory:
     """The store, if it can list its blocks by key range."""
     overdraft: OverdraftStorage | None = None
     """The store, if it can take interior nodes beyond its capacity."""
-    must_stay: Callable[[Sequence[BlockKey]], Awaitable[Sequence[BlockKey]]] | None = None
+    find_blocks_to_keep: Callable[[Sequence[BlockKey]], Awaitable[Sequence[BlockKey]]] | None = None
     """Returns the blocks of a release that must stay replicas for now. The engine asks for them again later."""
 
     def __post_init__(self) -> None:
@@ -251,7 +251,7 @@ class Inventory:
         found: Sequence[BlockKey] = ()
         try:
             found = await self.storage.find(effect.keys)
-            staying = cid.short_keys(await self.must_stay(found)) if self.must_stay else NO_KEYS
+            staying = cid.short_keys(await self.find_blocks_to_keep(found)) if self.find_blocks_to_keep else NO_KEYS
             keys = effect.keys[watch.free(effect.keys) & ~np.isin(effect.keys, staying)]
             free = set(keys.tolist())
             with self.guard.removing(keys):

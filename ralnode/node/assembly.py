@@ -299,7 +299,7 @@ def open_cluster(node: Node, names: NamespaceStore) -> None:
     node.inventory = Inventory(
         node.storage, node.transport, node.dag, node.inbox, node.tasks, node.gc_guard, node.log_event, stored, held,
         overdraft=node.store if isinstance(node.store, OverdraftStorage) else None,
-        must_stay=lambda keys: node.writes.not_handed_over(keys),  # noqa: PLW0108 - `writes` is built later
+        find_blocks_to_keep=lambda keys: node.writes.find_blocks_to_keep(keys),  # noqa: PLW0108 - `writes` is built later
     )  # fmt: skip
     node.peer_calls = PeerCalls(node.bare_transport, engine)
     node.saver = StateSaver(node.storage, node.log_event)

@@ -48,7 +48,7 @@ class HeadlineInputs:
     is_one_host: bool = False
     """Whether the pool has several nodes, all on one machine."""
     is_crowded: bool = False
-    poor_planner: str = ""
+    faulty_planner_name: str = ""
     """The planner's name, if it leaves replicas without a place although the machines have room."""
     has_trash: bool = False
 
@@ -116,10 +116,8 @@ def _unreadable(inputs: HeadlineInputs) -> str:
 def _no_room(inputs: HeadlineInputs) -> str:
     if inputs.is_crowded:
         return "The planner puts copies of some blocks on disks of one machine. Use one that reads `PlanNode.host`."
-    if inputs.poor_planner:
-        fault = (
-            f"The planner `{inputs.poor_planner}` leaves some copies without a place, although the machines have room"
-        )
+    if inputs.faulty_planner_name:
+        fault = f"The planner `{inputs.faulty_planner_name}` leaves some copies without a place, although the machines have room"
         return f"{fault}. Choose another planner (`[use] planner`)."
     lack = f"There is no room for {format_size(inputs.unplaced_bytes)} of further copies"
     if inputs.full_disks:

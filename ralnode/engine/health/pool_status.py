@@ -363,7 +363,7 @@ class HealthAssessor:
             offline=[info.name for info in gone],
             is_one_host=inputs.machines.is_one_host,
             is_crowded=inputs.copies.is_crowded,
-            poor_planner=me.planner.partition("/")[0] if inputs.is_planner_at_fault else "",
+            faulty_planner_name=me.planner.partition("/")[0] if inputs.is_planner_at_fault else "",
         )
 
     def _node(self, inputs: HealthInputs, node: NodeInputs, address: str) -> NodeStatus:

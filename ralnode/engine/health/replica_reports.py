@@ -54,7 +54,9 @@ class ReplicaSummary:
     is_crowded: bool = False
     """Whether some block lacks a replica because the planner gives it to several nodes of one machine."""
     is_misplanned: bool = False
-    """Whether the plan itself leaves replicas without a place: it omits some, or gives a node more than that offers."""
+    """Whether the plan itself leaves replicas without a place: it omits some replicas, or assigns a node more bytes
+    than the node offers.
+    """
 
     @property
     def is_whole(self) -> bool:

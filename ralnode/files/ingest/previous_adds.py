@@ -107,7 +107,9 @@ class PreviousAdds:
             count -= _FOLDER_WEIGHT + len(self._folders.pop(each))
 
     async def contents(self, items: Sequence[Item]) -> list[Content | None]:
-        """Return what `content` would for each file, without its cache. Raise LocalError if the index fails."""
+        """Return each file's content in the pool, or None if the file has changed or its content is not live and
+        complete. This bypasses the cache of folders. Raise LocalError if the index fails.
+        """
         entries = await asyncio.to_thread(self._index.with_paths, self._key, [b"/".join(item.path) for item in items])
         files = await self._stored(list(entries.values()))
         return [_unchanged(item, files) for item in items]

@@ -100,7 +100,7 @@ def decode_store(body: bytes) -> StoreRequest:
             raise ValueError("a block does not hash to its key")
         lease = fields.binary(lease, "the lease", LEASE_BYTES)
         continues_lease = fields.boolean(continues_lease, "the state of the lease")
-        checks_older = bool(later) and fields.boolean(later[0], "the wish for a check")
+        checks_older = bool(later) and fields.boolean(later[0], "the flag that asks for a block check")
         return StoreRequest(lease, blocks, _keys(claimed), continues_lease, checks_older)
 
 
@@ -168,7 +168,8 @@ def _joined(head: list[Any], *rest: bytes) -> bytes:
 
 def _split(body: bytes, field_count: int, known_count: int = 0) -> tuple[list[Any], int]:
     """Return the first fields of a body's head, and the offset of what follows the head. A later release may add
-    fields. Those up to `known_count` are returned too if they are there.
+    fields. The first `field_count` fields are required. Optional fields are returned too, up to a total of
+    `known_count`.
     """
     end = _LENGTH_BYTES + int.from_bytes(body[:_LENGTH_BYTES])
     if end > min(len(body), _HEAD_BYTES_MAX):

@@ -85,19 +85,21 @@ class Push:
 
         return await self._place([block.key for block in blocks], placement, send)
 
-    async def store_from_disk(self, keys: Sequence[BlockKey], placement: Placement, since: float | None = None) -> bool:
-        """Do what `store` does for blocks in this node's store, and send only those that a peer lacks. `since` is the
+    async def store_from_disk(
+        self, keys: Sequence[BlockKey], placement: Placement, write_began_at: float | None = None
+    ) -> bool:
+        """Do what `store` does for blocks in this node's store, and send only those that a peer lacks. `write_began_at` is the
         monotonic time at which the write began.
         """
-        since = time.monotonic() if since is None else since
+        write_began_at = time.monotonic() if write_began_at is None else write_began_at
         for start in range(0, len(keys), messages.KEYS_MAX):
-            if not await self._store_page(list(keys[start : start + messages.KEYS_MAX]), placement, since):
+            if not await self._store_page(list(keys[start : start + messages.KEYS_MAX]), placement, write_began_at):
                 return False
         return True
 
-    async def _store_page(self, keys: Sequence[BlockKey], placement: Placement, since: float) -> bool:
+    async def _store_page(self, keys: Sequence[BlockKey], placement: Placement, write_began_at: float) -> bool:
         async def send(node: NodeId, share: Sequence[int]) -> None:
-            if not (missing := await self._claim(node, [keys[at] for at in share], since)):
+            if not (missing := await self._claim(node, [keys[at] for at in share], write_began_at)):
                 return
             async with aclosing(find_blocks(self._pusher.storage, cids.short_keys(missing))) as batches:
                 async for batch in batches:
@@ -108,7 +110,7 @@ class Push:
 
         return await self._place(keys, placement, send)
 
-    async def _claim(self, node: NodeId, keys: Sequence[BlockKey], since: float) -> set[BlockKey]:
+    async def _claim(self, node: NodeId, keys: Sequence[BlockKey], write_began_at: float) -> set[BlockKey]:
         """Have a peer keep the blocks that it has already, and return those that must be sent.
 
         With `is_sync`, a peer that cannot check its copies is sent all blocks. Its store compares them with its own.
@@ -117,7 +119,7 @@ class Push:
         if self._is_sync and not self._recipients.checks_blocks(node):
             claimed = []
         elif self._is_sync:
-            states = await self._recipients.check_blocks(node, keys, since)
+            states = await self._recipients.check_blocks(node, keys, write_began_at)
             claimed = [key for key, state in zip(keys, states.tolist(), strict=True) if state != ABSENT]
         missing = (await self._send(node, StoreRequest(self._lease, claimed=claimed))).missing if claimed else ()
         return set(keys).difference(set(claimed).difference(missing))

@@ -96,14 +96,14 @@ class Recipients:
             self._pacers[node] = Pacer(rate) if rate else None
         return answer
 
-    async def check_blocks(self, node: NodeId, keys: Sequence[BlockKey], since: float) -> States:
-        """Return how a peer holds each block, once it has read those that it got before the monotonic time `since`.
+    async def check_blocks(self, node: NodeId, keys: Sequence[BlockKey], write_began_at: float) -> States:
+        """Return how a peer holds each block, once it has read those that it got before the monotonic time `write_began_at`.
         Damaged blocks are absent.
         """
         states = NO_STATES
         while rest := keys[len(states) : len(states) + messages.KEYS_MAX]:
             reading_seconds = min(len(rest), messages.CHECKED_AT_ONCE) * MIB / _CHECKED_BYTES_PER_SECOND_MIN
-            body = messages.encode_check(rest, time.monotonic() - since)
+            body = messages.encode_check(rest, time.monotonic() - write_began_at)
             answer = await self._call(node, Method.CHECK_BLOCKS, body, messages.CHECK_SECONDS + reading_seconds)
             states = np.concatenate([states, messages.decode_check_answer(answer, len(rest))])
         return states

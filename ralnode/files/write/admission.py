@@ -56,8 +56,8 @@ _WAIT_SECONDS_MAX: Final = 600.0
 _STALL_SECONDS: Final = 45.0
 """The time for which a write waits for space while nothing moves. It leaves time to answer within a minute."""
 _GROWTH_SECONDS: Final = 30.0
-"""The part of that time for which a write waits for a machine to return, or for a failed write to be removed. The rest
-is left for making space by other means.
+"""The time for which a write waits for a machine to return, or for a failed write to be removed. It is shorter than
+`_STALL_SECONDS`, so that time remains to evict idle uploads and trash.
 """
 _LISTED_COPIES_MAX: Final = 200_000
 """A store with more blocks than this is not scanned each time that a write waits for space."""
@@ -481,7 +481,7 @@ class Admission:
         here = (Held.COPY,) if margin_bytes else (Held.COPY, Held.CACHED)  # cache may have gone since the first attempt
         absent = {block.key: block for block, how in zip(blocks, held, strict=True) if how not in here}
         size_bytes = _stored_bytes(list(absent.values())) + margin_bytes
-        may_leave = self.engine.content_set.trash_bytes or self._may_grow() or self.spiller.has_blocks()
+        can_disk_empty = self.engine.content_set.trash_bytes or self._may_grow() or self.spiller.has_blocks()
         while True:
             self._stall_clock.observe(self.storage.usage(), peers_backlog_bytes(self.engine), time.monotonic())
             if self._has_peers():
@@ -498,14 +498,16 @@ class Admission:
             group_bytes = sum(self._new_blocks(spill, blocks).values()) if self._has_peers() else size_bytes
             waited, needed_bytes = time.monotonic() - began, max(group_bytes, spill.left_bytes)
             shortfall = self._shortfall_for(spill, needed_bytes)
-            may_leave = may_leave or not self._is_disk_full() or await self._disk_may_empty()
+            can_disk_empty = can_disk_empty or not self._is_disk_full() or await self._disk_may_empty()
             stalled_seconds = time.monotonic() - max(waiting_since, self._stall_clock.moved_at)
             is_overdue = stalled_seconds >= _STALL_SECONDS or time.monotonic() - waiting_since >= _WAIT_SECONDS_MAX
-            has_hope = not (request.is_withdrawn or is_overdue) and (may_leave or waited < 2 * ROOM_SECONDS)
+            may_keep_waiting = not (request.is_withdrawn or is_overdue) and (
+                can_disk_empty or waited < 2 * ROOM_SECONDS
+            )
             may_grow = stalled_seconds < _GROWTH_SECONDS and self._may_grow()
-            if has_hope and shortfall == 0:
+            if may_keep_waiting and shortfall == 0:
                 await self.spiller.publish_all(is_urgent=waited > 4 * ROOM_SECONDS)
-            elif not (has_hope and (may_grow or await self._free_for(request, needed_bytes))):
+            elif not (may_keep_waiting and (may_grow or await self._free_for(request, needed_bytes))):
                 await self.storage.measure()
                 if (reservation := await self.try_reserve(size_bytes)) is not None:  # freed while the trash was read
                     return reservation

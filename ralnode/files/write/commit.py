@@ -142,8 +142,8 @@ class Committer:
             found = await self._storage.find(distinct(keys[start : start + DELETE_BLOCKS_MAX]))
             if shared := await self._release_unused(found):
                 await self._unstage(shared)
-                # Their file may have gone meanwhile, as a spilled part does. The engine then spares them, because
-                # `_unstage` protects them, and does not try again.
+                # The file that uses these blocks, such as a spilled part, may have been erased during `_unstage`. The
+                # engine skips protected blocks and does not retry, so release them here.
                 await self._release_unused(shared)
 
     async def _release_unused(self, keys: Sequence[BlockKey]) -> list[BlockKey]:

@@ -34,7 +34,7 @@ from ralnode.files.push.messages import KEYS_MAX, StoreRequest
 from ralnode.files.push.pusher import Pusher
 
 _PATIENCE_SECONDS: Final = 60.0
-"""The time for which damaged copies are awaited while no further copy is confirmed."""
+"""The longest wait for damaged copies to be replaced. It starts again whenever another copy is confirmed."""
 _FIRST_PAUSE_SECONDS: Final = 0.02
 
 
@@ -57,7 +57,7 @@ class _Page:
 class SoundCopies:
     """Checks the copies of published contents on all machines.
 
-    `since` is the monotonic time at which a write began. Blocks that a machine has received since then are not read.
+    `write_began_at` is the monotonic time at which a write began. Blocks that a machine has received since then are not read.
     """
 
     engine: PoolView
@@ -66,7 +66,7 @@ class SoundCopies:
     pusher: Pusher
 
     async def await_sound(
-        self, wanted: Mapping[Root, int], since: float, check: Callable[[], None] = lambda: None
+        self, wanted: Mapping[Root, int], write_began_at: float, check: Callable[[], None] = lambda: None
     ) -> set[Root]:
         """Return the contents whose leaves and interior nodes are all sound on the `wanted` number of machines.
 
@@ -79,7 +79,7 @@ class SoundCopies:
             earlier, pages, failed = pages, [], set[NodeId]()
             async for page in self._pages(earlier, unlisted):
                 count = page.sound_count
-                await self._check(page, since, failed)
+                await self._check(page, write_began_at, failed)
                 if page.sound_count > count:
                     progress_at = time.monotonic()
                 if len(self._lacking(page)):
@@ -92,7 +92,7 @@ class SoundCopies:
             await asyncio.sleep(pause)
             pause = min(2 * pause, ROOM_SECONDS)
 
-    async def without_sound_copies(self, keys: Sequence[BlockKey], since: float) -> list[BlockKey]:
+    async def find_blocks_to_keep(self, keys: Sequence[BlockKey], write_began_at: float) -> list[BlockKey]:
         """Return the leaves among these that this node must not hand over yet, because the replicas that its peers
         report are not sound. Blocks that no content uses are never returned.
         """
@@ -106,13 +106,13 @@ class SoundCopies:
             reported = self.engine.machines().copies({node: each.copies for node, each in answers.items()}, len(used))
             wanted = np.minimum(np.maximum(reported, self.engine.least_copies), rows.copies)  # a peer may not answer
             page = _Page(used, wanted_counts=wanted.tolist())
-            await self._check(page, since, failed)
+            await self._check(page, write_began_at, failed)
             found += [used[at] for at in self._lacking(page)]
         return found
 
     async def _pages(self, earlier: Sequence[_Page], unlisted: dict[Root, int]) -> AsyncIterator[_Page]:
-        """Yield the `earlier` pages, and then new ones for the contents that can be listed. Remove those contents from
-        `unlisted`.
+        """Yield the pages of the previous attempt, and then pages for each content whose interior nodes are now here.
+        Remove each such content from `unlisted`.
         """
         for page in earlier:
             yield page
@@ -147,7 +147,7 @@ class SoundCopies:
         lacking: list[int] = np.flatnonzero(counts < page.wanted_counts).tolist()
         return lacking
 
-    async def _check(self, page: _Page, since: float, failed: set[NodeId]) -> None:
+    async def _check(self, page: _Page, write_began_at: float, failed: set[NodeId]) -> None:
         """Ask all machines about the blocks that lack sound copies. Skip the `failed` nodes, and add to them."""
 
         async def ask(node: NodeId) -> None:
@@ -155,7 +155,7 @@ class SoundCopies:
             if node in failed or not (positions := [at for at in self._lacking(page) if not sound[at]]):
                 return
             try:
-                sound[positions] = await self._sound_on(node, [page.keys[at] for at in positions], since)
+                sound[positions] = await self._sound_on(node, [page.keys[at] for at in positions], write_began_at)
             except (RalnodeError, TimeoutError):
                 failed.add(node)
 
@@ -168,12 +168,12 @@ class SoundCopies:
             if node not in checking:
                 await ask(node)
 
-    async def _sound_on(self, node: NodeId, keys: Sequence[BlockKey], since: float) -> Flags:
+    async def _sound_on(self, node: NodeId, keys: Sequence[BlockKey], write_began_at: float) -> Flags:
         """Tell for each block whether a node has a sound replica of it."""
         if node == self.engine.me.id:
-            states = await checked_states(self.finder.storage, keys, time.monotonic() - since)
+            states = await checked_states(self.finder.storage, keys, time.monotonic() - write_began_at)
         elif self.pusher.recipients.checks_blocks(node):
-            states = await self.pusher.recipients.check_blocks(node, keys, since)
+            states = await self.pusher.recipients.check_blocks(node, keys, write_began_at)
         else:
             return await self._sound_on_older_peer(node, keys)
         are_sound: Flags = states == COPY

@@ -20,11 +20,11 @@ _FREED_BYTES_MIN: Final = 256 * KIB
 
 
 class StallClock:
-    """The time at which room last came nearer on this node. All writes that wait here share it, so that they do not
-    each wait their full time in turn.
+    """Records when this node last made progress towards free space. All waiting writes share the clock, so that their
+    timeouts run at the same time and do not add up.
 
-    Room comes nearer when this node frees some, or when the peers work off a backlog behind which its surplus replicas
-    may be waiting.
+    Progress means that this node has freed space, or that its peers have fewer bytes left to fetch. The peers must
+    fetch this node's surplus replicas before it can release them.
     """
 
     def __init__(self) -> None:
@@ -33,7 +33,7 @@ class StallClock:
         self._backlog_bytes = 0
 
     def begin(self, usage: Usage) -> None:
-        """Take the figures from which the progress for the next waiting group of blocks is measured."""
+        """Record the store's usage as the baseline for the group of blocks that now begins to wait."""
         self._least_taken_bytes, self._backlog_bytes = _taken_bytes(usage), 0
 
     def observe(self, usage: Usage, backlog_bytes: int, now_seconds: float) -> None:
@@ -73,7 +73,8 @@ def describe_stall(engine: PoolView) -> str:
     elif engine.table.figures().has_surplus:
         reason, remedy = "the other machines are not taking its files", "See why (ralnode status)"
     else:
-        reason, remedy = "keeps only its own share of the files", f"{offline_advice(engine)}Use another machine"
+        reason = "has no copies that it could hand to another machine"
+        remedy = f"{offline_advice(engine)}Use another machine"
     here = engine.me.name
     return f"{here} is full, and {reason}. Nothing was stored. {remedy}, or raise the capacity of {here} (ralnode capacity)"
 

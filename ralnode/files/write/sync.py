@@ -8,7 +8,7 @@ commit then publishes the content under a hidden name, and waits until peers hav
 and erases the hidden ones. Finally it waits until the peers know the new rows.
 
 Either way, a copy from before the write counts only once its machine has read it back from the disk (sound_copies.py).
-`since` is always the monotonic time at which the write began.
+`write_began_at` is always the monotonic time at which the write began.
 
 All waiting writes share the one polling task of `ReplicaAcks`, so the number of have requests does not grow with the
 number of writes.
@@ -174,7 +174,7 @@ class SyncCommitter:
         dags: Dags,
         wanted: Mapping[Content, int],
         change: Callable[[WriteBatch], T],
-        since: float,
+        write_began_at: float,
     ) -> T:
         """Apply a change once each of its contents has the `wanted` replicas. Raise UnavailableError if too few
         machines are online, or on a timeout.
@@ -184,28 +184,32 @@ class SyncCommitter:
         push = self.pusher.begin_sync()
         if push is not None and (blocks := await _blocks_by_copies(dags, wanted)) is not None:
             with closing(push):
-                if await self._push_blocks(push, blocks, destination.policy.priority, since):
+                if await self._push_blocks(push, blocks, destination.policy.priority, write_began_at):
                     result = await self.committer.commit(path, dags, change)
                     is_known, is_here = await asyncio.gather(push.send_names(), self._are_replicas(blocks))
                     if not (is_known and is_here):
-                        await self.confirm(path, wanted, since)
+                        await self.confirm(path, wanted, write_began_at)
                     return result
-        return await self._commit_by_replication(destination, dags, wanted, change, since)
+        return await self._commit_by_replication(destination, dags, wanted, change, write_began_at)
 
-    async def _push_blocks(self, push: Push, blocks: Mapping[int, KeyList], priority: int, since: float) -> bool:
+    async def _push_blocks(
+        self, push: Push, blocks: Mapping[int, KeyList], priority: int, write_began_at: float
+    ) -> bool:
         """Return whether all blocks are sound on this node, and have been pushed to enough other machines."""
-        if not await self._are_sound_here(blocks, since):
+        if not await self._are_sound_here(blocks, write_began_at):
             return False
         for copies, keys in blocks.items():
-            if not await push.store_from_disk(keys, Placement(copies, priority), since):
+            if not await push.store_from_disk(keys, Placement(copies, priority), write_began_at):
                 return False
         return True
 
-    async def _are_sound_here(self, blocks: Mapping[int, KeyList], since: float) -> bool:
+    async def _are_sound_here(self, blocks: Mapping[int, KeyList], write_began_at: float) -> bool:
         """Tell whether this node's store holds each block undamaged, as cache or as a replica."""
         with suppress(StorageError):
             storage = self.pusher.storage
-            states = [await checked_states(storage, keys, time.monotonic() - since) for keys in blocks.values()]
+            states = [
+                await checked_states(storage, keys, time.monotonic() - write_began_at) for keys in blocks.values()
+            ]
             return all(np.isin(each, (CACHED, COPY)).all() for each in states)
         return False
 
@@ -221,7 +225,7 @@ class SyncCommitter:
         dags: Dags,
         wanted: Mapping[Content, int],
         change: Callable[[WriteBatch], T],
-        since: float,
+        write_began_at: float,
     ) -> T:
         path, most = destination.path, max(wanted.values(), default=1)
         spills = [self.spiller.open(copies, destination.policy.priority) for copies in set(wanted.values())]
@@ -243,7 +247,7 @@ class SyncCommitter:
             roots = {content.root for content in wanted}
             await self.committer.commit(path, [each for each in dags if each[0] in roots], hide)
             await self.admission.make_room_for_copies(path)
-            if not await self._is_confirmed(wanted, since, partial(self.check_machines, path, most)):
+            if not await self._is_confirmed(wanted, write_began_at, partial(self.check_machines, path, most)):
                 raise UnavailableError(
                     f"the copies of {path} were not made in time. Nothing was changed. See: ralnode status"
                 )
@@ -255,18 +259,18 @@ class SyncCommitter:
         finally:
             for spill in spills:
                 self.spiller.close(spill)
-        await self.confirm(path, wanted, since=None)
+        await self.confirm(path, wanted, write_began_at=None)
         return result
 
-    async def confirm(self, path: str, wanted: Mapping[Content, int], since: float | None) -> None:
+    async def confirm(self, path: str, wanted: Mapping[Content, int], write_began_at: float | None) -> None:
         """Wait until the contents have their replicas, and every reachable machine knows all rows written so far. Raise
-        UnavailableError on a timeout. If `since` is None, the replicas were checked earlier and are only counted.
+        UnavailableError on a timeout. If `write_began_at` is None, the replicas were checked earlier and are only counted.
         """
-        if not await self._is_confirmed(wanted, since):
+        if not await self._is_confirmed(wanted, write_began_at):
             raise _unconfirmed(path)
 
     async def _is_confirmed(
-        self, wanted: Mapping[Content, int], since: float | None, check: Callable[[], None] = lambda: None
+        self, wanted: Mapping[Content, int], write_began_at: float | None, check: Callable[[], None] = lambda: None
     ) -> bool:
         """Wait for the rows and replicas, and return whether they were confirmed in time."""
         seconds = _TIMEOUT_SECONDS + sum(content.size_bytes for content in wanted) / _BYTES_PER_SECOND_MIN
@@ -274,7 +278,10 @@ class SyncCommitter:
             async with asyncio.timeout(seconds):
                 by_root = {content.root: copies for content, copies in wanted.items()}
                 await self.acks.wait(by_root, check)
-                return since is None or await self.sound_copies.await_sound(by_root, since, check) == by_root.keys()
+                return (
+                    write_began_at is None
+                    or await self.sound_copies.await_sound(by_root, write_began_at, check) == by_root.keys()
+                )
         return False
 
 

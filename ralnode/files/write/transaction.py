@@ -533,32 +533,36 @@ class WritePath:
         return await transaction.commit([(block.key, dag)], [(path, content)], partial(name, content))
 
     def _note_write(self) -> None:
+        """On a laptop that has handed everything over, record that the oldest waiting write begins now."""
         if self.engine.me.laptop and not self.open and not self.engine.table.count(COPY):
             self._waiting_since = time.monotonic()
 
-    async def not_handed_over(self, keys: Sequence[BlockKey]) -> list[BlockKey]:
+    async def find_blocks_to_keep(self, keys: Sequence[BlockKey]) -> list[BlockKey]:
         """Return those of these surplus replicas that a laptop must keep, because the peers' copies are not sound."""
-        return await self.sound_copies.without_sound_copies(keys, self._waiting_since) if self.engine.me.laptop else []
+        return await self.sound_copies.find_blocks_to_keep(keys, self._waiting_since) if self.engine.me.laptop else []
 
     @asynccontextmanager
     async def syncing(self, path: str, moved_from: str | None = None) -> AsyncIterator[None]:
         """Apply the `sync` policy around a change, such as a copy or move, that puts existing content at a path.
 
-        The copies are read back, unless a move brings no file under `sync` that was not under it before.
+        The copies are read back from disk. A move skips that check if its source already had `sync` with at least as
+        many copies.
         """
         destination = await self.destinations.resolve(AddTarget(path))
-        since: float | None = time.monotonic()
+        write_began_at: float | None = time.monotonic()
         if destination.policy.sync:
             self.sync.check_machines(path, destination.policy.copies)
         if moved_from is not None and destination.has_sync:
             before, after = (await self.destinations.resolve(AddTarget(moved_from))).policy, destination.policy
             if before.sync and before.copies >= after.copies:
-                since = None
+                write_began_at = None
         yield
         if destination.has_sync:
             files = await self.namespace_db.read(lambda txn: [(row.path, row.content) for _, row in txn.below(path)])
             destination = await self.destinations.resolve(AddTarget(path))  # a move brings settings along
-            await self.sync.confirm(path, await self.destinations.copies_of(destination, files, only_sync=True), since)
+            await self.sync.confirm(
+                path, await self.destinations.copies_of(destination, files, only_sync=True), write_began_at
+            )
 
     def untrusted_bounds(self) -> Bounds:
         """Return the limits for walking a DAG from outside the pool, which may be as large as the pool."""

@@ -1,7 +1,8 @@
 """Keeps a running summary of each content that many rows have, such as that of an empty file.
 
-content_refs.py describes a content after every change to one of its rows. Reading all of those rows each time would make
-a write cost as much as there are equal files. For a *common* content, temporary triggers therefore note which rows have
+content_refs.py describes a content after every change to one of its rows. If it read all of those rows each time, the
+cost of a write would grow with the number of equal files. For a *common* content, temporary triggers therefore note
+which rows have
 changed, and only those are read.
 
 Nothing of this is stored in `names.db`, so earlier releases can still use the file. The temporary tables, which
@@ -10,8 +11,10 @@ table.py creates, are rolled back with a transaction:
 - `common` numbers the common contents.
 - `common_rows` has their rows, each with the copies and priority of its path. `rank` is the row's birth, and is higher
   for all shown rows than for any other.
-- `common_pending` lists the rows that have changed since, and the facts of the settings that have.
-- `common_stamp` counts the updates. If it differs from the count in memory, one was rolled back, and all is made anew.
+- `common_pending` lists the rows that have changed since the last `catch_up`. For a changed setting it holds the
+  `facts` column, which names the setting's path.
+- `common_stamp` counts the updates. If it differs from the count in memory, an update was rolled back. All summaries
+  are then dropped, and each is rebuilt when it is next needed.
 """
 
 from __future__ import annotations
@@ -92,7 +95,9 @@ class _Content:
     file_count: int = 0
 
     def count_shown(self, entry: int, name: str, added_count: int) -> None:
-        """Change the number of shown rows in a top-level name. `name` is how that is shown now."""
+        """Add `added_count`, which may be negative, to the shown rows under one top-level name. `name` is the present
+        spelling of that name.
+        """
         old_name, count = self.shown.pop(entry, ("", 0))
         if count and not old_name.startswith(HIDDEN):
             del self.names[bisect_left(self.names, old_name)]
@@ -201,7 +206,9 @@ class CommonContents:
         return shown
 
     def _insert(self, query: str, *values: Any) -> Counter[tuple[int, int]]:
-        """Put the rows of a `_READ` query into `common_rows`. Return what `_delete_pending` does."""
+        """Put the rows of a `_READ` query into `common_rows`. Return the number of shown rows that were added, by
+        content and top-level name.
+        """
         shown, policies, found = Counter[tuple[int, int]](), Policies(self._table), self._db.execute(query, values)
         with closing(found):
             while rows := found.fetchmany(_ROWS_AT_ONCE):

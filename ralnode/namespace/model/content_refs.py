@@ -91,7 +91,9 @@ class ContentRefs:
         return found, None
 
     def _describe(self, roots: Sequence[Root], frequent: set[Root]) -> list[Source]:
-        """Do what `sources_of` does, and add to `frequent` the contents that are worth remembering in a pass."""
+        """Return a `Source` for each of these roots that has a row. Add to `frequent` the roots with so many rows that
+        a pass over the table should describe them only once.
+        """
         was_in_transaction = self._table.db.in_transaction
         try:
             return self._describe_with_common(roots, frequent)
@@ -120,7 +122,9 @@ class ContentRefs:
 
 
 def sources_of(table: Table, roots: Iterable[Root]) -> list[Source]:
-    """Return what `ContentRefs.sources_of` does, by reading every row of these contents."""
+    """Return a `Source` for each of these roots that has a row, in ascending order of root. This reads every row, and
+    needs no temporary table.
+    """
     return list(map(_SourceBuilder(table).make, _rows_by_root(table, roots)))
 
 

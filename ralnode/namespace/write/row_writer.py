@@ -219,7 +219,8 @@ class RowWriter:
         """
         self.expired = max(until, self.expired)
         self.table.set_value("expired", self.expired)
-        # SQLite takes the first upper bound for the index, and every merge comes here.
+        # Keep `:expired` first, because SQLite limits its index scan by the first upper bound only. This query runs in
+        # every merge.
         self._delete_due(f"r.until <= :expired AND r.until < {NEVER}", {"expired": self.expired})
 
     def expire_aged(self, ages: Ages) -> None:

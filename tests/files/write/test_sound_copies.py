@@ -184,7 +184,7 @@ async def test_one_sound_copy_is_too_few_even_if_the_peer_with_the_other_misses_
 
         monkeypatch.setattr(checker.finder, "who_has", nobody_answers)
         monkeypatch.setattr(checker, "_sound_on", only_here)
-        assert await checker.without_sound_copies(list(blocks), 0.0) == list(blocks)
+        assert await checker.find_blocks_to_keep(list(blocks), 0.0) == list(blocks)
 
 
 async def test_a_store_without_checks_has_its_blocks_hashed_by_the_node():
