@@ -12,7 +12,7 @@ import time
 from dataclasses import asdict
 from typing import Final
 
-from ralnode.api import Liveness, NodeId, RefusedError, UnavailableError
+from ralnode.api import Liveness, NodeId, RefusedError, UnavailableError, Usage
 from ralnode.api.quantities import format_size
 from ralnode.blocks.capacity import refusal
 from ralnode.control.access import ControlAccess
@@ -23,7 +23,7 @@ from ralnode.control.protocol.wire import decode_answer, encode
 from ralnode.dag import cid
 from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.cluster.hosts import disks_in_use_beside
-from ralnode.engine.placement.space_offer import shortfall_bytes
+from ralnode.engine.placement.space_offer import estimate_offer, shortfall_bytes
 from ralnode.engine.pool_view import PoolView
 
 _PLAN_WAIT_SECONDS: Final = 10.0
@@ -46,8 +46,7 @@ async def capacity(node: ControlAccess, params: parameters.CapacityParams) -> an
             f"cannot set the capacity of {name} to {format_size(new_bytes)}: {reason}. Nothing was changed"
         )
     if new_bytes < before.capacity_bytes:
-        less_bytes = before.capacity_bytes - new_bytes
-        check_room(node.engine, max(0, node.engine.me.room_bytes - less_bytes), one_copy=params.one_copy)
+        check_room(node.engine, estimate_room(node.engine, before, new_bytes), one_copy=params.one_copy)
     if params.one_copy or not node.engine.me.draining:
         await node.admin.accept_one_copy(params.one_copy)
     await node.admin.set_capacity(new_bytes)
@@ -142,6 +141,11 @@ def why_not_drainable(engine: PoolView) -> str:
         return "it is a laptop, and keeps no copies. Stop it once all is stored, and `ralnode forget` it on another machine"
     has_heir = any(info is not None and info.takes_copies for info in map(engine.node, engine.live_others()))
     return "" if has_heir else "no other machine is online to take its files"
+
+
+def estimate_room(engine: PoolView, usage: Usage, capacity_bytes: int) -> int:
+    """Estimate the room that this node, whose store has this `usage`, would offer with a lower capacity."""
+    return min(engine.me.room_bytes, estimate_offer(usage, engine.content_set.interior_bytes, capacity_bytes))
 
 
 def check_room(engine: PoolView, room_bytes: int, *, one_copy: bool) -> None:

@@ -11,7 +11,7 @@ from ralnode.api.quantities import format_duration, format_size
 from ralnode.blocks.capacity import refusal as capacity_refusal
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
-from ralnode.control.commands.departure import describe_shortfall, why_not_drainable
+from ralnode.control.commands.departure import describe_shortfall, estimate_room, why_not_drainable
 from ralnode.control.commands.lookup import find_dead_node
 from ralnode.control.protocol import parameters
 from ralnode.control.protocol.answers import ChangePreview
@@ -68,10 +68,9 @@ def _capacity(engine: PoolView, usage: Usage, params: parameters.PreviewParams) 
     reason = capacity_refusal(usage, capacity_bytes)
     line = f"{name} shares {format_size(usage.capacity_bytes)} now."
     if not reason and capacity_bytes < usage.capacity_bytes:
-        less_bytes = usage.capacity_bytes - capacity_bytes
         if capacity_bytes < usage.used_bytes - usage.cache_bytes:
             line += " Other machines take over what no longer fits. It stays here until they have it."
-        return _room(engine, (line,), max(0, engine.me.room_bytes - less_bytes), one_copy=params.one_copy)
+        return _room(engine, (line,), estimate_room(engine, usage, capacity_bytes), one_copy=params.one_copy)
     return ChangePreview(name, (line,), refusal=f"It cannot: {reason}." if reason else "")
 
 

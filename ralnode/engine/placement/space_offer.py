@@ -20,6 +20,8 @@ exchange blocks.
 """
 SWAP_PARTS: Final = 128
 """The divisor of the room that gives the space held back, where that is more than `SWAP_BYTES_MIN`."""
+_FIXED_OVERHEAD_BYTES: Final = 8 * limits.MIB
+"""An estimate of the space that even the smallest store cannot use for blocks."""
 _KEPT_BITS: Final = 8
 """The significant bits to which an offer is rounded down (losing at most 0.8 %), so that small changes move no
 blocks.
@@ -162,6 +164,16 @@ class SpaceOffer:
 def has_failed(usage: Usage) -> bool:
     """Tell whether the disk refuses writes or reads. Its replicas then do not count."""
     return bool(usage.read_only_reason or usage.unreadable_reason)
+
+
+def estimate_offer(usage: Usage, interior_bytes: int, capacity_bytes: int) -> int:
+    """Estimate what a store with this `usage` would offer if its capacity were lowered to `capacity_bytes`.
+
+    Most of a store's overhead shrinks with its capacity. That of a large disk can exceed the whole new capacity.
+    """
+    overhead_bytes = usage.capacity_bytes - usage.room_bytes
+    scaled_bytes = _FIXED_OVERHEAD_BYTES + overhead_bytes * capacity_bytes // usage.capacity_bytes
+    return _offer(capacity_bytes - min(overhead_bytes, scaled_bytes), interior_bytes)
 
 
 def _offer(room_bytes: int, interior_bytes: int) -> int:

@@ -139,6 +139,22 @@ async def test_less_capacity_than_is_used_moves_blocks_to_others_or_is_refused(h
             assert await whole(a, f"film {number}") == (tmp_path / f"film {number}").read_bytes()
 
 
+async def test_a_large_capacity_can_be_lowered_to_a_small_one_that_still_holds_the_files(
+    home: Home, tmp_path: Path
+) -> None:
+    async with home.node("a", "2 GB") as a, home.node("b") as b:
+        await until(lambda: know_each_other(a, b))
+        await add(a, tmp_path / "film", SIZE_BYTES)
+        await until(lambda: "film" in b.engine.content_set.entries and are_healthy(a, b))
+        too_little, enough = {"capacity_bytes": 20_000_000}, {"capacity_bytes": 30_000_000}
+        assert (await a.api.command("preview", {"action": "capacity", **too_little}))["refusal"]
+        with pytest.raises(RefusedError, match="MB would be on one machine only"):
+            await a.api.command("capacity", too_little)
+        assert not (await a.api.command("preview", {"action": "capacity", **enough}))["refusal"]
+        await a.api.command("capacity", enough)
+        await until(lambda: SIZE_BYTES < a.engine.me.room_bytes < 30_000_000 and are_healthy(a, b))
+
+
 async def test_a_new_machine_takes_over_from_an_old_one(home: Home, tmp_path: Path) -> None:
     async with home.node("a") as a, home.node("b") as b:
         await until(lambda: know_each_other(a, b))
