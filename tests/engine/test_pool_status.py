@@ -155,7 +155,7 @@ LACK = "There is no room for 5.0 MB of further copies"
          f"At least 1 file cannot be opened. Switch on bob: it may have the missing parts. {SEE}"),
         # There is no place for all copies.
         ({}, {"copies": ReplicaSummary(unplaced_bytes=5_000_000)}, Health.NO_ROOM,
-         f"{LACK}. Add a machine, raise a capacity (`ralnode capacity`) or remove files (`ralnode rm`)."),
+         f"{LACK}. Add a machine, raise a capacity (`ralnode capacity`) or delete files for good (`ralnode rm --now`)."),
         ({}, {"copies": ReplicaSummary(unplaced_bytes=5_000_000), "records": DISK_FULL}, Health.NO_ROOM,
          f"{LACK}: bob's disk is full of other data. Make room there, or add a machine."),
         # Not everything is known yet.

@@ -125,7 +125,7 @@ def _no_room(inputs: HeadlineInputs) -> str:
         whose = f"{disks}'s disk is" if len(inputs.full_disks) == 1 else f"the disks of {disks} are"
         return f"{lack}: {whose} full of other data. Make room there, or add a machine."
     first_step = f"Switch on {listed(inputs.offline, 'or')}, add" if inputs.offline else "Add"
-    return f"{lack}. {first_step} a machine, raise a capacity (`ralnode capacity`) or remove files (`ralnode rm`)."
+    return f"{lack}. {first_step} a machine, raise a capacity (`ralnode capacity`) or delete files for good (`ralnode rm --now`)."
 
 
 def _too_few(inputs: HeadlineInputs, concerned: Sequence[EntryStatus]) -> str:
