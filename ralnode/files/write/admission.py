@@ -40,7 +40,7 @@ from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.commit import Committer
 from ralnode.files.write.destination import Destination
 from ralnode.files.write.spill import Spill, Spiller, leaves_among
-from ralnode.files.write.stalls import StallClock, describe_stall, offline_advice, peers_backlog_bytes
+from ralnode.files.write.stalls import StallClock, describe_stall, needed_machines, offline_advice, peers_backlog_bytes
 from ralnode.files.write.trash import Trash, bytes_to_free, planned_host_count
 from ralnode.files.write.unfinished import UploadEvictor
 from ralnode.namespace.model.rows import is_within
@@ -55,6 +55,8 @@ _WAIT_SECONDS_MAX: Final = 600.0
 """The longest that one group of blocks waits for space, even while other blocks move."""
 _STALL_SECONDS: Final = 45.0
 """The time for which a write waits for space while nothing moves. It leaves time to answer within a minute."""
+_KNOWN_STALL_SECONDS: Final = 5.0
+"""The shorter wait that applies after another write has waited in vain for a machine that is still offline."""
 _GROWTH_SECONDS: Final = 30.0
 """The time for which a write waits for a machine to return, or for a failed write to be removed. It is shorter than
 `_STALL_SECONDS`, so that time remains to evict idle uploads and trash.
@@ -117,6 +119,8 @@ class Admission:
         """
         self._queue_moved = asyncio.Event()
         self._stall_clock = StallClock()
+        self._offline_refusal_at = float("-inf")
+        """When a write was last refused while this node needed a machine that is offline."""
         self._refused: dict[str, float] = {}
         """The writes that were refused halfway, by the name of their spill. Other writes wait until the given time for
         that space to become free.
@@ -501,6 +505,7 @@ class Admission:
             can_disk_empty = can_disk_empty or not self._is_disk_full() or await self._disk_may_empty()
             stalled_seconds = time.monotonic() - max(waiting_since, self._stall_clock.moved_at)
             is_overdue = stalled_seconds >= _STALL_SECONDS or time.monotonic() - waiting_since >= _WAIT_SECONDS_MAX
+            is_overdue = is_overdue or (stalled_seconds >= _KNOWN_STALL_SECONDS and await self._is_stall_known())
             may_keep_waiting = not (request.is_withdrawn or is_overdue) and (
                 can_disk_empty or waited < 2 * ROOM_SECONDS
             )
@@ -514,6 +519,8 @@ class Admission:
                 if not request.is_withdrawn:
                     request.is_withdrawn = True
                     self._refused[spill.name] = time.monotonic() + _FREEING_SECONDS
+                if is_overdue and needed_machines(self.engine):
+                    self._offline_refusal_at = time.monotonic()
                 rest_bytes = max(needed_bytes, spill.unseen_bytes)
                 local_bytes = max(size_bytes, rest_bytes)
                 raise await self.refusal(
@@ -524,6 +531,16 @@ class Admission:
                     fits_pool=shortfall == 0,
                 )
             await asyncio.sleep(ROOM_SECONDS)
+
+    async def _is_stall_known(self) -> bool:
+        """Tell whether a write has just waited in vain for a machine that is still offline, and no room is being freed.
+
+        Without this, each write would take the room of the refused one, and then wait its full time in turn.
+        """
+        is_recent = time.monotonic() - self._offline_refusal_at < _STALL_SECONDS
+        if not is_recent or not needed_machines(self.engine):
+            return False
+        return not (self.spiller.has_leftovers() or await self._is_freeing())
 
     def _shortfall_for(self, spill: Spill, rest_bytes: int) -> int | None:
         """Return `shortfall_bytes`, assuming that the remainder of this write has the size `rest_bytes`."""

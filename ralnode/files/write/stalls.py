@@ -52,7 +52,7 @@ def _taken_bytes(usage: Usage) -> int:
 
 def peers_backlog_bytes(engine: PoolView) -> int:
     """Return how much the storing peers have yet to fetch, or 0 if their fetching cannot make room on this node."""
-    if not engine.table.figures().has_surplus or _needed_machines(engine):
+    if not engine.table.figures().has_surplus or needed_machines(engine):
         return 0
     return sum(info.report.missing_bytes for info in map(engine.node, engine.live_storing()) if info)
 
@@ -65,7 +65,7 @@ def offline_advice(engine: PoolView) -> str:
 
 def describe_stall(engine: PoolView) -> str:
     """Say why no room is coming on this node although the pool has room, and what to do about it."""
-    if names := [info.name for info in _needed_machines(engine)]:
+    if names := [info.name for info in needed_machines(engine)]:
         reason = f"cannot hand its files over while {listed(names, 'and')} {_is_or_are(names)} offline"
         remedy = f"Switch on {listed(names, 'and')}"
     elif not engine.is_listed():
@@ -93,7 +93,7 @@ def _offline(engine: PoolView) -> list[NodeInfo]:
     ]
 
 
-def _needed_machines(engine: PoolView) -> list[NodeInfo]:
+def needed_machines(engine: PoolView) -> list[NodeInfo]:
     """Return the offline nodes that keep this node from releasing replicas: those that the plan still gives a share,
     or all of them if too few machines are online to confirm a release.
     """

@@ -97,3 +97,20 @@ async def test_the_parts_of_a_refused_write_are_erased_although_a_planned_machin
         with pytest.raises(StorageFullError, match="small is full, and cannot hand its files over while cellar is off"):
             await write(small, "film", 30)
         await until(lambda: not small.engine.content_set.parts())
+
+
+@pytest.mark.slow
+async def test_a_write_does_not_wait_again_for_the_machine_that_has_just_failed_another(tmp_path, monkeypatch):
+    monkeypatch.setattr(admission, "_STALL_SECONDS", 3.0)
+    home = Home(tmp_path)
+    async with home.node("attic", **PATIENT) as attic, home.node("small", "20 MB", **PATIENT) as small:
+        async with home.node("cellar", **PATIENT) as cellar:
+            await until(lambda: know_each_other(attic, small, cellar) and len(small.engine.active_plan.holders) == 3)
+            await give_a_share(attic, cellar, small, tmp_path)
+        await until(lambda: len(small.engine.live()) == 2)
+        with pytest.raises(StorageFullError, match="Switch on cellar"):
+            await write(small, "first", 30)
+        monkeypatch.setattr(admission, "_STALL_SECONDS", float("inf"))
+        second = asyncio.gather(write(small, "second", 30), return_exceptions=True)
+        await until(second.done)
+        assert "Switch on cellar" in str(second.result()[0])
