@@ -82,6 +82,8 @@ class Committer:
         self._namespace_db = namespace_db
         self._engine = engine
         self._copies = copies
+        self._postponed: Keys = NO_KEYS
+        """The discarded blocks that may still be replicas, because not all files were listed at the time."""
 
     @asynccontextmanager
     async def keeping(self, keys: KeyList) -> AsyncIterator[Keys]:
@@ -146,12 +148,22 @@ class Committer:
                 # engine skips protected blocks and does not retry, so release them here.
                 await self._release_unused(shared)
 
+    async def discard_postponed(self) -> None:
+        """Finish the discards that had to leave replicas in place, if all files are listed now."""
+        if len(self._postponed) and self._are_files_known():
+            keys, self._postponed = self._postponed, NO_KEYS
+            await self.discard(keys)
+
+    def _are_files_known(self) -> bool:
+        return self._engine.is_listed() and not self._engine.content_set.is_lost
+
     async def _release_unused(self, keys: Sequence[BlockKey]) -> list[BlockKey]:
         """Release the stored blocks that nothing needs, and return those that only files need."""
         engine, short = self._engine, cids.short_keys(keys)
         unneeded = short[self._guard.free(short) & ~self.uncommitted.are_needed(short)]
         unused = engine.table.unused_among(unneeded)
-        are_files_known = engine.is_listed() and not engine.content_set.is_lost
+        if not (are_files_known := self._are_files_known()):  # a file that is not listed yet may use a replica
+            self._postponed = distinct(np.concatenate([self._postponed, unused]))
         chosen = set(unused.tolist())
         with self._guard.removing(unused):
             released = [key for key in keys if cids.short_key(key) in chosen]

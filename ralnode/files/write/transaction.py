@@ -608,6 +608,8 @@ class WritePath:
             await self.uploads.expire()
             with suppress(RalnodeError):  # the disk: it is tried again
                 await self.namespace_db.compact()
+            with suppress(RalnodeError):  # the disk: the daily scan frees these blocks
+                await self.committer.discard_postponed()
             paused_bytes = sum(
                 each.size_bytes for each in self.unfinished() if each.idle_seconds >= _MAINTENANCE_SECONDS // 2
             )

@@ -3,7 +3,7 @@
 import os
 
 import pytest
-from home_nodes import Home
+from home_nodes import Home, add
 from waits import until
 
 from ralnode.api import Held
@@ -32,3 +32,17 @@ async def test_a_spilled_block_is_freed_although_its_part_is_erased_while_the_ab
         monkeypatch.setattr(type(node.storage), "keep", lambda _self, *arguments: keep_slowly(*arguments))
         await transaction.abort()
         assert await node.storage.held([block.key]) != [Held.COPY]
+
+
+async def test_a_write_that_fails_at_its_commit_frees_its_replicas_once_all_files_are_listed(tmp_path, monkeypatch):
+    monkeypatch.setattr("ralnode.files.write.transaction._MAINTENANCE_SECONDS", 0.1)
+    async with Home(tmp_path).node("lone") as node:
+        await add(node, tmp_path / "letter", 1000)
+        (letter,), block = await node.storage.copies(), make_leaf(V1_2025, os.urandom(5000))[1]
+        with monkeypatch.context() as patch:
+            patch.setattr(node.engine, "is_listed", lambda: False)  # as while a peer's new file is being listed
+            await node.storage.put([block])  # a commit makes replicas before a quota refuses its row
+            await node.writes.committer.discard(cid.short_keys([block.key]))
+            assert await node.storage.held([block.key]) == [Held.COPY]
+        await until(lambda: node.storage.held([block.key]), equals=[Held.CACHED])
+        assert list(await node.storage.copies()) == [letter]
