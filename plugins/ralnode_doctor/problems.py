@@ -39,7 +39,7 @@ def check(target: Target) -> Iterator[Finding]:
                 yield warning(problem.kind, found, problem.advice)
     if target.status:
         yield from _check_planners(target.status)
-    if target.status and target.status.is_planner_at_fault:
+    if target.status and target.status.health is Health.NO_ROOM and target.status.is_planner_at_fault:
         yield warning("files", target.status.sentence, "set another [use] planner on every machine, and restart them")
     elif target.status and target.status.health in _REMEDIES:
         yield warning("files", target.status.sentence, _REMEDIES[target.status.health])
