@@ -1,7 +1,9 @@
 """URLs, and what servers on loopback get for them."""
 
+import http.client
 import io
 import json
+import smtplib
 import socket
 import ssl
 import threading
@@ -118,16 +120,15 @@ def test_names_mention_nobody_in_a_chat_and_a_long_message_fits_discord(inbox):
 
 @pytest.mark.parametrize(("handler", "url"), [(Smtp, "smtp+plain://{}?to=a@x.test"), (Http, "http://{}/")])
 def test_a_server_may_take_longer_to_confirm_a_message_than_to_greet(handler, url, monkeypatch):
-    connect = socket.create_connection
+    client, greeting = (smtplib.SMTP, "ehlo") if handler is Smtp else (http.client.HTTPConnection, "connect")
+    greet = getattr(client, greeting)
 
-    def impatient_once_connected(*arguments):
-        connection = connect(*arguments)
-        if handler is Smtp:
-            connection.recv(1, socket.MSG_PEEK)
-        connection.settimeout(0.01)
-        return connection
+    def impatient_once_greeted(connection):
+        answer = greet(connection)
+        connection.sock.settimeout(0.01)
+        return answer
 
-    monkeypatch.setattr(socket, "create_connection", impatient_once_connected)
+    monkeypatch.setattr(client, greeting, impatient_once_greeted)
     with Inbox(handler) as slow:
         slow.may_answer.clear()
         threading.Timer(0.2, slow.may_answer.set).start()
