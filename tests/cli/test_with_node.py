@@ -13,7 +13,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from waits import LIMIT_SECONDS, wait_until_settled
+from waits import LIMIT_SECONDS
 
 from ralnode.api import ClusterStatus
 from ralnode.api.filenames import escape_name
@@ -326,7 +326,8 @@ def test_a_sources_json_that_does_not_fit_its_files_is_reported(here: Cli) -> No
 
 
 def test_the_status_for_people_and_for_programs_is_one(node: CliNode, here: Cli) -> None:
-    wait_until_settled([node])  # the headline changes while the node works on earlier adds
+    # The headline changes while this lone node works on earlier adds.
+    node.wait_for(lambda: node.ask("status")["health"] in ("healthy", "too few machines"))
     status = from_jsonable(ClusterStatus, here.ok("status", "--json").json)
     shown = here.ok("status").out
     assert status.sentence in shown
