@@ -24,6 +24,8 @@ def test_the_executable_makes_thumbnails_outside_the_node(run_node: Callable[...
             assert opened(answer.read()).size == (560, 420), node.read_log()
     assert "_imaging" not in Path(f"/proc/{node.process.pid}/maps").read_text()
     (finding,) = [
-        each for each in json.loads(node.cli("--json", "doctor").out)["findings"] if each["about"] == "thumbnails"
+        each
+        for each in json.loads(node.cli.run("--json", "doctor").stdout)["findings"]
+        if each["about"] == "thumbnails"
     ]
     assert finding["level"] == "ok", finding
