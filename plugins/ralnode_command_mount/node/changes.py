@@ -9,6 +9,7 @@ from __future__ import annotations
 import errno
 import os
 import stat
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -17,19 +18,21 @@ from ralnode.dag.build import make_leaf
 from ralnode.dag.profile import V1_2025
 from ralnode.files.tree.item_rows import version_of
 from ralnode.internal.extension import NodeAccess
+from ralnode.namespace.model.mount_history import mark_of
 from ralnode.namespace.model.rows import Content, Kind, Row, joined, split
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode_command_mount import messages
 from ralnode_command_mount.messages import Attributes, Written
-from ralnode_command_mount.node import history
 from ralnode_command_mount.node.attributes import entry_of_row, facts_with, other_facts
+from ralnode_command_mount.node.history import History, is_transient, keep_briefly, next_mark
 
 
 class Changes:
     """The changes of one mount that store no content."""
 
-    def __init__(self, node: NodeAccess) -> None:
+    def __init__(self, node: NodeAccess, history: History) -> None:
+        self._history = history
         self._namespace = node.namespace
         self._writes = node.writes
 
@@ -62,16 +65,16 @@ class Changes:
             current = entry_of_row(found.name, found.row)
             if (current.root, stat.S_IFMT(current.attributes.mode)) != (request.root, stat.S_IFMT(attributes.mode)):
                 return _error(errno.ESTALE)
+            changed = attributes.applied_to(current.attributes, request.before)
             try:
-                is_changed = _put_attributes(
-                    batch, path, found.row, attributes.applied_to(current.attributes, request.before)
-                )
+                is_changed = _put_attributes(batch, path, found.row, changed, request.transient)
             except OSError as error:
                 return error
-            transient = history.still_transient(found.row, request.transient)
             if not is_changed:
-                return Written(current, transient)
-            return written_at(batch, path, history.thin(batch, path, transient))
+                return Written(current, request.transient if is_transient(found.row, request.transient) else ())
+            if found.row is not None:
+                self._history.note_written(batch, path, found.row, request.transient)
+            return written_at(batch, path)
 
         return _answer(await self._namespace.change(work))
 
@@ -98,13 +101,9 @@ class Changes:
             if refusal := _type_refusal(batch, found, is_folder=request.is_folder):
                 return refusal
             batch.delete(path)
-            last = version_of(found.row.id) if found.row is not None else ""
-            transient = history.still_transient(found.row, request.transient)
-            is_brief = request.is_fresh and bool(transient) and not history.has_kept_earlier_version(batch, path)
-            is_empty = found.row is not None and not found.row.content.size_bytes
-            history.thin(batch, path, [each for each in transient if each != last or (is_brief and is_empty)])
-            if is_brief and found.row is not None and not request.is_folder:  # its mode guards its files' old versions
-                history.keep_briefly(batch, found.row)
+            if found.row is not None and not request.is_folder:  # a folder's mode guards its files' old versions
+                is_fresh = request.is_fresh and is_transient(found.row, request.transient)
+                self._history.note_deleted(batch, found.row, is_fresh=is_fresh)
             return None
 
         if refusal := await self._namespace.remove(work):
@@ -129,38 +128,43 @@ class Changes:
                     return refusal
                 if target.is_folder:
                     batch.delete(new)
-            batch.move(old, new, may_shorten=False)
-            transient = history.still_transient(source.row, request.transient)
-            if transient and source.row is not None and history.has_kept_earlier_version(batch, old):
-                history.thin(batch, old, [each for each in transient if each != version_of(source.row.id)])
-                transient = ()
-            history.thin(batch, old, transient)
-            # If a file was replaced, the new row must stay: the history links it to the row that it replaced.
-            is_transient = target is None and bool(transient)
+            replaced, moved = target.row if target is not None else None, source.row
+            batch.move(old, new, may_shorten=False, is_rewrite=mark_of(replaced) is not None)
             written = written_at(batch, new)
-            return written if is_transient else Written(written.entry, ())
+            if (
+                moved is None or moved.content.kind is not Kind.FILE or moved.path != old
+            ):  # a conflict copy has no history
+                return Written(written.entry, ())
+            stays_transient = self._history.note_renamed(batch, moved, new, replaced, request.transient)
+            return written if stays_transient else Written(written.entry, ())
 
         async with self._writes.syncing(new, moved_from=old):
-            return _answer(await self._namespace.change(work))
+            answer = _answer(await self._namespace.change(work))
+        self._writes.trash.release_soon(new)
+        return answer
 
 
-def written_at(batch: WriteBatch, path: str, waiting: tuple[str, ...] = ()) -> Written:
-    """Describe the version that a change has left at a path. `waiting` are its earlier transient versions."""
+def written_at(batch: WriteBatch, path: str) -> Written:
+    """Describe the version that a change has left at a path."""
     row = batch.table.shown_at(path)
-    entry = entry_of_row(split(path)[1], row)
-    return Written(entry, (*waiting, version_of(row.id)) if row is not None else waiting)
+    return Written(entry_of_row(split(path)[1], row), (version_of(row.id),) if row is not None else ())
 
 
-def _put_attributes(batch: WriteBatch, path: str, row: Row | None, attributes: Attributes) -> bool:
+def _put_attributes(
+    batch: WriteBatch, path: str, row: Row | None, attributes: Attributes, transient: Sequence[str] = ()
+) -> bool:
     """Write a row with new attributes and the same content. Return whether they differ from the old ones."""
-    facts = facts_with(attributes, other_facts(row))
-    if row is not None and row.facts == facts:
+    others = other_facts(row)
+    if row is not None and row.facts == facts_with(attributes, others):
         return False
+    if mark_of(row) is not None:
+        others = replace(others, meta={**others.meta, **next_mark(batch, row, transient).as_meta()})
+    facts = facts_with(attributes, others)
     batch.put(path, row.content if row is not None else Content(Kind.FOLDER), facts, may_thin=False)
     if row is not None and row.content.kind is Kind.FOLDER:
         is_only_touched = replace(entry_of_row("", row).attributes, mtime_ns=attributes.mtime_ns) == attributes
         if is_only_touched:  # a snapshot of its time then takes the permissions from the next row
-            history.keep_briefly(batch, row)
+            keep_briefly(batch, row)
     return True
 
 

@@ -28,15 +28,15 @@ from ralnode.files.write.commit import content_of
 from ralnode.files.write.transaction import WriteTransaction
 from ralnode.internal.extension import NodeAccess
 from ralnode.namespace.model import patches
-from ralnode.namespace.model.rows import Content, Kind, conflict_copy_path, decode_facts
+from ralnode.namespace.model.rows import Content, Kind, conflict_copy_path, decode_facts, joined, split
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.add_rules import AddTarget
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode_command_mount import messages
 from ralnode_command_mount.messages import FILE_BYTES_MAX, LEAF_BYTES, Written
-from ralnode_command_mount.node import history
 from ralnode_command_mount.node.attributes import entry_of_row, facts_with
 from ralnode_command_mount.node.changes import written_at
+from ralnode_command_mount.node.history import History, is_transient, next_mark
 from ralnode_command_mount.node.leaves import Assembly, assemble
 
 _DRAFTS_MAX: Final = 4096
@@ -58,7 +58,8 @@ class _Draft:
 class Drafts:
     """The drafts of one mount."""
 
-    def __init__(self, node: NodeAccess) -> None:
+    def __init__(self, node: NodeAccess, history: History) -> None:
+        self._history = history
         self._node = node
         self._writes = node.writes
         self._drafts: dict[int, _Draft] = {}
@@ -125,6 +126,7 @@ class Drafts:
                 written = await self._commit_large(request, draft)
         finally:
             await self._end(draft, keeps_leaves=_is_cancelled())
+        self._writes.trash.release_soon(joined(split(request.path)[0], written.entry.name))
         if written.entry.name != request.path.rpartition("/")[2]:
             text = f"{request.path} was changed elsewhere while it was open here; this edit is kept as {written.entry.name}"
             self._node.log_event("warning", text)
@@ -191,19 +193,22 @@ class Drafts:
         if request.base and _root_at(batch, path) == request.base:
             current = entry_of_row("", batch.table.shown_at(path)).attributes
             attributes = attributes.applied_to(current, request.before) if stat.S_ISREG(current.mode) else attributes
-        try:
-            facts = facts_with(attributes, Facts(etag=etag, meta=meta))
-        except OSError:  # without the mark, a quota merely counts this version in full
-            facts = facts_with(replace(attributes, xattrs=request.attributes.xattrs), Facts(etag=etag))
         if _root_at(batch, path) not in (None, request.base or None, content.root):
             machine = self._node.engine.me.name
             names = (conflict_copy_path(request.path, machine, batch.clock, number) for number in count(1))
             path = next(each for each in names if _root_at(batch, each) in (None, content.root))
         before = batch.table.shown_at(path)
-        transient = history.still_transient(before, request.transient)
-        if batch.put(path, content, facts, is_separate=True, may_thin=False) == (before and before.id):
+        if before is not None and before.content == content and entry_of_row("", before).attributes == attributes:
+            transient = request.transient if is_transient(before, request.transient) else ()
             return Written(written_at(batch, path).entry, transient)
-        return written_at(batch, path, history.thin(batch, path, transient))
+        mark = next_mark(batch, before, request.transient, request.draft).as_meta()
+        try:
+            facts = facts_with(attributes, Facts(etag=etag, meta=meta | mark))
+        except OSError:  # without its marks, a quota counts this version in full, and the history keeps it
+            facts = facts_with(replace(attributes, xattrs=request.attributes.xattrs), Facts(etag=etag))
+        batch.put(path, content, facts, is_separate=True, may_thin=False)
+        self._history.note_written(batch, path, before, request.transient)
+        return written_at(batch, path)
 
     async def abort(self, request: messages.Abort) -> None:
         if (draft := self._drafts.pop(request.draft, None)) is not None:

@@ -1,37 +1,214 @@
-"""Keeps the history usable under a file system, which writes far more versions than a person saves.
+"""Thins out the history as a mount replaces, renames and deletes files. ralnode/namespace/model/mount_history.py has the
+rule for the versions of one path. This module makes every way of saving a file look alike to that rule.
 
-A mount calls a version *transient* if it wrote that version itself, and either it has replaced it since without a new open,
-or it differs from its successor only in name or attributes. A transient version loses its content at once. A held one
-loses it at the file's next change after the hold, or else after a day. Its row stays for a day, so that every node hears of that.
+The mount calls the current version *transient* if it wrote that version itself, and no program has opened the file for
+writing since. The next change then belongs to the same save. A version that is thinned out loses its content, and its
+row stays for a day, so that every node hears of that.
 
-The version from before a file was opened is never transient, and nothing is thinned under a `keep` that a user has set.
-So thinning never removes what a file held before a program opened it.
+Many programs save through a second name: they rename a new file over the old one, or rename the old one to a backup.
+A name that lasts less than a minute is *temporary*. The history of such a save stays at the lasting name.
 """
 
 from __future__ import annotations
 
-import base64
+import time
+from collections import OrderedDict
 from collections.abc import Sequence
-from typing import Final
+from dataclasses import replace
+from typing import Final, NamedTuple
 
 from ralnode.files.tree.item_rows import version_of
-from ralnode.namespace.model.encodings import INTERMEDIATE_HELD, INTERMEDIATE_MS, INTERMEDIATE_UNHELD, REWRITTEN
-from ralnode.namespace.model.rows import DAY_MS, NEVER, Dot, Row, split
+from ralnode.namespace.model import mount_history
+from ralnode.namespace.model.encodings import INTERMEDIATE_MS, REWRITTEN, until_offset_ms
+from ralnode.namespace.model.mount_history import Mark, has_user_keep, kept_versions, mark_of
+from ralnode.namespace.model.rows import DAY_MS, NEVER, Row, split
 from ralnode.namespace.write.batch import WriteBatch
 
 BRIEF_MS: Final = 60_000
-"""A file or a folder's row that lasted less than this is kept for only a day, as befits lock files and journals."""
+"""The age at which a name is no longer temporary."""
 
 
-def still_transient(current: Row | None, transient: Sequence[str]) -> tuple[str, ...]:
-    """Return the versions that a change of the row `current` may thin out. There are none if someone else wrote that
-    row, since the mount's last version is then the one from before that writer's change.
+class _Created(NamedTuple):
+    """A name that the mount has just brought into use."""
+
+    born_ms: int
+    origin: Row | None
+    """If the file was renamed to this name, the row that it had under its lasting name, or else its previous one."""
+
+
+class _Vacated(NamedTuple):
+    """A lasting name whose file has just gone. The name continues to last if it gets another file at once."""
+
+    moved: Row | None
+    """The file's last row there, if the file was renamed and not deleted."""
+
+
+class History:
+    """Applies the rules to the changes of one mount. Call each method within the change, after its rows are written.
+
+    Names are remembered only in memory. After a restart every name counts as lasting, which keeps more.
     """
-    return tuple(transient) if current is not None and version_of(current.id) in transient else ()
+
+    def __init__(self) -> None:
+        self._names: OrderedDict[str, tuple[float, _Created | _Vacated]] = OrderedDict()
+        """The names that changed within `BRIEF_MS`, each with the monotonic time of the change, oldest first."""
+
+    def note_written(self, batch: WriteBatch, path: str, replaced: Row | None, transient: Sequence[str]) -> None:
+        """Handle a new version at a path. `replaced` is the row that was current before."""
+        if replaced is None:
+            self._occupy(batch, path, None)
+        else:
+            _thin_replaced(batch, replaced, is_open=is_transient(replaced, transient))
+
+    def note_renamed(
+        self, batch: WriteBatch, source: Row, new_path: str, replaced: Row | None, transient: Sequence[str]
+    ) -> bool:
+        """Handle the rename of a file, and return whether its new row is transient."""
+        source, created = _reread(batch, source), self._take_created(source.path)
+        earlier = _reread(batch, created.origin) if created and created.origin else source
+        origin = earlier if earlier.content == source.content else source
+        if replaced is None:
+            vacated = self._occupy(batch, new_path, origin)
+            replaced, is_save = vacated.moved if vacated else None, vacated is not None
+        else:
+            self._take(new_path)  # a name that is saved to is not temporary
+            _thin_replaced(batch, replaced, is_open=False)
+            is_save = True
+        has_earlier = _has_kept_earlier_version(batch, source.path)
+        is_only_version = is_transient(source, transient) and not has_earlier
+        if created is not None and mark_of(source) is None and origin is source:
+            created = None  # another entrance has written this version
+        if created is not None and (is_save or not has_earlier):
+            _drop_passed_content(batch, source, replaced, created.born_ms)
+        elif is_only_version and not source.is_held:
+            _drop(batch, [source])
+        else:
+            self._remember(source.path, _Vacated(source))
+        # After a save the new row must stay, because the history links it to the row that it replaced.
+        return is_only_version and not is_save
+
+    def note_deleted(self, batch: WriteBatch, row: Row, *, is_fresh: bool) -> None:
+        """Handle the deletion of a file. `is_fresh` says that the mount has created and written it within a minute."""
+        row, created = _reread(batch, row), self._take_created(row.path)
+        if created is None:
+            self._remember(row.path, _Vacated(None))
+        if created is not None and created.origin is not None and _keep_at_origin(batch, row, created.origin):
+            _drop_passed_content(batch, row, None, created.born_ms)
+        elif is_fresh and not _has_kept_earlier_version(batch, row.path):
+            if row.content.root and not row.content.size_bytes:
+                _drop(batch, [row])
+            else:
+                keep_briefly(batch, row)
+        batch.thin_mount_versions(row.path)
+
+    def _occupy(self, batch: WriteBatch, path: str, origin: Row | None) -> _Vacated | None:
+        """Handle a file at a name that had none. If that name has only just lost its file, return the record of that."""
+        vacated = self._take(path)
+        if not isinstance(vacated, _Vacated):
+            self._remember(path, _Created(batch.clock, origin))
+            return None
+        moved = batch.table.by_id(vacated.moved.id) if vacated.moved else None
+        if moved is not None and moved.content.root and moved.ended != NEVER:
+            _record_as_replaced(batch, moved)
+        return vacated
+
+    def _remember(self, path: str, change: _Created | _Vacated) -> None:
+        self._names[path] = time.monotonic(), change
+
+    def _take(self, path: str) -> _Created | _Vacated | None:
+        """Return and forget the latest change of a name, if it is recent."""
+        while self._names and time.monotonic() - next(iter(self._names.values()))[0] >= BRIEF_MS / 1000:
+            self._names.popitem(last=False)
+        return self._names.pop(path, (0.0, None))[1]
+
+    def _take_created(self, path: str) -> _Created | None:
+        change = self._take(path)
+        return change if isinstance(change, _Created) else None
 
 
-def has_kept_earlier_version(batch: WriteBatch, path: str) -> bool:
-    """Tell whether a rewritten version of a path stays for its full time. The row with which such a file ends must stay
+def is_transient(current: Row | None, transient: Sequence[str]) -> bool:
+    """Tell whether the current row is one that the mount has named as transient, and not another writer's."""
+    return current is not None and version_of(current.id) in transient
+
+
+def next_mark(batch: WriteBatch, current: Row | None, transient: Sequence[str], draft: int = 0) -> Mark:
+    """Return the mark for the version that follows the row `current`."""
+    continued = mark_of(current) if is_transient(current, transient) else None
+    return Mark(continued.save_ms if continued else batch.clock, draft)
+
+
+def keep_briefly(batch: WriteBatch, row: Row) -> None:
+    """Keep a row that has just ended for only a day, if it lasted less than `BRIEF_MS`, as befits a journal."""
+    row = _reread(batch, row)
+    if row.ended - row.born < BRIEF_MS and not has_user_keep(batch.policies, row.path):
+        batch.rows.shorten([row], DAY_MS)
+
+
+def _thin_replaced(batch: WriteBatch, row: Row, *, is_open: bool) -> None:
+    """Decide the stay of a version that has just been replaced, and thin out the earlier versions of its path."""
+    row = _reread(batch, row)
+    if not row.content.root or row.ended == NEVER or has_user_keep(batch.policies, row.path):
+        return
+    if is_open and not (row.is_held and row.content.size_bytes):
+        _drop(batch, [row])
+    elif is_open or not mount_history.gets_full_stay(batch.table, row, batch.clock):
+        batch.rows.shorten([row], INTERMEDIATE_MS)
+        batch.thin_mount_versions(row.path)
+
+
+def _record_as_replaced(batch: WriteBatch, moved: Row) -> None:
+    """Treat a marked version that was renamed away as replaced by the file that has taken its name.
+
+    An ended row cannot become held or rewritten afterwards, so a copy with these flags takes its place.
+    """
+    if mark_of(moved) is None or has_user_keep(batch.policies, moved.path):
+        return
+    _drop(batch, [moved])
+    until = moved.kept_until + until_offset_ms(is_held=True, is_rewritten=True)
+    copy = batch.rows.insert_ended(moved.path, moved.content, moved.facts, moved.born, moved.ended, until)
+    _thin_replaced(batch, replace(moved, id=copy), is_open=False)
+
+
+def _keep_at_origin(batch: WriteBatch, deleted: Row, origin: Row) -> bool:
+    """Return whether the name from which a deleted file came keeps that file's content in its history.
+
+    If that name looked temporary at the rename but has a file again, its version is put back first.
+    """
+    if origin.content != deleted.content or origin.path == deleted.path or has_user_keep(batch.policies, origin.path):
+        return False
+
+    def is_kept() -> bool:
+        return any(row.content == origin.content for row in kept_versions(batch.table, origin.path, origin.ended))
+
+    if not is_kept() and batch.table.live_count(origin.path):
+        _record_as_replaced(batch, origin)
+    return is_kept()
+
+
+def _drop_passed_content(batch: WriteBatch, last: Row, replaced: Row | None, born_ms: int) -> None:
+    """Drop the versions of a temporary name that belong to its `last` save, are empty, or equal the file it `replaced`."""
+    passed = {last.content, (replaced or last).content}
+    versions = [row for row in kept_versions(batch.table, last.path, born_ms) if born_ms <= row.born < last.born]
+    dropped = [
+        row
+        for row in versions
+        if row.ended != NEVER
+        and (row.content in passed or not row.content.size_bytes or mount_history.is_same_save(row, last))
+    ]
+    _drop(batch, dropped)
+    _drop(batch, [last], keeps_rows=len(dropped) < len(versions))
+
+
+def _drop(batch: WriteBatch, rows: Sequence[Row], *, keeps_rows: bool = False) -> None:
+    """Thin out ended rows of one path, held or not. With `keeps_rows`, they record the path's end for their full time."""
+    if rows and not has_user_keep(batch.policies, rows[0].path):
+        batch.release(rows)
+        batch.rows.shorten(() if keeps_rows else rows, INTERMEDIATE_MS)
+        batch.evict(rows)
+
+
+def _has_kept_earlier_version(batch: WriteBatch, path: str) -> bool:
+    """Tell whether a replaced version of a path stays for its full time. The row with which such a file ends must stay
     too, because nothing else records that the file was deleted or renamed.
     """
     parent, name = split(path)
@@ -39,46 +216,5 @@ def has_kept_earlier_version(batch: WriteBatch, path: str) -> bool:
     return bool(list(batch.table.rows(where, parent=parent, name=name)))
 
 
-def thin(batch: WriteBatch, path: str, transient: Sequence[str]) -> tuple[str, ...]:
-    """Thin out the transient versions of a path that have ended.
-
-    Return the oldest that must wait for its hold. It stands for all later ones, of which a busy file has hundreds.
-    """
-    named = [row for row in _rows(batch, path, transient) if row.ended != NEVER]
-    if not named or _has_user_keep(batch, path):
-        return ()
-    kept = [row for row in named if row.content.root]
-    batch.rows.shorten(kept, INTERMEDIATE_MS)
-    batch.release([row for row in kept if not row.content.size_bytes])
-    oldest, (parent, name) = min(named, key=lambda row: row.born), split(path)
-    values = {"parent": parent, "name": name, "born": oldest.born, "writer": batch.rows.key(oldest)[0]}
-    since = "r.parent = :parent AND r.name = :name AND +r.root != x'' AND r.born >= :born AND +r.writer = :writer"
-    batch.evict(list(batch.table.rows(f"{since} AND {INTERMEDIATE_UNHELD}", **values)))
-    held = f"{since} AND {INTERMEDIATE_HELD} ORDER BY r.born LIMIT 1"
-    return tuple(version_of(row.id) for row in batch.table.rows(held, **values))
-
-
-def keep_briefly(batch: WriteBatch, row: Row) -> None:
-    """Keep a row that has just ended for only a day, if it lasted less than `BRIEF_MS`."""
-    ended = batch.table.by_id(row.id)
-    if ended is not None and ended.ended - ended.born < BRIEF_MS and not _has_user_keep(batch, row.path):
-        batch.rows.shorten([ended], DAY_MS)
-
-
-def _has_user_keep(batch: WriteBatch, path: str) -> bool:
-    return "keep_seconds" in batch.policies.at(path).set_at
-
-
-def _rows(batch: WriteBatch, path: str, versions: Sequence[str]) -> list[Row]:
-    """Return the rows of a path that have these version ids. Unknown and malformed ids are left out."""
-    known_writers, rows = batch.table.version_vector() if versions else {}, []
-    for version in versions:
-        writer, _, number = version.rpartition("-")
-        try:
-            dot = Dot(base64.urlsafe_b64decode(writer), int(number))
-        except ValueError:
-            continue
-        row = batch.table.by_id(dot) if 0 < dot.number <= known_writers.get(dot.writer, 0) else None
-        if row is not None and row.path == path:
-            rows.append(row)
-    return rows
+def _reread(batch: WriteBatch, row: Row) -> Row:
+    return batch.table.by_id(row.id) or row

@@ -27,6 +27,7 @@ from ralnode_command_mount import messages
 from ralnode_command_mount.frames import Frame, FrameProtocol
 from ralnode_command_mount.node.changes import Changes
 from ralnode_command_mount.node.drafts import Drafts
+from ralnode_command_mount.node.history import History
 from ralnode_command_mount.node.pins import Pins
 from ralnode_command_mount.node.queries import Queries
 from ralnode_command_mount.node.validation import check_values
@@ -77,9 +78,10 @@ class MountConnection(FrameProtocol):
         """The mount's greeting, with the stored spelling of its folder and only the agreed features."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._cleanup: asyncio.Task[None] | None = None
-        self._drafts, self._pins = Drafts(server.node), Pins(server.node)
+        history = History()
+        self._drafts, self._pins = Drafts(server.node, history), Pins(server.node)
         self._queries = queries = Queries(server.node)
-        changes = Changes(server.node)
+        changes = Changes(server.node, history)
         self._handlers: dict[type, Callable[[Any], Awaitable[Any]]] = {
             messages.Stat: queries.stat,
             messages.List: queries.list_page,

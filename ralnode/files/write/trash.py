@@ -7,7 +7,7 @@ space for a write. The user's own operations on the trash are in tree/history.py
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
@@ -20,15 +20,19 @@ from ralnode.core.limits import ROOM_SECONDS
 from ralnode.engine.health.replica_reports import has_disk_problem
 from ralnode.engine.placement.space_offer import fillable_rooms, storable_bytes, unplaceable_bytes
 from ralnode.engine.pool_view import PoolView
-from ralnode.namespace.model import retention
-from ralnode.namespace.model.rows import Content, Kind
+from ralnode.namespace.model import mount_history, retention
+from ralnode.namespace.model.policy import Policies
+from ralnode.namespace.model.rows import NEVER, Content, Kind, Row, node_of
 from ralnode.namespace.model.trash_expiry import TrashExpiry
+from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.batch import WriteBatch
 
 _CHECK_SECONDS: Final = 15.0
 """The interval of the periodic task."""
 _RELEASE_SECONDS: Final = 10.0
+_REWRITTEN_SECONDS: Final = 1.0
+"""The interval at which the holds of files that a mount keeps rewriting are checked."""
 _ADVISED_MAX: Final = 2000
 """The number of the largest files in the trash that `advice` checks for blocks shared with other files."""
 
@@ -59,9 +63,34 @@ class Trash:
         turn `_advised_turn`.
         """
         self._advised_turn = -1
+        self._rewritten: set[str] = set()
+        """The paths that were given to `release_soon` and have not been checked since."""
+        self._has_rewritten = asyncio.Event()
+        self._unthinned: set[str] = set()
+        """The paths whose intermediate versions were held at the last check. A peer may release those holds."""
+        self._online_hosts = (-1, 0)
+        """The number of storing hosts that are online, and the date since which that number has been seen."""
 
     async def run(self) -> None:
-        """Expire trash, and evict it for replicas that lack space, until cancelled."""
+        """Expire trash, release holds, and evict trash for replicas that lack space, until cancelled."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._release_rewritten())
+            await self._check_regularly()
+
+    def release_soon(self, path: str) -> None:
+        """Have the holds of a file checked within about a second, because a program may be rewriting it quickly."""
+        self._rewritten.add(path)
+        self._has_rewritten.set()
+
+    async def _release_rewritten(self) -> None:
+        while await self._has_rewritten.wait():
+            self._has_rewritten.clear()
+            paths, self._rewritten = self._rewritten, set()
+            with suppress(RalnodeError):  # the regular check tries again
+                await self.release_holds(paths)
+            await asyncio.sleep(_REWRITTEN_SECONDS)
+
+    async def _check_regularly(self) -> None:
         while True:
             await asyncio.sleep(_CHECK_SECONDS)
             with suppress(RalnodeError):  # the disk or a peer has failed; the next round tries again
@@ -94,25 +123,50 @@ class Trash:
             await asyncio.sleep(ROOM_SECONDS)
             await self.expire()
 
-    async def release_holds(self) -> None:
-        """Release the held versions whose successors have all their replicas, or as many as the pool has hosts, online
-        or not.
+    async def release_holds(self, paths: Collection[str] | None = None) -> None:
+        """Release the holds that are no longer needed, of all files or of these, and thin out the versions of mounts."""
+        holds = await self.namespace_db.read(lambda txn: retention.holds(txn.table, paths))
+        if rows := await self._releasable(holds):
+            await self.namespace_db.remove(lambda batch: batch.release(rows))
+        held = {row.path for hold in holds for row in hold.held if row.is_intermediate}
+        checked = held.union(self._unthinned if paths is None else paths)
+        self._unthinned = (self._unthinned - checked) | held
+
+        def find_unthinned(txn: ReadTransaction) -> list[str]:
+            policies, now_ms = Policies(txn.table), self.clock().unix_ms
+            return [path for path in checked if mount_history.superfluous(txn.table, policies, path, now_ms)]
+
+        if checked and (found := await self.namespace_db.read(find_unthinned)):
+            await self.namespace_db.remove(lambda batch: list(map(batch.thin_mount_versions, found)))
+
+    async def _releasable(self, holds: Sequence[retention.Hold]) -> list[Row]:
+        """Return the held versions whose successors have all their replicas, or as many as the pool has hosts, online
+        or not. Add the versions of this node's mounts whose holds protect nothing.
         """
-        holds = await self.namespace_db.read(lambda txn: retention.holds(txn.table))
-        if not holds:
-            return
         engine = self.engine
         count = engine.machines().count
-        members = count(
+        storing = {
             each.id for each in engine.nodes() if each.takes_copies and engine.liveness(each.id) is not Liveness.LEFT
-        )
+        }
+        members, online = count(storing), count(storing.intersection(engine.live()))
+        if online != self._online_hosts[0]:
+            self._online_hosts = online, max(self.clock().unix_ms, engine.content_set.latest_ms)
+        if not holds:
+            return []
+        online_since_ms = self._online_hosts[1]
         sources = (engine.content_set.get(row.content.root) for hold in holds for row in hold.versions)
         wanted = {source.root: max(1, min(source.copies, members)) for source in sources if source}
         confirmed = await self.confirm(
             {root: copies for root, copies in wanted.items() if copies <= count(engine.live())}
         )
-        if rows := [row for hold in holds for row in hold.released_by(confirmed)]:
-            await self.namespace_db.remove(lambda batch: batch.release(rows))
+        found: list[Row] = []
+        for hold in holds:
+            released = {row.id: row for row in hold.released_by(confirmed)}
+            remaining = [row for row in hold.held if row.id not in released]
+            lacks_hosts = all(wanted.get(row.content.root, 0) > online for row in remaining)
+            needless = mount_history.needless_holds(remaining, online_since_ms if lacks_hosts else NEVER)
+            found += [*released.values(), *(row for row in needless if node_of(row.id.writer) == engine.me.id)]
+        return found
 
     async def reclaimable_bytes(self, path: str = "") -> int:
         """Return the most that `make_room` could free now for a write to this path."""

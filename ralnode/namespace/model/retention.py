@@ -6,9 +6,9 @@ This module only reads; `WriteBatch` and files/write/trash.py act on its answers
 2. Trash older than a week may be evicted to make room, except under a `keep` that a user has set.
 3. Of the versions that a gateway replaced on one UTC day, those between the first and the latest are *intermediate*.
    They are kept for one day, and may be evicted earlier to make room for the same file. This does not apply under a
-   `keep` that a user has set.
+   `keep` that a user has set. mount_history.py says which versions of a mount are intermediate.
 4. A replaced row is held until a later version has its replicas, or the file is deleted. This overrides the rules
-   above.
+   above. A mount's versions that lack their own replicas may be released sooner.
 5. Eviction blanks rows. It never advances the trash date, which is the pool-wide date up to which rows have expired.
 6. A quota counts a folder's files, its trash and its names, and evicts only within that folder. It never refuses a
    deletion. A version that was edited in place counts only by its new leaves; see patches.py.
@@ -18,14 +18,14 @@ encodings.py explains how holds and intermediate versions are stored.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 from ralnode.api import Root
 from ralnode.api.paths import path_argument
 from ralnode.api.policy import QuotaError
 from ralnode.api.quantities import format_size
-from ralnode.namespace.model import patches
+from ralnode.namespace.model import mount_history, patches
 from ralnode.namespace.model.encodings import HELD, HELD_UNINDEXED, LIVE_OR_HELD
 from ralnode.namespace.model.hide_markers import marked_row
 from ralnode.namespace.model.name_sizes import NAME_ALLOWANCE_BYTES, NAME_BYTES_SQL, name_bytes
@@ -77,17 +77,19 @@ class Hold(NamedTuple):
         is left.
         """
         last = max((row.born for row in self.versions), default=0)
-        safe = max((row.born for row in self.versions if row.content.root in confirmed), default=0)
+        # A mount's version that has been released may lose its content at any moment, so it makes no other one safe.
+        reliable = (row for row in self.versions if row.is_held or row.born == last or not mount_history.mark_of(row))
+        safe = max((row.born for row in reliable if row.content.root in confirmed), default=0)
         is_waiting = self.was_moved and safe < last
         return [row for row in self.held if row.ended <= safe or (row.ended > last and not is_waiting)]
 
 
-def holds(table: Table) -> list[Hold]:
-    """Return a `Hold` for each file with held versions. A hide marker is held with its row, and is listed only once
-    that row is released.
+def holds(table: Table, paths: Iterable[str] | None = None) -> list[Hold]:
+    """Return a `Hold` for each file with held versions, or for those among `paths`. A hide marker is held with its row,
+    and is listed only once that row is released.
     """
     by_path: dict[str, list[Row]] = {}
-    for row in table.rows(HELD):
+    for row in table.rows(HELD) if paths is None else (row for path in paths for row in held_within(table, path)):
         if not ((marked := marked_row(table, row)) and marked.is_held):
             by_path.setdefault(row.path, []).append(row)
     return [_hold(table, path, held) for path, held in by_path.items()]
@@ -124,7 +126,7 @@ def overdue(table: Table, now_ms: int) -> list[Row]:
                     found[row.id] = row
     # Once an imported folder is expanded, a hold knows of the later version only by the row that has ended.
     held_since = {row.path: row.ended for row in table.rows(f"{HELD} ORDER BY r.ended DESC")} if found else {}
-    return [row for row in found.values() if row.born < held_since.get(row.path, NEVER)]
+    return [row for row in found.values() if row.born < held_since.get(row.path, NEVER) or mount_history.mark_of(row)]
 
 
 def would_shorten(table: Table, path: str, keep_seconds: int) -> bool:

@@ -15,7 +15,16 @@ from dataclasses import dataclass, replace
 from ralnode.api import NO_FACTS, BadNameError, Facts, NotFoundError, OccupiedError, RefusedError, Root, UsageError
 from ralnode.api.policy import PolicyChange, check_policy_change
 from ralnode.api.quantities import format_size
-from ralnode.namespace.model import encodings, folders, hide_markers, patches, policy, retention, spelling
+from ralnode.namespace.model import (
+    encodings,
+    folders,
+    hide_markers,
+    mount_history,
+    patches,
+    policy,
+    retention,
+    spelling,
+)
 from ralnode.namespace.model.conflicts import resolve_one
 from ralnode.namespace.model.depth import check_depth
 from ralnode.namespace.model.encodings import BLANK, HIDDEN, HIDDEN_ROW, LIVE_OR_HELD, RELEASE_HOLD, until_offset_ms
@@ -318,20 +327,21 @@ class WriteBatch:
             )
             self.rows.changed.update(found)
 
-    def move(self, old: str, new: str, *, may_shorten: bool = True) -> None:
+    def move(self, old: str, new: str, *, may_shorten: bool = True, is_rewrite: bool = False) -> None:
         """Move a file or folder with its settings, by ending the old rows and writing new ones in one change.
 
         No peer is consulted, so a concurrent write elsewhere stays under the old name. For `may_shorten`, see
-        `carry_settings`. Raises NotFoundError and RefusedError.
+        `carry_settings`. With `is_rewrite`, a file at the new path ends as if it were overwritten there. Raises
+        NotFoundError and RefusedError.
         """
         self._is_keeping_depth = new.count("/") <= old.count("/")
         try:
             with self.without_name_charge():  # they are charged together, before anything changes
-                self._move(old, new, may_shorten=may_shorten)
+                self._move(old, new, may_shorten=may_shorten, is_rewrite=is_rewrite)
         finally:
             self._is_keeping_depth = False
 
-    def _move(self, old: str, new: str, *, may_shorten: bool) -> None:
+    def _move(self, old: str, new: str, *, may_shorten: bool, is_rewrite: bool) -> None:
         if new == old or new.startswith(old + "/"):
             raise RefusedError(f"{old} cannot be moved into itself. Nothing was changed")
         top = self.table.shown_at(old)
@@ -345,7 +355,7 @@ class WriteBatch:
         self.unlink(old)  # holds stay, since the file is not deleted
         is_bulk = has_below and bulk_move.can_move_in_bulk(self.table, self.policies, old, new)
         if top is not None:
-            self.put(new, top.content, top.facts, keeps=True)
+            self.put(new, top.content, top.facts, keeps=not is_rewrite, may_thin=False)
         if is_bulk:
             path, row = next(bulk_move.rows_to_move(self.table, old, new))
             self._check_folders_above(path)
@@ -423,6 +433,10 @@ class WriteBatch:
             self.touched.notes.append(
                 f"to make room for {room_for}, {format_size(sum(sizes.values()))} left the trash early: {rows[0].path}{more}"
             )
+
+    def thin_mount_versions(self, path: str) -> None:
+        """Blank the versions of a path that model/mount_history.py finds superfluous."""
+        self.evict(mount_history.superfluous(self.table, self.policies, path, self.clock))
 
     def release(self, rows: Sequence[Row]) -> None:
         """Release the holds on these versions. A released hold never returns."""
@@ -560,7 +574,8 @@ class WriteBatch:
             others = f"r.parent = :parent AND r.name = :name AND r.ended >= :day AND {encodings.ENDED_PLAINLY}"
             plainly_ended = self.table.rows(others, parent=parent, name=name, day=day) if today[1:] else ()
             ends = {row.ended for row in plainly_ended}
-            self.rows.shorten([row for row in today[1:] if row.born not in ends], encodings.INTERMEDIATE_MS)
+            between = (row for row in today[1:] if row.born not in ends and mount_history.mark_of(row) is None)
+            self.rows.shorten(between, encodings.INTERMEDIATE_MS)
         self.end(rows, until_offset_ms(is_held=is_other, is_rewritten=is_rewrite))
 
     def end(self, rows: Sequence[Row], extra_ms: int = 0) -> None:

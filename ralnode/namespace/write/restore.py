@@ -146,7 +146,8 @@ class _Past:
     def _is_lost(self, rows: Sequence[Row]) -> bool:
         earlier = [row for row in rows if row.born <= self._time_ms]
         if then := [row for row in earlier if row.ended > self._time_ms]:
-            return not then[-1].content.root and then[-1].content.kind is not Kind.LINK
+            latest = [row for row in then if row.born == then[-1].born]  # a copy of a row may have taken its place
+            return not any(row.content.root or row.content.kind is Kind.LINK for row in latest)
         return bool(earlier) and earlier[-1].was_rewritten  # its successor has expired
 
     def may_have_expired(self, path: str, ended_ms: int) -> bool:

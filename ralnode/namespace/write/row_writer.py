@@ -110,9 +110,10 @@ class RowWriter:
         records = [self._record(self.next_key(), *row, times, split(row[0])[1]) for row in rows]
         self.table.db.executemany(_INSERT, records)
 
-    def insert_ended(self, path: str, content: Content, facts: bytes, born: int, ended: int, until: int) -> None:
-        """Insert a row that has already ended, with a new dot."""
+    def insert_ended(self, path: str, content: Content, facts: bytes, born: int, ended: int, until: int) -> Dot:
+        """Insert a row that has already ended, with a new dot, and return that dot."""
         self.insert(self.next_key(), path, content, facts, (born, ended, until, 0), None)
+        return Dot(self._writer, self._number)
 
     def insert_copies(self, rows: Sequence[tuple[RowKey, Row]]) -> None:
         """Insert rows that were written elsewhere or earlier, under these keys. The caller resolves conflicts at their

@@ -86,7 +86,7 @@ def test_the_versions_of_quick_fsyncs_give_way_at_a_quota(mount, name, size_byte
 
 
 def test_edits_that_each_stay_in_the_history_cost_the_quota_one_leaf_each(mount, name):
-    mount.node.ask("set", path=name, settings={"quota_bytes": 12 * MIB})
+    mount.node.ask("set", path=name, settings={"quota_bytes": 12 * MIB, "keep_seconds": 30 * 86_400})
     (file := mount / name / "file").write_bytes(os.urandom(6 * MIB))
 
     def edit(number):
@@ -123,6 +123,58 @@ def test_lock_files_leave_nothing_and_journals_stay_for_a_day(mount, name):
         (folder / "journal").write_text(f"transaction {number}")
         (folder / "journal").unlink()
     assert [each["path"] for each in lasting(node, name)] == [f"{name}/file"]
+
+
+def save_in_place(file, data):
+    file.write_bytes(data)
+
+
+def save_and_touch(file, data):
+    file.write_bytes(data)
+    file.open("ab").close()
+    file.touch()
+
+
+def save_by_rename(file, data):
+    file.with_suffix(".tmp").write_bytes(data)
+    file.with_suffix(".tmp").rename(file)
+
+
+def save_through_an_edited_copy(file, data):
+    (copy := file.with_name(os.urandom(4).hex())).touch()
+    copy.write_bytes(file.read_bytes())
+    copy.write_bytes(data)
+    copy.rename(file)
+
+
+def save_like_vim(file, data):
+    backup = file.rename(file.with_name("file~"))
+    file.write_bytes(data)
+    backup.unlink()
+
+
+def save_like_office(file, data):
+    (new := file.with_name(f"~WRD{os.urandom(4).hex()}.tmp")).write_bytes(data)
+    backup = file.rename(file.with_name(f"~WRL{os.urandom(4).hex()}.tmp"))
+    new.rename(file)
+    backup.unlink()
+
+
+SAVES = (save_in_place, save_and_touch, save_by_rename, save_through_an_edited_copy, save_like_vim, save_like_office)
+
+
+@pytest.mark.parametrize("save", SAVES)
+def test_the_history_is_bounded_and_stays_at_the_files_name_however_a_program_saves(mount, name, save):
+    """Each version has a size of its own. A new hour or day may begin meanwhile, and keep one more version each."""
+    (file := mount / name / "file").write_bytes(os.urandom(100))
+    for size_bytes in range(101, 126):
+        save(file, os.urandom(size_bytes))
+    wait_for(lambda: len({each["size_bytes"] for each in versions(mount.node, name)}) <= 15)
+    lines = versions(mount.node, name)
+    assert {each["size_bytes"] for each in lines} >= {100, 101, *range(116, 126)}
+    assert {(each["path"], each["what"]) for each in lines} == {(f"{name}/file", "added"), (f"{name}/file", "changed")}
+    assert 100 in {each["size_bytes"] for each in lasting(mount.node, name)}
+    assert mount.node.ask("trash", path=name)["deleted"] == []
 
 
 def overwrite_repeatedly(file):
