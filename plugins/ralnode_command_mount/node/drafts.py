@@ -13,9 +13,8 @@ import hashlib
 import stat
 from collections.abc import AsyncIterator, Sequence
 from contextlib import aclosing, asynccontextmanager, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
-from itertools import count
 from typing import Any, Final
 
 from ralnode.api import Block, Facts, RalnodeError, Root, UnavailableError
@@ -27,17 +26,15 @@ from ralnode.dag.profile import V1_2025
 from ralnode.files.write.commit import content_of
 from ralnode.files.write.transaction import WriteTransaction
 from ralnode.internal.extension import NodeAccess
-from ralnode.namespace.model import patches
-from ralnode.namespace.model.rows import Content, Kind, conflict_copy_path, decode_facts, joined, split
+from ralnode.namespace.model.rows import Kind, joined, split
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.add_rules import AddTarget
-from ralnode.namespace.write.batch import WriteBatch
 from ralnode_command_mount import messages
 from ralnode_command_mount.messages import FILE_BYTES_MAX, LEAF_BYTES, Written
-from ralnode_command_mount.node.attributes import entry_of_row, facts_with
-from ralnode_command_mount.node.changes import written_at
-from ralnode_command_mount.node.history import History, is_transient, next_mark
-from ralnode_command_mount.node.leaves import Assembly, assemble
+from ralnode_command_mount.node.attributes import facts_with
+from ralnode_command_mount.node.history import History
+from ralnode_command_mount.node.leaves import assemble
+from ralnode_command_mount.node.versions import write_row
 
 _DRAFTS_MAX: Final = 4096
 _QUICK_BYTES: Final = 65_536
@@ -59,7 +56,7 @@ class Drafts:
     """The drafts of one mount."""
 
     def __init__(self, node: NodeAccess, history: History) -> None:
-        self._history = history
+        self._write_row = partial(write_row, history, node.engine.me.name)
         self._node = node
         self._writes = node.writes
         self._drafts: dict[int, _Draft] = {}
@@ -176,40 +173,6 @@ class Drafts:
                 await self._writes.committer.discard(cids.short_keys(list(superseded)))
         return written
 
-    def _write_row(
-        self, request: messages.Commit, etag: str, assembly: Assembly | None, content: Content, batch: WriteBatch
-    ) -> Written:
-        """Write the new version, beside the file at its path if that is no longer the base."""
-        path, meta = request.path, {}
-        if assembly is not None and assembly.inherited:
-            base = next(batch.table.rows("r.root = :root AND r.root != x'' LIMIT 1", root=request.base), None)
-            if base is None:
-                raise UnavailableError(f"{path} was erased while it was open. The changes were not stored")
-            base = batch.table.shown_at(path) if _root_at(batch, path) == request.base else base
-            meta = patches.describe(content, assembly.new_bytes, base)
-        elif _root_at(batch, path) == content.root and (same := batch.table.shown_at(path)) is not None:
-            meta = patches.mark_in(decode_facts(same.facts))
-        attributes = request.attributes
-        if request.base and _root_at(batch, path) == request.base:
-            current = entry_of_row("", batch.table.shown_at(path)).attributes
-            attributes = attributes.applied_to(current, request.before) if stat.S_ISREG(current.mode) else attributes
-        if _root_at(batch, path) not in (None, request.base or None, content.root):
-            machine = self._node.engine.me.name
-            names = (conflict_copy_path(request.path, machine, batch.clock, number) for number in count(1))
-            path = next(each for each in names if _root_at(batch, each) in (None, content.root))
-        before = batch.table.shown_at(path)
-        if before is not None and before.content == content and entry_of_row("", before).attributes == attributes:
-            transient = request.transient if is_transient(before, request.transient) else ()
-            return Written(written_at(batch, path).entry, transient)
-        mark = next_mark(batch, before, request.transient, request.draft).as_meta()
-        try:
-            facts = facts_with(attributes, Facts(etag=etag, meta=meta | mark))
-        except OSError:  # without its marks, a quota counts this version in full, and the history keeps it
-            facts = facts_with(replace(attributes, xattrs=request.attributes.xattrs), Facts(etag=etag))
-        batch.put(path, content, facts, is_separate=True, may_thin=False)
-        self._history.note_written(batch, path, before, request.transient)
-        return written_at(batch, path)
-
     async def abort(self, request: messages.Abort) -> None:
         if (draft := self._drafts.pop(request.draft, None)) is not None:
             await self._end(draft, keeps_leaves=False)
@@ -244,14 +207,6 @@ def _is_evicted(request: messages.Commit, txn: ReadTransaction) -> bool:
         return False
     blank = [row for row in txn.table.ever_at(request.path) if row.content.kind is Kind.FILE and not row.content.root]
     return bool(blank) and max(blank, key=lambda row: row.ended).was_evicted
-
-
-def _root_at(batch: WriteBatch, path: str) -> Root | None:
-    """Return the root of the file at a path, None if nothing is there, and b"" for anything but a file."""
-    found = ReadTransaction(batch.table).stat(path)
-    if found is None:
-        return None
-    return found.row.content.root if found.row is not None and found.row.content.kind is Kind.FILE else b""
 
 
 def _cut(data: memoryview, sizes: Sequence[int]) -> list[Block]:
