@@ -51,13 +51,19 @@ def mark_in(facts: Facts) -> dict[str, str]:
 
 def as_charged(table: Table, path: str, content: Content, facts: bytes) -> Content:
     """Return a content with the size that it adds to the quotas over a path, given the version that it replaces."""
-    patch = _patch_of(content, facts)
-    if patch is None or (before := table.shown_at(path)) is None:
+    if _ENCODED_NAME not in facts:
         return content
+    return replace(content, size_bytes=added_bytes(table.shown_at(path), content, facts))
+
+
+def added_bytes(before: Row | None, content: Content, facts: bytes) -> int:
+    """Return what a quota counts for a version beside the earlier version `before`."""
+    if before is None or (patch := _patch_of(content, facts)) is None:
+        return content.size_bytes
     earlier = _patch_of(before.content, before.facts) or _Patch(0, 0, before.content.root)
     if earlier.family != patch.family:
-        return content
-    return replace(content, size_bytes=_added_bytes(earlier, before.content.size_bytes, patch, content.size_bytes))
+        return content.size_bytes
+    return _added_bytes(earlier, before.content.size_bytes, patch, content.size_bytes)
 
 
 class Families:
@@ -114,7 +120,7 @@ def _patch_of(content: Content, facts: bytes) -> _Patch | None:
     if _ENCODED_NAME not in facts:
         return None
     try:
-        family, total_bytes, new_bytes, root_end = decode_facts(facts).meta[_NAME].split()
+        family, total_bytes, new_bytes, root_end = decode_facts(facts).meta[_NAME].split(" ")
         patch = _Patch(int(total_bytes), int(new_bytes), bytes.fromhex(family))
     except (KeyError, ValueError):
         return None

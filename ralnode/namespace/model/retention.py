@@ -11,14 +11,15 @@ This module only reads; `WriteBatch` and files/write/trash.py act on its answers
    above. A mount's versions that lack their own replicas may be released sooner.
 5. Eviction blanks rows. It never advances the trash date, which is the pool-wide date up to which rows have expired.
 6. A quota counts a folder's files, its trash and its names, and evicts only within that folder. It never refuses a
-   deletion. A version that was edited in place counts only by its new leaves; see patches.py.
+   deletion. A version that was edited in place counts only by its new leaves; see patches.py. Quota that is
+   reserved for open files can refuse a write, but evicts nothing.
 
 encodings.py explains how holds and intermediate versions are stored.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from ralnode.api import Root
@@ -30,7 +31,7 @@ from ralnode.namespace.model.encodings import HELD, HELD_UNINDEXED, LIVE_OR_HELD
 from ralnode.namespace.model.hide_markers import marked_row
 from ralnode.namespace.model.name_sizes import NAME_ALLOWANCE_BYTES, NAME_BYTES_SQL, name_bytes
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import DAY_MS, NEVER, STALE_MS, Content, Row, split
+from ralnode.namespace.model.rows import DAY_MS, NEVER, STALE_MS, Content, Row, is_within, split
 from ralnode.namespace.model.table import Table, within
 
 ENDED: Final = f"r.until < {NEVER} AND r.root != x''"
@@ -120,7 +121,7 @@ def overdue(table: Table, now_ms: int) -> list[Row]:
         if settings.get("keep_seconds", NEVER) * 1000 < DAY_MS:
             where, values = within(path)
             ages, keep_ms = table.ages(now_ms), settings["keep_seconds"] * 1000
-            since_ms = ages.date_before(keep_ms + ages.skew_ms(keep_ms))
+            since_ms = ages.date_before(keep_ms + ages.skew_ms(keep_ms)) if keep_ms else NEVER
             for row in table.rows(f"{ENDED} AND r.ended <= :since AND {where}", since=since_ms, **values):
                 if not row.is_held and policies.at(row.path).set_at["keep_seconds"] == path:
                     found[row.id] = row
@@ -161,9 +162,33 @@ def victims(table: Table, now_ms: int, path: str = "", folder: str = "") -> list
     found = [
         Victim(root, rows[0].content.size_bytes, rows)
         for root, rows in by_root.items()
-        if len(rows) == _count_rows(table, root, folder, len(rows) + 1)
+        if len(rows) == count_rows(table, root, folder, len(rows) + 1)
     ]
     return sorted(found, key=lambda victim: max(map(rank, victim.rows)))
+
+
+def freeable(
+    table: Table, now_ms: int, path: str, folder: str, preferred: Collection[Root] = (), spared: Root = b""
+) -> Iterator[Victim]:
+    """Yield the contents that give way to a write to `path` within a folder's quota, each with the bytes that it frees.
+
+    A mount's versions that only a hold still keeps come first. They have no rows to evict, since they go by themselves.
+    The `preferred` victims follow, and then the others except `spared`.
+    """
+    policies, held_paths = Policies(table), sorted({row.path for row in held_within(table, folder)})
+    leaving = (row.content for each in held_paths for row in mount_history.kept_only_by_hold(table, policies, each))
+    found = [Victim(each.root, each.size_bytes, ()) for each in leaving if count_rows(table, each.root, folder, 2) == 1]
+    found += sorted(victims(table, now_ms, path, folder), key=lambda victim: victim.root not in preferred)
+    if found:
+        families = patches.Families(table, folder)
+        for victim in found:
+            if victim.root != spared:
+                yield victim._replace(size_bytes=victim.size_bytes - families.remove(victim.root))
+
+
+def reserved_bytes(table: Table, folder: str) -> int:
+    """Return the quota that open files on this node have reserved at and below a path."""
+    return sum(size_bytes for path, size_bytes in list(table.reserved_quota.values()) if is_within(path, folder))
 
 
 def usage(table: Table, folder: str) -> QuotaUsage:
@@ -198,12 +223,13 @@ def room_in_quotas(
     new_name_bytes = name_bytes(path) if new_name_bytes is None else new_name_bytes
     found, bounds, having_content = list[Row](), table.usage_bounds, list[str]()
     for folder, settings in reversed(policies.along(path).items()):
-        quota_bytes, size_bytes = settings.get("quota_bytes"), content.size_bytes
-        if quota_bytes and bounds.get(folder, NEVER) + size_bytes + new_name_bytes > quota_bytes:
-            if content.root and _count_rows(table, content.root, folder, 1):
+        quota_bytes, size_bytes = settings.get("quota_bytes", 0), content.size_bytes
+        free_bytes = quota_bytes - bounds.get(folder, NEVER) - reserved_bytes(table, folder)
+        if quota_bytes and size_bytes + new_name_bytes > free_bytes:
+            if content.root and count_rows(table, content.root, folder, 1):
                 having_content.append(folder)
                 size_bytes = 0
-            if size_bytes + new_name_bytes and bounds.get(folder, NEVER) + size_bytes + new_name_bytes > quota_bytes:
+            if size_bytes + new_name_bytes and size_bytes + new_name_bytes > free_bytes:
                 evicted = {row.content.root for row in found}
                 charge = _Charge(path, content.root, size_bytes, new_name_bytes)
                 found += _room_in_quota(table, charge, folder, quota_bytes, evicted, now_ms)
@@ -234,17 +260,20 @@ def _room_in_quota(
     added_bytes = (
         charge.size_bytes + max(0, all_name_bytes + charge.name_bytes - NAME_ALLOWANCE_BYTES) - charged_name_bytes
     )
-    shortfall_bytes, found = used_bytes + added_bytes - quota_bytes if added_bytes else 0, list[Row]()
-    candidates = victims(table, now_ms, charge.path, folder) if shortfall_bytes > 0 else []
-    if candidates:
-        families = patches.Families(table, folder)
-        for victim in sorted(candidates, key=lambda victim: victim.root not in evicted):
-            if shortfall_bytes > 0 and victim.root != charge.root:
-                found += victim.rows
-                shortfall_bytes -= victim.size_bytes - families.remove(victim.root)
+    if not added_bytes:
+        return []
+    open_bytes, found = reserved_bytes(table, folder), list[Row]()
+    shortfall_bytes = used_bytes + open_bytes + added_bytes - quota_bytes
+    candidates = freeable(table, now_ms, charge.path, folder, evicted, charge.root)
+    while shortfall_bytes > 0 and (victim := next(candidates, None)) is not None:
+        if shortfall_bytes > open_bytes:
+            found += victim.rows
+        shortfall_bytes -= victim.size_bytes
     if shortfall_bytes > 0:
         used = QuotaUsage(used_bytes, trash_bytes, charged_name_bytes)
-        cause = QuotaExcessError(charge.path, added_bytes, folder, quota_bytes, used)
+        cause = QuotaExcessError(
+            charge.path, max(0, added_bytes), folder, quota_bytes, used, open_bytes, shortfall_bytes
+        )
         raise QuotaError(str(cause)) from cause
     return found
 
@@ -255,7 +284,18 @@ class QuotaExcessError(QuotaError):
     It is raised only as the cause of a plain `QuotaError`, because programs see the name of an error's class.
     """
 
-    def __init__(self, path: str, added_bytes: int, folder: str, quota_bytes: int, used: QuotaUsage) -> None:
+    def __init__(
+        self,
+        path: str,
+        added_bytes: int,
+        folder: str,
+        quota_bytes: int,
+        used: QuotaUsage,
+        open_bytes: int,
+        shortfall_bytes: int,
+    ) -> None:
+        self.shortfall_bytes = shortfall_bytes
+        self._open_bytes = open_bytes
         self._path, self._added_bytes, self._folder, self._quota_bytes = path, added_bytes, folder, quota_bytes
         self._used_bytes = used.used_bytes
         super().__init__(self._message(used))
@@ -267,9 +307,10 @@ class QuotaExcessError(QuotaError):
     def _message(self, used: QuotaUsage) -> str:
         folder, earlier_bytes = self._folder, self._used_bytes - used.used_bytes
         earlier = f", after {format_size(earlier_bytes)} of other files" if earlier_bytes > 0 else ""
+        reserved = f", and open files have reserved {format_size(self._open_bytes)}" if self._open_bytes else ""
         return (
             f"{self._path} ({format_size(self._added_bytes)}{earlier}) does not fit the quota of {folder}: "
-            f"{format_size(used.used_bytes)} of {format_size(self._quota_bytes)} are used. Nothing was changed. "
+            f"{format_size(used.used_bytes)} of {format_size(self._quota_bytes)} are used{reserved}. Nothing was changed. "
             f"{trash_advice(used.trash_bytes, folder)}{names_advice(used.name_bytes, folder)}"
             f"To raise the quota: ralnode set --quota SIZE {path_argument(folder)}"
         )
@@ -313,7 +354,8 @@ def trash_advice(trash_bytes: int, folder: str = "", *, unfreed_bytes: int = 0) 
     return f"The trash holds {format_size(trash_bytes)}; `{command}` frees it. " if trash_bytes else ""
 
 
-def _count_rows(table: Table, root: Root, folder: str, limit: int) -> int:
+def count_rows(table: Table, root: Root, folder: str, limit: int) -> int:
+    """Return how many rows at and below a path have this content, but at most `limit`."""
     where, values = within(folder)
     rows = f"SELECT 1 FROM rows r INDEXED BY by_root WHERE r.root = :root AND r.root != x'' AND {where} LIMIT {limit}"
     return table.number(f"SELECT count(*) FROM ({rows})", {"root": root, **values})

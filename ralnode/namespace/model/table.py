@@ -135,6 +135,8 @@ class Table:
         """The cache of policy.py: a revision, and that revision's settings by top-level name and path."""
         self.usage_bounds: dict[str, int] = {}
         """An upper bound of the usage of each folder with a quota, so that few writes have to sum up its rows."""
+        self.reserved_quota: dict[str, tuple[str, int]] = {}
+        """The path and the bytes of each reservation (write/quota_reservations.py). Any thread may remove one."""
         self.row_count_cache: tuple[int, float] = (0, 0)
         """The cache of quota.py: the last count of rows, and the sum of the version vector at that time."""
         self.blank_deletions: tuple[int, int] | None = None

@@ -81,6 +81,7 @@ class WriteBatch:
         """The top-level names that are known to have their default options."""
         self._is_restoring = False
         self._are_names_free = False
+        self._has_limits = True
         self._is_keeping_depth = False
         """Whether a move is in progress that makes no path deeper, so that the depth limit does not apply."""
         self.has_added = False
@@ -204,9 +205,9 @@ class WriteBatch:
         if not (self._is_restoring or self._is_keeping_depth):
             check_depth(self.table, path if content.kind is Kind.FOLDER else split(path)[0])
         self._check_spelling(path)
-        self.has_added |= not (self._is_restoring or path.startswith(HIDDEN))
+        self.has_added |= self._has_limits and not (self._is_restoring or path.startswith(HIDDEN))
         along = {} if self._is_restoring else self.policies.along(path)
-        if along:
+        if along and self._has_limits:
             charged = patches.as_charged(self.table, path, content, facts)
             self._charge(path, charged, 0 if self._are_names_free else name_bytes(path, facts))
         self.claim(entry_of(path))
@@ -230,6 +231,15 @@ class WriteBatch:
             yield
         finally:
             self._are_names_free = before
+
+    @contextmanager
+    def without_limits(self) -> Iterator[None]:
+        """Write rows that neither a quota nor the size of the namespace may refuse, because both were checked earlier."""
+        self._has_limits = False
+        try:
+            yield
+        finally:
+            self._has_limits = True
 
     def _check_spelling(self, path: str) -> None:
         """Raise OccupiedError for a new spelling of a path with settings, unless that path is being renamed."""

@@ -1,0 +1,99 @@
+"""Reserves quota for a file that is still being written, so that its commit need not be refused.
+
+A reservation is an entry in `Table.reserved_quota`, which every write on this node respects (model/retention.py). It
+may count on trash that can be evicted, but only the commit evicts any. Other nodes do not know of it, so writes on
+several machines can together exceed a quota by what each has in progress.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from ralnode.api.policy import QuotaError
+from ralnode.namespace.model import mount_history, patches, retention
+from ralnode.namespace.model.name_sizes import name_bytes
+from ralnode.namespace.model.rows import NEVER, Content, Row
+from ralnode.namespace.write.batch import WriteBatch
+
+AHEAD_PARTS: Final = 8
+"""A file reserves ahead at most an eighth of the spare quota or room, so that it hardly keeps other writes out."""
+
+
+class NewVersion(NamedTuple):
+    """A version that is about to be written. For a reservation, its content needs only the sizes."""
+
+    path: str
+    content: Content
+    facts: bytes
+    continues_save: bool
+    """Whether the current version is an open one of the same save; see model/mount_history.py."""
+
+
+def reserve(batch: WriteBatch, key: str, version: NewVersion, ahead_bytes: int) -> int:
+    """Reserve quota for a version and for up to `ahead_bytes` more, and return how much more was granted.
+
+    This replaces the earlier reservation under `key`. Raise QuotaError, and keep that reservation, if the version does
+    not fit.
+    """
+    reserved, added_bytes = batch.table.reserved_quota, _added_bytes(batch, version)
+    reservation = reserved.pop(key, None)
+    try:
+        # Files that are open together leave as much free as they have reserved, however many they are.
+        others_bytes = retention.reserved_bytes(
+            batch.table, batch.policies.at(version.path).set_at.get("quota_bytes", "")
+        )
+        spare_bytes = others_bytes + AHEAD_PARTS * ahead_bytes
+        while shortfall_bytes := _shortfall_bytes(batch, version, added_bytes, spare_bytes):
+            spare_bytes = max(0, spare_bytes - shortfall_bytes)
+        ahead_bytes = max(0, spare_bytes - others_bytes) // AHEAD_PARTS
+        reservation = version.path, max(0, added_bytes + ahead_bytes)
+    finally:
+        if reservation is not None:
+            reserved[key] = reservation
+    return ahead_bytes
+
+
+@contextmanager
+def redeeming(batch: WriteBatch, key: str, version: NewVersion) -> Iterator[None]:
+    """End a reservation, and evict the trash that its version needs. The body writes that version, which no quota refuses."""
+    batch.table.reserved_quota.pop(key, None)
+    if batch.policies.at(version.path).quota_bytes:
+        with suppress(QuotaError):  # the quota was lowered, or another machine has filled it
+            batch.evict(_trash_to_evict(batch, version, _added_bytes(batch, version)), room_for=version.path)
+    with batch.without_limits():
+        yield
+
+
+def _shortfall_bytes(batch: WriteBatch, version: NewVersion, added_bytes: int, spare_bytes: int) -> int:
+    """Return how much a quota lacks for a version with `spare_bytes` beside it. With none, raise QuotaError instead."""
+    try:
+        _trash_to_evict(batch, version, added_bytes + spare_bytes)
+    except QuotaError as error:
+        if not spare_bytes or not isinstance(error.__cause__, retention.QuotaExcessError):
+            raise
+        return error.__cause__.shortfall_bytes
+    return 0
+
+
+def _trash_to_evict(batch: WriteBatch, version: NewVersion, size_bytes: int) -> list[Row]:
+    charged, row_bytes = replace(version.content, size_bytes=size_bytes), name_bytes(version.path, version.facts)
+    return retention.room_in_quotas(batch.table, batch.policies, version.path, charged, batch.clock, row_bytes)
+
+
+def _added_bytes(batch: WriteBatch, version: NewVersion) -> int:
+    """Return what a version adds to the quotas over its path. If the version that it replaces will not stay in the
+    history, that one is subtracted, and the result may be negative.
+    """
+    table, path = batch.table, version.path
+    current, is_thinned = table.shown_at(path), not mount_history.has_user_keep(batch.policies, path)
+    if current is None or (batch.policies.at(path).keep_seconds and not (version.continues_save and is_thinned)):
+        return patches.added_bytes(current, version.content, version.facts)
+    leaving = mount_history.kept_only_by_hold(table, batch.policies, path)
+    staying = [row for row in mount_history.kept_versions(table, path) if row.ended != NEVER and row not in leaving]
+    earlier = staying[-1] if staying else None
+    is_shared = retention.count_rows(table, current.content.root, path.partition("/")[0], 2) > 1
+    freed_bytes = 0 if is_shared else patches.added_bytes(earlier, current.content, current.facts)
+    return patches.added_bytes(current if is_shared else earlier, version.content, version.facts) - freed_bytes
