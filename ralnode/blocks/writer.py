@@ -22,7 +22,7 @@ from ralnode.core.limits import GROUP_BYTES, GROUP_SECONDS_MAX, GROUPS_BYTES_MAX
 
 Stored: TypeAlias = Callable[[Sequence[BlockKey], int], Awaitable[None]]
 Documents: TypeAlias = Callable[[], Awaitable[Mapping[bytes, bytes | None]]]
-Put: TypeAlias = Callable[[Reservation], Awaitable[None]]
+Put: TypeAlias = Callable[[Reservation | None], Awaitable[None]]
 _SCALE_MAX: Final = 16
 """The largest factor by which groups of tiny blocks grow. Larger groups would block the event loop."""
 _ROOM_BYTES_PER_SCALE: Final = 64 * MIB

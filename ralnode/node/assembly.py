@@ -352,6 +352,7 @@ def open_files(node: Node, stack: AsyncExitStack) -> None:
         guard=node.gc_guard, trash=node.trash, pusher=node.pusher,
         destinations=Destinations(database, default_copies, node.policies.prepare),
         log_event=partial(node.log_event, "info"),
+        overdraft=node.store if isinstance(node.store, OverdraftStorage) else None,
     )  # fmt: skip
     node.file_index = FileIndex(node.data.path, node.data.monitor)
     previous_adds = partial(PreviousAdds, node.file_index, database, node.namespace.copies.whole)

@@ -25,7 +25,7 @@ from typing import Final
 import numpy as np
 import numpy.typing as npt
 
-from ralnode.api import Block, Demand, Held, Keys, Reservation, Storage, StorageFullError
+from ralnode.api import Block, Demand, Held, Keys, PlanNode, Reservation, Storage, StorageFullError
 from ralnode.api.limits import MIB
 from ralnode.api.measures import host_rooms
 from ralnode.api.policy import QuotaError
@@ -91,6 +91,7 @@ class SpaceRequest:
     is_withdrawn: bool = False
     """Whether the write has failed, so that its groups no longer wait for space."""
     can_link: bool = False
+    has_reserved_quota: bool = False
     admission_seconds: float = 0.0
     """The time that the write has waited to be admitted. It counts towards the wait of its first group of blocks."""
     storing_count: int = 0
@@ -155,7 +156,11 @@ class Admission:
         return self._overcommitted[1]
 
     def note_offers(self) -> list[int]:
-        """Record each node's space offer, and return the most that each host has offered recently.
+        """Return the `recent_offers` of each host together."""
+        return host_rooms(self.recent_offers())
+
+    def recent_offers(self) -> list[PlanNode]:
+        """Record each node's space offer, and return the plan's nodes with the most that each has offered recently.
 
         An offer dips between the deletion of blocks and the return of their space. Such a dip must neither refuse a
         write nor evict trash.
@@ -168,9 +173,7 @@ class Admission:
             offers[key] = [*higher, (node.room_bytes, now + _FREEING_SECONDS)]
         self._offers = offers
         nodes = plan.view.nodes if plan else ()
-        return host_rooms(
-            [replace(node, room_bytes=each[0][0]) for node, each in zip(nodes, offers.values(), strict=True)]
-        )
+        return [replace(node, room_bytes=each[0][0]) for node, each in zip(nodes, offers.values(), strict=True)]
 
     def _has_peers(self) -> bool:
         plan = self.engine.active_plan
@@ -244,12 +247,16 @@ class Admission:
     async def check_copies(self, destination: Destination, new_bytes: int) -> None:
         """Raise StorageFullError if the destination requires all its replicas, and no room can be made for them."""
         began = time.monotonic()
-        while to_free := self._shortfall_for_copies(destination, new_bytes):
-            if await self._can_free(to_free, destination.path, with_staged=False):
-                return
-            if time.monotonic() - began > _GROWTH_SECONDS or not self._may_grow():
+        while not await self.can_fit_copies(destination, new_bytes):
+            is_final = time.monotonic() - began > _GROWTH_SECONDS or not self._may_grow()
+            if is_final and (to_free := self._shortfall_for_copies(destination, new_bytes)):
                 raise await self.refusal(destination, to_free)
             await asyncio.sleep(ROOM_SECONDS)
+
+    async def can_fit_copies(self, destination: Destination, new_bytes: int) -> bool:
+        """Tell whether the pool has or can free the room for the replicas that a destination requires."""
+        to_free = self._shortfall_for_copies(destination, new_bytes)
+        return not to_free or await self._can_free(to_free, destination.path, with_staged=False)
 
     def _shortfall_for_copies(self, destination: Destination, new_bytes: int) -> int:
         if not destination.needs_all_copies:
@@ -392,7 +399,7 @@ class Admission:
         for margin_bytes in _MARGINS_BYTES:
             reservation = await self._reserve(request, blocks, margin_bytes)
             if not margin_bytes:
-                self._count(request, blocks)
+                self.count_blocks(request, blocks)
             request.storing_count += 1
             try:
                 await put(reservation)
@@ -412,7 +419,7 @@ class Admission:
         found = zip(keys.tolist(), sizes.tolist(), strict=True)
         return {key: size_bytes for key, size_bytes in found if size_bytes and key not in spill.new_sizes}
 
-    def _count(self, request: SpaceRequest, blocks: Sequence[Block]) -> None:
+    def count_blocks(self, request: SpaceRequest, blocks: Sequence[Block]) -> None:
         """Count a group of blocks that has got its space in the totals of its write."""
         spill, new = request.spill, self._new_blocks(request.spill, blocks)
         spill.count_new(new)
@@ -423,7 +430,7 @@ class Admission:
         size_bytes = _stored_bytes(blocks) + margin_bytes
         if self.interrupted and not await self.fits_here(size_bytes + _HEADROOM_BYTES):
             await self.drop_interrupted()
-        reservation = None if request.spill.is_active else await self._try_reserve_with_headroom(size_bytes)
+        reservation = None if request.spill.is_active else await self.try_reserve_with_headroom(size_bytes)
         if reservation is None:
             waiting_since = time.monotonic() - request.admission_seconds
             async with self._turn(request):
@@ -431,7 +438,23 @@ class Admission:
         request.admission_seconds = 0.0
         return reservation
 
-    async def _try_reserve_with_headroom(self, size_bytes: int) -> Reservation | None:
+    async def wait_to_reserve(self, request: SpaceRequest, size_bytes: int) -> Reservation:
+        """Reserve space for new bytes that have not arrived yet, waiting while it is freed. Raise StorageFullError if
+        there is none. The write can go on after that.
+        """
+        request.spill.left_bytes = size_bytes
+        try:
+            return await self._reserve(request, (), size_bytes)
+        finally:
+            request.spill.left_bytes = 0
+            self.resume(request)
+
+    def resume(self, request: SpaceRequest) -> None:
+        """Let a write that keeps its blocks after a failure wait for room again."""
+        request.is_withdrawn = False
+        self._refused.pop(request.spill.name, None)
+
+    async def try_reserve_with_headroom(self, size_bytes: int) -> Reservation | None:
         """Reserve space if `_HEADROOM_BYTES` stay free beside it. A node without peers needs no headroom.
 
         The headroom is checked while the reservation is held, so that concurrent groups cannot use it up together.
@@ -644,7 +667,8 @@ class Admission:
             can_fit, to_free = shortfall <= sum(sizes) + reclaimable, self._shortfall_for(spill, step_bytes) or 0
         if not (can_fit and to_free and (any(sizes) or reclaimable)):
             return False
-        await self._check_may_evict(request.destination, request.most_charged_bytes)
+        if not request.has_reserved_quota:
+            await self._check_may_evict(request.destination, request.most_charged_bytes)
         if any(sizes):
             await self.upload_evictor.end(idle, sizes, to_free, path or "an upload")
         elif not await self.trash.make_room(min(to_free, reclaimable), path):

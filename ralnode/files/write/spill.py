@@ -88,6 +88,12 @@ class Spill:
         self.leaves += leaves
         self.leaf_bytes += sum(leaf.stored_bytes for leaf in leaves)
 
+    def remove(self, keys: set[int]) -> None:
+        """Forget blocks that the write no longer needs, by short key. Those that are in a part stay there."""
+        self.new_bytes -= sum(self.new_sizes.pop(key, 0) for key in keys)
+        self.leaves = [leaf for leaf in self.leaves if cids.short_key(leaf.cid) not in keys]
+        self.leaf_bytes = sum(leaf.stored_bytes for leaf in self.leaves)
+
     def is_due(self, share: int = 1) -> bool:
         """Tell whether there are enough leaves for a part, or for a `share`th of one."""
         return self.leaf_bytes >= self.part_bytes // share or len(self.leaves) >= _PART_LEAVES

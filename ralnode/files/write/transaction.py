@@ -25,11 +25,12 @@ import numpy as np
 from ralnode.api import Block, BlockKey, Keys, RalnodeError, Reservation, Root, Storage, StorageFullError
 from ralnode.api.finding import UnfinishedUpload
 from ralnode.api.limits import MIB
+from ralnode.api.roles.storage import OverdraftStorage
 from ralnode.blocks.block_listing import count_blocks, in_thread_if_many, states_of
 from ralnode.blocks.dag_index import DagIndex, untrusted_bounds
 from ralnode.blocks.finder import BlockFinder, WantedBlocks
 from ralnode.blocks.gc_guard import GcGuard
-from ralnode.blocks.writer import Documents, GroupWriter, MemoryBudget
+from ralnode.blocks.writer import Documents, GroupWriter, MemoryBudget, Put
 from ralnode.core.limits import GROUPS_UNDER_WAY_MAX
 from ralnode.dag import cid as cids
 from ralnode.dag.drive import drive
@@ -46,6 +47,7 @@ from ralnode.files.write.copy_check import CopyCheck
 from ralnode.files.write.destination import Destination, Destinations
 from ralnode.files.write.group_commit import GroupCommit, NeedsTransactionError
 from ralnode.files.write.packed_dags import PackedDags
+from ralnode.files.write.reserved_room import ReservedRoom
 from ralnode.files.write.second_copy import with_second_copy, without_second_copy
 from ralnode.files.write.sizes import WriteSize, most_charged_bytes
 from ralnode.files.write.sound_copies import SoundCopies
@@ -58,6 +60,7 @@ from ralnode.namespace.model.rows import Content, Kind, is_within
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.add_rules import AddTarget
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.namespace.write.quota_reservations import AHEAD_PARTS
 
 T = TypeVar("T")
 UNCOMMITTED_SECONDS: Final = 86_400.0
@@ -79,6 +82,10 @@ class WriteOptions:
     reserves: bool = False
     """Whether to reserve the whole size at once. Do not set this for a size that a remote program announces and may
     never send.
+    """
+    reserves_in_steps: bool = False
+    """Whether the writer reserves quota and room before it accepts bytes; see `WriteTransaction.reserve`. Such a
+    transaction keeps its blocks after an error, so that the writer can try again. Only `abort` discards them.
     """
     is_resumable: bool = False
     """Whether to keep the blocks after an interruption, for another attempt, until their space is needed."""
@@ -106,7 +113,10 @@ class WriteTransaction:
         self._writes = writes
         self._options = options
         self._spill = writes.spiller.open(destination.policy.copies, destination.policy.priority)
-        self._request = SpaceRequest(destination, self._spill, can_link=options.can_link)
+        self._request = SpaceRequest(
+            destination, self._spill, can_link=options.can_link, has_reserved_quota=options.reserves_in_steps
+        )
+        self._reserved_room = ReservedRoom(writes.admission, self._request, writes.overdraft)
         self._reservation: Reservation | None = None
         self._writer: GroupWriter | None = None
         self._keys = array("Q")
@@ -202,6 +212,27 @@ class WriteTransaction:
         self._spill.unseen_bytes, self._spill.left_bytes = 0, size_bytes
         if not await (self._take_room(size_bytes) if may_reserve else admission.fits_here(size_bytes)):
             await admission.admit_oversize(self._request, size_bytes)
+
+    async def retarget(self, path: str) -> None:
+        """Read the policy again, for a file that may have been renamed while it is open. Raise the errors of `begin`."""
+        self.destination = self._request.destination = await self._writes.resolve(AddTarget(path))
+
+    async def reserve(self, size_bytes: int, ahead_bytes: int, *, may_wait: bool) -> int | None:
+        """Hold room for bytes that will be put later, as `ReservedRoom.reserve` describes."""
+        admission, new_bytes = self._writes.admission, self._spill.new_bytes + size_bytes
+        await admission.check_copies(self.destination, new_bytes)
+        while ahead_bytes and not await admission.can_fit_copies(self.destination, new_bytes + ahead_bytes):
+            ahead_bytes //= AHEAD_PARTS
+        return await self._reserved_room.reserve(size_bytes, ahead_bytes, may_wait=may_wait)
+
+    async def discard(self, keys: Keys) -> None:
+        """Free durable blocks of this transaction that its content will not have after all."""
+        own = np.array(self._keys, np.uint64)
+        are_discarded = np.isin(own, keys)
+        self._keys = array("Q", own[~are_discarded].tobytes())
+        self._writes.committer.uncommitted.remove(own[are_discarded])
+        self._spill.remove(set(keys.tolist()))
+        await self._writes.committer.discard(keys)
 
     def as_part(self, size_bytes: int) -> UploadPart:
         """Describe this transaction as a part of an upload. From now on it expires with that upload, not by itself."""
@@ -312,9 +343,15 @@ class WriteTransaction:
             group_bytes=_RESERVED_GROUP_BYTES if is_reserved else _GROUP_BYTES,
             budget=options.budget or MemoryBudget(_BUFFER_BYTES),
             staged=True,
-            with_room=None if is_reserved else partial(self._writes.admission.with_room, self._request),
+            with_room=None if is_reserved else self._with_room,
             under_way_max=options.under_way_max,
         )
+
+    async def _with_room(self, blocks: Sequence[Block], put: Put) -> None:
+        if self._options.reserves_in_steps:
+            await self._reserved_room.with_room(blocks, put)
+        else:
+            await self._writes.admission.with_room(self._request, blocks, put)
 
     async def _end_storing(self, error: BaseException | None) -> None:
         if error is not None:
@@ -328,7 +365,10 @@ class WriteTransaction:
         if self._reservation is not None:
             await self._reservation.release()
         await self._writes.spiller.deactivate(self._spill)
-        if error is not None and may_resume:
+        if self._options.reserves_in_steps:
+            self.expires_at = float("inf")
+            self._writes.admission.resume(self._request)
+        elif error is not None and may_resume:
             keys = array("Q")
             with suppress(RalnodeError):  # staged blocks go by themselves after a day
                 async for some in self._close_and_list():
@@ -344,8 +384,10 @@ class WriteTransaction:
         """Turn the blocks of `dags` into replicas and apply `change`, which writes the rows of `files`. The result is
         durable on return.
 
-        Raise any error of `change`, StorageFullError or UnavailableError. The transaction is then aborted.
+        Raise any error of `change`, StorageFullError or UnavailableError. The transaction is then aborted, unless
+        it `reserves_in_steps`.
         """
+        await self._reserved_room.release()
         async with self.committing():
             return await self._commit(dags, files, change)
 
@@ -357,11 +399,13 @@ class WriteTransaction:
         self.expires_at = float("inf")
         try:
             yield
-        except Exception:  # not when cancelled: then the change may still be applied
-            await self.abort()
+        except BaseException as error:
+            if not isinstance(error, Exception):  # after a cancellation, the change may still be applied
+                self.close()
+            elif not self._options.reserves_in_steps:
+                await self.abort()
             raise
-        finally:
-            self.close()
+        self.close()
         with suppress(RalnodeError):  # the write is done, and repair will ask for the room again
             await self._writes.admission.make_room_for_copies(self.destination.path)
 
@@ -382,7 +426,7 @@ class WriteTransaction:
 
     async def _commit(self, dags: Dags, files: Iterable[tuple[str, Content]], change: Callable[[WriteBatch], T]) -> T:
         writes, destination = self._writes, self.destination
-        if destination.needs_all_copies:
+        if destination.needs_all_copies and (destination.policy.sync or not self._options.reserves_in_steps):
             await writes.admission.check_copies(destination, await self._unpooled_bytes(dags))
         if destination.has_sync:
             wanted = await writes.destinations.copies_of(destination, files, only_sync=True)
@@ -403,6 +447,7 @@ class WriteTransaction:
         with suppress(RalnodeError):  # staged blocks go by themselves after a day
             async for keys in self._close_and_list():
                 await self._writes.committer.discard(keys)
+        await self._reserved_room.release()
         self._writes.admission.note_aborted(self._request)
 
     def close(self) -> Keys:
@@ -453,7 +498,9 @@ class WritePath:
         destinations: Destinations,
         pusher: Pusher,
         log_event: Callable[[str], None],
+        overdraft: OverdraftStorage | None = None,
     ) -> None:
+        self.overdraft = overdraft
         self.storage = storage
         self.namespace_db = namespace_db
         self.index = index
@@ -488,10 +535,7 @@ class WritePath:
         machines, and any error of `admit`.
         """
         self._note_write()
-        destination = await self.destinations.resolve(target)
-        if destination.policy.sync:
-            self.sync.check_machines(target.path, destination.policy.copies)
-        transaction = WriteTransaction(self, destination, options)
+        transaction = WriteTransaction(self, await self.resolve(target), options)
         self.open[transaction.id] = transaction
         try:
             if size is not None:
@@ -501,16 +545,30 @@ class WritePath:
             raise
         return transaction
 
+    async def resolve(self, target: AddTarget) -> Destination:
+        """Return the destination of a write. Raise RefusedError or UnavailableError if its policy cannot be met now."""
+        destination = await self.destinations.resolve(target)
+        if destination.policy.sync:
+            self.sync.check_machines(target.path, destination.policy.copies)
+        return destination
+
     async def fits_unmeasured(self, destination: Destination, size: WriteSize) -> bool:
         """Tell whether `admit` would take a write by its upper bound, so that its source need not be hashed first."""
         fits_policy = await self.admission.fits_policy(destination, size.content_bytes)
         return fits_policy and (size.is_linked or await self.admission.fits_here(size.stored_bytes))
 
-    async def write_block(self, path: str, block: Block, name: Callable[[Content, WriteBatch], T]) -> T:
+    async def write_block(
+        self,
+        path: str,
+        block: Block,
+        name: Callable[[Content, WriteBatch], T],
+        begin: Callable[[], Awaitable[WriteTransaction]] | None = None,
+    ) -> T:
         """Write a file that consists of one raw block. `name` writes its row, and must raise any refusal before it
         changes anything.
 
-        The file is committed in a group with others, unless space must be freed for it or `sync` cannot push it.
+        The file is committed in a group with others, unless space must be freed for it or `sync` cannot push it. It
+        then needs a transaction, which `begin` may provide.
         """
         self._note_write()
         size_bytes, began_at = len(block.data), time.monotonic()
@@ -526,7 +584,8 @@ class WritePath:
             if unconfirmed_copies:
                 await self.sync.confirm(path, {content: unconfirmed_copies}, began_at)
             return result
-        async with await self.begin(AddTarget(path), WriteSize(size_bytes, size_bytes)) as transaction:
+        begin = begin or partial(self.begin, AddTarget(path), WriteSize(size_bytes, size_bytes))
+        async with await begin() as transaction:
             await transaction.put([block])
         dag = Dag(content_bytes=size_bytes)
         dag.leaves.append(block.key, size_bytes)
@@ -548,10 +607,8 @@ class WritePath:
         The copies are read back from disk. A move skips that check if its source already had `sync` with at least as
         many copies.
         """
-        destination = await self.destinations.resolve(AddTarget(path))
+        destination = await self.resolve(AddTarget(path))
         write_began_at: float | None = time.monotonic()
-        if destination.policy.sync:
-            self.sync.check_machines(path, destination.policy.copies)
         if moved_from is not None and destination.has_sync:
             before, after = (await self.destinations.resolve(AddTarget(moved_from))).policy, destination.policy
             if before.sync and before.copies >= after.copies:
