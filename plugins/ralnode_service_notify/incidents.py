@@ -13,7 +13,7 @@ from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
-from ralnode.api.problems import DISK_KINDS, NAMES_STUCK, OFFSITE_OVERDUE, SCANNING
+from ralnode.api.problems import DISK_KINDS, NAMES_STUCK, OFFSITE_OVERDUE, SCANNING, UNSTORED_CHANGE_KINDS
 from ralnode.api.safety import is_safe
 from ralnode_service_notify.model import Message, NotifyOptions
 
@@ -142,7 +142,8 @@ def _causes(before: ClusterStatus, status: ClusterStatus) -> Iterator[tuple[str,
             if problem.kind == OFFSITE_OVERDUE:  # every machine shows it as its own
                 yield _OFFSITE, Cause("the off-site copy is overdue")
             elif problem.kind != SCANNING:  # it has no count that would show progress
-                text = one_line(f"on {node.name}, {problem.summary}")
+                names = f" ({problem.text})" if problem.text and problem.kind in UNSTORED_CHANGE_KINDS else ""
+                text = one_line(f"on {node.name}, {problem.summary}{names}")
                 has_changed = problem not in was.problems or node.used_bytes > was.used_bytes
                 is_expected = (problem.is_transient and has_changed) or (node.liveness not in LIVE and not node.laptop)
                 cause = Cause(text, is_expected, _STALL_FACTOR if problem.is_transient else 1)

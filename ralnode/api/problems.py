@@ -35,6 +35,10 @@ SERVICE_FAILING: Final = "service failing"
 UNSTORED: Final = "unstored"
 LONG_AWAY: Final = "away too long"
 PEER_TOO_OLD: Final = "peer too old"
+MOUNT_WAITING: Final = "mount changes waiting"
+MOUNT_LOST: Final = "mount changes lost"
+UNSTORED_CHANGE_KINDS: Final = (MOUNT_WAITING, MOUNT_LOST)
+"""The kinds whose text names the affected files. The headline and notifications show that text."""
 OFFSITE_OVERDUE: Final = "off-site copy overdue"
 """A problem of the whole pool. Each node works it out and shows it as its own, and does not publish it."""
 RUNNING_KINDS: Final = (
@@ -73,6 +77,8 @@ _TEXTS: Final = {
     CLOCK_WRONG: ("clock is wrong", "clocks are wrong", "set it right on that machine: timedatectl set-ntp true"),
     SERVICE_FAILING: ("service cannot report its problems", "services cannot report their problems", "fix its plugin, or remove it"),
     UNSTORED: ("file is not in the pool yet", "files are not in the pool yet", "connect that laptop to the pool, and keep it on until `ralnode status` shows it as all stored"),
+    MOUNT_WAITING: ("file in a mount waits to be stored", "files in a mount wait to be stored", "keep that mount running; `ralnode unstored` on that machine says why"),
+    MOUNT_LOST: ("file in a mount has lost changes", "files in a mount have lost changes", "write each file again, then run `ralnode unstored --dismiss` on that machine"),
     LONG_AWAY: ("day has passed without contact to the pool", "days have passed without contact to the pool", "connect that laptop to the pool, or `ralnode forget` it if it is gone for good"),
     PEER_TOO_OLD: ("machine needs a newer ralnode to work with a laptop", "machines need a newer ralnode to work with a laptop", "upgrade ralnode there; an older one raises false alarms about the laptop, and trusts its clock"),
     OFFSITE_OVERDUE: ("off-site copy is overdue", "off-site copies are overdue", "see `ralnode offsite`, and `journalctl -u ralnode-offsite` on the machine that makes it; `ralnode offsite off` ends this warning"),

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Final
 
 from ralnode.api import ClusterStatus, Health, NodeStatus
-from ralnode.api.problems import RUNNING_KINDS, WATCH_KINDS, Problem
+from ralnode.api.problems import RUNNING_KINDS, UNSTORED_CHANGE_KINDS, WATCH_KINDS, Problem
 from ralnode.engine.cluster.membership import LIVE
 
 _HEADLINES_MAX: Final = 2
@@ -42,9 +42,10 @@ def _needs_help(node: NodeStatus, problem: Problem) -> bool:
 
 
 def _headline(node: NodeStatus, problem: Problem) -> str:
+    has_detail = problem.kind in UNSTORED_CHANGE_KINDS or (problem.kind in RUNNING_KINDS and node.liveness in LIVE)
+    detail = f" ({problem.text})" if problem.text and has_detail else ""
     if node.liveness in LIVE:
-        detail = f" ({problem.text})" if problem.text and problem.kind in RUNNING_KINDS else ""
         return f"On {node.name}, {problem.summary}{detail}."
     if node.laptop:
-        return f"{node.name} is away, and {problem.summary}."
-    return f"{node.name} is offline, and last reported: {problem.summary}."
+        return f"{node.name} is away, and {problem.summary}{detail}."
+    return f"{node.name} is offline, and last reported: {problem.summary}{detail}."
