@@ -2,16 +2,22 @@
 
 The mount's process speaks FUSE (fuse/) and is the file system (client/). It sends the requests of messages.py to this
 plugin's part of the node (node/). rclone/ is the fallback for older nodes, and smb/ sets up Samba. This module declares
-the two commands without importing their code.
+the commands without importing their code.
 """
 
-from ralnode.cliapi import ACCESS, FILES, CommandPlugin
+from ralnode.cliapi import ACCESS, FILES, SAFETY, CommandPlugin
 
 COMMAND = CommandPlugin(
     "Show the pool as a folder of this machine.",
     "ralnode_command_mount.command:command",
     FILES,
     before="status",
+)
+UNSTORED = CommandPlugin(
+    "List changes that a mount could not store.",
+    "ralnode_command_mount.unstored_command:command",
+    SAFETY,
+    before="verify",
 )
 SMB = CommandPlugin(
     "Share a folder of the pool over SMB, through Samba.",

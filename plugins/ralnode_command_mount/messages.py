@@ -11,12 +11,19 @@ a request, a field or another form of answer, gets a name in `FEATURES`. Each si
 from __future__ import annotations
 
 import stat
+from collections.abc import Collection
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
 VERSION: Final = 1
 """The version of this protocol. It never changes, because a mount of 0.3.0 refuses a node that names another one."""
-FEATURES: Final[tuple[str, ...]] = ()
+RESERVATIONS: Final = "reservations"
+"""With this feature, the mount sends `Reserve` before it accepts bytes, and no quota refuses a `Commit`. A draft outlasts
+a failed request, so that the mount can try again, unless the error is ESTALE. The mount also sends `Report`.
+"""
+HOLES: Final = "holes"
+"""With this feature, the mount may send `FindHoles` and `Commit.holes`, and entries have `hole_bytes`."""
+FEATURES: Final[tuple[str, ...]] = (RESERVATIONS, HOLES)
 """The names of the additions to version 1 that this release understands."""
 SOCKET_ROUTE: Final = "/v1/mount"
 """The route of the control socket that makes the node listen for mounts. It answers with `VERSION`."""
@@ -28,6 +35,9 @@ STAGED_LEAVES_MAX: Final = 8
 """The most leaves in one `Stage` request."""
 FILE_BYTES_MAX: Final = 2 << 40
 """The largest file that a mount writes. Every commit lists all leaves of its file, holes included."""
+UNSTORED_MAX: Final = 200
+"""The most unstored files that a node lists. Their document must fit into a full store."""
+REASON_CHARS_MAX: Final = 500
 _SETTABLE: Final = ("mode", "mtime_ns", "uid", "gid")
 
 
@@ -74,17 +84,20 @@ class Entry(NamedTuple):
     size_bytes: int = 0
     ctime_ns: int = 0
     """The time at which this version was written."""
+    hole_bytes: int = 0
+    """The size of the leaves that have only zeros. It is 0 for a file that no mount has written."""
 
-    def to_wire(self) -> list[Any]:
+    def to_wire(self, features: Collection[str] = ()) -> list[Any]:
         """Return the entry as a flat list, which keeps long listings cheap."""
         it = self.attributes
         attributes = [it.mode, it.mtime_ns, it.uid, it.gid, it.device, it.target, it.xattrs]
-        return [self.name, self.root.hex(), self.size_bytes, self.ctime_ns, *attributes]
+        holes = [self.hole_bytes] if self.hole_bytes and HOLES in features else []
+        return [self.name, self.root.hex(), self.size_bytes, self.ctime_ns, *attributes, *holes]
 
     @classmethod
     def from_wire(cls, values: list[Any]) -> Entry:
         """Undo `to_wire`."""
-        return cls(values[0], Attributes(*values[4:]), bytes.fromhex(values[1]), values[2], values[3])
+        return cls(values[0], Attributes(*values[4:11]), bytes.fromhex(values[1]), values[2], values[3], *values[11:])
 
 
 # --- requests that change nothing -------------------------------------------------------------------------------------
@@ -149,6 +162,13 @@ class Read:
 
 
 @dataclass(frozen=True, slots=True)
+class FindHoles:
+    """Asks which leaves of a content have only zeros. The answer lists the start and the end of each run of indexes."""
+
+    root: bytes
+
+
+@dataclass(frozen=True, slots=True)
 class Space:
     """Asks for the used and the free bytes at a path, within its quotas."""
 
@@ -165,6 +185,35 @@ class Pin:
     """Names the contents of all open files, so that their blocks stay. It replaces the last such request."""
 
     roots: tuple[bytes, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class UnstoredFile:
+    """A file with changes that a mount has accepted and that the pool lacks."""
+
+    path: str
+    reason: str
+    is_lost: bool = False
+    """Whether the changes are gone. Otherwise the mount keeps them and tries again."""
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """Names all files of a mount that wait, and those that were lost since its last report. `mount` is a random number
+    by which the node recognises the mount on a later connection.
+    """
+
+    mount: int
+    files: tuple[UnstoredFile, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class UnstoredAnswer:
+    """The answer of the control command `unstored`. Its paths are those of the pool."""
+
+    node: str
+    files: tuple[UnstoredFile, ...]
+    is_dismissed: bool
 
 
 # --- changes ----------------------------------------------------------------------------------------------------------
@@ -228,6 +277,32 @@ class Rename:
 
 
 @dataclass(frozen=True, slots=True)
+class Reserve:
+    """Reserves quota and room for a draft, in place of its earlier reservation. The answer says by how many bytes, up to
+    `ahead_bytes`, each of the three sizes may grow without another request.
+
+    The reservation ends with the draft or the connection. Without `may_wait`, EAGAIN says that the room must first be
+    made, for which the node may need the mount's other leaves.
+    """
+
+    draft: int
+    path: str
+    size_bytes: int
+    new_bytes: int
+    """The part of the file's size that differs from the version `base`."""
+    unstaged_bytes: int
+    """The size of the leaves that the mount has yet to send."""
+    ahead_bytes: int = 0
+    base: bytes = b""
+    transient: tuple[str, ...] = ()
+    superseded: tuple[bytes, ...] = ()
+    """See `Stage`."""
+    rewritten_bytes: int = 0
+    """See `Commit`."""
+    may_wait: bool = True
+
+
+@dataclass(frozen=True, slots=True)
 class Stage:
     """Stores the leaves in the frame's data for a later `Commit`. The answer lists their CIDs once they are durable.
 
@@ -237,6 +312,8 @@ class Stage:
     draft: int
     path: str
     sizes: tuple[int, ...]
+    superseded: tuple[bytes, ...] = ()
+    """The CIDs of staged leaves that the file no longer has, once for each place that had one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -266,6 +343,10 @@ class Commit:
     transient: tuple[str, ...] = ()
     before: Attributes | None = None
     """The attributes of `base` as the mount knew them; see `SetAttributes`."""
+    holes: tuple[int, ...] = ()
+    """The indexes of the leaves of `base` that have become zeros."""
+    rewritten_bytes: int = 0
+    """The size of the changed leaves that an earlier version of the same save has changed too. A quota counts them once."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -283,13 +364,20 @@ class Written(NamedTuple):
     transient: tuple[str, ...]
     """The versions that the next change of this file may name as transient."""
 
-    def to_wire(self) -> list[Any]:
-        return [self.entry.to_wire(), self.transient]
+    def to_wire(self, features: Collection[str] = ()) -> list[Any]:
+        return [self.entry.to_wire(features), self.transient]
 
     @classmethod
     def from_wire(cls, values: list[Any]) -> Written:
         return cls(Entry.from_wire(values[0]), tuple(values[1]))
 
 
-QUERIES: Final = (Hello, Stat, List, Read, Space, SnapshotTimes, Pin)
-CHANGES: Final = (Make, SetAttributes, TouchFolder, Remove, Rename, Stage, Commit, Abort)
+def feature_of(request: object) -> str | None:
+    """Return the feature without which a node would refuse or misread a request, or None."""
+    if isinstance(request, Reserve | Report):
+        return RESERVATIONS
+    return HOLES if isinstance(request, FindHoles) or (isinstance(request, Commit) and request.holes) else None
+
+
+QUERIES: Final = (Hello, Stat, List, Read, FindHoles, Space, SnapshotTimes, Pin, Report)
+CHANGES: Final = (Make, SetAttributes, TouchFolder, Remove, Rename, Reserve, Stage, Commit, Abort)

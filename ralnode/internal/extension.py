@@ -60,6 +60,10 @@ class NodeAccess(Protocol):
     def engine(self) -> PoolView:
         """The read-only view of the pool's state."""
 
+    @property
+    def extensions(self) -> Iterable[NodeExtension]:
+        """The loaded extensions, among which a control command finds its own."""
+
     def log_event(self, level: str, text: str) -> None:
         """Write a line to the log and the event log. `level` is info, warning or error."""
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import errno
 import logging
-import os
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
@@ -75,6 +75,15 @@ class NodeRefusal(OSError):  # noqa: N818 - the node has answered; nothing is br
     """The node's answer that a request has failed. Unlike OSError, its class does not depend on the errno."""
 
 
+class NodeAwayError(OSError):
+    """The node has not answered within `WAIT_SECONDS_MAX`."""
+
+
+def without_traceback(error: OSError) -> OSError:
+    """Return a copy of an error that may be kept. The traceback of the original would keep its request's data in memory."""
+    return type(error)(error.errno, error.strerror)
+
+
 class NodeConnection:
     """Sends the requests of one mount. `find_socket` blocks, and returns the socket's path or raises RalnodeError."""
 
@@ -83,11 +92,15 @@ class NodeConnection:
         """The mounted folder. Once connected, it has the spelling that the pool stores."""
         self.features: tuple[str, ...] = ()
         """The features that the latest connection has agreed on. They may change whenever the node restarts."""
+        self.connection_count = 0
+        """The number of connections that were made so far."""
         self._find_socket = find_socket
         self._hello = replace(hello, features=messages.FEATURES)
         self._link: _Link | None = None
         self._connecting = asyncio.Lock()
         self._slots = asyncio.Semaphore(_REQUESTS_MAX)
+        self._unawaited: set[asyncio.Task[None]] = set()
+        self._is_closed = False
         self._last_logged = ""
 
     @property
@@ -107,6 +120,7 @@ class NodeConnection:
                         link.transport.abort()
                         raise
                 self._link = link
+                self.connection_count += 1
             return self._link
 
     async def ask(self, message: Any, data: Sequence[Data] = ()) -> Reply:
@@ -114,12 +128,16 @@ class NodeConnection:
         deadline = None
         async with self._slots:
             while True:
+                if self._is_closed:
+                    raise NodeAwayError(errno.EIO, "the node does not answer")
                 link = self._link
                 try:
                     if link is None or link.transport.is_closing():
                         link, deadline = None, deadline or time.monotonic() + WAIT_SECONDS_MAX
                         async with asyncio.timeout(deadline - time.monotonic()):
                             link = await self.connect()
+                    if (feature := messages.feature_of(message)) and feature not in self.features:
+                        raise NodeRefusal(errno.EIO, "the node has been replaced by one of an earlier release")
                     return await link.request(message, data)
                 except NodeRefusal as refusal:
                     if refusal.errno in _LOGGED_ERRNOS:
@@ -132,10 +150,27 @@ class NodeConnection:
                     )
                     if time.monotonic() >= deadline:
                         self._log("the node does not answer. See: ralnode status")
-                        raise OSError(errno.EIO, os.strerror(errno.EIO)) from None
+                        raise NodeAwayError(errno.EIO, "the node does not answer") from None
                 if link is not None and hasattr(message, "is_repeated"):
                     message = replace(message, is_repeated=True)
                 await asyncio.sleep(_RETRY_SECONDS)
+
+    def tell(self, message: Any) -> None:
+        """Send a request without waiting for its answer. It must be one that the end of the connection makes needless."""
+
+        async def ask_quietly() -> None:
+            with suppress(OSError):
+                await self.ask(message)
+
+        if self.is_connected:
+            self._unawaited.add(task := asyncio.create_task(ask_quietly()))
+            task.add_done_callback(self._unawaited.discard)
+
+    def close(self) -> None:
+        """Fail the requests that wait, and all later ones."""
+        self._is_closed = True
+        if self._link is not None:
+            self._link.transport.abort()
 
     def drop_if_silent(self) -> None:
         """End the connection if the node has answered nothing for too long. Call this regularly, and send a cheap request

@@ -1,219 +1,269 @@
 """`EditedContent` holds the changes to one file's content between two commits.
 
-A leaf that was written to is *dirty* in memory, then *sent* to the node, and *staged* once it is durable there. Nothing
-is spooled on the mount's disk, so a file may be larger than that. A leaf may be shorter than its place in the file; zeros
-follow it then.
+It accepts a change only within the quota and the room that the node has reserved for it, and asks for more in growing
+steps. A change that fails has changed nothing. A leaf may be shorter than its place in the file; zeros follow it then.
 """
 
 from __future__ import annotations
 
-import asyncio
-import secrets
-from collections.abc import Iterator, Sequence
+import errno
+from collections.abc import Collection, Iterator, Set
 from itertools import islice
-from typing import Final
+from typing import Final, NamedTuple
 
 from ralnode_command_mount import messages
-from ralnode_command_mount.client.connection import NodeConnection
+from ralnode_command_mount.client.connection import NodeConnection, NodeRefusal
 from ralnode_command_mount.client.reader import ContentReader
-from ralnode_command_mount.messages import LEAF_BYTES, STAGED_LEAVES_MAX, Attributes, StagedLeaf, Written
+from ralnode_command_mount.client.staging import DraftLeaves
+from ralnode_command_mount.messages import LEAF_BYTES, STAGED_LEAVES_MAX, Attributes, Entry, Written
 
-_SENDS_MAX: Final = 3
-"""The most unanswered `Stage` requests of one file. The node hashes one while it stores another."""
+_AHEAD_BYTES_MIN: Final = 256 * 1024
+_AHEAD_BYTES_MAX: Final = 128 * LEAF_BYTES
+_AHEAD_FACTOR: Final = 16
+"""Within these limits, a file reserves ahead this many times what has been written to it since its last commit."""
+
+
+class Target(NamedTuple):
+    """The place at which a file will be committed."""
+
+    path: str
+    transient: tuple[str, ...] = ()
+    saved_leaves: Set[int] = frozenset()
+    """The leaves that earlier commits of the same save have changed."""
+
+
+class _Need(NamedTuple):
+    """The amounts that a reservation must cover."""
+
+    new_bytes: int
+    """The part of the file's size that differs from the base, for quotas."""
+    stored_bytes: int
+    """The size of all leaves that were sent or have yet to be, for room."""
 
 
 class EditedContent:
-    """The edits of a version with the root `base`, which is empty for a new file. The caller orders all calls.
+    """The edits of the version `base`, whose root is empty for a new file. The caller orders all calls."""
 
-    After an error the edits are lost, and every later call raises that error again.
-    """
-
-    def __init__(
-        self,
-        node: NodeConnection,
-        reader: ContentReader,
-        base: bytes,
-        base_bytes: int,
-        base_attributes: Attributes | None = None,
-    ) -> None:
-        self.size_bytes = base_bytes
-        self.error: OSError | None = None
-        self.is_only_emptied = False
-        """Whether the only edit is that the file was opened with O_TRUNC."""
+    def __init__(self, node: NodeConnection, reader: ContentReader, base: Entry) -> None:
+        self.size_bytes = base.size_bytes
+        self.leaves = DraftLeaves(node)
         self._node = node
         self._reader = reader
         self._base = base
-        self._base_bytes = base_bytes
-        self._base_attributes = base_attributes
-        self._kept_bytes = base_bytes
+        self._kept_bytes = base.size_bytes
         """The length of the beginning of the base that no truncation has cut off."""
-        self._draft = 0
-        self._dirty: dict[int, bytearray] = {}
         self._complete: dict[int, None] = {}
         """The dirty leaves that were written up to their end, and will probably not change again."""
-        self._sent: dict[int, bytearray] = {}
-        self._staged: dict[int, StagedLeaf] = {}
-        self._sends: set[asyncio.Task[None]] = set()
+        self._punched: set[int] = set()
+        """The leaves of the base that have become holes, unless they were written to afterwards."""
+        self._overwritten: set[int] = set()
+        """The leaves within `_kept_bytes` that were written to, except those in `_base_holes`."""
+        self._base_holes: frozenset[int] | None = None
+        """The holes of the base, which a quota has counted already. They are fetched only when a quota refuses."""
+        self._has_new_hole = False
+        self._reserved = _Need(-1, -1)
 
     @property
     def is_new(self) -> bool:
         """Tell whether the file has never been committed."""
-        return not self._base
+        return not self._base.root
 
-    @property
-    def held_leaf_count(self) -> int:
-        """Return the number of leaves in memory."""
-        return len(self._dirty) + len(self._sent)
-
-    def check(self) -> None:
-        """Raise the error that has ended these edits, if there is one."""
-        if self.error is not None:
-            raise OSError(self.error.errno, self.error.strerror)
+    # --- reading ------------------------------------------------------------------------------------------------------
 
     async def read(self, offset: int, size_bytes: int) -> list[bytes | memoryview]:
         """Return a range of the edited content."""
-        self.check()
-        pieces: list[bytes | memoryview] = []
-        for index, start, end in _spans(offset, min(offset + size_bytes, self.size_bytes)):
-            pieces.append((await self._leaf_range(index, start, end)).ljust(end - start, b"\0"))
-        self.check()  # an error meanwhile has dropped the edits, so the later pieces may be those of the base
-        return pieces
+        spans = _spans(offset, min(offset + size_bytes, self.size_bytes))
+        return [(await self._leaf_range(index, start, end)).ljust(end - start, b"\0") for index, start, end in spans]
 
     async def _leaf_range(self, index: int, start: int, end: int) -> bytes:
         """Return a range of a leaf, without the zeros that may follow its data."""
-        if (held := self._dirty.get(index, self._sent.get(index))) is not None:
+        leaves, base = self.leaves, self._base
+        if (held := leaves.dirty.get(index, leaves.sent.get(index))) is not None:
             return bytes(memoryview(held)[start:end])
-        if (staged := self._staged.get(index)) is not None:
+        if (staged := leaves.staged.get(index)) is not None:
             end = min(end, staged.size_bytes)
-            return bytes(await self._reader.fetch(staged.cid, start, end - start, self._draft)) if start < end else b""
+            return bytes(await self._reader.fetch(staged.cid, start, end - start, leaves.draft)) if start < end else b""
+        if index in self._punched:
+            return b""
         offset, end = index * LEAF_BYTES, min(end, self._kept_bytes - index * LEAF_BYTES)
-        return b"".join(await self._reader.read(self._base, self._base_bytes, offset + start, end - start))
+        return b"".join(await self._reader.read(base.root, base.size_bytes, offset + start, end - start))
 
-    async def write(self, offset: int, data: bytes, path: str) -> None:
-        """Write a range. This waits while the node is behind. `path` selects the policy for the staged leaves."""
-        self.check()
-        self.is_only_emptied = False
+    async def holes(self) -> Collection[int]:
+        """Return the indexes of the leaves that are known to have only zeros."""
+        grown = range(leaf_count(self._kept_bytes), leaf_count(self.size_bytes))
+        of_base = await self._reader.holes(self._base) if self._kept_bytes else ()
+        return self._punched.union(grown, of_base) - self.leaves.indexes()
+
+    # --- changing -----------------------------------------------------------------------------------------------------
+
+    async def write(self, offset: int, data: bytes, target: Target) -> None:
+        """Write a range. This waits while the node is behind."""
+        if len(self._complete) >= STAGED_LEAVES_MAX:
+            await self._send(list(self._complete), target.path)
+        spans, size_bytes = list(_spans(offset, offset + len(data))), max(self.size_bytes, offset + len(data))
+        indexes, has_hole = [index for index, _, _ in spans], self._has_new_hole or offset > self.size_bytes
+        await self.reserve(target, size_bytes, indexes, has_hole=has_hole)
+        loaded = {}
+        for index, start, end in spans:
+            if index not in self.leaves.dirty:
+                is_replaced = start == 0 and end >= min(LEAF_BYTES, self.size_bytes - index * LEAF_BYTES)
+                loaded[index] = bytearray(b"" if is_replaced else await self._leaf_range(index, 0, LEAF_BYTES))
+        self.leaves.remove(loaded)  # nothing fails or waits from here on
+        self.leaves.dirty |= loaded
         rest = memoryview(data)
-        for index, start, end in _spans(offset, offset + len(data)):
-            is_overwritten = start == 0 and end >= min(LEAF_BYTES, self.size_bytes - index * LEAF_BYTES)
-            leaf = await self._dirty_leaf(index, is_overwritten=is_overwritten)
+        for index, start, end in spans:
+            leaf = self.leaves.dirty[index]
             leaf.extend(bytes(max(0, start - len(leaf))))
             piece, rest = rest[: end - start], rest[end - start :]
             if start == len(leaf):
                 leaf += piece  # assigning to a slice would copy it twice
             else:
                 leaf[start:end] = piece
-            self.size_bytes = max(self.size_bytes, index * LEAF_BYTES + end)
             if end == LEAF_BYTES:
                 self._complete[index] = None
-        if len(self._complete) >= STAGED_LEAVES_MAX:
-            await self._send(list(islice(self._complete, STAGED_LEAVES_MAX)), path)
+        self._overwritten.update(self._data_of_base(indexes))
+        self.size_bytes, self._has_new_hole = size_bytes, has_hole
 
-    async def _dirty_leaf(self, index: int, *, is_overwritten: bool = False) -> bytearray:
-        if index not in self._dirty:
-            leaf = bytearray(b"" if is_overwritten else await self._leaf_range(index, 0, LEAF_BYTES))
-            self.check()
-            self._dirty[index] = leaf
-        return self._dirty[index]
-
-    async def truncate(self, size_bytes: int) -> None:
-        """Cut the content off, or extend it with zeros."""
-        await self._wait_for_sends(0)
-        self.is_only_emptied = False
-        if size_bytes < self.size_bytes:
+    async def truncate(self, size_bytes: int, target: Target) -> None:
+        """Extend the content with zeros, or cut it off. Cutting needs no reservation."""
+        if size_bytes > self.size_bytes:
+            await self.reserve(target, size_bytes, has_hole=True)
+            self._has_new_hole = True
+        elif size_bytes < self.size_bytes:
             last, length = divmod(size_bytes, LEAF_BYTES)
-            if length and (last in self._dirty or last in self._staged):
-                del (await self._dirty_leaf(last))[length:]
-            end = last + bool(length)
-            self._dirty = {index: leaf for index, leaf in self._dirty.items() if index < end}
-            self._staged = {index: leaf for index, leaf in self._staged.items() if index < last}
-            self._complete = {index: None for index in self._complete if index < last}
+            is_cut = bool(length) and last in self.leaves.indexes()
+            cut = {last: bytearray(await self._leaf_range(last, 0, length))} if is_cut else {}
+            self._remove(range(last, leaf_count(self.size_bytes)))
+            self.leaves.dirty |= cut
             self._kept_bytes = min(self._kept_bytes, size_bytes)
+            self._overwritten = set(self._data_of_base(self._overwritten))
         self.size_bytes = size_bytes
 
-    async def release_memory(self, path: str) -> None:
-        """Stage the oldest dirty leaves, or else wait for those that were sent."""
-        if self._dirty:
-            await self._send(list(islice(self._dirty, STAGED_LEAVES_MAX)), path)
-        await self._wait_for_sends(0)
+    def punch(self, indexes: range) -> None:
+        """Turn whole leaves into holes. This needs no reservation."""
+        self._remove(indexes)
+        self._punched.update(range(indexes.start, min(indexes.stop, leaf_count(self._kept_bytes))))
 
-    async def _send(self, indexes: Sequence[int], path: str) -> None:
-        await self._wait_for_sends(_SENDS_MAX - 1)
-        self._draft = self._draft or secrets.randbits(48) + 1
-        leaves = {index: self._dirty.pop(index) or bytearray(1) for index in indexes}
+    def _remove(self, indexes: range) -> None:
+        self.leaves.remove([index for index in self.leaves.indexes() if index in indexes])
+        self._complete = {index: None for index in self._complete if index not in indexes}
+
+    # --- reserving ----------------------------------------------------------------------------------------------------
+
+    async def reserve(
+        self, target: Target, size_bytes: int = 0, written: Collection[int] = (), *, has_hole: bool = False
+    ) -> None:
+        """Make sure that the node can store the file with this size, and with these leaves written to. Raise OSError."""
+        need = self._need(size_bytes, written, has_hole=has_hole)
+        while messages.RESERVATIONS in self._node.features and (
+            need.new_bytes > self._reserved.new_bytes or need.stored_bytes > self._reserved.stored_bytes
+        ):
+            await self.leaves.wait()
+            others = [index for index in self.leaves.dirty if index not in written]
+            try:
+                await self._ask_for(need, target, size_bytes, written, may_wait=not others)
+            except NodeRefusal as refusal:
+                if refusal.errno == errno.EAGAIN:  # the node can make room only with leaves that it has
+                    await self._send(others, target.path)
+                elif refusal.errno != errno.EDQUOT or not await self._discount_holes():
+                    raise
+            need = self._need(size_bytes, written, has_hole=has_hole)
+
+    async def _ask_for(
+        self, need: _Need, target: Target, size_bytes: int, written: Collection[int], *, may_wait: bool
+    ) -> None:
+        request = messages.Reserve(
+            self.leaves.draft,
+            target.path,
+            size_bytes,
+            need.new_bytes,
+            need.stored_bytes - self.leaves.sent_bytes,
+            ahead_bytes=min(max(_AHEAD_FACTOR * need.stored_bytes, _AHEAD_BYTES_MIN), _AHEAD_BYTES_MAX),
+            base=self._base.root if self._kept_bytes else b"",
+            transient=target.transient,
+            superseded=self.leaves.take_superseded(),
+            rewritten_bytes=self._rewritten_bytes(target, written),
+            may_wait=may_wait,
+        )
+        ahead_bytes = (await self._node.ask(request)).value
+        self._reserved = _Need(need.new_bytes + ahead_bytes, need.stored_bytes + ahead_bytes)
+
+    def _need(self, size_bytes: int, written: Collection[int], *, has_hole: bool) -> _Need:
+        """Return what the file needs with this size, and with these leaves written to. All holes share one leaf."""
+        overwritten_bytes = _total_bytes(self._overwritten, self._data_of_base(written), self._kept_bytes)
+        unstaged_bytes = _total_bytes(self.leaves.dirty, written, size_bytes) + has_hole * LEAF_BYTES
+        return _Need(
+            size_bytes if size_bytes <= LEAF_BYTES else overwritten_bytes + size_bytes - self._kept_bytes,
+            self.leaves.sent_bytes + min(size_bytes, unstaged_bytes),
+        )
+
+    def _rewritten_bytes(self, target: Target, written: Collection[int] = ()) -> int:
+        overwritten = self._overwritten.union(self._data_of_base(written))
+        return _total_bytes(overwritten & target.saved_leaves, (), self._kept_bytes)
+
+    def _data_of_base(self, indexes: Collection[int]) -> list[int]:
+        """Return those of these leaves at which the kept part of the base may have data."""
+        holes = self._base_holes or ()
+        return [index for index in indexes if index * LEAF_BYTES < self._kept_bytes and index not in holes]
+
+    async def _discount_holes(self) -> bool:
+        """Stop counting the filled holes of the base as new bytes. Return whether that may lower the need."""
+        if self._base_holes is not None or not self._kept_bytes:
+            return False
+        self._base_holes = await self._reader.holes(self._base)
+        self._overwritten -= self._base_holes
+        return bool(self._base_holes)
+
+    # --- storing ------------------------------------------------------------------------------------------------------
+
+    async def release_memory(self, path: str) -> None:
+        """Stage the oldest dirty leaves, and wait for all that were sent."""
+        await self._send(list(islice(self.leaves.dirty, STAGED_LEAVES_MAX)), path)
+        await self.leaves.wait()
+
+    async def _send(self, indexes: list[int], path: str) -> None:
         for index in indexes:
             self._complete.pop(index, None)
-        self._sent |= leaves
-        task = asyncio.create_task(self._stage(leaves, path))
-        self._sends.add(task)
-        task.add_done_callback(self._sends.discard)
-
-    async def _stage(self, leaves: dict[int, bytearray], path: str) -> None:
-        request = messages.Stage(self._draft, path, tuple(map(len, leaves.values())))
-        try:
-            cids = (await self._node.ask(request, list(leaves.values()))).value
-        except OSError as error:
-            self._fail(error)
-            return
-        for (index, leaf), cid in zip(leaves.items(), cids, strict=True):
-            if self._sent.get(index) is leaf:  # otherwise a later state of the leaf is on its way
-                del self._sent[index]
-                self._staged[index] = StagedLeaf(index, bytes.fromhex(cid), len(leaf))
-
-    async def _wait_for_sends(self, count_max: int) -> None:
-        while len(self._sends) > count_max:
-            self._sends -= (await asyncio.wait(self._sends, return_when=asyncio.FIRST_COMPLETED))[0]
-        self.check()
-
-    def _fail(self, error: OSError) -> None:
-        # The traceback of the original would keep the refused leaves in memory until a rare full garbage collection.
-        self.error = self.error or OSError(error.errno, error.strerror)
-        self._dirty, self._complete, self._sent = {}, {}, {}
+        await self.leaves.send(indexes, path, self.size_bytes)
 
     async def prepare_commit(self, path: str) -> bytes:
         """Stage all leaves of a large file, and return nothing; or return the whole content of a small one."""
-        try:
-            if self.size_bytes <= LEAF_BYTES:
-                await self._wait_for_sends(0)
-                return b"".join(await self.read(0, self.size_bytes))
-            while self._dirty:
-                await self._send(list(islice(self._dirty, STAGED_LEAVES_MAX)), path)
-            await self._wait_for_sends(0)
-        except OSError as error:
-            self._fail(error)
-            raise
-        return b""
+        if self.size_bytes > LEAF_BYTES:
+            await self._send(list(self.leaves.dirty), path)
+        await self.leaves.wait()
+        return b"" if self.size_bytes > LEAF_BYTES else b"".join(await self.read(0, self.size_bytes))
 
-    async def commit(self, path: str, data: bytes, attributes: Attributes, transient: tuple[str, ...]) -> Written:
-        """Write the new version. `data` is the result of `prepare_commit`. These edits are used up afterwards."""
-        leaves = tuple(self._staged.values()) if self.size_bytes > LEAF_BYTES else ()
+    async def commit(self, target: Target, data: bytes, attributes: Attributes) -> Written:
+        """Write the new version. `data` is the result of `prepare_commit`. After a success these edits are used up."""
         request = messages.Commit(
-            self._draft,
-            path,
+            self.leaves.draft,
+            target.path,
             attributes,
             self.size_bytes,
-            self._base,
+            self._base.root,
             self._kept_bytes,
-            leaves,
-            transient,
-            self._base_attributes,
+            tuple(self.leaves.staged.values()) if self.size_bytes > LEAF_BYTES else (),
+            target.transient,
+            self._base.attributes,
+            tuple(self._punched),
+            self._rewritten_bytes(target),
         )
-        try:
-            return Written.from_wire((await self._node.ask(request, [data])).value)
-        except OSError as error:
-            self._fail(error)
-            raise
+        return Written.from_wire((await self._node.ask(request, [data])).value)
 
-    async def abort(self) -> None:
-        """Discard the staged leaves."""
-        await asyncio.gather(*self._sends)
-        if self._draft:
-            draft, self._draft = self._draft, 0
-            await self._node.ask(messages.Abort(draft))
+
+def leaf_count(size_bytes: int) -> int:
+    """Return the number of leaves that a content of this size has."""
+    return -(-size_bytes // LEAF_BYTES)
+
+
+def _total_bytes(indexes: Collection[int], further: Collection[int], file_bytes: int) -> int:
+    """Return the size of the leaves that are in either collection. Only the file's last leaf is shorter than the others."""
+    count, last = len(indexes) + sum(index not in indexes for index in further), leaf_count(file_bytes) - 1
+    return count * LEAF_BYTES - (-file_bytes % LEAF_BYTES if last in indexes or last in further else 0)
 
 
 def _spans(offset: int, end: int) -> Iterator[tuple[int, int, int]]:
     """Yield the index of each leaf that a range touches, with the start and the end of the range within that leaf."""
-    for index in range(offset // LEAF_BYTES, -(-end // LEAF_BYTES) if end > offset else 0):
+    for index in range(offset // LEAF_BYTES, leaf_count(end) if end > offset else 0):
         start = index * LEAF_BYTES
         yield index, max(0, offset - start), min(LEAF_BYTES, end - start)

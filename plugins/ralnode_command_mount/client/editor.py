@@ -1,5 +1,8 @@
 """`Editor` applies a mount's changes of content and attributes to inodes, and commits them. The handlers call it with the
 inode's lock held, unless a method says otherwise.
+
+Changes that it has accepted stay until they are stored, also after a failed commit and after the last `close`. It gives
+them up only if the node says that they can never be stored, and then reports their loss.
 """
 
 from __future__ import annotations
@@ -8,99 +11,179 @@ import asyncio
 import errno
 import logging
 import time
-from contextlib import suppress
-from dataclasses import replace
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Final
 
 from ralnode_command_mount import messages
-from ralnode_command_mount.client.connection import NodeConnection
-from ralnode_command_mount.client.content import EditedContent
+from ralnode_command_mount.client.connection import NodeConnection, NodeRefusal, without_traceback
+from ralnode_command_mount.client.content import EditedContent, Target, leaf_count
 from ralnode_command_mount.client.inodes import Inode, Inodes, is_same_version, refusal
 from ralnode_command_mount.client.reader import ContentReader
-from ralnode_command_mount.messages import FILE_BYTES_MAX, Attributes, Written
+from ralnode_command_mount.client.reports import Reports
+from ralnode_command_mount.messages import FILE_BYTES_MAX, LEAF_BYTES, Attributes, Entry, Written
 
 COMMIT_SECONDS: Final = 30.0
-"""The longest that changes to an open file stay uncommitted."""
+"""The longest that changes to an open file stay uncommitted, and the longest pause between two attempts."""
 BRIEF_SECONDS: Final = 60.0
 """The time for which the version of a closed file counts as just written."""
+_RETRY_SECONDS: Final = 2.0
+"""The pause after the first failed commit. It doubles with each further one."""
+_OVERDUE_SECONDS: Final = 120.0
+"""The age at which uncommitted changes are reported as waiting, although no commit has failed."""
 _TRANSIENT_SECONDS_MAX: Final = 3600.0
 """A file that stays open leaves one version in the history for each period of this length."""
-_HELD_LEAVES_MAX: Final = 64
-"""The most leaves of all files that are held in memory. Writes wait beyond that."""
+_HELD_BYTES_MAX: Final = 64 * LEAF_BYTES
+"""The most content of all files that is held in memory. Writes wait or fail beyond that."""
+_PASSING_ERRNOS: Final = (errno.EIO, errno.ENOSPC, errno.EDQUOT, errno.ENFILE)
 log = logging.getLogger("ralnode.mount")
+
+
+@dataclass(slots=True)
+class _Uncommitted:
+    """The changes of one inode, and the attempts to commit them. Times are monotonic."""
+
+    content: EditedContent
+    connection_count: int
+    """The connection on which the changes began, or were last tried. A reservation does not outlast its connection."""
+    since: float = field(default_factory=time.monotonic)
+    due_at: float = field(default_factory=lambda: time.monotonic() + COMMIT_SECONDS)
+    pause_seconds: float = _RETRY_SECONDS
+    failure: OSError | None = None
+    is_only_emptied: bool = False
+    """Whether the only change is that the file was opened with O_TRUNC."""
+    is_refused: bool = False
+    """Whether the file was only emptied, and its new content was refused. The pool then keeps the old content."""
 
 
 class Editor:
     """The uncommitted changes of one mount."""
 
-    def __init__(self, node: NodeConnection, inodes: Inodes, reader: ContentReader) -> None:
+    def __init__(self, node: NodeConnection, inodes: Inodes, reader: ContentReader, reports: Reports) -> None:
         self._node = node
         self._inodes = inodes
         self._reader = reader
-        self._edited: dict[Inode, float] = {}
-        """The inodes with uncommitted content, and the monotonic time of their first such change."""
+        self._reports = reports
+        self._uncommitted: dict[Inode, _Uncommitted] = {}
+        self._committing: dict[Inode, asyncio.Task[None]] = {}
 
-    def content(self, inode: Inode) -> EditedContent:
-        """Return an inode's uncommitted content, and begin it if there is none. Raise the error that has ended it."""
-        edits = inode.editable()
+    # --- changes ------------------------------------------------------------------------------------------------------
+
+    async def reserve_new(self, entry: Entry, path: str) -> EditedContent:
+        """Return the empty content for a file that is about to be created. Raise OSError if it could not be stored."""
+        content = EditedContent(self._node, self._reader, entry)
+        try:
+            await content.reserve(Target(path))
+        except BaseException:
+            content.leaves.abort()
+            raise
+        return content
+
+    def attach(self, inode: Inode, content: EditedContent) -> None:
+        """Give an inode its uncommitted content."""
+        inode.editable().content = content
+        self._uncommitted[inode] = _Uncommitted(content, self._node.connection_count)
+
+    @contextmanager
+    def _changing(self, inode: Inode) -> Iterator[EditedContent]:
+        """Yield an inode's content for one change. A change that raises leaves no trace, and so makes no version."""
+        (edits := inode.editable()).check()
+        content = edits.content or EditedContent(self._node, self._reader, inode.entry)
+        try:
+            yield content
+        except BaseException:
+            if (state := self._uncommitted.get(inode)) is None:
+                content.leaves.abort()
+            else:
+                state.is_refused = state.is_only_emptied
+            raise
         if edits.content is None:
-            base = inode.entry
-            edits.content = EditedContent(self._node, self._reader, base.root, base.size_bytes, base.attributes)
-            self._edited[inode] = time.monotonic()
-        edits.content.check()
-        return edits.content
+            self.attach(inode, content)
+        state, now_ns = self._uncommitted[inode], time.time_ns()
+        if state.is_refused:
+            state.since = time.monotonic()
+        state.is_only_emptied = state.is_refused = False
+        attributes = replace(inode.entry.attributes, mtime_ns=now_ns)
+        inode.entry = inode.entry._replace(attributes=attributes, size_bytes=content.size_bytes, ctime_ns=now_ns)
+        inode.note_change()
 
     async def write(self, inode: Inode, offset: int, data: bytes) -> None:
         """Write a range of a file."""
         if offset + len(data) > FILE_BYTES_MAX:
             raise refusal(errno.EFBIG)
-        content = self.content(inode)
-        try:
-            await content.write(offset, data, inode.path())
-        finally:
-            self._note_content_change(inode, content)
+        with self._changing(inode) as content:
+            await content.write(offset, data, self._target(inode))
 
     async def truncate(self, inode: Inode, size_bytes: int) -> None:
         """Set the size of a file."""
         if size_bytes > FILE_BYTES_MAX:
             raise refusal(errno.EFBIG)
-        content = self.content(inode)
-        await content.truncate(size_bytes)
-        self._note_content_change(inode, content)
+        with self._changing(inode) as content:
+            await content.truncate(size_bytes, self._target(inode))
 
-    def _note_content_change(self, inode: Inode, content: EditedContent) -> None:
-        now_ns = time.time_ns()
-        attributes = replace(inode.entry.attributes, mtime_ns=now_ns)
-        inode.entry = inode.entry._replace(attributes=attributes, size_bytes=content.size_bytes, ctime_ns=now_ns)
-        inode.note_change()
+    async def empty(self, inode: Inode) -> None:
+        """Empty a file that is being opened with O_TRUNC."""
+        was_unchanged = inode not in self._uncommitted or self._uncommitted[inode].is_only_emptied
+        await self.truncate(inode, 0)
+        self._uncommitted[inode].is_only_emptied = was_unchanged
 
-    async def limit_memory(self) -> None:
-        """Wait until all files together hold few enough leaves in memory. Call this without any inode's lock."""
-        while True:
-            held = {inode: content.held_leaf_count for inode in self._edited if (content := inode.editable().content)}
-            if sum(held.values()) <= _HELD_LEAVES_MAX:
+    async def punch(self, inode: Inode, offset: int, size_bytes: int) -> None:
+        """Make a range read as zeros, without changing the file's size. Whole leaves become holes."""
+        if messages.HOLES not in self._node.features:
+            raise refusal(errno.EOPNOTSUPP)
+        end = min(offset + size_bytes, inode.entry.size_bytes)
+        whole = range(leaf_count(offset), leaf_count(end) if end == inode.entry.size_bytes else end // LEAF_BYTES)
+        edges = [(offset, whole.start * LEAF_BYTES), (whole.stop * LEAF_BYTES, end)] if whole else [(offset, end)]
+        for start, stop in edges:
+            if start < stop:
+                await self.write(inode, start, bytes(stop - start))
+        if whole:
+            with self._changing(inode) as content:
+                content.punch(whole)
+
+    async def limit_memory(self, writer: Inode) -> None:
+        """Wait until all files together hold little enough in memory. Call this without any inode's lock.
+
+        A file whose leaves the node does not take holds up only its own writer, which gets the OSError. Once such
+        files hold twice the limit, every writer gets one.
+        """
+        while (
+            total_bytes := sum(each.content.leaves.held_bytes for each in self._uncommitted.values())
+        ) > _HELD_BYTES_MAX:
+            held = {
+                inode: size_bytes
+                for inode, state in self._uncommitted.items()
+                if (size_bytes := state.content.leaves.held_bytes) and (inode is writer or state.failure is None)
+            }
+            if not held and total_bytes > 2 * _HELD_BYTES_MAX:
+                raise OSError(errno.EIO, "too many changes wait to be stored")
+            if not held:
                 return
             inode = max(held, key=held.__getitem__)
             async with (edits := inode.editable()).lock:
                 if edits.content is not None:
-                    with suppress(OSError):  # that file's next call reports it
+                    with suppress(*(() if inode is writer else (OSError,))), self._storing(inode):
                         await edits.content.release_memory(inode.path())
 
     async def set_attributes(self, inode: Inode, attributes: Attributes) -> None:
         """Replace an inode's attributes. They are stored at once, or with its content if that is uncommitted."""
-        edits = inode.editable()
-        if edits.content is not None:
-            edits.content.check()
-            edits.content.is_only_emptied = False
-        elif not inode.is_unlinked and inode.parent is not None:
+        (edits := inode.editable()).check()
+        if edits.content is None and not inode.is_unlinked and inode.parent is not None:
             async with self._inodes.paths:
                 request = messages.SetAttributes(
                     inode.path(), inode.entry.root, attributes, self.transient(inode), inode.entry.attributes
                 )
                 self.note_written(inode, Written.from_wire((await self._node.ask(request)).value))
             edits.has_unstored_time = False
+        elif (state := self._uncommitted.get(inode)) is not None:
+            state.is_only_emptied = state.is_refused
         inode.entry = inode.entry._replace(attributes=attributes, ctime_ns=time.time_ns())
         inode.note_change()
+
+    def _target(self, inode: Inode) -> Target:
+        return Target(inode.path(), self.transient(inode), inode.editable().saved_leaves)
 
     def transient(self, inode: Inode) -> tuple[str, ...]:
         """Return the versions of a file that its next change may thin out."""
@@ -114,52 +197,8 @@ class Editor:
         """Remember which versions a change has left transient."""
         edits = inode.editable()
         if not edits.transient:
-            edits.transient_since = time.monotonic()
+            edits.transient_since, edits.saved_leaves = time.monotonic(), set()
         edits.transient = written.transient
-
-    async def commit(self, inode: Inode) -> None:
-        """Store an inode's uncommitted content, unless it is unlinked. Raise OSError if that fails, now or earlier."""
-        edits = inode.editable()
-        if (content := edits.content) is None:
-            return
-        if inode.is_unlinked:
-            content.check()
-            return
-        try:
-            data = await content.prepare_commit(inode.path())
-            async with self._inodes.paths:
-                written = await content.commit(inode.path(), data, inode.entry.attributes, self.transient(inode))
-        except OSError:
-            self._inodes.supersede(inode)  # the kernel's pages have what the pool lacks
-            raise
-        finally:
-            self._edited.pop(inode, None)
-            inode.note_change()
-        if inode.parent is not None and written.entry.name != inode.entry.name:
-            log.warning("%s was changed elsewhere meanwhile. This edit is kept as %s", inode.path(), written.entry.name)
-            self._inodes.move(inode, inode.parent, written.entry.name)
-            edits.conflict_at = time.monotonic()
-        edits.content = None
-        inode.entry = inode.entry._replace(root=written.entry.root)
-        self.note_written(inode, written)
-
-    async def commit_without_close(self, inode: Inode) -> None:
-        """Commit a change that was made by name, after which no `close` may follow."""
-        try:
-            await self.commit(inode)
-        finally:
-            if not inode.editable().open_count:
-                await self.discard(inode)
-
-    async def discard(self, inode: Inode) -> None:
-        """Drop whatever an inode has not committed, once no program can use it."""
-        edits = inode.editable()
-        content, edits.content = edits.content, None
-        self._edited.pop(inode, None)
-        if content is not None:
-            self._inodes.supersede(inode)
-            with suppress(OSError):  # the node ends the draft with the connection
-                await content.abort()
 
     def note_renamed(self, inode: Inode, written: Written) -> None:
         """Take over the result of a rename, which may have moved a newer version than the inode's."""
@@ -167,17 +206,108 @@ class Editor:
             self._inodes.supersede(inode)
         self.note_written(inode, written)
 
-    async def commit_older_than(self, seconds: float) -> list[str]:
-        """Commit the files that have had changes for this long, taking their locks. Return the paths that failed."""
-        due = [inode for inode, since in self._edited.items() if time.monotonic() - since >= seconds]
-        failed: list[str] = []
+    # --- commits ------------------------------------------------------------------------------------------------------
 
-        async def commit(inode: Inode) -> None:
-            async with inode.editable().lock:
-                try:
+    def is_only_emptied(self, inode: Inode) -> bool:
+        """Tell whether the only uncommitted change of a file is that it was opened with O_TRUNC."""
+        return inode in self._uncommitted and self._uncommitted[inode].is_only_emptied
+
+    async def commit(self, inode: Inode) -> None:
+        """Store an inode's uncommitted content, unless it is unlinked. Raise OSError if that fails, or if it was lost."""
+        (edits := inode.editable()).check()
+        if (content := edits.content) is None or inode.is_unlinked:
+            return
+        with self._storing(inode):
+            data = await content.prepare_commit(inode.path())
+            async with self._inodes.paths:
+                written = await content.commit(self._target(inode), data, inode.entry.attributes)
+        if inode.parent is not None and written.entry.name != inode.entry.name:
+            log.warning("%s was changed elsewhere meanwhile. This edit is kept as %s", inode.path(), written.entry.name)
+            self._inodes.move(inode, inode.parent, written.entry.name)
+            edits.conflict_at = time.monotonic()
+        inode.entry = inode.entry._replace(root=written.entry.root, hole_bytes=written.entry.hole_bytes)
+        self.note_written(inode, written)
+        edits.saved_leaves.update(content.leaves.staged)
+        self._detach(inode)
+
+    @contextmanager
+    def _storing(self, inode: Inode) -> Iterator[None]:
+        """Enclose an attempt to store changes. After an error, plan the next attempt, or give the changes up."""
+        state = self._uncommitted[inode]
+        try:
+            yield
+        except OSError as error:
+            may_pass = error.errno in _PASSING_ERRNOS and messages.RESERVATIONS in self._node.features
+            if may_pass or not isinstance(error, NodeRefusal):
+                state.failure, state.connection_count = without_traceback(error), self._node.connection_count
+                state.due_at = time.monotonic() + state.pause_seconds
+                state.pause_seconds = min(2 * state.pause_seconds, COMMIT_SECONDS)
+                raise
+            self._reports.note_loss(inode.path(), error.strerror or "")
+            self.discard(inode)
+            code = inode.editable().lost_errno = errno.EIO if error.errno == errno.ESTALE else error.errno or errno.EIO
+            raise refusal(code) from None
+
+    async def finish(self, inode: Inode) -> None:
+        """Handle the end of a handle, of whose outcome no program hears. `open_count` still includes that handle."""
+        if (state := self._uncommitted.get(inode)) is None:
+            return
+        if inode.is_unlinked or state.is_refused:
+            if inode.editable().open_count == 1:
+                self.discard(inode)
+        elif state.failure is None:
+            with suppress(OSError):  # it is tried again, or reported
+                await self.commit(inode)
+
+    def discard(self, inode: Inode) -> None:
+        """Drop whatever an inode has not committed."""
+        if (content := inode.editable().content) is not None:
+            content.leaves.abort()
+            self._inodes.supersede(inode)  # the kernel's pages have what the pool lacks
+            self._detach(inode)
+
+    def _detach(self, inode: Inode) -> None:
+        inode.editable().content = None
+        del self._uncommitted[inode]
+        inode.note_change()
+        self._inodes.drop_if_forgotten(inode)
+
+    # --- in the background; these methods take the locks that they need -----------------------------------------------
+
+    def commit_due(self) -> None:
+        """Begin the commits that are due. While the node is away none is, so that programs can go on writing.
+
+        After a restart of the node all are due, since it has forgotten their reservations. The next write renews each.
+        """
+        now, connection_count = time.monotonic(), self._node.connection_count
+        for inode, state in self._to_store().items() if self._node.is_connected else ():
+            if inode not in self._committing and (now >= state.due_at or state.connection_count != connection_count):
+                self._committing[inode] = task = asyncio.create_task(self._commit_quietly(inode, state))
+                task.add_done_callback(partial(self._committing.pop, inode))
+
+    async def commit_all(self) -> None:
+        """Make one attempt to commit every file."""
+        await asyncio.gather(*(self._commit_quietly(inode, state) for inode, state in self._to_store().items()))
+
+    async def _commit_quietly(self, inode: Inode, state: _Uncommitted) -> None:
+        async with inode.editable().lock:
+            if self._uncommitted.get(inode) is state and not state.is_refused:
+                with suppress(OSError):  # it is tried again, or reported
                     await self.commit(inode)
-                except OSError:
-                    failed.append(inode.path())
 
-        await asyncio.gather(*map(commit, due))
-        return failed
+    def waiting(self, overdue_seconds: float = _OVERDUE_SECONDS) -> list[tuple[str, str]]:
+        """Return the path of each file whose commit has failed or is long overdue, with the reason."""
+        return [
+            (inode.path(), (state.failure and state.failure.strerror) or "the node has not stored it yet")
+            for inode, state in self._to_store().items()
+            if state.failure is not None or time.monotonic() - state.since >= overdue_seconds
+        ]
+
+    def bases(self) -> set[bytes]:
+        """Return the roots of the versions on which uncommitted changes rest."""
+        return {inode.entry.root for inode in self._uncommitted}
+
+    def _to_store(self) -> dict[Inode, _Uncommitted]:
+        return {
+            inode: state for inode, state in self._uncommitted.items() if not (inode.is_unlinked or state.is_refused)
+        }

@@ -5,68 +5,84 @@ All handles of an inode share its edits, so programs on one mount see each other
 
 from __future__ import annotations
 
+import asyncio
 import errno
-import logging
 import os
 import stat
 import time
-from collections.abc import Coroutine
+from collections.abc import Collection, Coroutine
 from typing import Any, Final
 
+from ralnode_command_mount.client.connection import NodeAwayError
+from ralnode_command_mount.client.content import leaf_count
 from ralnode_command_mount.client.editor import Editor
 from ralnode_command_mount.client.inodes import CACHE_SECONDS, Inode, Inodes, refusal
 from ralnode_command_mount.client.names import NameHandlers
 from ralnode_command_mount.client.presentation import Presentation
 from ralnode_command_mount.client.reader import ContentReader
+from ralnode_command_mount.client.reports import Reports
 from ralnode_command_mount.fuse import abi
 from ralnode_command_mount.fuse.abi import Request
-from ralnode_command_mount.fuse.session import Answer
-from ralnode_command_mount.messages import Attributes
+from ralnode_command_mount.fuse.session import Answer, Session
+from ralnode_command_mount.messages import LEAF_BYTES, Attributes
 
 _READING, _WRITING = 0, 1
 """The only two handles. A handle needs no state of its own."""
 _RETRY_SECONDS: Final = 2.0
 """The time within which the kernel repeats an open that was refused as stale."""
-log = logging.getLogger("ralnode.mount")
+_DROP_SECONDS_MAX: Final = 1.0
+"""The longest that a refused write waits for its pages to be dropped. The kernel may lock the last one until the answer."""
+_WRITE_ATTEMPTS: Final = 3
+"""A write waits this many times as long as other requests for a node that is away. Few programs repeat a failed write."""
 
 
 class FileHandlers:
     """The handlers for regular files. The kernel has checked permissions."""
 
     def __init__(
-        self, inodes: Inodes, editor: Editor, reader: ContentReader, names: NameHandlers, presentation: Presentation
+        self,
+        inodes: Inodes,
+        editor: Editor,
+        reader: ContentReader,
+        names: NameHandlers,
+        presentation: Presentation,
+        reports: Reports,
+        session: Session,
     ) -> None:
+        self.is_stopping = False
         self.open_inodes: set[Inode] = set()
         self._inodes = inodes
         self._editor = editor
         self._reader = reader
         self._names = names
+        self._reports = reports
+        self._session = session
         self._presentation = presentation
         self._refused_at: dict[tuple[int, str], float] = {}
         """The monotonic time at which an open was refused as stale, by the thread that will repeat it and the path."""
 
-    def create(self, request: Request, flags: int, mode: int, name: bytes) -> bytes:
+    async def create(self, request: Request, flags: int, mode: int, name: bytes) -> bytes:
         """Create a file in memory. Its first `close` or `fsync` commits it."""
         attributes = Attributes(stat.S_IFREG | stat.S_IMODE(mode), time.time_ns())
-        inode = self._names.add_new(*self._names.new_entry(request, name, attributes))
-        self._editor.content(inode)
+        parent, entry = self._names.new_entry(request, name, attributes)
+        content = await self._editor.reserve_new(entry, parent.path(entry.name))
+        inode = self._names.add_new(parent, entry)
+        self._editor.attach(inode, content)
         return self._presentation.entry_out(inode) + self._opened(inode, _WRITING)
 
     async def open(self, request: Request, flags: int) -> bytes:
         inode, is_writing = self._inodes[request.inode_id], flags & (os.O_ACCMODE | os.O_TRUNC) != os.O_RDONLY
         if is_writing and inode.time_ms:
             raise refusal(errno.EROFS)
-        await self._check_is_current(inode, request.pid)
+        await self.check_is_current(inode, request.pid)
         if is_writing:
             async with (edits := inode.editable()).lock:
-                edits.transient = ()  # the version from before this open stays in the history
+                edits.transient = ()  # a new save begins
                 if flags & os.O_TRUNC:
-                    was_unchanged = edits.content is None
-                    await self._editor.truncate(inode, 0)
-                    self._editor.content(inode).is_only_emptied = was_unchanged
+                    await self._editor.empty(inode)
         return self._opened(inode, _WRITING if is_writing else _READING)
 
-    async def _check_is_current(self, inode: Inode, pid: int) -> None:
+    async def check_is_current(self, inode: Inode, pid: int) -> None:
         """Raise ESTALE if the pool has another version by now. The kernel then looks the name up and opens that, unseen
         by the program. It tries only once more, so the second open is not checked.
         """
@@ -74,46 +90,109 @@ class FileHandlers:
         if inode.parent is None or inode.is_unlinked or now - self._refused_at.pop(key, float("-inf")) < _RETRY_SECONDS:
             return
         has_old_name = inode.edits is not None and now - inode.edits.conflict_at < 2 * CACHE_SECONDS
-        if has_old_name or not inode.is_current or await self._names.find(inode.parent, inode.entry.name) is not inode:
+        current = await self._names.find(inode.parent, inode.entry.name)
+        if has_old_name or current is not inode:
+            await self._follow(inode, current)
             self._refused_at = {each: at for each, at in self._refused_at.items() if now - at < _RETRY_SECONDS}
             self._refused_at[key] = time.monotonic()
             raise refusal(errno.ESTALE)
 
+    async def _follow(self, outdated: Inode, current: Inode | None) -> None:
+        """Give an unused inode the current version. The kernel looks no name up when it reopens an O_PATH descriptor."""
+        if current is None or not current.entry.root or current.has_local_changes:
+            return
+        if not (outdated.has_local_changes or outdated in self.open_inodes):
+            outdated.entry = current.entry
+            await self._session.drop_pages(outdated.id)
+
     def _opened(self, inode: Inode, handle: int) -> bytes:
-        inode.editable().open_count += 1
+        (edits := inode.editable()).open_count += 1
+        edits.writer_count += handle == _WRITING
         self.open_inodes.add(inode)
         return abi.OPEN_OUT.pack(handle, abi.KEEP_CACHE | (abi.NO_FLUSH if handle == _READING else 0))
 
     def read(self, request: Request, offset: int, size_bytes: int) -> Answer | Coroutine[Any, Any, Answer]:
         """Answer without a task if the range was fetched ahead, as most of a sequential reader's are."""
-        inode = self._inodes[request.inode_id]
+        (inode := self._inodes[request.inode_id]).editable().check()
         data = None if inode.has_local_changes else self._reader.read_fetched(inode.entry.root, offset, size_bytes)
         return self._read(inode, offset, size_bytes) if data is None else [data]
 
     async def _read(self, inode: Inode, offset: int, size_bytes: int) -> Answer:
         if inode.edits is not None and inode.has_local_changes:
             async with inode.edits.lock:
+                inode.edits.check()
                 if inode.edits.content is not None:
                     return await inode.edits.content.read(offset, size_bytes)
         return await self._reader.read(inode.entry.root, inode.entry.size_bytes, offset, size_bytes)
 
-    async def write(self, request: Request, offset: int, data: bytes) -> bytes:
+    async def write(self, request: Request, offset: int, flags: int, data: bytes) -> bytes:
         inode = self._inodes[request.inode_id]
-        await self._editor.limit_memory()
-        async with inode.editable().lock:
-            await self._editor.write(inode, offset, data)
+        if flags & abi.WRITE_FROM_CACHE:
+            await asyncio.shield(self._write_mapped_pages(inode, offset, data))
+            return abi.SIZE_OUT.pack(len(data))
+        try:
+            await self._write(inode, offset, data)
+        except BaseException:  # the kernel has copied the refused bytes into its cached pages already
+            dropping = self._session.drop_pages(inode.id, offset, len(data))
+            if offset < inode.entry.size_bytes:
+                await asyncio.wait([dropping], timeout=_DROP_SECONDS_MAX)
+            raise
         return abi.SIZE_OUT.pack(len(data))
 
-    def fallocate(self, _request: Request, _offset: int, _size_bytes: int, _mode: int) -> None:
-        """Refuse, since no space can be set aside: every change of a file takes new blocks."""
-        raise refusal(errno.EOPNOTSUPP)
+    async def _write_mapped_pages(self, inode: Inode, offset: int, data: bytes) -> None:
+        """Write pages that a program has changed through a memory map. It may never hear of an error, so that is reported."""
+        try:
+            await self._write(inode, offset, data)
+        except OSError as error:
+            self._reports.note_loss(inode.path(), f"changes through a memory map were refused ({error.strerror})")
+            raise
+
+    async def _write(self, inode: Inode, offset: int, data: bytes) -> None:
+        for attempts_left in reversed(range(_WRITE_ATTEMPTS)):
+            try:
+                await self._editor.limit_memory(inode)
+                async with inode.editable().lock:
+                    await self._editor.write(inode, offset, data)
+                    return
+            except NodeAwayError:
+                if self.is_stopping or not attempts_left:
+                    raise
+
+    async def fallocate(self, request: Request, offset: int, size_bytes: int, mode: int) -> None:
+        """Punch a hole. No space can be set aside for later, since every change of a file takes new blocks."""
+        if mode != abi.PUNCH_HOLE:
+            raise refusal(errno.EOPNOTSUPP)
+        inode = self._inodes[request.inode_id]
+        await self._editor.limit_memory(inode)
+        async with inode.editable().lock:
+            await self._editor.punch(inode, offset, size_bytes)
+
+    async def lseek(self, request: Request, offset: int, whence: int) -> bytes:
+        """Find the next hole or the next data. A hole consists of whole leaves, and the end of the file counts as one."""
+        inode, wants_hole = self._inodes[request.inode_id], whence == os.SEEK_HOLE
+        holes = await self._holes(inode)
+        if holes and inode.editable().writer_count:  # a hole may have been filled through a memory map
+            await self._session.drop_pages(inode.id)
+            holes = await self._holes(inode)
+        size_bytes = inode.entry.size_bytes
+        indexes = range(offset // LEAF_BYTES, leaf_count(size_bytes))
+        found = next((index * LEAF_BYTES for index in indexes if (index in holes) == wants_hole), size_bytes)
+        if offset >= size_bytes or (found == size_bytes and not wants_hole):
+            raise refusal(errno.ENXIO)
+        return abi.LSEEK_OUT.pack(max(offset, found))
+
+    async def _holes(self, inode: Inode) -> Collection[int]:
+        async with (edits := inode.editable()).lock:
+            edits.check()
+            return await (self._reader.holes(inode.entry) if edits.content is None else edits.content.holes())
 
     async def flush(self, request: Request, handle: int) -> None:
         """Commit at `close`. A shell closes a duplicate before it writes, so a mere O_TRUNC waits for the last close."""
         inode = self._inodes[request.inode_id]
         if handle == _WRITING:
             async with (edits := inode.editable()).lock:
-                if edits.content is not None and not edits.content.is_only_emptied:
+                edits.check()
+                if edits.content is not None and not self._editor.is_only_emptied(inode):
                     await self._editor.commit(inode)
                     if edits.open_count > 1:  # this is a finished save, which the other programs must not thin out
                         edits.transient = ()
@@ -129,13 +208,9 @@ class FileHandlers:
 
     async def _release(self, inode: Inode, handle: int) -> None:
         async with (edits := inode.editable()).lock:
-            content = edits.content
-            if content is not None and content.error is None and (handle == _WRITING or edits.open_count == 1):
-                try:
-                    await self._editor.commit(inode)
-                except OSError as error:  # no program hears of this
-                    log.error("the last changes to %s were not stored: %s", inode.path(), error.strerror)
+            if handle == _WRITING or edits.open_count == 1:
+                await self._editor.finish(inode)
             edits.open_count -= 1
+            edits.writer_count -= handle == _WRITING
             if not edits.open_count:
                 self.open_inodes.discard(inode)
-                await self._editor.discard(inode)

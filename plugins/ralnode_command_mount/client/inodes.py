@@ -50,9 +50,12 @@ class Edits:
         "created_at",
         "has_unstored_time",
         "lock",
+        "lost_errno",
         "open_count",
+        "saved_leaves",
         "transient",
         "transient_since",
+        "writer_count",
     )
 
     def __init__(self) -> None:
@@ -62,7 +65,11 @@ class Edits:
         """The changes that are not committed yet, if there are any."""
         self.has_unstored_time = False
         """Whether a folder's modification time is newer here than in the pool; see folder_times.py."""
+        self.lost_errno = 0
+        """The error with which the uncommitted changes were lost, if they were. The inode is of no use afterwards."""
         self.open_count = 0
+        self.writer_count = 0
+        """The number of open handles that may write, also through a memory map."""
         self.created_at = float("-inf")
         """The monotonic time at which this mount created the file."""
         self.conflict_at = float("-inf")
@@ -70,6 +77,13 @@ class Edits:
         self.transient: tuple[str, ...] = ()
         """The versions that the next change may thin out; see node/history.py."""
         self.transient_since = 0.0
+        self.saved_leaves: set[int] = set()
+        """The leaves that were committed since `transient_since`."""
+
+    def check(self) -> None:
+        """Raise the error with which changes were lost, if any were."""
+        if self.lost_errno:
+            raise refusal(self.lost_errno)
 
 
 class Inode:
@@ -262,13 +276,21 @@ class Inodes:
         if (inode := self._by_id.get(inode_id)) is None or inode is self.top:
             return
         inode.lookup_count -= lookup_count
-        if inode.lookup_count <= 0:
-            del self._by_id[inode_id]
+        self.drop_if_forgotten(inode)
+
+    def drop_if_forgotten(self, inode: Inode) -> None:
+        """Drop an inode and the folders above it, as far as the kernel has forgotten them.
+
+        A file whose changes wait to be stored stays with its folders, so that the next lookup finds those changes.
+        """
+        while inode.parent is not None and inode.lookup_count <= 0 and not _has_uncommitted_content(inode):
+            self._by_id.pop(inode.id, None)
             self.supersede(inode)
-            if (ino := self._displaced.pop(inode_id, None)) is not None:
+            if (ino := self._displaced.pop(inode.id, None)) is not None:
                 self._displaced_inos[ino] -= 1
                 if not self._displaced_inos[ino]:
                     del self._displaced_inos[ino]
+            inode = inode.parent
 
     def _drop_oldest(self) -> None:
         """Ask the kernel to forget the oldest files. It would otherwise keep them until the machine's memory is full."""
@@ -277,6 +299,12 @@ class Inodes:
         for inode in islice(unused, min(2 * _DROPPED_AT_ONCE, len(self._by_id) - _INODES_MAX + _DROPPED_AT_ONCE)):
             assert inode.parent is not None
             self._invalidate(inode.parent.id, unescape_name(inode.entry.name))
+
+
+def _has_uncommitted_content(inode: Inode) -> bool:
+    if inode.children is None:
+        return inode.edits is not None and inode.edits.content is not None
+    return any(map(_has_uncommitted_content, inode.children.values()))
 
 
 def is_same_version(one: Entry, other: Entry) -> bool:

@@ -8,13 +8,14 @@ import os
 import stat
 import time
 from collections.abc import Coroutine
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from ralnode.api.limits import FILE_NAME_BYTES_MAX
 from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection
 from ralnode_command_mount.client.editor import Editor
+from ralnode_command_mount.client.files import FileHandlers
 from ralnode_command_mount.client.inodes import CACHE_SECONDS, Inode, Inodes, refusal
 from ralnode_command_mount.client.names import NameHandlers
 from ralnode_command_mount.client.presentation import Presentation
@@ -38,7 +39,10 @@ class MetadataHandlers:
     inodes: Inodes
     editor: Editor
     names: NameHandlers
+    files: FileHandlers
     presentation: Presentation
+    _known_space: dict[str, tuple[int, int]] = field(default_factory=dict)
+    """The latest used and free bytes of the top folder, and of the last other path that was asked about."""
 
     def getattr(self, request: Request) -> bytes | Coroutine[Any, Any, bytes]:
         """Answer from memory, since the kernel looks a name up again before it asks. Only a working directory is
@@ -58,8 +62,9 @@ class MetadataHandlers:
     async def setattr(self, request: Request, valid: int, size_bytes: int, *values: int) -> bytes:
         atime, mtime, atime_rest, mtime_rest, mode, uid, gid = values
         inode, now_ns = self._writable(request), time.time_ns()
+        if is_by_name := bool(valid & abi.SET_SIZE) and not valid & abi.SET_HANDLE:
+            await self.files.check_is_current(inode, request.pid)
         async with (edits := inode.editable()).lock:
-            is_by_name = bool(valid & abi.SET_SIZE) and not valid & abi.SET_HANDLE
             if valid & abi.SET_SIZE:
                 if is_by_name:
                     edits.transient = ()
@@ -80,7 +85,7 @@ class MetadataHandlers:
             if valid & abi.SET_ATIME:
                 inode.atime_ns = now_ns if valid & abi.SET_ATIME_NOW else atime * 1_000_000_000 + atime_rest
             if is_by_name or not edits.open_count:  # no `close` will follow
-                await self.editor.commit_without_close(inode)
+                await self.editor.commit(inode)
         return self.presentation.attr_out(inode)
 
     def _writable(self, request: Request) -> Inode:
@@ -126,8 +131,15 @@ class MetadataHandlers:
                 await self.editor.set_attributes(inode, replace(inode.entry.attributes, xattrs=xattrs))
 
     async def statfs(self, request: Request) -> bytes:
-        async with self.inodes.paths:
-            used_bytes, free_bytes = (await self.node.ask(messages.Space(self.inodes[request.inode_id].path()))).value
+        """Answer with the last known figures while the node is away, so that `df` does not wait for it."""
+        inode, known = self.inodes[request.inode_id], self._known_space
+        if self.node.is_connected or not known:
+            async with self.inodes.paths:
+                space = (await self.node.ask(messages.Space(inode.path()))).value
+            top = known.get("", space)
+            known.clear()
+            known |= {"": top, inode.path(): space}
+        used_bytes, free_bytes = known.get(inode.path(), known[""])
         total, free = (used_bytes + free_bytes) // _BLOCK_BYTES, free_bytes // _BLOCK_BYTES
         sizes = (_BLOCK_BYTES, FILE_NAME_BYTES_MAX, _BLOCK_BYTES)
         return abi.STATFS_OUT.pack(total, free, free, _FILES_SHOWN, _FILES_SHOWN, *sizes)

@@ -157,16 +157,16 @@ class NameHandlers:
                     await self.node.ask(
                         messages.Remove(path, is_folder, is_fresh, self.editor.transient(inode), inode.entry.root)
                     )
-            await self._note_unlinked(inode)
+            self._note_unlinked(inode)
         self.folder_times.touch(parent)
 
     rmdir = unlink
 
-    async def _note_unlinked(self, inode: Inode) -> None:
+    def _note_unlinked(self, inode: Inode) -> None:
         inode.note_change()
         self.inodes.unlink(inode)
         if not inode.editable().open_count:
-            await self.editor.discard(inode)
+            self.editor.discard(inode)
 
     async def rename(self, request: Request, new_parent_id: int, name: bytes, new_name: bytes) -> None:
         await self.rename2(request, new_parent_id, 0, name, new_name)
@@ -202,7 +202,7 @@ class NameHandlers:
             source.note_change()
             self.editor.note_renamed(source, Written.from_wire(answer.value))
             if target is not None:
-                await self._note_unlinked(target)
+                self._note_unlinked(target)
         self.folder_times.touch(parent)
         self.folder_times.touch(new_parent)
 

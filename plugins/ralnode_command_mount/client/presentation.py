@@ -71,7 +71,8 @@ class Presentation:
         return abi.ATTR.pack(
             inode.ino,
             size_bytes,
-            (size_bytes + 511) // 512,
+            (max(min(1, size_bytes), size_bytes - entry.hole_bytes) + 511)
+            // 512,  # tar does not read a file with 0 blocks
             atime,
             mtime,
             ctime,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 import signal
 import sys
 from collections.abc import Awaitable, Callable
@@ -19,7 +20,7 @@ from ralnode.cliapi.terminal import clean, count
 from ralnode.core.process.memory import freeze_gc, keep_buffers
 from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection, NodeRefusal
-from ralnode_command_mount.client.editor import COMMIT_SECONDS, Editor
+from ralnode_command_mount.client.editor import Editor
 from ralnode_command_mount.client.files import FileHandlers
 from ralnode_command_mount.client.folder_times import QUIET_SECONDS, FolderTimes
 from ralnode_command_mount.client.inodes import Inodes
@@ -28,11 +29,15 @@ from ralnode_command_mount.client.metadata import MetadataHandlers
 from ralnode_command_mount.client.names import NameHandlers
 from ralnode_command_mount.client.presentation import Presentation
 from ralnode_command_mount.client.reader import ContentReader
+from ralnode_command_mount.client.reports import Reports
 from ralnode_command_mount.fuse import abi, device
 from ralnode_command_mount.fuse.session import Handler, Session
+from ralnode_command_mount.rclone.cache import Cache
 
 _PIN_SECONDS: Final = 3.0
 """The interval at which the node hears which contents are open. The answers also show that it is alive."""
+_STOP_SECONDS_MAX: Final = 200.0
+"""The time for which a stopping mount tries to store its files. It leaves time to name the rest before systemd kills it."""
 _STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
@@ -67,18 +72,18 @@ class MountOptions:
 class FileSystem:
     """The parts of one mounted file system."""
 
-    def __init__(
-        self, node: NodeConnection, presentation: Presentation, invalidate: Callable[[int, bytes], None]
-    ) -> None:
+    def __init__(self, node: NodeConnection, presentation: Presentation, session: Session, reports: Reports) -> None:
         self._node = node
-        inodes, reader = Inodes(invalidate), ContentReader(node)
-        self._editor, self._folder_times = Editor(node, inodes, reader), FolderTimes(node, inodes)
+        self._session = session
+        self._reports = reports
+        inodes, reader = Inodes(session.invalidate_entry), ContentReader(node)
+        self._editor, self._folder_times = Editor(node, inodes, reader, reports), FolderTimes(node, inodes)
         names = NameHandlers(node, inodes, self._editor, self._folder_times, presentation)
-        self._files = FileHandlers(inodes, self._editor, reader, names, presentation)
+        self._files = FileHandlers(inodes, self._editor, reader, names, presentation, reports, session)
         parts = (
             names,
             self._files,
-            MetadataHandlers(node, inodes, self._editor, names, presentation),
+            MetadataHandlers(node, inodes, self._editor, names, self._files, presentation),
             ListingHandlers(node, inodes, presentation),
         )
         self.handlers: dict[str, Handler] = {
@@ -91,25 +96,45 @@ class FileSystem:
     async def tend(self) -> None:
         """Do the periodic work until cancelled. Each job has its own task, so that a slow commit delays no other."""
         await asyncio.gather(
-            _repeat(1.0, lambda: self._editor.commit_older_than(COMMIT_SECONDS)),
+            _repeat(1.0, self._report),
+            _repeat(1.0, self._session.release_killed_callers),
             _repeat(1.0, lambda: self._folder_times.store_older_than(QUIET_SECONDS)),
             _repeat(_PIN_SECONDS, self._pin_open_files),
-            _repeat(1.0, self._check_node),
+            _repeat(1.0, self._check_node_and_commit),
         )
 
     async def _pin_open_files(self) -> None:
+        roots = {each.entry.root for each in self._files.open_inodes} | self._editor.bases()
         with suppress(OSError):
-            await self._node.ask(messages.Pin(tuple({each.entry.root for each in self._files.open_inodes} - {b""})))
+            await self._node.ask(messages.Pin(tuple(roots - {b""})))
 
-    async def _check_node(self) -> None:
+    async def _check_node_and_commit(self) -> None:
         self._node.drop_if_silent()
+        if not self._files.is_stopping:
+            self._editor.commit_due()
 
-    async def store_all(self) -> list[str]:
-        """Commit everything that is uncommitted, and return the paths for which that failed."""
-        failed = await self._editor.commit_older_than(0)
+    async def _report(self) -> None:
+        if not self._files.is_stopping:
+            await self._reports.send(self._editor.waiting())
+
+    async def stop(self) -> list[str]:
+        """Store the pages of memory maps and all other changes, and end the session. Return the paths that have lost
+        changes meanwhile, which are reported too.
+        """
+        self._files.is_stopping = True
+        self._reports.recent_losses.clear()
+        asyncio.get_running_loop().call_later(_STOP_SECONDS_MAX, self._node.close)
+        writable = [inode for inode in self._files.open_inodes if inode.editable().writer_count]
+        await asyncio.gather(*(self._session.drop_pages(inode.id) for inode in writable))
+        await self._session.stop()
+        await self._editor.commit_all()
+        for path, reason in self._editor.waiting(overdue_seconds=0):
+            self._reports.note_loss(path, f"the mount was stopped first ({reason})")
+        await self._reports.send(())
+        self._reports.leave_note()
         if self._node.is_connected:
             await self._folder_times.store_older_than(0)
-        return failed
+        return sorted(self._reports.recent_losses)
 
 
 def run_mount(options: MountOptions, find_socket: Callable[[], Path], on_ready: Callable[[], None]) -> None:
@@ -138,8 +163,10 @@ async def _serve(options: MountOptions, find_socket: Callable[[], Path], on_read
     is_stopping = asyncio.Event()
     for each in _STOP_SIGNALS:
         asyncio.get_running_loop().add_signal_handler(each, is_stopping.set)
+    cache = Cache.of_mount(options.mount_point, options.folder, os.environ)
+    reports = Reports(node, cache.folder.with_suffix(".lost"))
     session = Session(device.mount(options.mount_point, options.kernel_options()))
-    file_system = FileSystem(node, options.presentation, session.invalidate_entry)
+    file_system = FileSystem(node, options.presentation, session, reports)
     session.start(file_system.handlers)
     ends = [asyncio.create_task(work) for work in (is_stopping.wait(), session.has_ended.wait(), file_system.tend())]
     try:
@@ -150,13 +177,12 @@ async def _serve(options: MountOptions, find_socket: Callable[[], Path], on_read
     finally:
         if not session.has_ended.is_set():
             await asyncio.to_thread(device.unmount, options.mount_point)
-        await session.stop()
-        failed = await file_system.store_all()
+        failed = await file_system.stop()
     for task in done:
         task.result()
     if failed:
         raise LocalError(
-            f"the last changes to {count(len(failed), 'open file')} were not stored, such as {clean(failed[0])}"
+            f"the last changes to {count(len(failed), 'file')} were not stored, such as {clean(failed[0])}"
         )
 
 

@@ -14,7 +14,7 @@ from typing import Final
 from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection
 from ralnode_command_mount.client.inodes import refusal
-from ralnode_command_mount.messages import LEAF_BYTES
+from ralnode_command_mount.messages import LEAF_BYTES, Entry
 
 _AHEAD_LEAVES_MAX: Final = 8
 _CACHED_LEAVES_MAX: Final = 32
@@ -33,6 +33,8 @@ class ContentReader:
         self._leaves: OrderedDict[tuple[bytes, int], asyncio.Task[memoryview]] = OrderedDict()
         self._streams: OrderedDict[bytes, tuple[int, int]] = OrderedDict()
         """The start and the end of the latest run of adjacent reads, by root."""
+        self._holes: tuple[bytes, frozenset[int]] = b"", frozenset()
+        """The latest result of `holes` with its root, since a program asks for one hole after the other."""
 
     def read_fetched(self, root: bytes, offset: int, size_bytes: int) -> memoryview | None:
         """Return a range at once if its leaf is here. The start of a leaf is left to `read`, which then fetches ahead."""
@@ -60,7 +62,7 @@ class ContentReader:
         pieces: list[bytes | memoryview] = []
         for index, fetching in zip(range(first, last + 1), fetches, strict=False):
             start = index * LEAF_BYTES
-            pieces.append((await fetching)[max(0, offset - start) : end - start])
+            pieces.append((await asyncio.shield(fetching))[max(0, offset - start) : end - start])
         return pieces
 
     async def fetch(self, root: bytes, offset: int, size_bytes: int, draft: int = 0) -> memoryview:
@@ -69,6 +71,15 @@ class ContentReader:
         if len(data) != size_bytes:
             raise refusal(errno.EIO)
         return data
+
+    async def holes(self, entry: Entry) -> frozenset[int]:
+        """Return the indexes of the leaves of a stored file that have only zeros. An older node knows of none."""
+        if entry.size_bytes <= LEAF_BYTES or messages.HOLES not in self._node.features:
+            return frozenset()
+        if self._holes[0] != entry.root:
+            runs = (await self._node.ask(messages.FindHoles(entry.root))).value
+            self._holes = entry.root, frozenset(index for start, end in runs for index in range(start, end))
+        return self._holes[1]
 
     def _extend_run(self, root: bytes, offset: int, end: int) -> int:
         """Record a read, and return the length of the run of adjacent reads before it."""

@@ -26,7 +26,10 @@ SET_MODE, SET_UID, SET_GID, SET_SIZE, SET_ATIME, SET_MTIME, SET_HANDLE, SET_ATIM
     1 << bit for bit in range(9)
 )
 RENAME_NOREPLACE: Final = 1
-NOTIFY_INVALIDATE_ENTRY: Final = 3
+WRITE_FROM_CACHE: Final = 1
+PUNCH_HOLE: Final = 3
+"""The mode of FALLOCATE that consists of FALLOC_FL_PUNCH_HOLE and FALLOC_FL_KEEP_SIZE."""
+NOTIFY_INVALIDATE_INODE, NOTIFY_INVALIDATE_ENTRY = 2, 3
 
 IN_HEADER: Final = Struct("=IIQQIII4x")
 OUT_HEADER: Final = Struct("=IiQ")
@@ -40,6 +43,8 @@ SIZE_OUT: Final = Struct("=I4x")
 STATFS_OUT: Final = Struct("=QQQQQIII28x")
 DIRENT: Final = Struct("=QQII")
 FORGET_ONE: Final = Struct("=QQ")
+LSEEK_OUT: Final = Struct("=Q")
+INVALIDATE_INODE_OUT: Final = Struct("=Qqq")
 INVALIDATE_ENTRY_OUT: Final = Struct("=QI4x")
 
 
@@ -68,7 +73,7 @@ OPERATIONS: Final = {
     13: Operation("link"),
     14: Operation("open", Struct("=I4x")),
     15: Operation("read", Struct("=8xQI20x")),
-    16: Operation("write", Struct("=8xQ24x"), has_data=True),
+    16: Operation("write", Struct("=8xQ4xI16x"), has_data=True),
     17: Operation("statfs"),
     18: Operation("release", Struct("=Q16x")),
     20: Operation("fsync"),
@@ -86,6 +91,7 @@ OPERATIONS: Final = {
     43: Operation("fallocate", Struct("=8xQQI4x")),
     44: Operation("readdirplus", Struct("=QQI20x")),
     45: Operation("rename2", Struct("=QI4x"), 2),
+    46: Operation("lseek", Struct("=8xQI4x")),
 }
 """The operations that are implemented, by opcode. The kernel does without the others, or handles them itself."""
 

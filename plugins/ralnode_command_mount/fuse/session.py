@@ -1,8 +1,8 @@
 """Reads the kernel's requests for one mount, calls the file system's handlers, and writes their answers.
 
 A handler has the name of its operation in abi.py, and takes the `Request` and that operation's arguments. It returns the
-body of the answer, or a coroutine for it, and raises OSError to refuse. Requests cannot be interrupted: programs do not
-expect EINTR from a file, and every wait has a limit.
+body of the answer, or a coroutine for it, and raises OSError to refuse. A request ends early only if its program
+is killed (callers.py).
 """
 
 from __future__ import annotations
@@ -12,13 +12,14 @@ import errno
 import logging
 import os
 from collections.abc import Callable, Coroutine, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from queue import SimpleQueue
 from threading import Thread
 from types import CoroutineType
 from typing import Any, Final, TypeAlias
 
-from ralnode_command_mount.fuse import abi
+from ralnode_command_mount.fuse import abi, callers
 from ralnode_command_mount.fuse.abi import Request
 
 Answer: TypeAlias = bytes | list[bytes | memoryview] | None
@@ -30,6 +31,8 @@ _WANTED_FLAGS: Final = (
 _BACKGROUND_MAX, _CONGESTED = 32, 24
 _READS_PER_TURN: Final = 16
 """The most requests that are read before the event loop may do something else."""
+_CANCELLABLE: Final = frozenset({"lookup", "getattr", "open", "create", "read", "write", "readdirplus", "statfs"})
+"""The operations whose handlers may be cancelled at any wait. The others run to their end without their program."""
 log = logging.getLogger("ralnode.mount")
 
 
@@ -41,11 +44,15 @@ class Session:
         """Set once the kernel and this process have agreed on the protocol."""
         self.has_ended = asyncio.Event()
         """Set once the file system is unmounted and no program uses it any more."""
+        self._is_stopped = False
         self._descriptor = descriptor
         self._buffer = memoryview(bytearray(abi.IO_BYTES_MAX + 4096))
         self._handlers: Mapping[str, Handler] = {}
         self._tasks: set[asyncio.Task[None]] = set()
+        self._unanswered: dict[Request, asyncio.Task[None]] = {}
         self._invalidations: SimpleQueue[bytes] = SimpleQueue()
+        self._page_threads = ThreadPoolExecutor(thread_name_prefix="pages")
+        """The threads that wait for the kernel's pages. They must not use up those that a new connection needs."""
 
     def start(self, handlers: Mapping[str, Handler]) -> None:
         """Begin to answer requests on the running event loop."""
@@ -55,22 +62,46 @@ class Session:
         Thread(target=self._send_invalidations, name="invalidations", daemon=True).start()
 
     async def stop(self) -> None:
-        """Take no more requests, and answer those in progress. Programs get ENOTCONN once the process has ended."""
-        asyncio.get_running_loop().remove_reader(self._descriptor)
-        await asyncio.gather(*self._tasks)
+        """Refuse further requests with ENOTCONN, and answer those in progress."""
+        self._is_stopped = True
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    async def release_killed_callers(self) -> None:
+        """Answer the requests whose programs have been killed, so that those can end. Call this regularly."""
+        waiting = [request for request in self._unanswered if request.pid]
+        if not waiting:
+            return
+        # A thread reads /proc, because that waits while the program is in `execve`, which may wait for this mount.
+        for request in await asyncio.to_thread(lambda: [each for each in waiting if callers.is_killed(each.pid)]):
+            if (task := self._unanswered.pop(request, None)) is not None:
+                self._send(request, None, errno.EINTR)
+                if abi.OPERATIONS[request.opcode].name in _CANCELLABLE:
+                    task.cancel()
+
+    def drop_pages(self, inode_id: int, offset: int = 0, size_bytes: int = 0) -> asyncio.Future[None]:
+        """Have the kernel write an inode's changed pages back, and forget its other pages and its attributes. A size of
+        0 means all pages from the offset on.
+
+        The changed pages arrive as requests, so whoever waits for the future must hold no lock that a write needs.
+        """
+        message = _notification(
+            abi.NOTIFY_INVALIDATE_INODE, abi.INVALIDATE_INODE_OUT.pack(inode_id, offset, size_bytes)
+        )
+        return asyncio.get_running_loop().run_in_executor(self._page_threads, self._notify, message)
 
     def invalidate_entry(self, parent_id: int, name: bytes) -> None:
         """Ask the kernel to drop a cached name soon."""
         body = abi.INVALIDATE_ENTRY_OUT.pack(parent_id, len(name)) + name + b"\0"
-        self._invalidations.put(
-            abi.OUT_HEADER.pack(abi.OUT_HEADER.size + len(body), abi.NOTIFY_INVALIDATE_ENTRY, 0) + body
-        )
+        self._invalidations.put(_notification(abi.NOTIFY_INVALIDATE_ENTRY, body))
 
     def _send_invalidations(self) -> None:
         """Write the invalidations. This needs a thread, since a write waits for a lock that a pending request may hold."""
         while message := self._invalidations.get():
-            with suppress(OSError):  # the kernel has dropped the name already
-                os.write(self._descriptor, message)
+            self._notify(message)
+
+    def _notify(self, message: bytes) -> None:
+        with suppress(OSError):  # the kernel has dropped the name or the inode already
+            os.write(self._descriptor, message)
 
     def _init(self, _request: Request, major: int, minor: int, read_ahead_bytes: int, offered: int) -> bytes:
         if major != abi.MAJOR or minor < abi.MINOR_MIN:
@@ -106,31 +137,39 @@ class Session:
         if (operation := abi.OPERATIONS.get(request.opcode)) is None:
             self._send(request, None, errno.ENOSYS)
             return
+        if self._is_stopped and operation.is_answered:
+            self._send(request, None, errno.ENOTCONN)
+            return
         code, answer = 0, None
         try:
             answer = self._handlers[operation.name](request, *abi.parse_arguments(operation, message))
         except Exception as error:
             code = _errno_of(error)
         if isinstance(answer, CoroutineType):
-            task = asyncio.create_task(self._send_later(request, answer))
+            task = self._unanswered[request] = asyncio.create_task(self._send_later(request, answer))
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
         elif operation.is_answered:
             self._send(request, answer, code)  # type: ignore[arg-type]
 
     async def _send_later(self, request: Request, work: Coroutine[Any, Any, Answer]) -> None:
+        code, answer = 0, None
         try:
             answer = await work
         except Exception as error:
-            self._send(request, None, _errno_of(error))
-        else:
-            self._send(request, answer, 0)
+            code = _errno_of(error)
+        if self._unanswered.pop(request, None) is not None:
+            self._send(request, answer, code)
 
     def _send(self, request: Request, answer: Answer, code: int) -> None:
         parts: Sequence[bytes | memoryview] = answer if isinstance(answer, list) else [answer or b""]
         header = abi.OUT_HEADER.pack(abi.OUT_HEADER.size + sum(map(len, parts)), -code, request.unique)
         with suppress(OSError):  # the request was withdrawn, or the file system is unmounted
             os.writev(self._descriptor, [header, *parts])
+
+
+def _notification(code: int, body: bytes) -> bytes:
+    return abi.OUT_HEADER.pack(abi.OUT_HEADER.size + len(body), code, 0) + body
 
 
 def _errno_of(error: Exception) -> int:

@@ -18,6 +18,8 @@ from ralnode.namespace.model import folders
 from ralnode.namespace.model.rows import Kind, Row, decode_facts, encode_facts
 from ralnode_command_mount.messages import Attributes, Entry
 
+HOLE_BYTES: Final = "hole bytes"
+"""The name in `Facts.meta` under which a mount records `Entry.hole_bytes`."""
 _PREFIX: Final = "posix "
 _XATTR: Final = f"{_PREFIX}xattr "
 _SPECIAL_TYPES: Final = (stat.S_IFIFO, stat.S_IFSOCK, stat.S_IFCHR, stat.S_IFBLK)
@@ -49,7 +51,10 @@ def entry_of_row(name: str, row: Row | None) -> Entry:
     )
     if file_type != stat.S_IFREG:
         return Entry(name, attributes, ctime_ns=row.born * _MS_NS)
-    return Entry(name, attributes, row.content.root, row.content.size_bytes, row.born * _MS_NS)
+    content = row.content
+    holes = facts.meta.get(HOLE_BYTES, "")
+    hole_bytes = min(int(holes), content.size_bytes) if holes.isascii() and holes.isdigit() else 0
+    return Entry(name, attributes, content.root, content.size_bytes, row.born * _MS_NS, hole_bytes)
 
 
 def _numbers(meta: Mapping[str, str]) -> dict[str, int]:

@@ -2,7 +2,7 @@
 new version of it.
 
 The mount remembers which leaves it has staged. So it can commit them to a node that has restarted meanwhile, as long as
-that node's cache still has them.
+that node's cache still has them. A mount of 0.3.0 reserves nothing, and its draft ends at the first error.
 """
 
 from __future__ import annotations
@@ -10,21 +10,23 @@ from __future__ import annotations
 import asyncio
 import errno
 import hashlib
+import secrets
 import stat
-from collections.abc import AsyncIterator, Sequence
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, Literal, TypeVar
 
-from ralnode.api import Block, Facts, RalnodeError, Root, UnavailableError
+from ralnode.api import Block, Facts, NotFoundError, RalnodeError, Root, UnavailableError
 from ralnode.api.policy import QuotaError
 from ralnode.blocks.finder import WantedBlocks
 from ralnode.dag import cid as cids
 from ralnode.dag.build import Built, FileBuilder, Leaf, make_leaf
 from ralnode.dag.profile import V1_2025
 from ralnode.files.write.commit import content_of
-from ralnode.files.write.transaction import WriteTransaction
+from ralnode.files.write.transaction import WriteOptions, WriteTransaction
 from ralnode.internal.extension import NodeAccess
 from ralnode.namespace.model.rows import Kind, joined, split
 from ralnode.namespace.query.queries import ReadTransaction
@@ -33,10 +35,12 @@ from ralnode_command_mount import messages
 from ralnode_command_mount.messages import FILE_BYTES_MAX, LEAF_BYTES, Written
 from ralnode_command_mount.node.attributes import facts_with
 from ralnode_command_mount.node.history import History
-from ralnode_command_mount.node.leaves import assemble
-from ralnode_command_mount.node.versions import write_row
+from ralnode_command_mount.node.leaves import LostContentError, assemble, find_holes
+from ralnode_command_mount.node.versions import VersionWriter, reserve_quota
 
-_DRAFTS_MAX: Final = 4096
+T = TypeVar("T")
+_LOST: Final = "a part of the file was lost before it could be stored. Write it again"
+_DRAFTS_MAX: Final = 16_384
 _QUICK_BYTES: Final = 65_536
 """Content up to this size is hashed on the event loop, without a thread."""
 
@@ -44,11 +48,13 @@ _QUICK_BYTES: Final = 65_536
 @dataclass(eq=False)
 class _Draft:
     transaction: WriteTransaction | None = None
-    """The transaction, from the first staged leaf until the draft ends."""
-    keys: set[bytes] = field(default_factory=set)
-    """The keys of all blocks that were staged."""
+    """The transaction, from the first request that needs one until the draft ends."""
+    reservation_key: str = field(default_factory=secrets.token_hex)
+    uses: Counter[bytes] = field(default_factory=Counter)
+    """The number of places in the file at which each staged block stands, by key."""
     error: Exception | None = None
-    """The error that has aborted the transaction. The mount may have sent further leaves before it hears of it."""
+    """The error of a failed request, for as long as other requests of the draft wait behind it."""
+    request_count: int = 0
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
@@ -56,44 +62,114 @@ class Drafts:
     """The drafts of one mount."""
 
     def __init__(self, node: NodeAccess, history: History) -> None:
-        self._write_row = partial(write_row, history, node.engine.me.name)
+        self.features: tuple[str, ...] = ()
+        """The features of the connection, once it has agreed on them."""
         self._node = node
+        self._history = history
         self._writes = node.writes
         self._drafts: dict[int, _Draft] = {}
+
+    @property
+    def _is_reserving(self) -> bool:
+        return messages.RESERVATIONS in self.features
+
+    def _draft(self, number: int) -> _Draft:
+        if number not in self._drafts:
+            if len(self._drafts) >= _DRAFTS_MAX:
+                raise OSError(errno.ENFILE, f"more than {_DRAFTS_MAX:,} files are being written through this mount")
+            self._drafts[number] = _Draft()
+        return self._drafts[number]
+
+    async def reserve(self, request: messages.Reserve) -> int:
+        draft, ahead_bytes = self._draft(request.draft), request.ahead_bytes
+        async with self._using(draft):
+            await self._node.namespace.check_write(request.path)
+            transaction = await self._transaction_at(draft, request.path)
+            await self._free_superseded(draft, transaction, request.superseded)
+            if transaction.destination.policy.quota_bytes:
+                change = partial(reserve_quota, request, draft.reservation_key)
+                ahead_bytes = await self._within_quota(request.path, partial(self._node.namespace_db.change, change))
+            granted = await transaction.reserve(request.unstaged_bytes, ahead_bytes, may_wait=request.may_wait)
+        if granted is None:
+            raise OSError(errno.EAGAIN, "room must be made first")
+        return granted
 
     async def stage(self, request: messages.Stage, data: memoryview) -> list[str]:
         if sum(request.sizes) != len(data) or not all(0 < size <= LEAF_BYTES for size in request.sizes):
             raise OSError(errno.EINVAL, "the sizes of the leaves do not match their data")
-        if request.draft not in self._drafts and len(self._drafts) >= _DRAFTS_MAX:
-            raise OSError(errno.ENFILE, f"more than {_DRAFTS_MAX:,} large files are being written through this mount")
-        draft = self._drafts.setdefault(request.draft, _Draft())
-        blocks = await asyncio.to_thread(_cut, data, request.sizes)
-        async with self._storing(draft, request.path) as transaction:
-            draft.keys.update(block.key for block in blocks)
+        draft = self._draft(request.draft)
+        hashing = asyncio.create_task(asyncio.to_thread(_cut, data, request.sizes))  # while earlier leaves are stored
+        async with self._using(draft):
+            transaction = draft.transaction or await self._transaction_at(draft, request.path)
+            await self._free_superseded(draft, transaction, request.superseded)
+            blocks = await hashing
+            draft.uses.update(block.key for block in blocks)
             await transaction.put(blocks)
             await transaction.flush()
         return [block.key.hex() for block in blocks]
 
-    @asynccontextmanager
-    async def _storing(self, draft: _Draft, path: str) -> AsyncIterator[WriteTransaction]:
-        """Yield a draft's transaction for exclusive use, and begin it if necessary. An error aborts it.
+    async def _free_superseded(self, draft: _Draft, transaction: WriteTransaction, keys: Sequence[bytes]) -> None:
+        draft.uses.subtract(keys)
+        if unused := [key for key in set(keys) if draft.uses[key] <= 0]:
+            for key in unused:
+                del draft.uses[key]
+            await transaction.discard(cids.short_keys(unused))
 
-        Later requests for the draft get the same error at once, so that they do not each wait for room in turn.
+    @asynccontextmanager
+    async def _using(self, draft: _Draft) -> AsyncIterator[None]:
+        """Use a draft exclusively, after the requests that came earlier.
+
+        If one of those fails, raise its error at once, so that the requests do not each wait for room in turn.
         """
-        async with draft.lock:
-            if draft.error is not None:
-                raise draft.error
-            if draft.transaction is None:
-                await self._node.namespace.prepare(path)
-                await self._node.namespace.check_write(path)
-                draft.transaction = await self._writes.begin(AddTarget(path))
-                draft.transaction.expect_unsized_file(0)
-            try:
-                yield draft.transaction
-            except Exception as error:
-                transaction, draft.transaction, draft.error = draft.transaction, None, error
-                await transaction.__aexit__(None, error, None)
-                raise
+        draft.request_count += 1
+        try:
+            async with draft.lock:
+                if draft.error is not None:
+                    raise draft.error
+                try:
+                    yield
+                except Exception as error:
+                    draft.error = error
+                    if draft.transaction is not None:
+                        await draft.transaction.__aexit__(None, error, None)
+                        draft.transaction = draft.transaction if self._is_reserving else None
+                    raise
+        finally:
+            draft.request_count -= 1
+            if not draft.request_count:
+                draft.error = None  # its traceback would also keep the refused leaves in memory
+
+    async def _transaction_at(self, draft: _Draft, path: str) -> WriteTransaction:
+        """Return a draft's transaction with the present policy of a path, and begin it if necessary."""
+        await self._check_path(path)
+        if draft.transaction is not None:
+            await draft.transaction.retarget(path)
+            return draft.transaction
+        draft.transaction = await self._writes.begin(
+            AddTarget(path), None, WriteOptions(reserves_in_steps=self._is_reserving)
+        )
+        if not self._is_reserving:
+            draft.transaction.expect_unsized_file(0)
+        return draft.transaction
+
+    async def _check_path(self, path: str) -> None:
+        await self._node.namespace.prepare(path)
+        if not self._is_reserving:
+            await self._node.namespace.check_write(path)
+
+    async def _within_quota(self, path: str, attempt: Callable[[], Awaitable[T]]) -> T:
+        """Make an attempt, and repeat it once if a quota refuses. Earlier versions may only be waiting for their holds."""
+        try:
+            return await attempt()
+        except QuotaError:
+            await self._writes.trash.wait_for_release(path)
+            return await attempt()
+
+    async def find_holes(self, request: messages.FindHoles) -> list[tuple[int, int]]:
+        return await find_holes(request.root, self._get_blocks)
+
+    async def _get_blocks(self, keys: Sequence[bytes]) -> Sequence[bytes | None]:
+        return await self._writes.finder.get(WantedBlocks(None, keys))
 
     async def read(self, request: messages.Read) -> list[bytes]:
         return [
@@ -104,7 +180,7 @@ class Drafts:
         source = draft.transaction if draft is not None and draft.transaction is not None else self._node.storage
         (data,) = await source.get_many([cid])
         if data is None:
-            raise UnavailableError("a part of a file was lost before the file was closed. Write it again")
+            raise LostContentError(_LOST)
         return data[offset : offset + size_bytes]
 
     async def _read_base(self, root: Root, offset: int, size_bytes: int) -> bytes:
@@ -112,66 +188,102 @@ class Drafts:
             return b"".join([piece async for piece in pieces])
 
     async def commit(self, request: messages.Commit, data: memoryview) -> list[Any]:
-        draft = self._drafts.pop(request.draft, None) or _Draft()
+        draft = self._drafts.get(request.draft) or _Draft()
+        may_be_repeated = False
         try:
-            if not (stat.S_ISREG(request.attributes.mode) and 0 <= request.size_bytes <= FILE_BYTES_MAX):
-                raise OSError(errno.EINVAL, "only a regular file of a permitted size can be committed")
-            facts_with(request.attributes, Facts(etag="-" * 32))  # raises now what the change must not raise
-            if request.size_bytes <= LEAF_BYTES:
-                written = await self._commit_small(request, bytes(data))
-            else:
-                written = await self._commit_large(request, draft)
+            async with self._using(draft):
+                written = await self._commit(request, draft, data)
+        except RalnodeError as error:
+            if self._is_reserving and isinstance(error, LostContentError):
+                raise OSError(errno.ESTALE, str(error)) from None
+            may_be_repeated = self._is_reserving and request.draft in self._drafts
+            raise
         finally:
-            await self._end(draft, keeps_leaves=_is_cancelled())
-        self._writes.trash.release_soon(joined(split(request.path)[0], written.entry.name))
-        if written.entry.name != request.path.rpartition("/")[2]:
+            if not may_be_repeated:
+                self._drafts.pop(request.draft, None)
+                await self._end(draft, keeps_leaves=_is_cancelled())
+        folder, name = split(request.path)
+        self._writes.trash.release_soon(joined(folder, written.entry.name))
+        if written.entry.name != name:
             text = f"{request.path} was changed elsewhere while it was open here; this edit is kept as {written.entry.name}"
             self._node.log_event("warning", text)
-        return written.to_wire()
+        return written.to_wire(self.features)
 
-    async def _commit_small(self, request: messages.Commit, data: bytes) -> Written:
-        if len(data) != request.size_bytes:
+    async def _commit(self, request: messages.Commit, draft: _Draft, data: memoryview) -> Written:
+        if not (stat.S_ISREG(request.attributes.mode) and 0 <= request.size_bytes <= FILE_BYTES_MAX):
+            raise OSError(errno.EINVAL, "only a regular file of a permitted size can be committed")
+        facts_with(request.attributes, Facts(etag="-" * 32))  # raises now what the change must not raise
+        key = draft.reservation_key if self._is_reserving else None
+        version = VersionWriter(request, self._history, self._node.engine.me.name, key)
+        if request.size_bytes <= LEAF_BYTES:
+            return await self._commit_small(version, draft, bytes(data))
+        return await self._commit_large(version, draft)
+
+    async def _commit_small(self, version: VersionWriter, draft: _Draft, data: bytes) -> Written:
+        path = version.request.path
+        if len(data) != version.request.size_bytes:
             raise OSError(errno.EINVAL, "the size of the file does not match its data")
-        await self._node.namespace.prepare(request.path)
-        await self._node.namespace.check_write(request.path)
+        await self._check_path(path)
         block, md5 = _hash(data) if len(data) <= _QUICK_BYTES else await asyncio.to_thread(_hash, data)
-        write = partial(self._writes.write_block, request.path, block, partial(self._write_row, request, md5, None))
+        begin = partial(self._transaction_at, draft, path) if self._is_reserving else None
+        write = partial(self._writes.write_block, path, block, partial(version.write, md5, None), begin)
+        written = await self._within_quota(path, write)
+        await self._discard_unused(draft, [block.key])
+        return written
+
+    async def _commit_large(self, version: VersionWriter, draft: _Draft) -> Written:
+        request = version.request
+        transaction = await self._transaction_at(draft, request.path)
+        await self._check_earlier_leaves(
+            transaction, [leaf.cid for leaf in request.leaves if leaf.cid not in draft.uses]
+        )
+
+        async def store(data: bytes) -> Leaf:
+            leaf, block = await asyncio.to_thread(make_leaf, V1_2025, data)
+            await put([block])
+            return leaf
+
+        async def put(blocks: Sequence[Block]) -> None:
+            draft.uses.update(dict.fromkeys((block.key for block in blocks), 0))  # a later attempt may not need them
+            await transaction.put(blocks)
+
+        # No row keeps the blocks of an evicted base, so they are read from the caches and stored again.
+        base = await self._node.namespace.read(partial(_state_of_base, request)) if request.kept_bytes else "kept"
+        get, read_staged = None if base == "evicted" else self._get_blocks, partial(self._read_staged, draft)
         try:
-            return await write()
-        except QuotaError:  # the versions of the last few fsyncs may only be waiting for their holds to end
-            await self._writes.admission.trash.wait_for_release(request.path)
-            return await write()
-
-    async def _commit_large(self, request: messages.Commit, draft: _Draft) -> Written:
-        async with self._storing(draft, request.path) as transaction:
-
-            async def store(data: bytes) -> Leaf:
-                leaf, block = await asyncio.to_thread(make_leaf, V1_2025, data)
-                await transaction.put([block])
-                return leaf
-
-            def get(keys: Sequence[bytes]) -> Any:
-                return self._writes.finder.get(WantedBlocks(None, keys))
-
-            # No row keeps the blocks of an evicted base, so they are read from the caches and stored again.
-            is_evicted = request.kept_bytes > 0 and await self._node.namespace.read(partial(_is_evicted, request))
-            read_staged = partial(self._read_staged, draft)
-            assembly = await assemble(request, None if is_evicted else get, self._read_base, read_staged, store)
-            built, interior = await asyncio.to_thread(_build, assembly.leaves)
-            await transaction.put(interior)
-            await transaction.__aexit__(None, None, None)
-            dag = await self._writes.index.walk(built.cid)
-            content = content_of(built, dag)
+            assembly = await assemble(request, get, self._read_base, read_staged, store)
+        except (NotFoundError, UnavailableError):
+            if base == "kept":
+                raise
+            raise LostContentError(f"the version of {request.path} that was open has been {base}") from None
+        built, interior = await asyncio.to_thread(_build, assembly.leaves)
+        await put(interior)
+        await transaction.__aexit__(None, None, None)
+        dag = await self._writes.index.walk(built.cid)
+        content = content_of(built, dag)
+        if not self._is_reserving:
             with suppress(QuotaError):  # this waits for holds that fill the quota; the commit makes the exact check
                 await self._writes.admission.check_quotas(transaction.destination, assembly.new_bytes)
-            transaction.inherit(cids.short_keys(assembly.inherited))
-            change = partial(self._write_row, request, "", assembly, content)
-            written = await transaction.commit([(built.cid, dag)], [(request.path, content)], change)
-            draft.transaction = None
-        if superseded := draft.keys.difference(leaf.cid for leaf in assembly.leaves):
-            with suppress(RalnodeError):  # staged blocks go by themselves after a day
-                await self._writes.committer.discard(cids.short_keys(list(superseded)))
+        transaction.inherit(cids.short_keys(assembly.inherited))
+        change = partial(version.write, "", assembly, content)
+        written = await transaction.commit([(built.cid, dag)], [(request.path, content)], change)
+        await self._discard_unused(draft, [*(leaf.cid for leaf in assembly.leaves), *(block.key for block in interior)])
         return written
+
+    async def _check_earlier_leaves(self, transaction: WriteTransaction, keys: Sequence[bytes]) -> None:
+        """Raise LostContentError if leaves that were staged before the connection began are neither here nor in the pool."""
+        engine = self._node.engine
+        if (
+            keys
+            and engine.is_listed()
+            and not (await transaction.has(keys) | engine.table.has(cids.short_keys(keys))).all()
+        ):
+            raise LostContentError(_LOST)
+
+    async def _discard_unused(self, draft: _Draft, committed: Sequence[bytes]) -> None:
+        if unused := draft.uses.keys() - committed:
+            with suppress(RalnodeError):  # staged blocks go by themselves after a day
+                await self._writes.committer.discard(cids.short_keys(list(unused)))
 
     async def abort(self, request: messages.Abort) -> None:
         if (draft := self._drafts.pop(request.draft, None)) is not None:
@@ -185,7 +297,7 @@ class Drafts:
     async def _end(self, draft: _Draft, *, keeps_leaves: bool) -> None:
         async with draft.lock:
             transaction, draft.transaction = draft.transaction, None
-            draft.error = None  # its traceback refers to the draft, and that cycle would keep the refused leaves
+            self._node.namespace_db.store.table.reserved_quota.pop(draft.reservation_key, None)
             if transaction is not None:
                 with suppress(RalnodeError):
                     await transaction.__aexit__(None, None, None)
@@ -201,12 +313,12 @@ def _is_cancelled() -> bool:
     return task is not None and task.cancelling() > 0
 
 
-def _is_evicted(request: messages.Commit, txn: ReadTransaction) -> bool:
-    """Tell whether the base of a commit was thinned out or evicted before a pin could keep it, and not erased."""
+def _state_of_base(request: messages.Commit, txn: ReadTransaction) -> Literal["kept", "evicted", "erased"]:
+    """Tell whether a row still has the base of a commit. It may have been evicted before a pin could keep it."""
     if list(txn.table.rows("r.root = :root AND r.root != x'' LIMIT 1", root=request.base)):
-        return False
+        return "kept"
     blank = [row for row in txn.table.ever_at(request.path) if row.content.kind is Kind.FILE and not row.content.root]
-    return bool(blank) and max(blank, key=lambda row: row.ended).was_evicted
+    return "evicted" if blank and max(blank, key=lambda row: row.ended).was_evicted else "erased"
 
 
 def _cut(data: memoryview, sizes: Sequence[int]) -> list[Block]:

@@ -6,7 +6,8 @@ The socket is made when the first mount asks for it, so a node without mounts ne
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -14,20 +15,49 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse
 from starlette.routing import Route
 
+from ralnode.api import NodeCommand
+from ralnode.api.problems import Problem
 from ralnode.internal.extension import NodeAccess, NodeExtension
-from ralnode_command_mount.messages import SOCKET_ROUTE, SOCKET_SUFFIX, VERSION
+from ralnode_command_mount.messages import SOCKET_ROUTE, SOCKET_SUFFIX, VERSION, UnstoredAnswer
+from ralnode_command_mount.node.unstored import UnstoredFiles
 
 if TYPE_CHECKING:
     from ralnode_command_mount.node.server import MountServer
 
 
+@dataclass(frozen=True, slots=True)
+class UnstoredParams:
+    """The parameters of the control command `unstored`."""
+
+    dismiss: bool = False
+    """Whether to take the listed files out of the status."""
+
+
+async def unstored(node: NodeAccess, params: UnstoredParams) -> UnstoredAnswer:
+    """List the files whose changes a mount of this node has accepted but not stored."""
+    (files,) = (each.unstored for each in node.extensions if isinstance(each, MountExtension))
+    answer = UnstoredAnswer(node.engine.me.name, tuple(files.listed()), params.dismiss)
+    if params.dismiss:
+        await files.dismiss()
+    return answer
+
+
 class MountExtension(NodeExtension):
     """The extension that every node loads through the entry point group `ralnode.extensions`."""
 
+    commands = (NodeCommand("unstored", unstored, UnstoredParams, from_peer=True),)
+
     def __init__(self, node: NodeAccess) -> None:
         super().__init__(node)
+        self.unstored = UnstoredFiles(node)
         self._server: MountServer | None = None
         self._lock = asyncio.Lock()
+
+    async def start(self, sources: Sequence[Path], *, no_sources: bool) -> None:
+        await self.unstored.load()
+
+    def problems(self) -> Iterable[Problem]:
+        return self.unstored.problems()
 
     def routes(self) -> Iterable[Route]:
         return [Route(SOCKET_ROUTE, self._listen, methods=["POST"])]
@@ -37,7 +67,7 @@ class MountExtension(NodeExtension):
 
         async with self._lock:
             if self._server is None:
-                server = MountServer(self.node, Path(request.scope["server"][0] + SOCKET_SUFFIX))
+                server = MountServer(self.node, Path(request.scope["server"][0] + SOCKET_SUFFIX), self.unstored)
                 await server.listen()
                 self._server = server
         return JSONResponse({"version": VERSION})

@@ -8,17 +8,24 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Awaitable, Callable, Sequence
+from functools import lru_cache
+from itertools import groupby
 from typing import NamedTuple
 
-from ralnode.api import Root
+from ralnode.api import Root, UnavailableError
 from ralnode.dag import cid as cids
-from ralnode.dag.build import Leaf
+from ralnode.dag.build import Leaf, make_leaf
 from ralnode.dag.drive import Get
 from ralnode.dag.node import open_node
+from ralnode.dag.profile import V1_2025
 from ralnode_command_mount.messages import LEAF_BYTES, Commit
 
 ReadRange = Callable[[Root, int, int], Awaitable[bytes]]
 """A function that reads a content, given its root, an offset and a length."""
+
+
+class LostContentError(UnavailableError):
+    """A commit needs content that has gone for good, so it is of no use to try again."""
 
 
 class Assembly(NamedTuple):
@@ -28,7 +35,10 @@ class Assembly(NamedTuple):
     inherited: list[bytes]
     """The CIDs of the leaves that are taken over from the base."""
     new_bytes: int
-    """The size of the distinct leaves that are not."""
+    """The size of the other leaves, less the holes of the base that they fill. A quota has counted those already."""
+    hole_bytes: int
+    is_patch: bool
+    """Whether the base is cut like the new version, so that a quota may count only `new_bytes`."""
 
 
 async def assemble(
@@ -43,7 +53,8 @@ async def assemble(
     """
     base = await aligned_leaves(commit.base, get) if get is not None and commit.kept_bytes else None
     staged = {leaf.index: leaf for leaf in commit.leaves}
-    leaves, inherited, new, holes = list[Leaf](), list[bytes](), dict[bytes, int](), dict[int, Leaf]()
+    leaves, inherited, holes = list[Leaf](), list[bytes](), dict[int, Leaf]()
+    punched, new_bytes = set(commit.holes), 0
     for index, start in enumerate(range(0, commit.size_bytes, LEAF_BYTES)):
         size_bytes = min(LEAF_BYTES, commit.size_bytes - start)
         kept_bytes = min(size_bytes, commit.kept_bytes - start)
@@ -52,7 +63,7 @@ async def assemble(
             if own.size_bytes != size_bytes:
                 data = await read_staged(own.cid, 0, min(own.size_bytes, size_bytes))
                 leaf = await store(data.ljust(size_bytes, b"\0"))
-        elif kept_bytes <= 0:
+        elif kept_bytes <= 0 or index in punched:
             leaf = holes[size_bytes] = holes.get(size_bytes) or await store(bytes(size_bytes))
         elif base is not None and index < len(base) and base[index].content_bytes == kept_bytes == size_bytes:
             leaves.append(base[index])
@@ -64,8 +75,29 @@ async def assemble(
                 raise OSError(errno.EIO, f"the earlier version of {commit.path} is shorter than its row says")
             leaf = await store(data.ljust(size_bytes, b"\0"))
         leaves.append(leaf)
-        new[leaf.cid] = size_bytes
-    return Assembly(leaves, inherited, sum(new.values()))
+        fills_hole = base is not None and kept_bytes > 0 and index < len(base) and _is_hole(base[index])
+        new_bytes += size_bytes - kept_bytes if fills_hole else size_bytes
+    hole_bytes = sum(leaf.content_bytes for leaf in leaves if leaf.content_bytes == LEAF_BYTES and _is_hole(leaf))
+    return Assembly(leaves, inherited, new_bytes, hole_bytes, is_patch=base is not None)
+
+
+async def find_holes(root: Root, get: Get) -> list[tuple[int, int]]:
+    """Return the start and the end of each run of leaves that have only zeros. A file that is cut otherwise has none."""
+    runs, start = [], 0
+    for is_hole, equal in groupby(await aligned_leaves(root, get) or (), _is_hole):
+        end = start + sum(1 for _ in equal)
+        runs += [(start, end)] if is_hole else []
+        start = end
+    return runs
+
+
+def _is_hole(leaf: Leaf) -> bool:
+    return leaf.cid == _cid_of_zeros(leaf.content_bytes)
+
+
+@lru_cache(maxsize=16)
+def _cid_of_zeros(size_bytes: int) -> bytes:
+    return make_leaf(V1_2025, bytes(size_bytes))[0].cid
 
 
 async def aligned_leaves(root: Root, get: Get) -> list[Leaf] | None:

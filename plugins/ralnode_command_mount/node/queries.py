@@ -9,8 +9,6 @@ from typing import Any, Final
 from ralnode.api.paths import check_path
 from ralnode.files.tree.access import check_not_hidden
 from ralnode.internal.extension import NodeAccess
-from ralnode.namespace.model import retention
-from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import Kind, folders_above, joined
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode_command_mount import messages
@@ -25,7 +23,8 @@ class Queries:
     """The reads of one mount."""
 
     def __init__(self, node: NodeAccess) -> None:
-        self._node = node
+        self.features: tuple[str, ...] = ()
+        """The features of the connection, once it has agreed on them."""
         self._namespace = node.namespace
         self._ranges = Ranges(node)
         self._snapshots = Snapshots(node.namespace)
@@ -53,7 +52,7 @@ class Queries:
         found, is_imported = await self._namespace.read(partial(_stat, path=request.path))
         if is_imported and await self._namespace.expander.expand_above(request.path, must_exist=True):
             found = await self._namespace.read(lambda txn: txn.stat(request.path))
-        return None if found is None else entry_of_row(found.name, found.row).to_wire()
+        return None if found is None else entry_of_row(found.name, found.row).to_wire(self.features)
 
     async def list_page(self, request: messages.List) -> list[Any]:
         if request.time_ms:
@@ -61,7 +60,9 @@ class Queries:
             later = [entry for name, entry in entries.items() if name >= request.start][: _PAGE_ENTRIES + 1]
             following = later.pop().name if len(later) > _PAGE_ENTRIES else None
             return [[entry.to_wire() for entry in later], following]
-        answer = await self._namespace.read(partial(_page, folder=request.path, start=request.start))
+        answer = await self._namespace.read(
+            partial(_page, folder=request.path, start=request.start, features=self.features)
+        )
         if not answer[0] and await self._namespace.expander.expand_above(joined(request.path, "-")):
             return await self.list_page(request)
         return answer
@@ -70,11 +71,6 @@ class Queries:
         if request.offset < 0 or not 0 < request.size_bytes <= messages.LEAF_BYTES:
             raise OSError(errno.EINVAL, "a read must cover 1 byte to one leaf")
         return await self._ranges.read(request.root, request.offset, request.size_bytes)
-
-    async def space(self, request: messages.Space) -> tuple[int, int]:
-        room = await self._node.tree.room()
-        quotas = await self._namespace.read(partial(_quota_space, path=request.path))
-        return min([(room.used_bytes, room.free_bytes), *quotas], key=lambda space: space[1])
 
     async def snapshot_times(self, folder: str) -> list[int]:
         return await self._namespace.read(partial(change_times, folder=folder))
@@ -90,16 +86,9 @@ def _stat(txn: ReadTransaction, path: str) -> tuple[DirEntry | None, bool]:
     return None, False
 
 
-def _page(txn: ReadTransaction, folder: str, start: str) -> list[Any]:
+def _page(txn: ReadTransaction, folder: str, start: str, features: tuple[str, ...]) -> list[Any]:
     page = txn.page(folder, start, _PAGE_ENTRIES)
-    entries = [entry_of_row(each.name, each.row).to_wire() for each in page]
+    entries = [entry_of_row(each.name, each.row).to_wire(features) for each in page]
     if len(page) < _PAGE_ENTRIES:
         return [entries, None]
     return [entries, page[-1].name + ("0" if page[-1].is_folder else "\x01")]  # "0" comes after "/"
-
-
-def _quota_space(txn: ReadTransaction, path: str) -> list[tuple[int, int]]:
-    """Return the used and the free bytes of each quota over a path."""
-    along = Policies(txn.table).along(path).items()
-    quotas = ((retention.usage(txn.table, folder), it["quota_bytes"]) for folder, it in along if it.get("quota_bytes"))
-    return [(usage.used_bytes, max(0, quota_bytes - usage.used_bytes)) for usage, quota_bytes in quotas]

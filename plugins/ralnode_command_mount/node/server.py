@@ -8,14 +8,16 @@ from __future__ import annotations
 import asyncio
 import errno
 import os
+from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 from ralnode.api import BadNameError, OccupiedError, PeerError, RalnodeError, StorageFullError
-from ralnode.api.paths import check_path
+from ralnode.api.paths import PATH_BYTES_MAX, check_path
 from ralnode.api.policy import QuotaError
 from ralnode.control.protocol.jsonable import from_jsonable
 from ralnode.control.server import bind
@@ -30,6 +32,8 @@ from ralnode_command_mount.node.drafts import Drafts
 from ralnode_command_mount.node.history import History
 from ralnode_command_mount.node.pins import Pins
 from ralnode_command_mount.node.queries import Queries
+from ralnode_command_mount.node.space import measure_space
+from ralnode_command_mount.node.unstored import UnstoredFiles
 from ralnode_command_mount.node.validation import check_values
 
 _REQUESTS: Final[dict[str, type]] = {each.__name__: each for each in (*messages.QUERIES, *messages.CHANGES)}
@@ -48,8 +52,9 @@ _ERRNOS: Final = (
 class MountServer:
     """The listening socket for mounts, and their connections."""
 
-    def __init__(self, node: NodeAccess, path: Path) -> None:
+    def __init__(self, node: NodeAccess, path: Path, unstored: UnstoredFiles | None = None) -> None:
         self.node = node
+        self.unstored = unstored or UnstoredFiles(node)
         self.connections: set[MountConnection] = set()
         self._path = path
         self._listener: asyncio.Server | None = None
@@ -77,6 +82,8 @@ class MountConnection(FrameProtocol):
         self._hello: messages.Hello | None = None
         """The mount's greeting, with the stored spelling of its folder and only the agreed features."""
         self._tasks: set[asyncio.Task[None]] = set()
+        self._mount_number: int | None = None
+        """The number with which the mount has reported on this connection."""
         self._cleanup: asyncio.Task[None] | None = None
         history = History()
         self._drafts, self._pins = Drafts(server.node, history), Pins(server.node)
@@ -85,7 +92,9 @@ class MountConnection(FrameProtocol):
         self._handlers: dict[type, Callable[[Any], Awaitable[Any]]] = {
             messages.Stat: queries.stat,
             messages.List: queries.list_page,
-            messages.Space: queries.space,
+            messages.Space: partial(measure_space, server.node),
+            messages.FindHoles: self._drafts.find_holes,
+            messages.Reserve: self._drafts.reserve,
             messages.Pin: self._pins.replace,
             messages.Make: changes.make,
             messages.SetAttributes: changes.set_attributes,
@@ -114,6 +123,8 @@ class MountConnection(FrameProtocol):
 
     async def _clean_up(self, *, keeps_leaves: bool) -> None:
         await asyncio.gather(*self._tasks, return_exceptions=True)
+        if self._mount_number is not None:
+            self._server.unstored.connection_counts -= Counter([self._mount_number])
         await self._drafts.close(keeps_leaves=keeps_leaves)
         self._pins.close()
         self._server.connections.discard(self)
@@ -155,9 +166,12 @@ class MountConnection(FrameProtocol):
             folder = await self._queries.mounted_folder(request.folder)
             features = tuple(each for each in messages.FEATURES if each in request.features)
             self._hello = replace(request, folder=folder, features=features)
+            self._drafts.features = self._queries.features = features
             return messages.Welcome(folder, features).to_wire()
         if self._hello.is_read_only and isinstance(request, messages.CHANGES):
             raise OSError(errno.EROFS, "this mount is read-only")
+        if (feature := messages.feature_of(request)) and feature not in self._hello.features:
+            raise OSError(errno.EPROTO, f"this connection has not agreed on the feature {feature!r}")
         folder = self._hello.folder
         if paths := {name: getattr(request, name) for name in ("path", "new_path") if hasattr(request, name)}:
             if isinstance(request, messages.CHANGES) and not all(paths.values()):
@@ -170,11 +184,21 @@ class MountConnection(FrameProtocol):
                 return await (self._drafts.read(request) if request.draft else self._queries.read(request))
             case messages.SnapshotTimes():
                 return await self._queries.snapshot_times(folder)
+            case messages.Report():
+                return await self._take_report(request, folder)
             case messages.Stage():
                 return await self._drafts.stage(request, data)
             case messages.Commit():
                 return await self._drafts.commit(request, data)
         return await self._handlers[type(request)](request)
+
+    async def _take_report(self, report: messages.Report, folder: str) -> None:
+        if self._mount_number is None:
+            self._mount_number = report.mount
+            self._server.unstored.connection_counts[report.mount] += 1
+        # A path that the pool cannot have is reported too, since that may be why its file was lost.
+        files = tuple(replace(each, path=joined(folder, each.path)[:PATH_BYTES_MAX]) for each in report.files)
+        await self._server.unstored.take_report(replace(report, files=files))
 
 
 def parse_request(value: Any) -> Any:

@@ -11,9 +11,31 @@ from typing import Any, Final
 
 from ralnode.dag import cid as cids
 from ralnode.dag.errors import DagError
-from ralnode_command_mount.messages import FILE_BYTES_MAX, LEAF_BYTES, Attributes, Commit, Hello, Read
+from ralnode_command_mount.messages import (
+    FILE_BYTES_MAX,
+    LEAF_BYTES,
+    REASON_CHARS_MAX,
+    UNSTORED_MAX,
+    Attributes,
+    Commit,
+    FindHoles,
+    Hello,
+    Read,
+    Report,
+    Reserve,
+)
 
-_COUNTS: Final = ("draft", "kept_bytes", "offset", "size_bytes", "time_ms")
+_COUNTS: Final = (
+    "draft",
+    "kept_bytes",
+    "offset",
+    "size_bytes",
+    "time_ms",
+    "new_bytes",
+    "unstaged_bytes",
+    "ahead_bytes",
+    "rewritten_bytes",
+)
 """The fields that hold a number from 0 to `_COUNT_MAX`."""
 _COUNT_MAX: Final = 1 << 62
 _FILE_TYPES: Final = (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK, stat.S_IFIFO, stat.S_IFSOCK, stat.S_IFCHR, stat.S_IFBLK)
@@ -25,7 +47,17 @@ def check_values(request: Any) -> None:
     is_valid &= _is_text(request.folder if isinstance(request, Hello) else getattr(request, "start", ""))
     if hasattr(request, "attributes"):
         is_valid &= _are_attributes(request.attributes)
-    if isinstance(request, Read):
+    is_valid &= all(map(_is_leaf, getattr(request, "superseded", ())))
+    if isinstance(request, FindHoles):
+        is_valid &= _is_cid(request.root)
+    elif isinstance(request, Reserve):
+        is_valid &= max(request.new_bytes, request.unstaged_bytes) <= request.size_bytes <= FILE_BYTES_MAX
+    elif isinstance(request, Report):
+        is_valid &= len(request.files) <= UNSTORED_MAX
+        is_valid &= all(
+            _is_text(each.path + each.reason) and len(each.reason) <= REASON_CHARS_MAX for each in request.files
+        )
+    elif isinstance(request, Read):
         is_valid &= _is_leaf(request.root) if request.draft else _is_cid(request.root)
     elif isinstance(request, Commit):
         is_valid &= request.kept_bytes <= min(request.size_bytes, FILE_BYTES_MAX)

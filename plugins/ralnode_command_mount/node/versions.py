@@ -1,62 +1,108 @@
-"""Writes the row of a version that a mount commits, once drafts.py has stored its blocks."""
+"""Writes the row of a version that a mount commits, once drafts.py has stored its blocks, and reserves quota for it before."""
 
 from __future__ import annotations
 
 import stat
-from dataclasses import replace
+from contextlib import nullcontext
+from dataclasses import dataclass, replace
 from itertools import count
 
-from ralnode.api import Facts, Root, UnavailableError
+from ralnode.api import Facts, Root
 from ralnode.namespace.model import patches
-from ralnode.namespace.model.rows import Content, Kind, conflict_copy_path, decode_facts
+from ralnode.namespace.model.mount_history import has_user_keep, mark_of
+from ralnode.namespace.model.rows import Content, Kind, Row, conflict_copy_path, decode_facts, encode_facts
 from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.write import quota_reservations
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.namespace.write.quota_reservations import NewVersion
 from ralnode_command_mount import messages
-from ralnode_command_mount.messages import Written
-from ralnode_command_mount.node.attributes import entry_of_row, facts_with
+from ralnode_command_mount.messages import LEAF_BYTES, Written
+from ralnode_command_mount.node.attributes import HOLE_BYTES, entry_of_row, facts_with
 from ralnode_command_mount.node.changes import written_at
 from ralnode_command_mount.node.history import History, is_transient, next_mark
-from ralnode_command_mount.node.leaves import Assembly
+from ralnode_command_mount.node.leaves import Assembly, LostContentError
 
 
-def write_row(
-    history: History,
-    machine: str,
-    request: messages.Commit,
-    etag: str,
-    assembly: Assembly | None,
-    content: Content,
-    batch: WriteBatch,
-) -> Written:
-    """Write the new version, beside the file at its path if that is no longer the base."""
-    path, meta = request.path, {}
-    if assembly is not None and assembly.inherited:
-        base = next(batch.table.rows("r.root = :root AND r.root != x'' LIMIT 1", root=request.base), None)
-        if base is None:
-            raise UnavailableError(f"{path} was erased while it was open. The changes were not stored")
-        base = batch.table.shown_at(path) if _root_at(batch, path) == request.base else base
-        meta = patches.describe(content, assembly.new_bytes, base)
-    elif _root_at(batch, path) == content.root and (same := batch.table.shown_at(path)) is not None:
-        meta = patches.mark_in(decode_facts(same.facts))
-    attributes = request.attributes
-    if request.base and _root_at(batch, path) == request.base:
-        current = entry_of_row("", batch.table.shown_at(path)).attributes
-        attributes = attributes.applied_to(current, request.before) if stat.S_ISREG(current.mode) else attributes
-    if _root_at(batch, path) not in (None, request.base or None, content.root):
-        names = (conflict_copy_path(request.path, machine, batch.clock, number) for number in count(1))
-        path = next(each for each in names if _root_at(batch, each) in (None, content.root))
-    before = batch.table.shown_at(path)
-    if before is not None and before.content == content and entry_of_row("", before).attributes == attributes:
-        transient = request.transient if is_transient(before, request.transient) else ()
-        return Written(written_at(batch, path).entry, transient)
-    mark = next_mark(batch, before, request.transient, request.draft).as_meta()
-    try:
-        facts = facts_with(attributes, Facts(etag=etag, meta=meta | mark))
-    except OSError:  # without its marks, a quota counts this version in full, and the history keeps it
-        facts = facts_with(replace(attributes, xattrs=request.attributes.xattrs), Facts(etag=etag))
-    batch.put(path, content, facts, is_separate=True, may_thin=False)
-    history.note_written(batch, path, before, request.transient)
-    return written_at(batch, path)
+def reserve_quota(request: messages.Reserve, key: str, batch: WriteBatch) -> int:
+    """Reserve quota for the version that a request describes, and return the bytes granted ahead. Raise QuotaError."""
+    current, content = batch.table.shown_at(request.path), Content(Kind.FILE, size_bytes=request.size_bytes)
+    is_patch = request.size_bytes > LEAF_BYTES and _can_lend_leaves(current, request.base)
+    new_bytes = _charged_bytes(batch, request, request.new_bytes)
+    facts = encode_facts(Facts(meta=patches.describe(content, new_bytes, current))) if is_patch else b""
+    version = NewVersion(request.path, content, facts, is_transient(current, request.transient))
+    return quota_reservations.reserve(batch, key, version, request.ahead_bytes)
+
+
+def _charged_bytes(batch: WriteBatch, request: messages.Reserve | messages.Commit, new_bytes: int) -> int:
+    """Return the new bytes of an edit without the rewritten ones, if the version that has those will be thinned out."""
+    continues_save = is_transient(batch.table.shown_at(request.path), request.transient)
+    is_thinned = continues_save and not has_user_keep(batch.policies, request.path)
+    return max(0, new_bytes - request.rewritten_bytes) if is_thinned else new_bytes
+
+
+def _can_lend_leaves(row: Row | None, base: Root) -> bool:
+    """Tell whether a row has the content `base`, cut into several leaves of the size that a mount writes."""
+    if row is None or not base or row.content.root != base:
+        return False
+    return row.content.interior_count > 0 and row.content.leaf_count <= -(-row.content.size_bytes // LEAF_BYTES)
+
+
+@dataclass(frozen=True, slots=True)
+class VersionWriter:
+    """The change of the namespace that completes one `Commit` request."""
+
+    request: messages.Commit
+    history: History
+    machine: str
+    reservation_key: str | None
+    """The key of the draft's reserved quota. It is None for a mount that reserves nothing, which a quota may refuse."""
+
+    def write(self, etag: str, assembly: Assembly | None, content: Content, batch: WriteBatch) -> Written:
+        """Write the new version, beside the file at its path if that is no longer the base."""
+        request, meta = self.request, self._patch_mark(assembly, content, batch)
+        path, attributes = self._free_path(content, batch), request.attributes
+        before = batch.table.shown_at(path)
+        current = entry_of_row("", before).attributes
+        if request.base and before is not None and before.content.root == request.base and stat.S_ISREG(current.mode):
+            attributes = attributes.applied_to(current, request.before)
+        if before is not None and before.content == content and current == attributes:
+            transient = request.transient if is_transient(before, request.transient) else ()
+            return Written(written_at(batch, path).entry, transient)
+        meta |= next_mark(batch, before, request.transient, request.draft).as_meta()
+        meta |= {HOLE_BYTES: str(assembly.hole_bytes)} if assembly is not None and assembly.hole_bytes else {}
+        try:
+            facts = facts_with(attributes, Facts(etag=etag, meta=meta))
+        except OSError:  # without its marks, a quota counts this version in full, and the history keeps it
+            facts = facts_with(replace(attributes, xattrs=request.attributes.xattrs), Facts(etag=etag))
+        version, key = NewVersion(path, content, facts, is_transient(before, request.transient)), self.reservation_key
+        with nullcontext() if key is None else quota_reservations.redeeming(batch, key, version):
+            batch.put(path, content, facts, is_separate=True, may_thin=False)
+        self.history.note_written(batch, path, before, request.transient)
+        return written_at(batch, path)
+
+    def _patch_mark(self, assembly: Assembly | None, content: Content, batch: WriteBatch) -> dict[str, str]:
+        """Return the metadata by which a quota counts an edit. Raise LostContentError if its base was erased."""
+        request, current = self.request, batch.table.shown_at(self.request.path)
+        if current is not None and current.content.root == content.root:
+            return patches.mark_in(decode_facts(current.facts))
+        if assembly is None or not assembly.is_patch:
+            return {}
+        if current is None or current.content.root != request.base:
+            current = next(batch.table.rows("r.root = :root AND r.root != x'' LIMIT 1", root=request.base), None)
+        if current is None and assembly.inherited:
+            raise LostContentError(f"{request.path} was erased while it was open. The changes were not stored")
+        return patches.describe(content, _charged_bytes(batch, request, assembly.new_bytes), current)
+
+    def _free_path(self, content: Content, batch: WriteBatch) -> str:
+        """Return the requested path, or that of a conflict copy if another writer has changed the file."""
+        request = self.request
+        mark = mark_of(batch.table.shown_at(request.path))
+        # An earlier attempt may have been stored although its answer was an error, or was lost.
+        is_own = self.reservation_key is not None and mark is not None and mark.draft == request.draft != 0
+        if is_own or _root_at(batch, request.path) in (None, request.base or None, content.root):
+            return request.path
+        names = (conflict_copy_path(request.path, self.machine, batch.clock, number) for number in count(1))
+        return next(each for each in names if _root_at(batch, each) in (None, content.root))
 
 
 def _root_at(batch: WriteBatch, path: str) -> Root | None:

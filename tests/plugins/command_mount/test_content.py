@@ -1,61 +1,137 @@
-"""Edits whose leaves the node has refused are lost as a whole: they serve no old bytes, and hold no memory."""
+"""Accepted edits outlast a node that refuses their leaves, take bounded memory, and reserve in few steps."""
 
-import asyncio
 import errno
-import tracemalloc
+import os
+import stat
 
 import pytest
 from mount_clients import MIB, fails_with
 
-from ralnode_command_mount.client.content import EditedContent
+from ralnode_command_mount import messages
+from ralnode_command_mount.client.connection import NodeRefusal, Reply
+from ralnode_command_mount.client.editor import Editor
+from ralnode_command_mount.client.inodes import Inodes
+from ralnode_command_mount.client.reports import Reports
+from ralnode_command_mount.messages import Attributes, Entry
+
+FILE = Attributes(stat.S_IFREG | 0o644, 1)
 
 
-class RefusingNode:
-    """The node and the reader of an `EditedContent`. It refuses the staged leaves while the base is being read."""
+class FakeNode:
+    """The connection and the reader of an `Editor`. It refuses the leaves and the commits of the paths in `failing`."""
+
+    features, connection_count, is_connected = messages.FEATURES, 1, True
 
     def __init__(self):
-        self._is_reading, self._has_refused = asyncio.Event(), asyncio.Event()
+        self.failing, self.leaves, self.files, self.reservation_count = set(), {}, {}, 0
 
-    async def ask(self, _request, _data):
-        await self._is_reading.wait()
-        self._has_refused.set()
-        raise OSError(errno.ENOSPC, "full")
+    def tell(self, _request):
+        pass
+
+    async def ask(self, request, data=()):
+        for each in getattr(request, "superseded", ()):
+            del self.leaves[each]
+        if isinstance(request, messages.Reserve):
+            self.reservation_count += 1
+            return Reply(request.ahead_bytes, b"")
+        if request.path in self.failing:
+            raise NodeRefusal(errno.EIO, "the disk does not answer")
+        if isinstance(request, messages.Stage):
+            self.leaves |= (staged := {os.urandom(8): bytes(each) for each in data})
+            return Reply([key.hex() for key in staged], b"")
+        leaves = sorted(request.leaves, key=lambda leaf: leaf.index)
+        self.files[request.path] = data[0] + b"".join(self.leaves[leaf.cid] for leaf in leaves)
+        return Reply(messages.Written(Entry(request.path, FILE, b"root"), ()).to_wire(), b"")
+
+    async def fetch(self, cid, offset, size_bytes, _draft):
+        return self.leaves[cid][offset : offset + size_bytes]
 
     async def read(self, _root, _content_bytes, _offset, size_bytes):
-        self._is_reading.set()
-        await self._has_refused.wait()
-        return [b"o" * size_bytes]
+        if size_bytes > 0:
+            raise NodeRefusal(errno.EIO, "the content is on no machine that is online")
+        return []
+
+
+class Lab:
+    def __init__(self, folder):
+        self.node, self.inodes = FakeNode(), Inodes(lambda *_: None)
+        self.editor = Editor(self.node, self.inodes, self.node, Reports(self.node, folder / "note"))
+
+    def file(self, name, *stored):
+        inode = self.inodes.add(self.inodes.top, Entry(name, FILE, *stored))
+        inode.lookup_count = 1
+        return inode
+
+    async def write(self, inode, offset, data):
+        await self.editor.limit_memory(inode)
+        await self.editor.write(inode, offset, data)
 
 
 @pytest.fixture
-async def content():
-    node = RefusingNode()
-    edited = EditedContent(node, node, b"base", 20 * MIB)
-    await edited.write(MIB, b"n" * 8 * MIB, "file")
-    return edited
+def lab(tmp_path):
+    return Lab(tmp_path)
 
 
-async def test_a_read_during_the_refusal_does_not_return_the_old_bytes(content):
-    with fails_with(errno.ENOSPC):
-        await content.read(MIB - 1, 2)
+async def test_exactly_the_accepted_writes_are_stored_once_the_fault_has_passed(lab):
+    file, accepted = lab.file("film"), bytearray()
+    lab.node.failing.add("film")
+    for number in range(200):
+        try:
+            await lab.write(file, len(accepted), data := bytes([number]) * MIB)
+            accepted += data
+        except NodeRefusal:
+            assert file.entry.size_bytes == len(accepted)
+    assert 8 * MIB <= len(accepted) == file.edits.content.leaves.held_bytes <= 65 * MIB
+    with fails_with(errno.EIO):
+        await lab.editor.commit(file)
+    assert lab.editor.waiting() == [("film", "the disk does not answer")]
+    await lab.write(other := lab.file("other"), 0, b"one")
+    await lab.write(other, 3, b"two")
+    await lab.editor.commit(other)
+
+    lab.node.failing.clear()
+    await lab.write(file, len(accepted), b"end")
+    await lab.editor.commit(file)
+    assert (lab.node.files == {"film": accepted + b"end", "other": b"onetwo"}, lab.editor.waiting()) == (True, [])
 
 
-async def test_a_write_during_the_refusal_fails_and_holds_no_leaf(content):
-    """`Editor.limit_memory` would try for ever to stage such a leaf."""
-    with fails_with(errno.ENOSPC):
-        await content.write(5, b"x", "file")
-    assert content.held_leaf_count == 0
+async def test_many_waiting_files_take_bounded_memory(lab):
+    lab.node.failing.update(map(str, range(200)))
+    with fails_with(errno.EIO):
+        for number in range(200):
+            await lab.write(lab.file(str(number)), 0, bytes(MIB))
+    assert number <= 130
 
 
-async def test_the_error_that_is_kept_does_not_keep_the_refused_leaves_in_memory():
-    node = RefusingNode()
-    edited = EditedContent(node, node, b"base", 20 * MIB)
-    tracemalloc.start()
-    try:
-        await edited.write(MIB, b"n" * 8 * MIB, "file")
-        with fails_with(errno.ENOSPC):
-            await edited.read(0, 1)
-        await asyncio.sleep(0)  # lets the finished tasks go
-        assert tracemalloc.get_traced_memory()[0] < MIB
-    finally:
-        tracemalloc.stop()
+async def test_a_write_that_fails_makes_no_version(lab):
+    file = lab.file("plan", b"root", 3_000_000)
+    before = file.entry
+    with fails_with(errno.EIO):
+        await lab.write(file, 3_000_000, b"appended")
+    await lab.editor.commit(file)
+    assert (lab.node.files, file.entry) == ({}, before)
+
+
+async def test_a_copy_reserves_in_a_few_steps(lab):
+    file = lab.file("film")
+    for offset in range(0, 60 * MIB, MIB // 8):
+        await lab.write(file, offset, bytes(MIB // 8))
+    await lab.editor.commit(file)
+    assert lab.node.reservation_count == 3
+
+
+async def test_a_leaf_that_is_staged_again_frees_its_earlier_state(lab):
+    file = lab.file("image")
+    for number in range(5 * 16):
+        await lab.write(file, number % 16 * MIB, bytes([number]) * MIB)
+        await file.edits.content.leaves.wait()
+    await lab.editor.commit(file)
+    assert len(lab.node.leaves) == 16
+
+
+async def test_a_waiting_file_keeps_its_name_although_the_kernel_forgets_it(lab):
+    await lab.write(file := lab.file("note"), 0, b"text")
+    lab.inodes.forget(file.id, 1)
+    assert lab.inodes.top.children == {"note": file}
+    await lab.editor.commit(file)
+    assert lab.inodes.top.children == {}

@@ -5,7 +5,17 @@ import os
 import subprocess
 
 import pytest
-from mount_clients import MIB, contents, fails_with, opened, patched, wait_for_content, write_synced
+from mount_clients import (
+    MIB,
+    a_moment_ago,
+    contents,
+    fails_with,
+    opened,
+    patched,
+    snapshot,
+    wait_for_content,
+    write_synced,
+)
 from mounts import Mount, needs_fuse
 from releases import Pool
 from waits import wait_for
@@ -35,10 +45,13 @@ def set_quota(mount, folder, quota_bytes):
     mount.node.ask("set", path=folder.name, settings={"quota_bytes": quota_bytes})
 
 
-def write_until_refused(file, mebibytes):
-    for _ in range(mebibytes):
-        file.write(os.urandom(MIB))
-    os.fsync(file.fileno())
+def write_until_refused(file, code, piece_bytes=MIB):
+    """Write until a write fails with this errno, and return what was accepted before."""
+    accepted = bytearray()
+    with fails_with(code):
+        for _ in range(60):
+            accepted += (data := os.urandom(piece_bytes))[: file.write(data)]
+    return accepted
 
 
 def assert_room_is_free_again(mount):
@@ -48,36 +61,26 @@ def assert_room_is_free_again(mount):
     mount.node.ask("rm", path="proof", now=True)
 
 
-def test_a_full_pool_fails_the_write_and_the_close_and_keeps_the_old_file(mount, folder):
+def test_a_full_pool_fails_the_write_stores_what_was_accepted_and_keeps_the_old_version(mount, folder):
     (folder / "file").write_bytes(b"old")
+    moment = a_moment_ago(mount.node, folder.name)
     with opened(folder / "file", "wb") as file:
-        with fails_with(errno.ENOSPC):
-            write_until_refused(file, 60)
-        with fails_with(errno.ENOSPC):
-            file.write(b"more")
-        with fails_with(errno.ENOSPC):
-            file.close()
-    assert contents(folder) == {"file": b"old"}
+        accepted = write_until_refused(file, errno.ENOSPC)
+        file.close()
+    assert len(accepted) > 25 * MIB and mount.node.read(f"{folder.name}/file") == accepted
+    assert contents(snapshot(mount, moment) / folder.name) == {"file": b"old"}
     assert f"{folder.name}/file: " in mount.read_log()
+    mount.node.ask("rm", path=f"{folder.name}/file", now=True)
     assert_room_is_free_again(mount)
 
 
-@pytest.mark.parametrize("size_bytes", [300_000, 3 * MIB, 20 * MIB], ids=["one leaf", "at close", "during the write"])
-def test_a_quota_fails_fsync_and_close_and_leaves_no_file(mount, folder, size_bytes):
-    set_quota(mount, folder, 200_000)
+@pytest.mark.parametrize("quota_bytes", [200_000, 3_000_000, 20_000_000], ids=["one leaf", "in memory", "staged"])
+def test_a_quota_fails_the_first_write_that_exceeds_it(mount, folder, quota_bytes):
+    set_quota(mount, folder, quota_bytes)
     with opened(folder / "file", "wb") as file:
-        with fails_with(errno.EDQUOT):
-            data = os.urandom(size_bytes)
-            for offset in range(0, size_bytes, MIB):
-                file.write(data[offset : offset + MIB])
-            os.fsync(file.fileno())
-        with fails_with(errno.EDQUOT):
-            file.close()
-    assert contents(folder) == {}
-    (folder / "file").write_bytes(b"small")
-    assert contents(folder) == {"file": b"small"}
-    if size_bytes > 10 * MIB:
-        assert_room_is_free_again(mount)
+        accepted = write_until_refused(file, errno.EDQUOT, quota_bytes // 20)
+        file.close()
+    assert len(accepted) == quota_bytes and contents(folder) == {"file": accepted}
 
 
 def test_after_a_refused_edit_the_next_open_reads_the_stored_version_and_not_the_kernels_pages(mount, folder):
@@ -85,9 +88,8 @@ def test_after_a_refused_edit_the_next_open_reads_the_stored_version_and_not_the
     set_quota(mount, folder, 200_000)
     with opened(folder / "file") as file:
         assert file.read() == old
-        os.pwrite(file.fileno(), b"refused", 5)
         with fails_with(errno.EDQUOT):
-            file.close()
+            os.pwrite(file.fileno(), b"refused", 5)
     assert (folder / "file").read_bytes() == old
 
 
@@ -96,7 +98,7 @@ def test_mv_keeps_its_source_if_the_pool_refuses_the_copy(mount, folder, tmp_pat
     (tmp_path / "only").write_bytes(data := os.urandom(2 * MIB))
     done = subprocess.run(["mv", tmp_path / "only", folder], capture_output=True, text=True, env={"LC_ALL": "C"})
     assert done.returncode == 1 and "quota" in done.stderr
-    assert (contents(tmp_path), contents(folder)) == ({"only": data}, {})
+    assert contents(tmp_path) == {"only": data}
 
 
 def test_df_shows_the_quota(mount, folder):
@@ -180,8 +182,6 @@ def test_a_file_that_is_only_emptied_reaches_the_pool(mount, folder):
 
 def test_a_sync_folder_refuses_a_write_that_cannot_get_its_copies(mount, folder):
     mount.node.ask("set", path=folder.name, settings={"sync": 1, "copies": 2})
-    with opened(folder / "file", "wb") as file:
-        file.write(b"one copy is too few")
-        with fails_with(errno.EIO):
-            file.close()
+    with fails_with(errno.EIO):
+        (folder / "file").open("wb")
     assert not contents(folder) and "sync with 2 copies" in mount.read_log()

@@ -189,11 +189,12 @@ def fill(raw):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("features", [(), messages.FEATURES], ids=["0.3.0", "today"])
 @pytest.mark.parametrize("count", [250, pytest.param(3000, marks=pytest.mark.release)])
-def test_no_wild_request_hits_a_bug_in_the_node_or_stores_what_a_mount_cannot_show(node, count):
+def test_no_wild_request_hits_a_bug_in_the_node_or_stores_what_a_mount_cannot_show(node, count, features):
     inodes = Inodes(lambda *_: None)
     with RawMount(node) as raw:
-        raw.ask(messages.Hello(f"top{count}", False))
+        raw.ask(messages.Hello(f"top{count}-{len(features)}", False, features))
         fill(raw)
 
         @settings(FAST, max_examples=count, derandomize=True, database=None, phases=["generate"])

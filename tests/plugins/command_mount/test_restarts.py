@@ -43,7 +43,7 @@ def test_a_large_write_and_an_open_reader_go_on_after_a_restart_of_the_node(moun
     assert hashlib.sha256(mount.node.read(stop)).digest() == hashlib.sha256(data).digest()
 
 
-def test_a_node_that_stays_away_fails_the_close_and_the_mount_works_again_when_it_is_back(mount):
+def test_a_node_that_stays_away_fails_the_close_and_gets_the_change_when_it_is_back(mount):
     (mount / "file").write_bytes(b"old")
     with opened(mount / "file") as file:
         file.write(b"new")
@@ -51,7 +51,7 @@ def test_a_node_that_stays_away_fails_the_close_and_the_mount_works_again_when_i
         with fails_with(errno.EIO):
             file.close()
     mount.node.start()
-    assert (mount / "file").read_bytes() == b"old"
+    wait_for(lambda: mount.node.read("file") == b"new")
     assert "the node does not answer" in mount.read_log()
 
 

@@ -3,9 +3,10 @@
 import os
 import re
 import stat
+from pathlib import Path
 
 import pytest
-from mount_clients import versions
+from mount_clients import contents, versions
 from mounts import Mount, needs_fuse
 from releases import Pool
 from waits import wait_for
@@ -76,3 +77,16 @@ def test_a_writer_follows_its_conflict_copy_when_that_is_renamed(mounts):
         copies[b"first"].rename(one / "plans/list")
         first.write(b", and more")
     assert sorted(each.read_bytes() for each in (other / "plans").iterdir()) == [b"first, and more", b"second"]
+
+
+def test_a_truncation_by_name_and_a_reopened_descriptor_meet_a_version_from_elsewhere(mounts):
+    one, other = mounts
+    (one / "stale").mkdir()
+    (one / "stale/file").write_text("old")
+    descriptor = os.open(one / "stale/file", os.O_PATH)
+    (other / "stale/file").write_text("changed elsewhere")
+    os.truncate(one / "stale/file", 7)
+    assert contents(other / "stale") == {"file": b"changed"}
+    (other / "stale/file").write_text("changed again, and longer")
+    assert Path(f"/proc/self/fd/{descriptor}").read_text() == "changed again, and longer"
+    os.close(descriptor)

@@ -1,0 +1,101 @@
+"""`DraftLeaves` holds the changed leaves of one file, and moves them from memory to the node.
+
+A leaf that was written to is *dirty* in memory, then *sent* to the node, and *staged* once it is durable there. If the node
+does not take it, it is dirty again. Nothing is spooled on the mount's disk, so a file may be larger than that.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from ralnode_command_mount import messages
+from ralnode_command_mount.client.connection import NodeConnection, without_traceback
+from ralnode_command_mount.messages import LEAF_BYTES, STAGED_LEAVES_MAX, StagedLeaf
+
+_SENDS_MAX: Final = 3
+"""The most unanswered `Stage` requests of one file. The node hashes one while it stores another."""
+
+
+class DraftLeaves:
+    """The leaves of one draft, by index. Each is in exactly one of the three states. The caller orders all calls."""
+
+    def __init__(self, node: NodeConnection) -> None:
+        self.draft = secrets.randbits(48) + 1
+        self.dirty: dict[int, bytearray] = {}
+        self.sent: dict[int, bytearray] = {}
+        self.staged: dict[int, StagedLeaf] = {}
+        self.sent_bytes = 0
+        """The total of all leaves that were sent and not refused, however often."""
+        self._node = node
+        self._superseded: list[bytes] = []
+        self._sends: set[asyncio.Task[None]] = set()
+        self._error: OSError | None = None
+
+    @property
+    def held_bytes(self) -> int:
+        """Return the size of the leaves in memory."""
+        return sum(map(len, self.dirty.values())) + sum(map(len, self.sent.values()))
+
+    def indexes(self) -> set[int]:
+        """Return the indexes of all leaves, whatever their state."""
+        return {*self.dirty, *self.sent, *self.staged}
+
+    def remove(self, indexes: Iterable[int]) -> None:
+        """Forget leaves. The node frees the staged ones with the next request."""
+        for index in indexes:
+            self.dirty.pop(index, None)
+            self.sent.pop(index, None)
+            if (staged := self.staged.pop(index, None)) is not None:
+                self._superseded.append(staged.cid)
+
+    def take_superseded(self) -> tuple[bytes, ...]:
+        """Return the CIDs of the staged leaves that were removed since the last call."""
+        found, self._superseded = tuple(self._superseded), []
+        return found
+
+    async def send(self, indexes: Sequence[int], path: str, file_bytes: int) -> None:
+        """Begin to stage dirty leaves, waiting while the node is behind. Raise the error of an earlier request."""
+        for start in range(0, len(indexes), STAGED_LEAVES_MAX):
+            await self.wait(_SENDS_MAX - 1)
+            leaves = {index: self.dirty.pop(index) for index in indexes[start : start + STAGED_LEAVES_MAX]}
+            for index, leaf in leaves.items():  # the node would otherwise store a short leaf twice
+                leaf.extend(bytes(min(LEAF_BYTES, file_bytes - index * LEAF_BYTES) - len(leaf)))
+                self.sent_bytes += len(leaf)
+            self.sent |= leaves
+            self._sends.add(task := asyncio.create_task(self._stage(leaves, path)))
+            task.add_done_callback(self._sends.discard)
+
+    async def wait(self, unanswered_count_max: int = 0) -> None:
+        """Wait for the answers to all requests but this many. If one has failed, wait for all, and raise its error once."""
+        while len(self._sends) > (0 if self._error else unanswered_count_max):
+            self._sends -= (await asyncio.wait(self._sends, return_when=asyncio.FIRST_COMPLETED))[0]
+        error, self._error = self._error, None
+        if error is not None:
+            raise without_traceback(error)
+
+    async def _stage(self, leaves: dict[int, bytearray], path: str) -> None:
+        request = messages.Stage(self.draft, path, tuple(map(len, leaves.values())), self.take_superseded())
+        try:
+            cids = (await self._node.ask(request, list(leaves.values()))).value
+        except OSError as error:
+            self._error = self._error or without_traceback(error)
+            self.sent_bytes -= sum(request.sizes)
+            for index, leaf in leaves.items():
+                if self.sent.get(index) is leaf:  # the socket may still refer to it, so it must not be resized
+                    self.dirty[index] = self.sent.pop(index).copy()
+            return
+        for (index, leaf), cid in zip(leaves.items(), map(bytes.fromhex, cids), strict=True):
+            if self.sent.get(index) is leaf:
+                self.staged[index] = StagedLeaf(index, cid, len(self.sent.pop(index)))
+            else:
+                self._superseded.append(cid)
+
+    def abort(self) -> None:
+        """Forget all leaves, and have the node end the draft with its reservation."""
+        for task in self._sends:
+            task.cancel()
+        self.remove(self.indexes())
+        self._node.tell(messages.Abort(self.draft))

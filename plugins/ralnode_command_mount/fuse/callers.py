@@ -1,0 +1,27 @@
+"""Finds out whether the program that waits for a request has been killed.
+
+The kernel cannot end such a program before it has the answer. Its INTERRUPT request does not help: it is sent for every
+signal, although programs do not expect EINTR from a file, and only once, so a later `kill -9` would go unnoticed.
+"""
+
+from __future__ import annotations
+
+import signal
+from pathlib import Path
+from typing import Final
+
+_KILLED_FLAG: Final = 0x400
+"""The kernel's PF_SIGNALED. A thread has this flag while it closes its files after a fatal signal."""
+_SIGKILL_MASK: Final = 1 << (signal.SIGKILL - 1)
+"""The kernel makes SIGKILL pending in every thread of a process that gets a fatal signal."""
+_FLAGS_FIELD, _PENDING_FIELD = 6, 28
+"""The positions of `flags` and `signal` among the fields that follow the name in proc_pid_stat(5)."""
+
+
+def is_killed(thread_id: int) -> bool:
+    """Tell whether a thread has got a fatal signal. Return False for a thread that this process cannot see."""
+    try:
+        fields = Path(f"/proc/{thread_id}/task/{thread_id}/stat").read_bytes().rpartition(b")")[2].split()
+        return bool(int(fields[_FLAGS_FIELD]) & _KILLED_FLAG or int(fields[_PENDING_FIELD]) & _SIGKILL_MASK)
+    except (OSError, ValueError, IndexError):
+        return False
